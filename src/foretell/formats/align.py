@@ -87,13 +87,13 @@ def _find_identity(item: Any) -> tuple[str, str] | None:
 
 def _pair_by_similarity(before: list[Any], after: list[Any], matches: dict[int, int]) -> None:
     """Match objects that have at least half of their fields in common."""
-    left, right = _find_unpaired(before, after, matches)
-    if len(left) * len(right) > _MAX_COMPARISONS:
+    old_indexes, new_indexes = _find_unpaired(before, after, matches)
+    if len(old_indexes) * len(new_indexes) > _MAX_COMPARISONS:
         return
     candidates = sorted(
         (-similarity, i, j)
-        for i in left
-        for j in right
+        for i in old_indexes
+        for j in new_indexes
         if (similarity := _measure_similarity(before[i], after[j])) >= 0.5
         and _may_match(before[i], after[j])
     )
@@ -115,11 +115,11 @@ def _pair_by_position(
 
     The stripped lists omit the fields that all elements have in common.
     """
-    left, right = _find_unpaired(before, after, matches)
-    if len(left) == len(right):
+    old_indexes, new_indexes = _find_unpaired(before, after, matches)
+    if len(old_indexes) == len(new_indexes):
         matches.update(
             (j, i)
-            for i, j in zip(left, right, strict=True)
+            for i, j in zip(old_indexes, new_indexes, strict=True)
             if _measure_similarity(before[i], after[j])
             and _may_match(stripped_before[i], stripped_after[j])
         )
@@ -159,8 +159,8 @@ def _find_unpaired(
 ) -> tuple[list[int], list[int]]:
     """Return the indexes of `before` and of `after` that have no match yet."""
     matched = set(matches.values())
-    left = [i for i in range(len(before)) if i not in matched]
-    return left, [j for j in range(len(after)) if j not in matches]
+    old_indexes = [i for i in range(len(before)) if i not in matched]
+    return old_indexes, [j for j in range(len(after)) if j not in matches]
 
 
 def _measure_similarity(first: Any, second: Any) -> float:

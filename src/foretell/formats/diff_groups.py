@@ -161,7 +161,8 @@ def _make_group(
 ) -> DiffGroup:
     """Return the first entry's diff, with a note about the other, similar entries.
 
-    With `sort`, the most dangerous hunks come first.
+    `ungrouped` are the changes that have their own diff. With `sort`, the most dangerous hunks come
+    first.
     """
     first = entries[0]
     change = replace(first.change, diff=first.collapsed.diff)

@@ -462,7 +462,7 @@ def make_target_document(rollup: TargetRollup, mode: DiffMode = DiffMode.FULL) -
         resource_id=target.resource_id,
         resource_name=target.resource_name,
         resource_identifier=target.resource_identifier,
-        change=target.change or None,  # type: ignore[arg-type]  # only these two are stored
+        change=target.change or None,  # type: ignore[arg-type]  # stored as a plain str
         status=rollup.status,
         reason=rollup.reason or None,
         message=rollup.message or None,
@@ -599,7 +599,7 @@ def _parse_response(body: object, model: type[D]) -> D:
 def read_report(body: Mapping[str, Any]) -> PlanReport:
     """Parse a server's plan document into a report. Raises InvalidRequest if it's invalid.
 
-    Status, counts and has-changes are rolled up as on the server, so both show the same.
+    Each target's status, counts and `has_changes` are recomputed with the server's own code.
     """
     document = _parse_response(body, PlanDocument)
     deployment, github, push = document.deployment, document.github, document.last_push

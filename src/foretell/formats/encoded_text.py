@@ -109,9 +109,10 @@ def _decode_hex_or_base64(candidate: str) -> str:
 
 
 def decode_for_display(masked: str) -> str | None:
-    """Decode and, if needed, decompress a masked value. Return None if it isn't encoded text.
+    """Decode and decompress a value whose secrets are masked. Return None if it isn't encoded.
 
-    Masking searches gzipped data only as plain text, so gzipped JSON and base64 stay encoded.
+    Also returns None for gzipped data that contains JSON or base64. Masking doesn't decode that
+    inner layer, so it may still have secrets.
     """
     if encoded := decode_text(masked):
         return encoded.text

@@ -164,7 +164,7 @@ def _encode(value: Any, *, sort: bool) -> str:
             return json.dumps(value)
 
 
-def format_number(value: Any) -> str:
+def format_json_literal(value: Any) -> str:
     """Return a number, boolean or null as JSON."""
     if type(value) is int:
         return str(value)

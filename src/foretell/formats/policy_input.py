@@ -25,7 +25,7 @@ def make_policy_input(context: DispatchContext, results: Sequence[KindResult]) -
     """
     document = build_rule_input(context, {result.kind: _parse_result(result) for result in results})
     resource = document["resource"]
-    if "config" in resource:  # it may have a password in place of a reference
+    if "config" in resource:  # it may contain a literal password instead of a secret reference
         names = SecretNames(context.compare.mask_names, context.compare.show_names)
         resource["config"] = Secrets(names).mask_value(resource["config"])
     return document

@@ -47,10 +47,10 @@ DESTRUCTIVE_ACTIONS = frozenset({Action.DELETE, Action.REPLACE})
 
 
 class Style(StrEnum):
-    """The formatting of a part of a cell. `TEXT` must be escaped, and `SAFE` needs no escaping."""
+    """The formatting of a part of a cell. `TEXT` must be escaped, unlike `VERBATIM`."""
 
     TEXT = "text"
-    SAFE = "safe"
+    VERBATIM = "verbatim"
     NAME = "name"
     ALERT = "alert"
 
@@ -87,7 +87,7 @@ class Column(Generic[R]):
 def _make_target_details_cell(rollup: TargetRollup) -> Cell:
     """Name the changed objects, or say why there is no result."""
     changes = list_notable_changes(rollup)
-    # A no-op isn't counted, so its tags explain it: `moved from x`.
+    # The counts omit no-ops, so show their tags, such as `moved from x`, to explain them.
     parts = [
         CellPart(
             change.short_title,
@@ -122,7 +122,7 @@ TARGET_COLUMNS: tuple[Column[TargetRollup], ...] = (
     Column(
         "Changes",
         lambda rollup: Cell(
-            [CellPart(describe_changes(rollup), Style.SAFE)], classify_target(rollup)
+            [CellPart(describe_changes(rollup), Style.VERBATIM)], classify_target(rollup)
         ),
     ),
     Column("Details", _make_target_details_cell),
@@ -133,7 +133,7 @@ TARGET_COLUMNS: tuple[Column[TargetRollup], ...] = (
 def _make_edit_details_cell(edit: Edit) -> Cell:
     """Return the table cell with the title and violations of changes that targets share."""
     note = "common edit" if edit.is_common and len(edit.targets) > 1 else ""
-    # Any other title would repeat the Changes column.
+    # Without changes or a message, the title would only repeat the Changes column.
     has_title = edit.category is TargetCategory.CHANGED or explain_missing_result(edit.targets[0])
     title = [CellPart(_shorten_message(edit.title), note=note)] if has_title else []
     return Cell([*title, *_format_violation_count(edit.targets[0])])
@@ -150,7 +150,9 @@ EDIT_COLUMNS: tuple[Column[Edit], ...] = (
     Column("Targets", _make_edit_targets_cell),
     Column(
         "Changes",
-        lambda edit: Cell([CellPart(describe_changes(edit.targets[0]), Style.SAFE)], edit.category),
+        lambda edit: Cell(
+            [CellPart(describe_changes(edit.targets[0]), Style.VERBATIM)], edit.category
+        ),
     ),
     Column("Details", _make_edit_details_cell),
 )
@@ -172,7 +174,7 @@ class ChangeRow(NamedTuple):
 
 
 def _make_notes_cell(row: ChangeRow) -> Cell:
-    """List the most important field, and the tags that no other column shows."""
+    """Return a cell with the change's summary, and the tags that no other column shows."""
     change = row.change
     shown_elsewhere = (KEPT_TAG, "suppressed") if change.action is Action.NO_OP else (KEPT_TAG,)
     notes = [change.summary] if change.summary else []
@@ -196,7 +198,7 @@ CHANGE_COLUMNS: tuple[Column[ChangeRow], ...] = (
     Column(
         "Lines",
         lambda item: Cell(
-            [CellPart(f"+{item.change.additions} -{item.change.deletions}", Style.SAFE)]
+            [CellPart(f"+{item.change.additions} -{item.change.deletions}", Style.VERBATIM)]
         ),
     ),
     Column("Notes", _make_notes_cell),
@@ -238,7 +240,7 @@ def list_notable_changes(rollup: TargetRollup) -> list[ResourceChange]:
     return [change for change in rollup.resources if change.diff]
 
 
-def rank_changes(changes: Iterable[ResourceChange]) -> list[ChangeRow]:
+def make_change_rows(changes: Iterable[ResourceChange]) -> list[ChangeRow]:
     """Return a uniquely named table row for each change, the most dangerous first."""
     ordered = sorted(changes, key=rank_by_risk)
     title_counts = Counter(change.title for change in ordered)
@@ -266,7 +268,7 @@ def list_table_rows(changes: Iterable[ResourceChange]) -> list[ChangeRow]:
     Many equal updates share one row. So do many updates of schemas, of hooks and of labels.
     """
     groups: dict[Hashable, list[ChangeRow]] = {}
-    for row in rank_changes(changes):
+    for row in make_change_rows(changes):
         change, impact = row.change, get_impact(row.change)
         key: Hashable = row.name
         if change.action is Action.MODIFY and impact in _MINOR_SUMMARIES:
@@ -305,9 +307,9 @@ def list_highlights(edits: Sequence[Edit]) -> dict[str, list[CellPart]]:
         for change in sorted((item.change for item in list_shared_changes(edits)), key=rank_by_risk)
         if change.action is Action.REPLACE
     )
-    is_single = sum(len(edit.targets) for edit in edits) == 1
+    has_one_target = sum(len(edit.targets) for edit in edits) == 1
     images = [
-        CellPart(image, Style.NAME, "" if is_single else format_count(count, "target"))
+        CellPart(image, Style.NAME, "" if has_one_target else format_count(count, "target"))
         for image, count in count_images(edits).most_common()
     ]
     lists = {"Replaced": list(dict.fromkeys(replaced)), "Images": images}
@@ -316,7 +318,9 @@ def list_highlights(edits: Sequence[Edit]) -> dict[str, list[CellPart]]:
 
 def _limit_parts(parts: list[CellPart], limit: int) -> list[CellPart]:
     omitted = len(parts) - limit
-    return [*parts[:limit], CellPart(f"and {omitted} more", Style.SAFE)] if omitted > 0 else parts
+    return (
+        [*parts[:limit], CellPart(f"and {omitted} more", Style.VERBATIM)] if omitted > 0 else parts
+    )
 
 
 # Findings

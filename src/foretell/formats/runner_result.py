@@ -121,7 +121,7 @@ def make_result(op: str, error: RunError | None = None) -> RunResult:
 
 
 def encode_result(result: RunResult) -> bytes:
-    """Return JSON of at most MAX_BYTES. It always has the error's kind, the hash and all counts."""
+    """Return JSON of at most MAX_BYTES. The error's kind, plan hash and counts are never cut."""
     documents = map(msgspec.json.encode, _shrink(_truncate_error_message(result, MAX_TAIL_BYTES)))
     return next(document for document in documents if len(document) <= MAX_BYTES)
 

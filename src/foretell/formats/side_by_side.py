@@ -67,13 +67,13 @@ _Pair = tuple[_Line | None, _Line | None]
 def format_side_by_side(before: str, after: str, layout: Layout) -> Iterator[Row]:
     """Yield the changed lines with their context, and a row with `⋯` for lines left out.
 
-    The changes are those of `diff_texts`.
+    The same lines count as changed as in the unified diff from `diff_texts`.
     """
     old, new = split_lines(before), split_lines(after)
     builder = _RowBuilder(layout, max(len(old), len(new)))
     for block in _shorten_blocks(list(compare_lines(old, new)), layout.context):
         if isinstance(block, int):
-            yield builder.make_gap_row(block)
+            yield builder.make_omission_row(block)
             continue
         for pair in _pair_lines(block, old, new):
             yield from builder.make_rows(pair, equal=block.equal)
@@ -120,7 +120,7 @@ class _RowBuilder:
         self._width = max(column_width - self._prefix_width, 1)
         self._escape = layout.escape
 
-    def make_gap_row(self, count: int) -> Row:
+    def make_omission_row(self, count: int) -> Row:
         """Return the row that counts the omitted unchanged lines."""
         text = f"⋯ {pluralize(count, 'unchanged line')}"
         cell = Cell(self._pad("", next(_wrap_text(text, self._width))))
@@ -186,6 +186,6 @@ def measure_display_width(text: str) -> int:
 
 
 def _measure_character(character: str) -> int:
-    if unicodedata.category(character) in ("Mn", "Me", "Cf"):
+    if unicodedata.category(character) in ("Mn", "Me", "Cf"):  # combining or invisible
         return 0
-    return 2 if unicodedata.east_asian_width(character) in ("W", "F") else 1
+    return 2 if unicodedata.east_asian_width(character) in ("W", "F") else 1  # wide, fullwidth

@@ -126,7 +126,7 @@ def _parse_with_scheme(scheme: str, remainder: str) -> UrlOrPath:
 
 
 def _parse_scp_syntax(text: str) -> Url:
-    """Parse `user@host:path`. A Windows path such as `C:/charts` isn't one."""
+    """Parse `user@host:path`. Reject a Windows path such as `C:/charts`."""
     user, at, server = text.partition("/")[0].rpartition("@")
     end = server.find("]:") + 1 if "]:" in server else server.find(":")  # IPv6 has brackets
     host, path = server[:end], text[len(user) + len(at) + end + 1 :]

@@ -151,7 +151,7 @@ class Runner:
             self._reject_deletions(plan)
         # A plan in the result is one that waits for approval.
         self._result = replace(self._result, plan=None)
-        if actual_hash == EMPTY_HASH and not plan.invocations:
+        if actual_hash == EMPTY_HASH and not plan.action_invocations:
             self._result = replace(self._result, changes=Changes(0, 0, 0))
         else:
             options = self._request.apply_options
@@ -162,7 +162,7 @@ class Runner:
         if actual_hash != self._request.expect_plan:
             message = f"approved {self._request.expect_plan}, but the plan is now {actual_hash}"
             raise RunFailed(ErrorKind.PLAN_CHANGED, message)
-        if plan.invocations:
+        if plan.action_invocations:
             message = (
                 "the plan invokes provider actions, which a plan hash doesn't cover. Nothing was "
                 "applied. Remove the action_trigger blocks, or apply without an approved hash"

@@ -19,7 +19,7 @@ from foretell.formats.diff_lines import truncate_diff_lines
 from foretell.formats.markdown.check import make_plan_check
 from foretell.formats.markdown.comment import format_comment
 from foretell.formats.markdown.truncation import CollapsibleDiff, append_diffs_within_limit
-from foretell.formats.report import rank_changes
+from foretell.formats.report import make_change_rows
 from tests.unit.formats.golden_plans import (
     Scenario,
     make_change,
@@ -146,7 +146,7 @@ def test_hooks_with_the_same_name_are_titled_by_their_phase() -> None:
     hooks = [
         replace(make_update("db", REPLICAS), tags=(f"hook: {phase}",)) for phase in ("test", "Sync")
     ]
-    names = [item.name for item in rank_changes(hooks)]
+    names = [item.name for item in make_change_rows(hooks)]
     assert names == ["Deployment/shop/db (test)", "Deployment/shop/db (Sync)"]
     assert describe_change(hooks[0]) == "db (test hook): replicas 3 → 1"
 

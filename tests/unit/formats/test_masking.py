@@ -14,9 +14,9 @@ from foretell.formats.secrets.masking import Secrets, mask_credentials
 from foretell.formats.secrets.names import DEFAULT_NAMES
 from foretell.formats.secrets.readable import is_common_value
 from foretell.formats.secrets.sensitivity import (
+    merge_flags_across_sides,
     parse_path_rule,
     read_schema_flags,
-    share_flags,
 )
 from foretell.formats.tfplan.redaction import MaskingRules
 
@@ -33,7 +33,7 @@ def decode(text: str) -> str:
 
 def mask_pair(secrets: Secrets, before, after, old_flags=None, new_flags=None):
     """Mask both sides of a change."""
-    old_flags, new_flags = share_flags(before, after, old_flags, new_flags)
+    old_flags, new_flags = merge_flags_across_sides(before, after, old_flags, new_flags)
     masked_before = secrets.mask_value(before, old_flags)
     masked_after = secrets.mask_value(after, new_flags)
     return masked_before, annotate_changes(secrets, before, after, masked_before, masked_after)

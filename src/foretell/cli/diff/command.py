@@ -40,7 +40,7 @@ from foretell.formats.markdown.comment import format_comparison_comment
 from foretell.formats.report import (
     CHANGE_COLUMNS,
     format_change_title,
-    rank_changes,
+    make_change_rows,
 )
 from foretell.formats.secrets.names import SecretNames
 from foretell.formats.side_by_side import Cell, Layout, Row, format_side_by_side
@@ -99,7 +99,7 @@ def _print_comparison(console: Console, report: TargetReport, display: DisplayOp
         print_diffs(console, report.list_diffs(), "unified")
         console.print()
     else:
-        for item in rank_changes(report.target.resources):
+        for item in make_change_rows(report.target.resources):
             console.print(Text(escape_invisible(format_change_title(item)), style="bold"))
             if item.change.diff and display.output is DiffOutput.UNIFIED:
                 _print_unified(console, item.change.diff)

@@ -189,7 +189,7 @@ def _find_files_of_source(
     overrides = (".argocd-source.yaml", f".argocd-source-{application.name}.yaml")
     paths |= {normalize_path(posixpath.join(source.path, name)) for name in overrides}
     if tree is not None:
-        # Argo CD renders the chart or overlay in the folder, whatever the annotation declares.
+        # Argo CD renders the chart or overlay in the folder, regardless of manifest-generate-paths.
         paths |= set(_find_references(tree, source.path))
     return SourceFiles(
         referenced_files.paths | paths, referenced_files.incomplete_reason or incomplete_reason
@@ -326,5 +326,5 @@ def _read_yaml(tree: FileTree, path: str) -> Any:
     try:
         documents = load_documents(text, source=path)
     except InvalidRequest:
-        return None  # it renders nothing until it is fixed, which changes this file
+        return None  # its references don't matter: rendering fails until this file changes
     return documents[0].value if documents else None

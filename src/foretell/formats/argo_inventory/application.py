@@ -45,12 +45,12 @@ class Source:
 
     @property
     def path(self) -> str:
-        """Return its folder, "" for the root of the repository."""
+        """Return the source's folder, "" for the root of the repository."""
         return normalize_path(str(self.fields.get("path") or ""))
 
     @property
     def ref(self) -> str:
-        """Return the name by which values files of other sources refer to it: `$ref/…`."""
+        """Return the name that other sources use for this source in `valueFiles`: `$NAME/…`."""
         return str(self.fields.get("ref") or "")
 
     @property
@@ -87,12 +87,12 @@ class Application:
 
     @property
     def key(self) -> NamespacedName:
-        """Return the namespace and name, which identify it on its server."""
+        """Return the namespace and name, which identify the Application in Argo CD."""
         return self.namespace, self.name
 
     @property
     def project(self) -> str:
-        """Return its AppProject."""
+        """Return the name of the Application's AppProject."""
         return str(self.spec.get("project") or "default")
 
     @property
@@ -102,12 +102,12 @@ class Application:
 
     @property
     def local_sources(self) -> tuple[Source, ...]:
-        """Return its sources in the repository that is being planned or imported."""
+        """Return the sources in the repository that is being planned or imported."""
         return tuple(source for source in self.sources if source.is_local)
 
     @property
     def path(self) -> str:
-        """Return the folder by which an inventory groups it.
+        """Return the folder by which an inventory groups the Application.
 
         That is the first folder that it renders from this repository. If there is none, it's the
         folder of its first values file in this repository, or the folder or chart that it renders
@@ -142,8 +142,8 @@ def read_application(
 ) -> Application:
     """Return the Application, with its sources in `repository` marked as local.
 
-    `source_types` is `status.sourceTypes`, or the one `status.sourceType`. Values of an unexpected
-    type count as absent.
+    `source_types` is `status.sourceTypes`, or `status.sourceType` for a single source. Values of
+    an unexpected type count as absent.
     """
     annotations = _to_string_map(metadata.get("annotations"))
     return Application(
@@ -164,7 +164,7 @@ def read_application(
 
 
 def _find_creator(metadata: JsonObject, annotations: JsonObject) -> str:
-    """Return the name of the ApplicationSet or parent Application that created it, or ""."""
+    """Return the name of an Application's parent (ApplicationSet or app of apps), or ""."""
     for owner in metadata.get("ownerReferences") or ():
         if isinstance(owner, Mapping) and owner.get("kind") == APPLICATION_SET:
             return str(owner.get("name") or "")
@@ -221,7 +221,7 @@ def replace_sources(spec: Mapping[str, Any], sources: Sequence[dict[str, Any]]) 
 def _get_sync_source(hydrator: Any) -> dict[str, Any]:
     """Return the source that a hydrated Application syncs from: Argo CD's `GetSyncSource`.
 
-    Since 3.5, it may be in a different repository than the dry source.
+    Since Argo CD 3.5, it may be in a different repository than the dry source.
     """
     dry, sync = get_map(hydrator, "drySource"), get_map(hydrator, "syncSource")
     return {
@@ -275,11 +275,11 @@ def pin_git_generators(
         if not isinstance(value, Mapping):
             return value
         pinned = {key: pin(item) for key, item in value.items()}
-        if (git := pinned.get("git")) and isinstance(git, Mapping) and is_affected(git):
+        if (git := pinned.get("git")) and isinstance(git, Mapping) and follows_branch(git):
             pinned["git"] = {**git, "revision": commit}
         return pinned
 
-    def is_affected(git: Mapping[str, Any]) -> bool:
+    def follows_branch(git: Mapping[str, Any]) -> bool:
         revision = str(git.get("revision") or "HEAD")
         url = str(git.get("repoURL") or "")
         return is_same_repository(repository, url) and tracks_branch(revision, branch)

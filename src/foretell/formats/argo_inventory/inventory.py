@@ -70,7 +70,7 @@ def _build_agent(server: str, repository: str, ca_file: str) -> dict[str, Any]:
             "commit": _COMMIT_TEMPLATE,
             "branch": _BRANCH_TEMPLATE,
         },
-        # Only revisions differ, so a token that may read Applications can plan most of them.
+        # Avoid temporary Applications where possible, so a read-only token is usually enough.
         "withoutTemporary": True,
     }
     if ca_file:

@@ -75,17 +75,18 @@ class FileTree:
         read: Callable[[str], str | None],
         links: Mapping[str, str] | None = None,
     ) -> None:
-        self._sorted = sorted(files)
-        self._files = frozenset(self._sorted)
+        self._sorted_files = sorted(files)
+        self._files = frozenset(self._sorted_files)
         self._read = read
         self._links = dict(links or {})
 
     def list_files(self, folder: str) -> Sequence[str]:
         """Return the files in `folder` and its subfolders. "" is the root."""
         if not folder:
-            return self._sorted
-        first = bisect_left(self._sorted, f"{folder}/")
-        return self._sorted[first : bisect_left(self._sorted, f"{folder}0")]  # "0" follows "/"
+            return self._sorted_files
+        first = bisect_left(self._sorted_files, f"{folder}/")
+        # "0" is the next character after "/", so `folder0` sorts after every `folder/…`.
+        return self._sorted_files[first : bisect_left(self._sorted_files, f"{folder}0")]
 
     def is_file(self, path: str) -> bool:
         """Return whether this file exists."""
@@ -100,7 +101,7 @@ class FileTree:
         return self._read(path) if path in self._files else None
 
     def find_links(self, path: str) -> Iterable[str]:
-        """Yield the targets of links at, below or above `path`."""
+        """Yield the targets of symbolic links at `path`, inside it, or among its parents."""
         folder = f"{path}/" if path else ""
         for link, relative_target in self._links.items():
             target = posixpath.join(posixpath.dirname(link), relative_target)

@@ -103,11 +103,12 @@ class Differ:
                 display_documents = self._dump(decoded[0]), self._dump(decoded[1])
                 tags.append(_DECODED_TAG)
             change, is_approximate = self._make_change(pair, action, display_documents, tuple(tags))
-            if decoded:  # rules read the object as the cluster gets it
+            if decoded:  # only the diff is decoded: policy rules get the encoded `binaryData`
                 change = replace(change, before=documents[0], after=documents[1])
         return ObjectDiff(
             identity=pair.identity,
-            before="" if pair.renamed_from is not None else before,  # part of the deleted object
+            # A renamed object's old text is listed under its old name.
+            before="" if pair.renamed_from is not None else before,
             after=after,
             change=change,
             has_leak=masked.has_leak and change is not None,
@@ -144,10 +145,11 @@ class Differ:
         tags = classify_minor_changes(kind, before, after)
         if tags and NO_EFFECT_TAGS.issuperset(tags):
             return Action.NO_OP, tags
+        # These objects are recreated instead of updated, so immutable fields don't matter.
         if read_hook_phases(after) or has_generated_name(pair.identity):
             return Action.MODIFY, tags
         fields = find_immutable_changes(kind, before, after)
-        if fields:  # unless only the spelling of a quantity differs
+        if fields:  # check again, ignoring equal quantities such as `1Gi` and `1024Mi`
             fields = find_immutable_changes(
                 kind, normalize_quantities(before, kind), normalize_quantities(after, kind)
             )
@@ -160,7 +162,7 @@ class Differ:
         before, after = documents
         mask = self._secrets.mask_title
         if pair.renamed_to is not None:
-            before = ""  # the diff is part of the added object
+            before = ""  # a rename's diff is shown under the new name
         diff = diff_texts(
             before,
             after,

@@ -120,7 +120,7 @@ def _join_documents(documents: Iterable[str]) -> str:
 
 
 def deletes_from_cluster(change: ResourceChange) -> bool:
-    """Return whether the change deletes an object that no annotation keeps."""
+    """Return whether an object is deleted, and not kept as by `helm.sh/resource-policy`."""
     return change.action is Action.DELETE and KEPT_TAG not in change.tags
 
 

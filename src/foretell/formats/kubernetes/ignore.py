@@ -66,7 +66,7 @@ def _apply_rule(
 
 
 def _remove_emptied(value: KubeObject, original: KubeObject, paths: list[FieldPath]) -> KubeObject:
-    """Remove maps that are empty because of a rule, such as `annotations: {}`."""
+    """Remove maps and lists that an ignore rule has emptied, such as `annotations: {}`."""
     emptied: dict[FieldPath, Any] = {
         path: MISSING
         for path in paths

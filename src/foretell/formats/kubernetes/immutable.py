@@ -152,7 +152,7 @@ def _is_elastic_job(after: KubeObject, field: str) -> bool:
 
 
 def _find_load_balancer_changes(before: KubeObject, after: KubeObject) -> list[str]:
-    """Return the class field if it changes while the Service remains a LoadBalancer."""
+    """Return the path of `loadBalancerClass` if it changes and the type stays LoadBalancer."""
     field = "spec.loadBalancerClass"
     is_load_balancer = all(
         get_dotted(side, "spec.type") == "LoadBalancer" for side in (before, after)

@@ -29,8 +29,8 @@ def has_controller(live: KubeObject) -> bool:
 
 def records_applied_fields(live: KubeObject) -> bool:
     """Return whether `live` records which fields were applied, and which ones the server added."""
-    is_applied = LAST_APPLIED in get_map(live, "metadata", "annotations")
-    return is_applied or bool(_list_managed_fields(live)) or _is_config_map_or_secret(live)
+    has_last_applied = LAST_APPLIED in get_map(live, "metadata", "annotations")
+    return has_last_applied or bool(_list_managed_fields(live)) or _is_config_map_or_secret(live)
 
 
 def _is_config_map_or_secret(live: KubeObject) -> bool:

@@ -169,8 +169,8 @@ class _NamespaceResolver:
     def choose_namespace(self, kind: GroupKind, name: str, default: str) -> str:
         """Return the namespace of an object that doesn't set one.
 
-        A cluster-scoped object has none. If another render sets one by mistake, that one is used,
-        so that both count as the same object.
+        A cluster-scoped object has no namespace. If another render gives it a namespace by mistake,
+        that namespace is used, so that both count as the same object.
         """
         if kind not in self._cluster_scoped:
             return default
@@ -237,13 +237,13 @@ class _ManifestParser:
 
 
 def _summarize_warnings(warnings: list[str]) -> list[str]:
-    """Keep the first of many equal warnings: charts repeat a mistake in each of their objects."""
+    """Keep the first warning and count the others: a chart may repeat a mistake in each object."""
     if len(warnings) < 2:
         return warnings
     return [f"{warnings[0]} (and {len(warnings) - 1} more like it)"]
 
 
-def _flatten_lists(value: Any, depth: int, location: str) -> Iterator[_LocatedValue]:
+def _flatten_lists(value: Any, depth_left: int, location: str) -> Iterator[_LocatedValue]:
     """Yield the object, or the objects of a list."""
     if not isinstance(value, dict):
         raise InvalidRequest(
@@ -257,13 +257,13 @@ def _flatten_lists(value: Any, depth: int, location: str) -> Iterator[_LocatedVa
     if not _is_list(value, kind):
         yield value, location
         return
-    if depth == 0:
+    if depth_left == 0:
         raise InvalidRequest(f"{location} has lists nested more than {_MAX_LIST_DEPTH} levels deep")
     item_type = {"apiVersion": api_version, "kind": kind.removesuffix("List")}
     for item in value.get("items") or ():
         has_no_type = isinstance(item, dict) and "kind" not in item and kind != "List"
         yield from _flatten_lists(
-            {**item_type, **item} if has_no_type else item, depth - 1, location
+            {**item_type, **item} if has_no_type else item, depth_left - 1, location
         )
 
 
@@ -290,7 +290,7 @@ def _get_string(mapping: Mapping[str, Any], key: str, path: str, location: str) 
         return value or ""
     hint = "" if isinstance(value, list | dict) else ": put it in quotes"
     if isinstance(value, bool):
-        hint += " (without them n, no, off, y, yes and on are true or false)"
+        hint += " (YAML reads unquoted n, no, off, y, yes and on as booleans)"
     raise InvalidRequest(f"{location}: {path} is {describe_type(value)}, expected a string{hint}")
 
 
@@ -306,7 +306,7 @@ def _restore_boolean_names(document: Document, location: str, warnings: list[str
     paths = list(_find_boolean_names(document.value))
     if not paths or not document.text:
         return document.value
-    # Every scalar is text here. The document is well-formed and small: it was parsed before.
+    # CBaseLoader reads all scalars as strings. The document's syntax and size are already checked.
     source = yaml.load(document.text, Loader=yaml.CBaseLoader)
     names: dict[FieldPath, Any] = {}
     for path in paths:

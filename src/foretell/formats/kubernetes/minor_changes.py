@@ -61,12 +61,12 @@ def classify_minor_changes(kind: GroupKind, before: KubeObject, after: KubeObjec
 
     if not is_equal_ignoring(normalizers):
         return []
-    needed = list(normalizers)
+    needed_tags = list(normalizers)
     for tag in _LEAST_SPECIFIC_FIRST:
-        without_tag = [other for other in needed if other != tag]
+        without_tag = [other for other in needed_tags if other != tag]
         if is_equal_ignoring(without_tag):
-            needed = without_tag
-    return needed
+            needed_tags = without_tag
+    return needed_tags
 
 
 def _remove_status(value: KubeObject, kind: GroupKind) -> KubeObject:

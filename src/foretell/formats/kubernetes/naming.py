@@ -40,7 +40,7 @@ def unify_identities(sides: Sequence[SideRenders]) -> list[list[Render]]:
 
 
 def has_random_name(identity: Identity) -> bool:
-    """Return whether the chart generates the object's name."""
+    """Return whether the object's name has a part that differs on each render."""
     return RANDOM.removesuffix(">") in identity.name  # also `<random 2>`
 
 
@@ -106,9 +106,9 @@ def _find_random_patterns(first: Render, second: Render) -> Iterator[tuple[Hasha
     old = _group_by_scope(first, exclude=second.identities)
     new = _group_by_scope(second, exclude=first.identities)
     for scope in old.keys() & new.keys():
-        old_signatures = dict(enumerate(map(_extract_content, old[scope])))
-        new_signatures = dict(enumerate(map(_extract_content, new[scope])))
-        for old_index, new_index in _match_by_content(old_signatures, new_signatures).items():
+        old_contents = dict(enumerate(map(_extract_content, old[scope])))
+        new_contents = dict(enumerate(map(_extract_content, new[scope])))
+        for old_index, new_index in _match_by_content(old_contents, new_contents).items():
             names = old[scope][old_index].identity.name, new[scope][new_index].identity.name
             if pattern := _make_name_pattern(*names):
                 yield scope, pattern
@@ -123,7 +123,7 @@ def _group_by_scope(render: Render, exclude: Set[Identity]) -> dict[Hashable, li
 
 
 def _make_name_pattern(first: str, second: str) -> str:
-    """Return a regex for both names that captures the parts that differ.
+    """Return a regex that matches both names and captures the parts that differ.
 
     Return "" if the names have different separators.
     """
@@ -135,7 +135,7 @@ def _make_name_pattern(first: str, second: str) -> str:
 
 def _make_part_pattern(first: str, second: str) -> str:
     """Return a regular expression for one part of a name, given its text in two renders."""
-    # A date next to a random part, such as the time, varies too, even if both renders agree.
+    # A date is equal in two renders on the same day, but still counts as a varying part.
     if first == second and not _DATE.fullmatch(first):
         return re.escape(first)
     if first.isdigit() and second.isdigit():
@@ -149,8 +149,10 @@ def _replace_random_parts(
     stable_identities: Set[Identity],
 ) -> list[Render]:
     """Put `<random>` in the object names that match a pattern, except for `stable_identities`."""
-    first, *reruns = renders
-    in_both_renders = first.identities & reruns[0].identities if reruns else frozenset()
+    first, *second_renders = renders
+    in_both_renders = (
+        first.identities & second_renders[0].identities if second_renders else frozenset()
+    )
 
     def make_identity(manifest: Manifest) -> Identity:
         identity = manifest.identity

@@ -162,7 +162,7 @@ def _match_by_key(
     new: dict[Identity, Lines],
     key: Callable[[Identity, Lines], Hashable],
 ) -> dict[Identity, Identity]:
-    """Match the objects with the same key, in the order of their names. None matches nothing."""
+    """Match objects for which `key` returns the same value, except None, in order of name."""
     candidates: dict[Hashable, list[Identity]] = defaultdict(list)
     for identity, lines in reversed(new.items()):
         candidates[key(identity, lines)].append(identity)
@@ -176,7 +176,7 @@ def _match_by_key(
 
 def _strip_version_suffix(name: str) -> str | None:
     """Return the name without the hash or version at its end, or None if it has neither."""
-    if suffix := KUSTOMIZE_HASH.search(name):  # it may have no digit
+    if suffix := KUSTOMIZE_HASH.search(name):  # unlike other suffixes, it may have no digit
         return name[: suffix.start()]
     match = _VERSIONED_NAME.fullmatch(name) if len(name) <= _MAX_NAME_LENGTH else None
     if match is None or not any(map(str.isdigit, name[match.end(1) :])):

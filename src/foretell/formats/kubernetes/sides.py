@@ -29,7 +29,7 @@ from foretell.formats.secrets.sensitivity import is_secret_manifest
 Objects = dict[Identity, dict[str, Any]]
 
 UNSTABLE_TAG = "non-deterministic"
-_RANDOM_VALUE = "<differs on each render>"
+_RANDOM_PLACEHOLDER = "<differs on each render>"
 _WORD = re.compile(r"[^\s,;&\"']+")
 _MAYBE_RANDOM = re.compile(
     r"[0-9TZ:./+-]+|(?:Mon|Tue|Wed|Thu|Fri|Sat|Sun|Jan|Feb|Mar|Apr|May|Jun|Jul|Aug|Sep|Oct|Nov|Dec)"
@@ -37,8 +37,8 @@ _MAYBE_RANDOM = re.compile(
 )
 """Words that may be part of a timestamp, or equal by chance."""
 _PEM_BLOCK = re.compile(r"-----BEGIN [^-]+-----[^-]+-----END [^-]+-----")
-_SENTINEL = "\0"
-_ADJACENT_SENTINELS = re.compile(r"(?<![,;&\"'])[,;&\"']*\0(?:[\s,;&\"']*\0)*[,;&\"']*")
+_RANDOM_MARKER = "\0"
+_ADJACENT_RANDOM_MARKERS = re.compile(r"(?<![,;&\"'])[,;&\"']*\0(?:[\s,;&\"']*\0)*[,;&\"']*")
 """A random text may also begin and end with a separator."""
 _NAME_PATH = ("metadata", "name")
 _WITH_POD_TEMPLATE: frozenset[GroupKind] = frozenset(
@@ -143,7 +143,7 @@ def _find_overridden_changes(
 
 
 def _warn_about_removed_fields(live: Objects, desired: Objects) -> Iterator[str]:
-    """Warn about live objects in which removed fields look the same as server defaults."""
+    """Warn if fields removed from a manifest can't be told from the live object's defaults."""
     untracked = [
         identity
         for identity in sorted(live.keys() & desired)
@@ -260,7 +260,7 @@ def _merge_random_keys(value: dict[str, Any], paths: Iterable[FieldPath]) -> dic
             keys_by_parent[path[:-1]].add(path[-1])
     for parent, random_keys in keys_by_parent.items():
         stable = {k: item for k, item in get_at(value, parent).items() if k not in random_keys}
-        value = replace_at(value, {parent: stable | {RANDOM: _RANDOM_VALUE}})
+        value = replace_at(value, {parent: stable | {RANDOM: _RANDOM_PLACEHOLDER}})
     return value
 
 
@@ -273,7 +273,7 @@ def _replace_random_value(
     """
     text = get_at(value, path)
     if not isinstance(text, str):
-        return _RANDOM_VALUE
+        return _RANDOM_PLACEHOLDER
     if is_secret_manifest(value):
         return _replace_random_words_in_base64(text, others)
     return _replace_random_words(text, others, secrets)
@@ -284,9 +284,9 @@ def _replace_random_words_in_base64(text: str, others: Sequence[Any]) -> str:
     try:
         decoded, *others = (b64decode(item).decode() for item in (text, *others))
     except (TypeError, ValueError):
-        return _RANDOM_VALUE
+        return _RANDOM_PLACEHOLDER
     replaced = _replace_random_words(decoded, others)
-    is_random = replaced == _RANDOM_VALUE
+    is_random = replaced == _RANDOM_PLACEHOLDER
     return replaced if is_random else b64encode(replaced.encode()).decode()
 
 
@@ -297,23 +297,27 @@ def _replace_random_words(text: str, others: Sequence[Any], secrets: Secrets | N
     on an affected line are replaced too: they may be part of a timestamp.
     """
     for start, end in reversed(secrets.find_spans(text) if secrets else []):
-        text = text[:start] + _SENTINEL + text[end:]
+        text = text[:start] + _RANDOM_MARKER + text[end:]
     other_strings = [other for other in others if isinstance(other, str)]
     if not other_strings:
-        return _RANDOM_VALUE
+        return _RANDOM_PLACEHOLDER
     # Some lines of two random certificates may be equal.
     text = _PEM_BLOCK.sub(
-        lambda block: block[0] if all(block[0] in other for other in other_strings) else _SENTINEL,
+        lambda block: (
+            block[0] if all(block[0] in other for other in other_strings) else _RANDOM_MARKER
+        ),
         text,
     )
     stable_words = set.intersection(*(set(_WORD.findall(other)) for other in other_strings))
 
     def replace_if_random(match: re.Match[str]) -> str:
         word = match[0]
-        return word if word in stable_words and not _MAYBE_RANDOM.fullmatch(word) else _SENTINEL
+        return (
+            word if word in stable_words and not _MAYBE_RANDOM.fullmatch(word) else _RANDOM_MARKER
+        )
 
     lines = text.split("\n")
     for index, line in enumerate(lines):
         if not stable_words.issuperset(_WORD.findall(line)):
             lines[index] = _WORD.sub(replace_if_random, line)
-    return _ADJACENT_SENTINELS.sub(_RANDOM_VALUE, "\n".join(lines)).strip()
+    return _ADJACENT_RANDOM_MARKERS.sub(_RANDOM_PLACEHOLDER, "\n".join(lines)).strip()

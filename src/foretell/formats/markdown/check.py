@@ -140,7 +140,7 @@ def make_plan_check(report: PlanReport, limit: int = CHECK_LIMIT) -> Check:
 def _format_plan_title(
     targets: Sequence[TargetRollup], summary: Summary, conclusion: Conclusion | None
 ) -> str:
-    """Return the summary line, or `No changes` if there is nothing else to say."""
+    """Return the summary line, or `No changes` if nothing changes, is denied or is suppressed."""
     if conclusion is Conclusion.SUCCESS and not (summary.violations or summary.suppressed):
         return describe_changes(targets[0])
     return format_summary_line(targets, summary)
@@ -157,7 +157,7 @@ def _format_target_title(rollup: TargetRollup, summary: Summary) -> str:
 
 
 def truncate_with_hash(text: str, limit: int) -> str:
-    """Return `text` on one line. A longer one is cut and ends with a hash, so it stays unique."""
+    """Return `text` on one line. If it exceeds `limit`, cut it and add a hash for uniqueness."""
     one_line = " ".join(text.split()) if len(text) <= limit else text
     if len(one_line) <= limit and to_single_line(one_line) == one_line:
         return one_line
@@ -198,7 +198,7 @@ def _format_summary(
     line = format_summary_line(targets, summarize(targets)) if report.summary else "computing"
     highlights = format_highlights(edits, limit // 8)
     paragraphs = [title, f"**Summary:** {line}", *filter(None, [highlights, *extra_paragraphs])]
-    remaining = limit - len("\n\n".join(paragraphs)) - 2
+    remaining = limit - len("\n\n".join(paragraphs)) - len("\n\n")
     return truncate_lines(
         "\n\n".join([*paragraphs, *format_finding_lists(collect_findings(targets), remaining)]),
         limit,
@@ -231,7 +231,7 @@ def _remove_common_changes(agent: AgentRollup, edit: Edit) -> AgentRollup:
     """Return the agent's results without the changes that most other targets get too."""
     changes_by_id = {id(variant): shared for shared in edit.specific for variant in shared.variants}
 
-    def subtract(result: ResultState) -> ResultState:
+    def keep_specific_changes(result: ResultState) -> ResultState:
         changes = tuple(
             shared.difference if shared.baseline else change
             for change in result.resources
@@ -243,7 +243,8 @@ def _remove_common_changes(agent: AgentRollup, edit: Edit) -> AgentRollup:
         return replace(result, resources=changes, diff=diff)
 
     results = (
-        subtract(item) if _has_object_diffs(item) else item for item in agent.invocation.results
+        keep_specific_changes(item) if _has_object_diffs(item) else item
+        for item in agent.invocation.results
     )
     return replace(agent, invocation=replace(agent.invocation, results=tuple(results)))
 
@@ -255,7 +256,7 @@ def _make_agent_key(agent: AgentRollup) -> tuple[object, ...]:
 def _format_sections(sections: Sequence["_AgentSection"], limit: int) -> str:
     """Return the sections that fit in `limit` characters, and a count of the omitted ones."""
     longest_note = f"*{len(sections):,} sections left out to fit.*"
-    budget = limit - len(longest_note) - 2
+    budget = limit - len(longest_note) - len("\n\n")
     parts = list(
         render_within_budget(sections, budget, _AgentSection.measure, _AgentSection.render)
     )
@@ -317,7 +318,7 @@ class _AgentSection:
 def _take_fitting(parts: Sequence[str], budget: int) -> Iterator[str]:
     """Yield the first paragraphs that fit in `budget` characters, including empty lines."""
     for part in parts:
-        budget -= len(part) + 2
+        budget -= len(part) + len("\n\n")
         if budget < 0:
             return
         yield part
@@ -340,7 +341,7 @@ def _measure_result(result: ResultState) -> int:
 def _format_result(result: ResultState, budget: int) -> str:
     """Return a result's heading and diff in `budget` characters, or "" if they don't fit."""
     heading = _format_result_heading(result)
-    remaining = budget - len(heading) - 2
+    remaining = budget - len(heading) - len("\n\n")
     diff = _join_object_diffs(result, remaining)
     body = format_truncated_diff(diff, remaining) if diff else _explain_missing_diff(result)
     return f"{heading}\n\n{body}" if body and len(body) <= remaining else ""
@@ -392,7 +393,7 @@ def _explain_missing_diff(result: ResultState) -> str:
 
 
 def make_annotations(targets: Sequence[TargetRollup]) -> tuple[Annotation, ...]:
-    """Return an annotation for each denial with a file, and for each changed object with one.
+    """Return a GitHub annotation for each denial and changed object whose file is known.
 
     The message names the targets.
     """

@@ -75,13 +75,17 @@ def format_comment(
     edits = group_edits(report.targets)
     if highlights := format_highlights(edits, remaining // 4):
         opening.append(highlights)
-        remaining -= len(highlights) + 2
+        remaining -= len(highlights) + len("\n\n")
     findings = list(format_finding_lists(sections, remaining // 2))
-    remaining -= sum(len(text) + 2 for text in findings)
+    remaining -= sum(len(text) + len("\n\n") for text in findings)
     diffs = [_make_collapsible(group) for group in group_diffs(edits)]
     # If the table must be truncated anyway, leave room for the most important diffs.
     reserved = min(sum(diff.measure() for diff in diffs[:RESERVED_DIFF_COUNT]), remaining // 4)
-    table = format_target_table(report.targets, edits, remaining - 2, reserved) if edits else ""
+    table = (
+        format_target_table(report.targets, edits, remaining - len("\n\n"), reserved)
+        if edits
+        else ""
+    )
     overview = "\n\n".join(part for part in [*opening, table, *closing, *findings] if part)
     return append_diffs_within_limit(overview, diffs, limit, footer)
 
@@ -183,19 +187,19 @@ def _format_alert_lines(
     targets: Sequence[TargetRollup], sections: Sequence[Section]
 ) -> Iterator[str]:
     """Yield a line each for blocking violations, errors and destructive changes."""
-    blocked, failed, errored = [], [], []  # a target's name for each occurrence
+    violations, rule_errors, target_errors = [], [], []  # one target name per occurrence
     for rollup in targets:
         name = format_target_name(rollup)
         for verdict in rollup.verdicts:
             if verdict.status is VerdictStatus.ERRORED:
-                failed.append(name)
+                rule_errors.append(name)
             elif verdict.blocks:
-                blocked += [name] * count_denials(verdict)
+                violations += [name] * count_denials(verdict)
         if rollup.status is Status.ERRORED and rollup.settled:
-            errored.append(name)
-    yield from _format_alert_line(len(blocked), "blocking violation", "", blocked)
-    yield from _format_alert_line(len(failed), "rule", " errored", failed)
-    yield from _format_alert_line(len(errored), "target", " errored", errored)
+            target_errors.append(name)
+    yield from _format_alert_line(len(violations), "blocking violation", "", violations)
+    yield from _format_alert_line(len(rule_errors), "rule", " errored", rule_errors)
+    yield from _format_alert_line(len(target_errors), "target", " errored", target_errors)
     for section in sections:
         if suffix := _ALERT_SUFFIXES.get(section.title):
             target_names = (name for names in section.findings.values() for name in names)

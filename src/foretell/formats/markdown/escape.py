@@ -60,7 +60,7 @@ def _escape_match(match: re.Match[str]) -> str:
 def escape_html(text: str) -> str:
     """Return `text` escaped for HTML within Markdown, where a backslash would be visible."""
     safe = to_single_line(text).replace("&", "&amp;").replace("<", "&lt;").replace(">", "&gt;")
-    return _AUTOLINK.sub("\\1\u200b", safe)
+    return _AUTOLINK.sub("\\1\u200b", safe)  # a zero-width space prevents automatic links
 
 
 def to_single_line(text: str) -> str:

@@ -65,7 +65,7 @@ def _format_part(part: CellPart) -> str:
             text = format_code(part.text)
         case Style.ALERT:
             text = f"**{part.text}**"
-        case Style.SAFE:
+        case Style.VERBATIM:
             text = part.text
         case Style.TEXT:
             text = escape_inline(part.text) or "—"

@@ -60,7 +60,7 @@ def format_collapsible(section: CollapsibleDiff, omitted_lines: int = 0) -> str:
     if omitted_lines:
         diff += f"\n\n*… {format_count(omitted_lines, 'more line')}*"
     note_lines = [section.note, ""] if section.note else []
-    # Up to the empty line this is HTML, where a backslash would be visible.
+    # The title is inside an HTML block, where Markdown's backslash escapes don't work.
     opening = ["<details>", f"<summary>{escape_html(section.title)}</summary>", ""]
     return "\n".join([*opening, *note_lines, diff, "", "</details>"])
 

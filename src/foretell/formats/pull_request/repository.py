@@ -75,7 +75,7 @@ def parse_repository_url(url: str) -> Repository | None:
 def refers_to(config: Any, repository: Repository) -> bool:
     """Return whether a config refers to the repository.
 
-    A reference is `owner` and `repo` in one map, a URL under one of the usual keys, or the
+    A reference is `owner` and `repo` in one map, a URL under one of `_URL_KEYS`, or the
     `repoURL` in the text of an Application. Templates must be rendered first: see
     `find_url_templates`.
     """
@@ -121,7 +121,11 @@ def _find_templates(mapping: Mapping[str, Any]) -> Iterator[dict[str, str]]:
 
 
 def _find_templates_in_text(key: str, text: str) -> Iterator[dict[str, str]]:
-    """Yield {key: template} for a whole URL or Application, or for each `repoURL` line."""
+    """Yield {key: template} for each part of `text` that could render to a repository URL.
+
+    That is the whole text if it's the value of a URL key, or a `template` with only one expression.
+    Otherwise, it's each `repoURL` line with an expression.
+    """
     if key.lower() in _URL_KEYS or (key == "template" and _ONE_EXPRESSION.fullmatch(text)):
         yield {key: text}
         return

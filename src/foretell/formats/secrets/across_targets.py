@@ -127,7 +127,7 @@ class _NumberedMasks:
         self, spans: dict[str, list[Span]], object_names: str, existing_masks: set[str]
     ) -> None:
         self._spans_by_line = spans
-        # A result that a retry reuses has masks already. Repeating one could hide a change.
+        # A retry reuses masked results. Giving their numbers to other secrets could hide a change.
         all_masks = (f"(sensitive value {number})" for number in count(1))
         unused_masks = (mask for mask in all_masks if mask not in existing_masks)
         self._mask_by_secret: dict[str, str] = defaultdict(lambda: next(unused_masks))

@@ -46,7 +46,7 @@ def _annotate_list(
     masked_before: list[Any],
     masked_after: list[Any],
 ) -> list[Any]:
-    if masked_before == masked_after:  # secrets may have changed places
+    if masked_before == masked_after:  # compare by position, to detect reordered secrets
         return list(
             map(partial(annotate_changes, secrets), before, after, masked_before, masked_after)
         )
@@ -103,12 +103,15 @@ def _describe_change(before: Any, after: Any) -> str:
 def _annotate_lines(
     before: Sequence[tuple[str, str]], after: Sequence[tuple[str, str]]
 ) -> Iterator[str]:
-    """Yield the masked lines of the new side. A note says where only the secret differs."""
+    """Yield the masked new lines, with a note on each line in which only a secret changed.
+
+    Both arguments have (original, masked) for each line.
+    """
     old = set(before)
     old_masked = {masked for _, masked in before}
     looks_equal = [masked for _, masked in before] == [masked for _, masked in after]
     for index, (line, masked) in enumerate(after):
-        if looks_equal:  # secrets may have changed places
+        if looks_equal:  # compare by position, to detect reordered secrets
             is_changed = line != before[index][0]
         else:
             is_changed = line != masked and masked in old_masked and (line, masked) not in old

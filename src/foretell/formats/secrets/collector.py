@@ -10,10 +10,10 @@ from foretell.formats.encoded_text import decode_text, find_base64_blocks
 from foretell.formats.exact_json import parse_json_container
 from foretell.formats.secrets import readable
 from foretell.formats.secrets.documents import parse_fields
-from foretell.formats.secrets.names import SecretNames, is_descriptive
+from foretell.formats.secrets.names import SecretNames, is_non_secret_key
 from foretell.formats.secrets.randomness import find_random_words, find_tokens
 from foretell.formats.secrets.scanner import scan_string
-from foretell.formats.secrets.sensitivity import SECRET_FIELDS
+from foretell.formats.secrets.sensitivity import INSIDE_SECRET
 from foretell.formats.secrets.walker import Walker, list_descendants
 
 _USER_KEYS: Final = ("user", "username", "user_name", "login")
@@ -53,29 +53,29 @@ class Collector(Walker):
         self.object_names.update(names)
         self._name_parts = None
 
-    def visit_marked(self, value: Any, key: str) -> Any:
-        self.walk(value)  # rules 2 and 3 apply inside a marked value too
+    def visit_sensitive(self, value: Any, key: str) -> Any:
+        self.walk(value)  # also find the parts that are secret by their name or format
         if isinstance(value, dict | list):
-            self._collect_marked_fields(value, key)
+            self._collect_sensitive_fields(value, key)
         elif value is not None:
             text = self._decode(value)
             is_user_name = key.lower().endswith(_USER_KEYS) and self._is_name_field(key, text)
             if not is_user_name:
-                self._collect_marked(text, key)
+                self._collect_sensitive(text, key)
         elif find_random_words(key):
             self._add(key)  # YAML reads `stringData: {TOKEN}` as a key without a value
         return value
 
-    def visit_secret_field(self, value: Any, key: str) -> Any:
+    def visit_field_of_secret(self, value: Any, key: str) -> Any:
         self.walk(value)
         text = self._decode(value)
         if self.names.is_secret(key):
-            self._collect_marked(text, key)
+            self._collect_sensitive(text, key)
         elif not (self._is_name_field(key, text) or readable.is_account_or_host_field(key, text)):
             self._collect_value(text, key, has_secret_name=False)
         return value
 
-    def visit_named(self, value: Any, key: str) -> Any:
+    def visit_secret_by_name(self, value: Any, key: str) -> Any:
         self.walk(value)
         self._collect_value(self._decode(value), key, has_secret_name=True)
         return value
@@ -89,7 +89,7 @@ class Collector(Walker):
         elif (encoded := decode_text(text)) is not None:
             self.visit_string(encoded.text)
             basic_auth = _USER_AND_PASSWORD.fullmatch(encoded.text)
-            if basic_auth and not readable.is_identifier(encoded.text):
+            if basic_auth and not readable.is_public_identifier(encoded.text):
                 self._add(basic_auth[1])
         else:
             for _, decoded in find_base64_blocks(text, gunzip=False):
@@ -101,7 +101,8 @@ class Collector(Walker):
     def _decode(self, value: Any) -> str:
         """Return a secret string or integer as plain text, or "" for any other value.
 
-        If base64 decodes to a common value, add the encoded form, which can still be searched for.
+        If base64 decodes to a value that is too common to search for, such as `admin`, the encoded
+        form is added to the secrets.
         """
         text = str(value) if type(value) in (str, int) else ""
         if (encoded := decode_text(text)) is None or self._is_object_name(text):
@@ -110,38 +111,41 @@ class Collector(Walker):
             self._add(text)
         return encoded.text.strip()
 
-    def _collect_marked_fields(self, parent: Any, parent_key: str) -> None:
-        """Add the keys and values in a marked object or list, except for attributes and names."""
+    def _collect_sensitive_fields(self, parent: Any, parent_key: str) -> None:
+        """Add the keys and values of a sensitive object or list to the secrets.
+
+        Skips ordinary field names, and values that only name something, such as a user.
+        """
         for key, value in list_descendants(parent, parent_key):
-            is_attribute = key.isidentifier() and not find_random_words(key)
-            if key != parent_key and not is_attribute and not self._is_public(key):
+            is_field_name = key.isidentifier() and not find_random_words(key)
+            if key != parent_key and not is_field_name and not self._is_public(key):
                 self._add(key)
             if not self._is_name_field(key, text := self._decode(value)):
-                self._collect_marked(text, key)
+                self._collect_sensitive(text, key)
 
-    def _collect_marked(self, text: str, key: str) -> None:
+    def _collect_sensitive(self, text: str, key: str) -> None:
         subdomain = _SUBDOMAIN.match(text)  # the URL of a webhook can have its token there
         if readable.is_ambiguous_reference(text) or (subdomain and find_tokens(subdomain[1])):
             self.secrets.add(text)
         self._collect_value(text, key, has_secret_name=self.names.is_secret(key))
 
     def _collect_value(self, text: str, key: str, *, has_secret_name: bool) -> None:
-        """Add a secret value, or its secret fields if it's a document."""
+        """Add a value to the secrets. If it's JSON, YAML, a URL or the like, search its fields."""
         if (text, key, has_secret_name) in self._seen_values:
             return
         self._seen_values.add((text, key, has_secret_name))
-        # A long word or number that only inherits the name of its parent is probably a setting.
-        has_own_name = has_secret_name and (key == "value" or self.names.is_secret(key))
-        if readable.is_common_value(text, has_secret_name=has_own_name):
+        # A long word or number is probably no secret if only its parent's name indicates one.
+        has_own_secret_name = has_secret_name and (key == "value" or self.names.is_secret(key))
+        if readable.is_common_value(text, has_secret_name=has_own_secret_name):
             return
         if self._depth < _MAX_NESTED_DOCUMENTS and (fields := parse_fields(text)) is not None:
             self._depth += 1
-            self.walk(fields, SECRET_FIELDS, key)
+            self.walk(fields, INSIDE_SECRET, key)
             self._depth -= 1
             if has_secret_name or _is_single_value(text):
                 self._add(text)
         elif has_secret_name or not self._is_public(text):
-            self._add_with_tokens(text, has_secret_name=has_own_name)
+            self._add_with_tokens(text, has_secret_name=has_own_secret_name)
             for part in _list_secret_parts(text):
                 if not self._is_public(part):
                     self._add(part)
@@ -183,22 +187,24 @@ class Collector(Walker):
 
     def _is_name_field(self, key: str, text: str) -> bool:
         """Return whether a field of a secret only contains a name, such as that of a user."""
-        if self.names.is_secret(key) or not is_descriptive(key):
+        if self.names.is_secret(key) or not is_non_secret_key(key):
             return False
         return text in self.object_names or readable.is_name_field(key, text)
 
     def _is_public(self, text: str) -> bool:
         """Return whether the text is a well-known identifier, or part of an object's name."""
-        if readable.is_identifier(text):
+        if readable.is_public_identifier(text):
             return True
         if not readable.may_name_object(text):
             return False
         if self._name_parts is None:
-            self._name_parts = {part for name in self.object_names for part in _list_parts(name)}
+            self._name_parts = {
+                part for name in self.object_names for part in _list_name_parts(name)
+            }
         return text in self._name_parts
 
 
-def _list_parts(name: str) -> Iterator[str]:
+def _list_name_parts(name: str) -> Iterator[str]:
     """Yield each sequence of words in a name: `a`, `a-b` and `b` for `a-b`."""
     pieces = _NAME_SEPARATOR.split(name, _MAX_NAME_SPLITS)  # words and separators alternate
     for start in range(0, len(pieces), 2):
@@ -206,14 +212,14 @@ def _list_parts(name: str) -> Iterator[str]:
 
 
 def _list_secret_parts(text: str) -> Iterator[str]:
-    """Yield the passwords and tokens in a secret that has no fields."""
+    """Yield the passwords and tokens in a secret that can't be parsed into fields."""
     yield from _PREFIXED_SECRET.findall(text)
     if "\n" in text and "-----BEGIN" not in text:
         for word in text.split():
-            if "://" not in word and not readable.is_identifier(word):
+            if "://" not in word and not readable.is_public_identifier(word):
                 yield from find_tokens(word)
 
 
 def _is_single_value(text: str) -> bool:
-    """Return whether the text is neither a file nor a URL, whose parts may be harmless."""
+    """Return False for multiline text and URLs, which can have parts that are not secret."""
     return "\n" not in text and "://" not in text

@@ -1,4 +1,4 @@
-"""Rule 3: find tokens, private keys, and credentials in URLs and headers by their format."""
+"""Find tokens, private keys, and credentials in URLs and headers by their format."""
 
 import re
 from collections.abc import Iterator
@@ -55,13 +55,13 @@ def find_credentials(text: str, names: SecretNames) -> Iterator[Span]:
                 yield match.span(2)
     lowered = text.lower()
     if (":" in text or "=" in text) and any(map(lowered.__contains__, _HEADER_HINTS)):
-        yield from _find_headers(text)
+        yield from _find_header_credentials(text)
     if "bearer" in lowered or "basic" in lowered or "negotiate" in lowered:
         yield from (match.span(1) for match in _AUTH_SCHEME.finditer(text))
     yield from _find_tokens(text)
 
 
-def _find_headers(text: str) -> Iterator[Span]:
+def _find_header_credentials(text: str) -> Iterator[Span]:
     for match in _HEADER.finditer(text):
         if not is_reference(match[1].split()[-1]):  # `Authorization: Bearer $TOKEN`
             yield match.span(1)

@@ -20,7 +20,7 @@ _YAML_KEY = re.compile(r"""^[ \t-]*+["']?[\w./-]++["']?:(?:[ \t]|$)""", re.MULTI
 
 
 def parse_fields(text: str) -> Any:
-    """Return the fields as an object or list, or None if the text has none."""
+    """Parse JSON, YAML, a URL or `key=value` settings into an object or list, or return None."""
     if (value := parse_json_container(text)) is not None:
         return value
     if (encoded := decode_text(text)) is not None:
@@ -39,6 +39,7 @@ def _parse_url(text: str) -> Any:
         host, user, password = url.hostname, url.username, url.password
     except ValueError:
         return None
+    # A user without a password may be a token, as in `https://TOKEN@host`.
     login = {"password": password, "user": user} if password else {"password": user}
     return {
         **{key: unquote(value) for key, value in login.items() if value},

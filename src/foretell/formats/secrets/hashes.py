@@ -6,7 +6,7 @@ from hashlib import blake2s
 from typing import Final
 
 from foretell.formats.secrets.readable import MIN_SECRET_LENGTH
-from foretell.formats.secrets.search import Span, list_line_forms
+from foretell.formats.secrets.search import Span, list_single_line_forms
 
 _PREFIX_HASH_BYTES: Final = 3
 _HASH_BYTES: Final = 13
@@ -22,7 +22,7 @@ _MAX_HASHED_PER_CHARACTER: Final = 2_000
 def hash_secrets(secrets: Iterable[str], hash_key: bytes) -> bytes:
     """Return the hashes of the secrets, sorted and packed. `hash_key` has 32 bytes."""
     hasher = blake2s(key=hash_key, digest_size=_HASH_BYTES)
-    forms = {form for secret in secrets for form in list_line_forms(secret)}
+    forms = {form for secret in secrets for form in list_single_line_forms(secret)}
     hashes = (
         _PACKED_ENTRY.pack(_hash(hasher, form[:MIN_SECRET_LENGTH]), len(form), _hash(hasher, form))
         for form in forms
@@ -45,11 +45,14 @@ class SecretHashes:
                     self._lengths_by_prefix[prefix_hash] = tuple(sorted((*lengths, length)))
 
     def has_secrets_not_in(self, packed: bytes) -> bool:
-        """Return whether the union has more secrets than `packed`, which is one of its subsets."""
+        """Return whether this set has hashes that `packed` lacks. `packed` must be a subset."""
         return len(self._hashes) > len(packed) // _PACKED_ENTRY.size
 
     def find_spans(self, line: str) -> Iterator[Span]:
-        """Yield where secrets are, or the whole line if that takes too long. Spans may overlap."""
+        """Yield the spans of secrets, which may overlap.
+
+        If the search takes too long, the whole line counts as secret.
+        """
         hasher, budget = self._hasher, _MAX_HASHED_PER_CHARACTER * len(line)
         for start in range(len(line) - MIN_SECRET_LENGTH + 1):
             prefix = line[start : start + MIN_SECRET_LENGTH]

@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from foretell.domain.errors import InvalidRequest
 from foretell.formats.encoded_text import decode_text, find_base64_blocks, gunzip_text
-from foretell.formats.exact_json import dumps, format_number, parse_json_container
+from foretell.formats.exact_json import dumps, format_json_literal, parse_json_container
 from foretell.formats.secrets.collector import Collector
 from foretell.formats.secrets.credentials import find_credentials
 from foretell.formats.secrets.names import DEFAULT_NAMES, SecretNames
@@ -69,13 +69,13 @@ class Secrets:
     def mask_text(self, text: str) -> str:
         """Return a message with `***` in place of known secrets, tokens and passwords in URLs.
 
-        A secret name alone doesn't mask a value here: `token: expected a string` has no secret.
+        Values aren't masked by their key here, because `token: expected a string` has no secret.
         """
         copies = self._get_masker().find_copies(text)
         return _mask_spans(text, [*copies, *find_credentials(text, self._names)])
 
     def mask_title(self, text: str) -> str:
-        """Return a text that names objects, with `***` only for secrets that look random."""
+        """Mask the secrets in an object's title or a warning, unless they look like a name."""
         return self._get_masker().mask_title(text)
 
     def find_spans(self, text: str) -> list[Span]:
@@ -100,10 +100,10 @@ class _Masker(Walker):
         self._string_cache: dict[str, str] = {}
         self._keys_cache: dict[tuple[str, ...], tuple[str, ...]] = {}
 
-    def visit_marked(self, value: Any, key: str) -> Any:
+    def visit_sensitive(self, value: Any, key: str) -> Any:
         return None if value is None else MASKED_VALUE
 
-    visit_named = visit_secret_field = visit_marked
+    visit_secret_by_name = visit_field_of_secret = visit_sensitive
 
     def visit_string(self, text: str, key: str) -> str:
         if key in LAST_APPLIED_ANNOTATIONS and not _is_json_manifest(text):
@@ -112,20 +112,20 @@ class _Masker(Walker):
         if (
             masked is not text
             and is_object_type_field(key, text)
-            and not self._has_own_secret(text)
+            and not self._has_recognizable_secret(text)
         ):
             return text
         return masked
 
     def visit_number(self, number: Any) -> Any:
         is_copy = type(number) is int and str(number) in self._collector.secrets
-        if is_copy or (self._patterns and self._matches_pattern(format_number(number))):
+        if is_copy or (self._patterns and self._matches_pattern(format_json_literal(number))):
             return MASKED_VALUE
         return number
 
     def visit_address(self, address: str) -> str:
         masked = self._mask_string(address)
-        if masked is address or self._has_own_secret(address):
+        if masked is address or self._has_recognizable_secret(address):
             return masked
         return "".join(
             _mask_spans(part, self.find_spans(part))
@@ -189,13 +189,16 @@ class _Masker(Walker):
         return MASKED_VALUE if masked == MASK else masked
 
     def _is_readable_object_name(self, text: str) -> bool:
-        """Return whether the text names an object, and only name-like parts of it are secret."""
+        """Return whether the text is an object's name that stays readable despite matching secrets.
+
+        That requires that it isn't a secret itself, and that each match looks like part of a name.
+        """
         if not text.islower() or text not in self._collector.object_names:
             return False
-        is_secret = text in self._collector.secrets or self._has_own_secret(text)
+        is_secret = text in self._collector.secrets or self._has_recognizable_secret(text)
         return may_name_object(text) and not is_secret and self.mask_title(text) == text
 
-    def _has_own_secret(self, text: str) -> bool:
+    def _has_recognizable_secret(self, text: str) -> bool:
         """Return whether the text would be masked even if no secrets had been collected."""
         return self._matches_pattern(text) or bool(self._scan(text))
 

@@ -1,4 +1,4 @@
-"""Rule 2: decide by its name whether a value is secret.
+"""Decide by its name whether a value is secret.
 
 Names are compared in snake case, so `db_password`, `DB-PASSWORD` and `dbPassword` are the same.
 """
@@ -53,7 +53,7 @@ _SECRET_NAMES: Final = {
 _SECRET_VARIABLE_SUFFIXES: Final = ("key", "auth", "authorization", "private")
 """Last words that are secret only in a variable or header, such as `STRIPE_KEY`."""
 
-_DESCRIPTIVE_WORDS: Final = """
+_NON_SECRET_WORDS: Final = """
     name names ref refs from reference references arn arns path paths file files dir url uri issuer
     length size count age ttl expiry expires expiration validity lifetime lifespan duration interval
     period time at days hours minutes minute seconds rotation uses usage use
@@ -67,7 +67,7 @@ _DESCRIPTIVE_WORDS: Final = """
     identifier server cluster bucket queue topic catalog sslmode email owner namespaces
     image repository tag resources selector tolerations affinity
 """
-_DESCRIPTIVE_SUFFIXES: Final = frozenset(_DESCRIPTIVE_WORDS.split())
+_NON_SECRET_SUFFIXES: Final = frozenset(_NON_SECRET_WORDS.split())
 """Last words of names that describe a secret or say where it is."""
 _NON_SECRET_NAME: Final = re.compile(
     r"_(?:public|publishable|kms|partition|sort|range|routing|object|s3|cache|project|primary"
@@ -124,17 +124,20 @@ class SecretNames:
         """
         if (override := self.get_override(name)) is not None:
             return override
-        return has_secret_word(name, is_variable=is_variable) and not is_descriptive(name)
+        return has_secret_word(name, is_variable=is_variable) and not is_non_secret_key(name)
 
     def get_override(self, name: str) -> bool | None:
-        """Return False if `show` matches the name, True if only `mask` does, and else None."""
+        """Return whether the configured `mask` and `show` globs make the name secret.
+
+        `show` takes precedence. Returns None if neither applies.
+        """
         for globs, is_secret in ((self.show, False), (self.mask, True)):
             if globs and any(fnmatchcase(name.lower(), glob.lower()) for glob in globs):
-                return None if _is_sentence(name) else is_secret
+                return None if _is_too_long_for_name(name) else is_secret
         return None
 
     def may_occur_in(self, text: str) -> bool:
-        """Return False if the text certainly contains no secret name. This is a fast check."""
+        """Return False if the text certainly has no name such as `password`. A fast check."""
         return bool(self.mask or _ANY_SPELLING.find_matching(text))
 
 
@@ -143,8 +146,8 @@ DEFAULT_NAMES: Final = SecretNames()
 
 @lru_cache(maxsize=16_384)
 def has_secret_word(name: str, *, is_variable: bool = False) -> bool:
-    """Return whether a name contains a secret name, as `db_password` and `password_length` do."""
-    if _is_sentence(name):
+    """Return whether a name has a word such as `password` in it, even as in `password_length`."""
+    if _is_too_long_for_name(name):
         return False
     words = normalize_name(name)
     if _SECRET_NAME.search(_UNRELATED_WORD.sub("x", words)):
@@ -154,15 +157,15 @@ def has_secret_word(name: str, *, is_variable: bool = False) -> bool:
 
 
 @lru_cache(maxsize=16_384)
-def is_descriptive(name: str) -> bool:
-    """Return whether a name stands for a property, such as `host` or `password_length`."""
-    if _is_sentence(name):
+def is_non_secret_key(name: str) -> bool:
+    """Return whether a key names something that isn't secret, as `host` and `token_ttl` do."""
+    if _is_too_long_for_name(name):
         return True
     words = normalize_name(name)
     if words.endswith(("_secret_id_", "_access_key_id_")):  # credentials in Vault and AWS
         return False
     last_word = words.strip("_0123456789").rpartition("_")[2]
-    return last_word in _DESCRIPTIVE_SUFFIXES or bool(_NON_SECRET_NAME.search(words))
+    return last_word in _NON_SECRET_SUFFIXES or bool(_NON_SECRET_NAME.search(words))
 
 
 @lru_cache(maxsize=4096)
@@ -172,5 +175,5 @@ def normalize_name(name: str) -> str:
     return _SEPARATORS.sub("_", f"_{words}_").lower()
 
 
-def _is_sentence(name: str) -> bool:
+def _is_too_long_for_name(name: str) -> bool:
     return len(name) > _MAX_NAME_LENGTH or name.count(" ") > 2

@@ -16,7 +16,7 @@ _WORD: Final = rf"(?:{_QUOTED}|[^\s\"'`;|&<>]+)"
 _ARGUMENTS: Final = r"[^\n|;]{0,300}?"
 """Limited, so that the search takes linear time."""
 
-_ASSIGNED = re.compile(r"(?<![\w.-])-{0,2}([A-Za-z_][\w.-]*+)[\"']?=(?!=)")
+_ASSIGNED_NAME = re.compile(r"(?<![\w.-])-{0,2}([A-Za-z_][\w.-]*+)[\"']?=(?!=)")
 _ASSIGNED_VALUE = re.compile(
     rf"{_QUOTED}|\$\([^)\n]{{0,1000}}+\)|(?:[^\s;,&\"']|,(?=\w)(?![\w.-]{{1,99}}=))++"
 )
@@ -71,12 +71,16 @@ _COMMAND_HINTS: Final = PatternSet(f"(?i){re.escape(hint)}" for hint, _ in _COMM
 
 
 def may_have_secret_name(text: str, names: SecretNames) -> bool:
-    """Return False if the text certainly has no secret name and no command with a password."""
+    """Return False if the text has no name such as `token`, and no command with a password."""
     return names.may_occur_in(text) or bool(_COMMAND_HINTS.find_matching(text))
 
 
-def find_in_notations(text: str, names: SecretNames) -> Iterator[Span]:
-    """Yield the values with a secret name, except for references. The spans may overlap."""
+def find_secrets_in_script(text: str, names: SecretNames) -> Iterator[Span]:
+    """Yield the spans of secrets in text such as `password=…` or `--token …`.
+
+    Skips references such as `$TOKEN`. The spans may overlap.
+    """
+    # In `aws secretsmanager … --secret-id NAME`, the value only names a secret.
     lookups = {match.start(1) for match in _SECRET_LOOKUP.finditer(text)} if "--sec" in text else ()
     for start, end in _match_patterns(text, names):
         if start not in lookups and not is_reference(text[start:end].strip(" \t\r\"',")):
@@ -96,7 +100,7 @@ def _match_patterns(text: str, names: SecretNames) -> Iterator[Span]:
 def _find_assignments(text: str, names: SecretNames) -> Iterator[Span]:
     """Yield the secret values of `name=value`, even if nested as in `--set=password=…`."""
     value_end = 0
-    for name in _ASSIGNED.finditer(text):
+    for name in _ASSIGNED_NAME.finditer(text):
         is_secret = name.start() >= value_end and names.is_secret(name[1])
         if is_secret and (value := _ASSIGNED_VALUE.match(text, name.end())):
             value_end = value.end()

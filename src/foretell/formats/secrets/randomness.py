@@ -64,12 +64,12 @@ def resembles_name(text: str) -> bool:
 
 
 def find_tokens(text: str) -> list[str]:
-    """Return the random words that don't resemble a name."""
+    """Return the words that may be access tokens: random, and unlike an abbreviated name."""
     return [word for word in find_random_words(text) if not resembles_name(word)]
 
 
 def _has_many_rare_pairs(segments: list[str]) -> bool:
-    """Return whether there are more rare letter pairs than in real words: one, plus one in ten."""
+    """Return whether there are more rare letter pairs than real words have: 1, plus 10% of all."""
     pairs = ["".join(pair) for segment in segments for pair in pairwise(segment.lower())]
     rare_pairs = [pair for pair in pairs if pair not in _COMMON_PAIRS]
     return len(rare_pairs) > 1 + len(pairs) // 10

@@ -4,7 +4,7 @@ import re
 from functools import lru_cache
 from typing import Final
 
-from foretell.formats.secrets.names import is_descriptive
+from foretell.formats.secrets.names import is_non_secret_key
 from foretell.formats.secrets.randomness import (
     find_random_words,
     find_tokens,
@@ -37,7 +37,7 @@ def is_name_field(key: str, value: str) -> bool:
     if _RESOURCE_KEY.search(key) and resembles_name(value):
         return True
     parts = _PORT.sub("", value).split("@")
-    return is_descriptive(key) and all(map(is_name, parts)) and not _OVERLONG_WORD.search(value)
+    return is_non_secret_key(key) and all(map(is_name, parts)) and not _OVERLONG_WORD.search(value)
 
 
 def is_account_or_host_field(key: str, value: str) -> bool:
@@ -45,7 +45,7 @@ def is_account_or_host_field(key: str, value: str) -> bool:
     if _ACCOUNT_KEY.fullmatch(key):
         return _ACCOUNT.fullmatch(value) is not None
     host = value.removeprefix("tcp:").replace(",", ":")  # SQL Server writes `tcp:HOST,PORT`
-    return is_descriptive(key) and _HOST.fullmatch(host) is not None
+    return is_non_secret_key(key) and _HOST.fullmatch(host) is not None
 
 
 # Names of objects
@@ -70,7 +70,7 @@ def is_name(text: str, *, allow_suffix: bool = False) -> bool:
 
 
 def may_name_object(text: str) -> bool:
-    """Return whether the text is a name in a wide sense: also abbreviated, a path or a title."""
+    """Return whether the text could be an object's name. Allows abbreviations, `/` and spaces."""
     slug = re.sub("[/@ ]", "-", text.strip("/"))
     slug = _ACRONYM_WITH_NUMBER.sub(lambda match: f"-{match[0].lower()}-", slug).rstrip("-")
     if all(word.isdigit() or is_name(word) for word in re.split("[-_.]", slug)):
@@ -80,6 +80,7 @@ def may_name_object(text: str) -> bool:
 
 def is_name_fragment(text: str) -> bool:
     """Return whether the text can be a substring of a name, as `3_bucket` is of `s3_bucket`."""
+    # `x` stands for the missing start or end of the name.
     return any(is_name(name, allow_suffix=True) for name in (text, f"x{text}", f"x{text}x"))
 
 
@@ -177,10 +178,10 @@ _HOST_WITH_COMMON_TLD: Final = re.compile(
 )
 
 
-def is_identifier(text: str) -> bool:
+def is_public_identifier(text: str) -> bool:
     """Return whether the text is a region, an ARN, an image or the like, or a list of them."""
     if "," in text:
-        return all(map(is_identifier, text.split(",")))
+        return all(map(is_public_identifier, text.split(",")))
     if _GENERATED_IDENTIFIER.fullmatch(text):
         return True
     if _HOST_WITH_COMMON_TLD.fullmatch(text):
@@ -215,20 +216,26 @@ _REFERENCE: Final = _compile_any(
 
 
 def is_reference(text: str) -> bool:
-    """Return whether the text is a reference to a secret, a setting, or empty."""
+    """Return whether the text is empty, a reference (`${TOKEN}`) or a setting (`true`)."""
     return not text or _REFERENCE.fullmatch(text) is not None
 
 
 def is_ambiguous_reference(text: str) -> bool:
-    """Return whether a reference could also be a password: `$NAME`, `{{x}}`, or a random one."""
-    if len(text) < MIN_SECRET_LENGTH or not is_reference(text) or is_identifier(text):
+    """Return whether text that looks like a reference could also be a literal password.
+
+    This applies to `$NAME`, `{{x}}`, and references with a random word, except for URLs.
+    """
+    if len(text) < MIN_SECRET_LENGTH or not is_reference(text) or is_public_identifier(text):
         return False
     is_variable = text.startswith(("$", "{{")) and not text.startswith(("${", "$("))
     return is_variable or ("://" not in text and bool(find_random_words(text)))
 
 
 def is_harmless(text: str) -> bool:
-    """Return whether any exception applies to the value of an environment variable."""
+    """Return whether an environment variable's value is a common value, name, ID or host."""
     return (
-        is_common_value(text) or is_name(text) or is_identifier(text) or bool(_HOST.fullmatch(text))
+        is_common_value(text)
+        or is_name(text)
+        or is_public_identifier(text)
+        or bool(_HOST.fullmatch(text))
     )

@@ -7,7 +7,7 @@ from typing import Any
 from foretell.formats.secrets.credentials import find_credentials
 from foretell.formats.secrets.documents import YAML_LIMITS
 from foretell.formats.secrets.names import SecretNames
-from foretell.formats.secrets.notations import find_in_notations, may_have_secret_name
+from foretell.formats.secrets.notations import find_secrets_in_script, may_have_secret_name
 from foretell.formats.secrets.readable import MIN_SECRET_LENGTH, is_common_value, is_reference
 from foretell.formats.secrets.search import Span
 from foretell.formats.secrets.walker import LAST_APPLIED_ANNOTATIONS, Walker, list_descendants
@@ -18,19 +18,20 @@ _SECRET_KIND = re.compile(
 )
 _BLOCK_HEADER = re.compile(r"(?:[&!]\S*+ +)*+[|>].*\n")
 _DATA_KEY = re.compile(r"""(?:^|[{,])[ \t-]*["']?(?:data|stringData)["']?\s*:""", re.MULTILINE)
-_IN_COMMENT = re.compile(r"#[ \t]*+([\w.-]++)[:=][ \t]*+([^\s#]++)$", re.MULTILINE)
+_ASSIGNMENT_IN_COMMENT = re.compile(r"#[ \t]*+([\w.-]++)[:=][ \t]*+([^\s#]++)$", re.MULTILINE)
 
 
 def scan_string(names: SecretNames, text: str) -> tuple[Span, ...]:
     """Return the parts that are secret by their name or format. The spans may overlap."""
-    return (*_find_named_values(text, names), *find_credentials(text, names))
+    return (*_find_secrets_by_name(text, names), *find_credentials(text, names))
 
 
-def _find_named_values(text: str, names: SecretNames) -> Iterator[Span]:
+def _find_secrets_by_name(text: str, names: SecretNames) -> Iterator[Span]:
+    """Yield the spans of values whose name, such as `password`, indicates a secret."""
     has_separator = "=" in text or ":" in text or " " in text or "</" in text
     if len(text) < MIN_SECRET_LENGTH or not has_separator or not may_have_secret_name(text, names):
         return
-    for match in _IN_COMMENT.finditer(text):
+    for match in _ASSIGNMENT_IN_COMMENT.finditer(text):
         if names.is_secret(match[1]) and not is_common_value(match[2].strip("\"'")):
             yield match.span(2)
     if ":" in text and (documents := _parse_with_offsets(text)):
@@ -40,7 +41,7 @@ def _find_named_values(text: str, names: SecretNames) -> Iterator[Span]:
     elif "Secret" in text and _SECRET_KIND.search(text) and _DATA_KEY.search(text):
         yield 0, len(text)  # the template of a Kubernetes Secret
     else:
-        yield from find_in_notations(text, names)
+        yield from find_secrets_in_script(text, names)
 
 
 def _parse_with_offsets(text: str) -> list[Any]:
@@ -63,40 +64,42 @@ class _YamlScanner(Walker):
         self._source = source
         self.spans: list[Span] = []
 
-    def visit_marked(self, value: Any, key: str) -> Any:
+    def visit_sensitive(self, value: Any, key: str) -> Any:
         for _, item in [(key, value), *list_descendants(value)]:
             if not isinstance(item, dict | list):
                 source = self._source[item.start : item.end].rstrip()  # a block ends in a newline
                 self.spans.append((item.start, item.start + len(source)))
         return value
 
-    visit_named = visit_secret_field = visit_marked
+    visit_secret_by_name = visit_field_of_secret = visit_sensitive
 
     def visit_string(self, text: Any, key: str) -> Any:
         if key in LAST_APPLIED_ANNOTATIONS:
-            return self.visit_marked(text, key)
+            return self.visit_sensitive(text, key)
         source = self._source[text.start : text.end]
         header = _BLOCK_HEADER.match(source)
         if "\\" in source and source.endswith('"') and not header:  # escapes shift the offsets
             self._add_matches(
-                text, _find_named_values(str(text), self.names), (text.start, text.end)
+                text, _find_secrets_by_name(str(text), self.names), (text.start, text.end)
             )
         else:
             offset = text.start + (header.end() if header else 0)
-            spans = _find_named_values(self._source[offset : text.end], self.names)
+            spans = _find_secrets_by_name(self._source[offset : text.end], self.names)
             self.spans += ((offset + start, offset + end) for start, end in spans)
         return text
 
     def visit_keys(self, keys: tuple[str, ...]) -> tuple[str, ...]:
         for key in keys:
             if " " in key or "=" in key:  # a command with a colon in it looks like a key
-                self._add_matches(key, find_in_notations(key, self.names), (0, len(self._source)))
+                self._add_matches(
+                    key, find_secrets_in_script(key, self.names), (0, len(self._source))
+                )
         return keys
 
     def _add_matches(self, text: str, spans: Iterable[Span], region: Span) -> None:
-        """Record where spans of a parsed string occur in a region of the source.
+        """Find the secrets at `spans` of the parsed `text` in `region` of the YAML source.
 
-        If one doesn't occur because it's escaped, record the whole region.
+        Records their positions, or the whole region if a secret isn't found because it's escaped.
         """
         for secret in {text[start:end] for start, end in spans}:
             if not is_reference(secret.strip("\"'")):

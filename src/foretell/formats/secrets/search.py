@@ -72,7 +72,10 @@ class SecretIndex:
             self._prefilter = PatternSet(map(re2.escape, prefixes))
 
     def find_spans(self, text: str) -> Iterator[Span]:
-        """Yield where secrets are, or the whole text if that takes too long. Spans may overlap."""
+        """Yield the spans of secrets, which may overlap.
+
+        If the search takes too long, the whole text counts as secret.
+        """
         if self._prefilter and not self._prefilter.find_matching(text):
             return
         budget = _MIN_BUDGET + _BUDGET_PER_CHARACTER * len(text)
@@ -109,12 +112,13 @@ def merge_spans(spans: Iterable[Span]) -> list[Span]:
     return merged
 
 
-def list_line_forms(secret: str) -> Iterator[str]:
-    """Yield what a single line of text may contain of a secret, except in base64 and hex."""
+def list_single_line_forms(secret: str) -> Iterator[str]:
+    """Yield the plain and escaped forms of a secret that fit on one line. No base64 or hex."""
     return (form for form in _list_plain_forms(secret) if "\n" not in form)
 
 
 def _list_plain_forms(secret: str) -> Iterator[str]:
+    """Yield the secret, as is and escaped. Do the same for its long lines, except PEM headers."""
     plain = secret.strip()
     yield from _list_escaped_forms(plain)
     for line in plain.split("\n") if "\n" in plain else ():
@@ -123,7 +127,7 @@ def _list_plain_forms(secret: str) -> Iterator[str]:
 
 
 def _list_escaped_forms(text: str) -> Iterator[str]:
-    """Yield the text as JSON, YAML, HCL, HTML and URLs contain it."""
+    """Yield the text as is, and escaped for JSON, YAML, HCL, HTML and URLs."""
     yield text
     if _NEVER_ESCAPED.fullmatch(text):
         return
@@ -135,7 +139,7 @@ def _list_escaped_forms(text: str) -> Iterator[str]:
 
 
 def _list_json_forms(text: str) -> Iterator[str]:
-    """Yield the text in a JSON string, and in JSON within a JSON string."""
+    """Yield the text escaped for a JSON string, once and twice (for JSON inside JSON)."""
     for ascii_only in (True, False):
         json_escaped = json.dumps(text, ensure_ascii=ascii_only)[1:-1]
         yield json_escaped
@@ -144,7 +148,7 @@ def _list_json_forms(text: str) -> Iterator[str]:
 
 
 def _list_url_forms(text: str) -> Iterator[str]:
-    """Yield the text in a path, a query and a form, with escapes in upper and lower case."""
+    """Yield the text URL-encoded for a path, a query and a form, in upper- and lowercase hex."""
     characters = "".join(set(text))
     for escape in ("%{:02X}", "%{:02x}"):
         for reserved in _ESCAPED_IN_URLS:
@@ -161,13 +165,17 @@ def _list_hex_forms(text: str) -> tuple[str, str]:
 
 
 def _list_base64_forms(text: str) -> Iterator[str]:
-    """Yield the parts of any base64 text that contains the secret, for each alignment."""
+    """Yield the substrings by which `text` can be found in longer base64 data.
+
+    Base64 encodes groups of 3 bytes, so the result depends on the offset in a group. Characters
+    that also encode neighboring bytes are left out.
+    """
     raw = text.strip().encode()
-    for offset, first in ((0, 0), (1, 2), (2, 3)):
-        whole = b64encode(b"\0" * offset + raw).decode()
-        core = whole[first : (offset + len(raw)) * 8 // 6]
-        if len(core) >= _MIN_ENCODED_LENGTH:
-            yield from (core, core.translate(_URL_SAFE))
+    for offset, start in ((0, 0), (1, 2), (2, 3)):
+        encoded = b64encode(b"\0" * offset + raw).decode()
+        substring = encoded[start : (offset + len(raw)) * 8 // 6]
+        if len(substring) >= _MIN_ENCODED_LENGTH:
+            yield from (substring, substring.translate(_URL_SAFE))
 
 
 def _extend_to_base64_bounds(text: str, span: Span) -> Span:

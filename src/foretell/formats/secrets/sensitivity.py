@@ -1,4 +1,4 @@
-"""Rule 1: flags say which parts of a value are sensitive. They have the shape of the value.
+"""Flags say which parts of a value are sensitive. They have the shape of the value.
 
 As in the JSON of plans (`before_sensitive`, `sensitive_values`), `true` covers everything below it.
 Schemas and path rules use "*" for every key or index.
@@ -13,7 +13,7 @@ from foretell.formats.align import align
 SensitiveFlags = Any
 
 WILDCARD: Final = "*"
-SECRET_FIELDS: Final = "secret fields"
+INSIDE_SECRET: Final = "inside secret"
 """Marks all scalars below it as the fields of a secret. Their keys stay readable."""
 ADDRESS: Final = "address"
 """The address of a Terraform resource. Its type and names stay readable."""
@@ -39,27 +39,27 @@ def is_secret_manifest(value: Any) -> bool:
     )
 
 
-def mark_manifest(manifest: Mapping[str, Any]) -> SensitiveFlags:
-    """Return the flags of a Kubernetes Secret or SecretList, or None for any other object."""
+def make_manifest_flags(manifest: Mapping[str, Any]) -> SensitiveFlags:
+    """Return which fields of a Secret or SecretList are sensitive, or None for other objects."""
     if _get_kind(manifest) == "secretlist":
-        return {"items": _mark_secret(manifest.get("items"))}
-    return _mark_secret(manifest) if is_secret_manifest(manifest) else None
+        return {"items": _make_secret_flags(manifest.get("items"))}
+    return _make_secret_flags(manifest) if is_secret_manifest(manifest) else None
 
 
-def _mark_secret(secret: Any) -> SensitiveFlags:
-    """Mark the data of a Secret, and unknown fields, which may be misspelled or misplaced data."""
+def _make_secret_flags(secret: Any) -> SensitiveFlags:
+    """Return flags for a Secret's data and for its unknown fields, which may be misplaced data."""
     if isinstance(secret, list):
-        return [_mark_secret(item) for item in secret]
+        return [_make_secret_flags(item) for item in secret]
     if not isinstance(secret, Mapping):
-        return SECRET_FIELDS
-    flags: SensitiveFlags = dict.fromkeys(secret.keys() - _READABLE_SECRET_FIELDS, SECRET_FIELDS)
+        return INSIDE_SECRET
+    flags: SensitiveFlags = dict.fromkeys(secret.keys() - _READABLE_SECRET_FIELDS, INSIDE_SECRET)
     for key in ("data", "stringData"):
         if isinstance(secret.get(key), dict):
             flags[key] = dict.fromkeys(secret[key], True)
     if isinstance(metadata := secret.get("metadata"), dict):
         unknown = metadata.keys() - _METADATA_FIELDS.split()
         invalid = {key for key in ("labels", "annotations") if isinstance(metadata.get(key), list)}
-        flags["metadata"] = dict.fromkeys(unknown | invalid, SECRET_FIELDS)
+        flags["metadata"] = dict.fromkeys(unknown | invalid, INSIDE_SECRET)
     return flags
 
 
@@ -104,12 +104,13 @@ def get_field_flags(flags: SensitiveFlags, keys: Iterable[str]) -> Mapping[str, 
     return {key: get_child_flags(flags, key) for key in keys}
 
 
-def share_flags(
+def merge_flags_across_sides(
     before: Any, after: Any, old: SensitiveFlags, new: SensitiveFlags
 ) -> tuple[SensitiveFlags, SensitiveFlags]:
-    """Merge the flags of both sides of a change, and return them for each side.
+    """Return the (old, new) flags, with a value sensitive on both sides if it is on either.
 
-    If a value stops being sensitive, only the old side is marked.
+    If a value stops being sensitive, Terraform flags only the old side. The new side would then
+    reveal it.
     """
     if old == new or True in (old, new):
         return old or new, old or new
@@ -119,7 +120,7 @@ def share_flags(
             old = {key: get_child_flags(old, key) for key in keys}
             new = {key: get_child_flags(new, key) for key in keys}
             for key in keys:
-                old[key], new[key] = share_flags(
+                old[key], new[key] = merge_flags_across_sides(
                     before.get(key), after.get(key), old[key], new[key]
                 )
             return old, new
@@ -128,7 +129,7 @@ def share_flags(
             new = [get_child_flags(new, index) for index in range(len(after))]
             for i, j in align(before, after):
                 if i is not None and j is not None:
-                    old[i], new[j] = share_flags(before[i], after[j], old[i], new[j])
+                    old[i], new[j] = merge_flags_across_sides(before[i], after[j], old[i], new[j])
             return old, new
         case _:
             return merge_flags(old, new), merge_flags(old, new)
@@ -185,7 +186,7 @@ def normalize_flags(flags: Any) -> SensitiveFlags:
 
 
 def read_schema_flags(block: Mapping[str, Any]) -> SensitiveFlags:
-    """Return the flags of a block of `terraform providers schema -json`."""
+    """Return which attributes are sensitive in a block of `terraform providers schema -json`."""
     field_flags: dict[str, SensitiveFlags] = {}
     for name, attribute in _list_schemas(block, "attributes"):
         if attribute.get("sensitive") is True:
@@ -200,6 +201,7 @@ def read_schema_flags(block: Mapping[str, Any]) -> SensitiveFlags:
 
 
 def _apply_nesting_mode(schema: Mapping[str, Any], flags: SensitiveFlags) -> SensitiveFlags:
+    """Apply `flags` to every element, unless the Terraform schema describes a single block."""
     return {WILDCARD: flags} if flags and schema.get("nesting_mode") != "single" else flags
 
 

@@ -6,11 +6,11 @@ from abc import ABC, abstractmethod
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
-from foretell.formats.exact_json import format_number
+from foretell.formats.exact_json import format_json_literal
 from foretell.formats.secrets.names import (
     SecretNames,
     has_secret_word,
-    is_descriptive,
+    is_non_secret_key,
     normalize_name,
 )
 from foretell.formats.secrets.randomness import resembles_name
@@ -18,12 +18,12 @@ from foretell.formats.secrets.readable import is_name, is_reference
 from foretell.formats.secrets.sensitivity import (
     ADDRESS,
     CACHEABLE,
+    INSIDE_SECRET,
     PUBLIC,
-    SECRET_FIELDS,
     SensitiveFlags,
     get_child_flags,
     get_field_flags,
-    mark_manifest,
+    make_manifest_flags,
     merge_flags,
 )
 
@@ -34,7 +34,7 @@ LAST_APPLIED_ANNOTATIONS: Final = {
     "banzaicloud.com/last-applied",
 }
 """Annotations that contain a copy of the whole object."""
-_LABELED_BLOCKS: Final = ("module_calls", "output_changes")
+_MAPS_WITH_USER_CHOSEN_KEYS: Final = ("module_calls", "output_changes")
 """Maps in a Terraform plan whose keys aren't field names: a module `secrets` isn't secret."""
 _NAME_KEY: Final = re.compile(r"(?i)(?:parameter|header)?_?(?:name|key)?|variable|env|field|path")
 _VALUE_KEY: Final = re.compile(r"(?i)(?:parameter|header)?_?values?|value_string|default|val")
@@ -43,13 +43,13 @@ _SECRET_STORES: Final = ("PARAMETER_STORE", "SECRETS_MANAGER")
 """A variable of this type contains only the name of a secret."""
 _AMBIGUOUS_KEY: Final = re.compile(r"(?i)(?:ssh|primary|secondary|deploy)[-_]?key")
 """Keys that are secret only if they contain a token: a `primary_key` can also be a column."""
-_SELECTOR_SIBLINGS: Final = {
+_SECRET_REF_SIBLINGS: Final = {
     "key": ("name",),
     "secretKey": ("remoteRef", "sourceRef"),
     "secret": ("version", "versions", "items"),
 }
 """Keys that only select a stored secret if they have one of these siblings."""
-_SELECTOR_KEY: Final = re.compile(
+_SECRET_REF_KEY: Final = re.compile(
     r"_secrets_\Z|_(?:tls|ssl|ssh|ca|cert|certificate|username|password|credentials?|auth)_secrets?_\Z"
 )
 """Keys for the name of a Kubernetes Secret, such as `tlsSecret`."""
@@ -66,30 +66,30 @@ class Walker(ABC):
     def __init__(self, names: SecretNames) -> None:
         self.names = names
         self._candidates_cache: dict[tuple[str, ...], list[str]] = {}
-        self._repeated_cache: dict[str, Any] = {}
+        self._tree_cache: dict[str, Any] = {}
 
     @abstractmethod
-    def visit_marked(self, value: Any, key: str) -> Any:
-        """Visit a marked value (rule 1), which can be a whole object or list."""
+    def visit_sensitive(self, value: Any, key: str) -> Any:
+        """Visit a value that is marked as sensitive. It can be a whole object or list."""
 
     @abstractmethod
-    def visit_secret_field(self, value: Any, key: str) -> Any:
-        """Visit a scalar in a secret document."""
+    def visit_field_of_secret(self, value: Any, key: str) -> Any:
+        """Visit a scalar inside a secret, such as the host in a parsed connection string."""
 
     @abstractmethod
-    def visit_named(self, value: Any, key: str) -> Any:
-        """Visit a scalar that has a secret name (rule 2)."""
+    def visit_secret_by_name(self, value: Any, key: str) -> Any:
+        """Visit a scalar whose name, such as `password`, indicates a secret."""
 
     @abstractmethod
     def visit_string(self, text: str, key: str) -> Any:
-        """Visit a nonsensitive string without a secret name. It can still contain secrets."""
+        """Visit a string that isn't secret by its flags or name. It can still contain secrets."""
 
     def visit_address(self, address: str) -> Any:
         """Visit the address of a Terraform resource."""
         return self.visit_string(address, "")
 
     def visit_number(self, number: Any) -> Any:
-        """Visit a nonsensitive number or boolean without a secret name."""
+        """Visit a number or boolean that isn't secret by its flags or name."""
         return number
 
     def visit_keys(self, keys: tuple[str, ...]) -> tuple[str, ...]:
@@ -99,14 +99,18 @@ class Walker(ABC):
     def walk(
         self, value: Any, flags: SensitiveFlags = None, key: str = "", has_secret_name: bool = False
     ) -> Any:
-        """Return the value with the replacements. It's the same object if there are none."""
+        """Return `value` with each part replaced by the result of its `visit_*` method.
+
+        Returns the same object if nothing is replaced. `has_secret_name` means that the name of the
+        value or of a parent, such as `password`, indicates a secret.
+        """
         if flags is True:
-            return self.visit_marked(value, key)
+            return self.visit_sensitive(value, key)
         if value is None or flags is PUBLIC:
             return value
         if type(value) is dict:
             if flags is CACHEABLE:
-                return self._walk_repeated(value)
+                return self._walk_cached(value)
             return self._walk_object(value, flags, key, has_secret_name)
         if type(value) is list:
             return self._walk_list(value, flags, key, has_secret_name)
@@ -115,10 +119,10 @@ class Walker(ABC):
     def _visit_scalar(
         self, value: Any, flags: SensitiveFlags, key: str, has_secret_name: bool
     ) -> Any:
-        if flags is SECRET_FIELDS:
-            return self.visit_secret_field(value, key)
+        if flags is INSIDE_SECRET:
+            return self.visit_field_of_secret(value, key)
         if has_secret_name and not _is_reference_or_setting(value):
-            return self.visit_named(value, key)
+            return self.visit_secret_by_name(value, key)
         if not isinstance(value, str):
             return self.visit_number(value)
         return self.visit_address(value) if flags is ADDRESS else self.visit_string(value, key)
@@ -126,7 +130,7 @@ class Walker(ABC):
     def _walk_object(
         self, fields: dict[str, Any], flags: SensitiveFlags, parent_key: str, has_secret_name: bool
     ) -> dict[str, Any]:
-        if "kind" in fields and (secret_fields := mark_manifest(fields)):
+        if "kind" in fields and (secret_fields := make_manifest_flags(fields)):
             flags, has_secret_name = merge_flags(flags, secret_fields), False
         keys, field_flags = tuple(fields), get_field_flags(flags, fields)
         secret_keys = self._find_secret_keys(fields, parent_key, has_secret_name)
@@ -154,28 +158,28 @@ class Walker(ABC):
             previous = item
         return items if all(map(operator.is_, new_items, items)) else new_items
 
-    def _walk_repeated(self, tree: dict[str, Any]) -> Any:
-        """Walk a tree that many resources share only once."""
+    def _walk_cached(self, tree: dict[str, Any]) -> Any:
+        """Walk a tree and cache the result, because many resources have an equal tree."""
         cache_key = repr(tree)
-        if cache_key not in self._repeated_cache:
+        if cache_key not in self._tree_cache:
             new_tree = self.walk(tree)
-            self._repeated_cache[cache_key] = None if new_tree is tree else new_tree
-        return self._repeated_cache[cache_key] or tree
+            self._tree_cache[cache_key] = None if new_tree is tree else new_tree
+        return self._tree_cache[cache_key] or tree
 
-    # Rule 2: the name is a key, the key of a parent, a `name` beside the `value`, or an option.
+    # A value's name is its key, a parent's key, a `name` beside the `value`, or a command's option.
 
     def _find_secret_keys(
         self, fields: Mapping[str, Any], parent_key: str, has_secret_name: bool
     ) -> set[str]:
-        """Return the keys of the fields that have a secret name, or inherit one from the object."""
+        """Return the keys of the fields that are secret by their own name or their parent's."""
         if has_secret_name:
             if "value" not in fields and fields.get("type") in _JSON_SCHEMA_TYPES:
-                return {"default"} if _is_token(fields.get("default")) else set()
+                return {"default"} if _looks_like_token(fields.get("default")) else set()
             return {key for key in fields if self._is_secret_field(key, fields, parent_key)}
         keys = tuple(fields)
         if (candidates := self._candidates_cache.get(keys)) is None:
             candidates = self._candidates_cache[keys] = list(filter(self._may_be_secret, keys))
-        if not candidates or parent_key in _LABELED_BLOCKS:
+        if not candidates or parent_key in _MAPS_WITH_USER_CHOSEN_KEYS:
             return set()
         return {key for key in candidates if self._is_secret_field(key, fields, None)}
 
@@ -190,17 +194,24 @@ class Walker(ABC):
     def _is_secret_field(
         self, key: str, fields: Mapping[str, Any], secret_parent: str | None
     ) -> bool:
-        """Apply rule 2 to a field. `secret_parent` is the object's key if it has a secret name."""
+        """Return whether `fields[key]` is secret by its own name or its parent's.
+
+        `secret_parent` is the parent's key if the parent is secret by name, and otherwise None.
+        """
         if _VALUE_KEY.fullmatch(key) and self._is_secret_variable(fields):
             return True
         if (override := self.names.get_override(key)) is not None:
             return override
         if not has_secret_word(key):
             if secret_parent is None:
-                return _AMBIGUOUS_KEY.fullmatch(key) is not None and _is_token(fields[key])
+                return _AMBIGUOUS_KEY.fullmatch(key) is not None and _looks_like_token(fields[key])
             if secret_parent.lower().endswith("passwords"):
                 return True  # the keys are accounts, such as `user` or `database`
-        return _is_token(fields[key]) if is_descriptive(key) else not _is_selector(key, fields)
+        return (
+            _looks_like_token(fields[key])
+            if is_non_secret_key(key)
+            else not _names_stored_secret(key, fields)
+        )
 
     def _is_secret_variable(self, fields: Mapping[str, Any]) -> bool:
         """Return whether the object is a variable such as `{name: API_KEY, value: …}`."""
@@ -217,31 +228,32 @@ class Walker(ABC):
         return bool(option and not argument.startswith("-") and self.names.is_secret(option[1]))
 
 
-def _is_selector(key: str, fields: Mapping[str, Any]) -> bool:
+def _names_stored_secret(key: str, fields: Mapping[str, Any]) -> bool:
     """Return whether a field only names a stored secret, as in `{secret: db, version: latest}`."""
     if key in ("secret_id", "tlsSecret") and resembles_name(str(fields[key])):
         return True
-    has_selector_key = (
+    is_reference_key = (
         ("/" in key and "secret" in key.lower())  # an annotation such as `nginx.org/auth-secret`
         or key.endswith("secret_id")
-        or _SELECTOR_KEY.search(normalize_name(key)) is not None
-        or not fields.keys().isdisjoint(("secretName", *_SELECTOR_SIBLINGS.get(key, ())))
+        or _SECRET_REF_KEY.search(normalize_name(key)) is not None
+        or not fields.keys().isdisjoint(("secretName", *_SECRET_REF_SIBLINGS.get(key, ())))
     )
     values = fields[key] if isinstance(fields[key], list) else [fields[key]]
-    return has_selector_key and all(
+    return is_reference_key and all(
         value is None or (isinstance(value, str) and all(map(is_name, value.split("/"))))
         for value in values
     )
 
 
-def _is_token(value: Any) -> bool:
+def _looks_like_token(value: Any) -> bool:
     return isinstance(value, str) and bool(_TOKEN_ALPHABET.fullmatch(value)) and not is_name(value)
 
 
 def _is_reference_or_setting(value: Any) -> bool:
+    """Return whether the value is a reference such as `${TOKEN}`, a boolean or a short number."""
     if isinstance(value, str):
         return is_reference(value)
-    return isinstance(value, bool) or len(format_number(value)) <= _MAX_SETTING_DIGITS
+    return isinstance(value, bool) or len(format_json_literal(value)) <= _MAX_SETTING_DIGITS
 
 
 def list_descendants(value: Any, key: str = "") -> Iterator[tuple[str, Any]]:

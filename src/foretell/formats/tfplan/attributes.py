@@ -63,7 +63,7 @@ class Attribute:
 
     @property
     def is_only_known_after_apply(self) -> bool:
-        """Whether its new value is only known after apply, and it doesn't force a replacement."""
+        """Whether the new value is unknown, and there is no note such as "forces replacement"."""
         return self.after is UNKNOWN and not self.notes
 
 

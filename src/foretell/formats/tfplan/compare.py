@@ -46,8 +46,8 @@ def compare(
 ) -> tuple[Difference, ...]:
     """Return all differences by address, or () if both plans do the same.
 
-    Covers everything in the `p2:` hash, deferred changes, actions, and whether the plans are
-    complete. Raises InvalidRequest for redacted plans.
+    Covers everything in the plan hash, deferred changes, provider actions, and whether the plans
+    are complete. Raises InvalidRequest for redacted plans.
     """
     if first.redacted or second.redacted or first.is_hcp_redacted or second.is_hcp_redacted:
         raise InvalidRequest("redacted plans cannot be compared, because their values are missing")
@@ -154,7 +154,7 @@ class _Entry:
 
 
 def _list_actions_and_deferred_changes(plan: Plan) -> Iterator[_Entry]:
-    for item in (*plan.invocations, *plan.deferred_invocations):
+    for item in (*plan.action_invocations, *plan.deferred_action_invocations):
         yield _Entry(f"action {item.address}", item.effect)
     for deferred in plan.deferred:
         change = deferred.change

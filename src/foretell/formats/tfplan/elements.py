@@ -29,7 +29,7 @@ class Siblings:
         self._value_counts: dict[tuple[Path, ...], Counter[tuple[str | None, ...]]] = {}
 
     def find_key_fields(self, index: int, fields: Collection[str]) -> dict[Path, Any]:
-        """Return the fewest {path: value} that distinguish an element from the others, or {}.
+        """Return the fewest fields that identify an element, as {path: value}, or {}.
 
         Only paths under the top-level `fields` are considered. If the list has one element, return
         its identity field, such as `name`.
@@ -47,11 +47,11 @@ class Siblings:
     def describe(self, index: int) -> str:
         """Summarize a list element on one line, such as `{ name = "web", … }`."""
         element = self.elements[index]
-        identity = self.find_key_fields(index, element) if isinstance(element, dict) else {}
-        if not identity:
+        key_fields = self.find_key_fields(index, element) if isinstance(element, dict) else {}
+        if not key_fields:
             return shorten(format_scalar_or_size(element), _MAX_VALUE_LENGTH)
-        ending = ", …" if len(element) > len(identity) else ""
-        assignments = ", ".join(format_field(path, value) for path, value in identity.items())
+        ending = ", …" if len(element) > len(key_fields) else ""
+        assignments = ", ".join(format_field(path, value) for path, value in key_fields.items())
         return f"{{ {assignments}{ending} }}"
 
     def _is_unique(self, paths: tuple[Path, ...], index: int) -> bool:
@@ -70,7 +70,7 @@ class Element(NamedTuple):
     position: int
 
     def find_key_fields(self, fields: Collection[str]) -> dict[Path, Any]:
-        """Return the fewest {path: value} under `fields` that are unique in the element's list."""
+        """Return the fewest of `fields` that identify the element in its list, by path."""
         return self.siblings.find_key_fields(self.position, fields)
 
     @property
@@ -121,9 +121,9 @@ def format_field(path: Path, value: Any) -> str:
 
 def find_moved_elements(pairs: Pairing) -> dict[int, int]:
     """Return {new index: old index} for the fewest moves that turn the old order into the new."""
-    kept = [(old, new) for old, new in pairs if old is not None and new is not None]
-    in_order = _find_longest_increasing([old for old, _ in kept])
-    return {new: old for old, new in kept if old not in in_order}
+    matched = [(old, new) for old, new in pairs if old is not None and new is not None]
+    in_order = _find_longest_increasing([old for old, _ in matched])
+    return {new: old for old, new in matched if old not in in_order}
 
 
 def _find_longest_increasing(numbers: list[int]) -> set[int]:

@@ -61,7 +61,7 @@ def make_fingerprint(
 
 
 def compare_fingerprints(approved: Fingerprint, current: Fingerprint) -> list[Difference]:
-    """Return the differences by address. Both fingerprints must have the same key."""
+    """Return the differences by address. Both fingerprints must use the same HMAC key."""
     differences = _find_differences(approved.changes, current.changes)
     return sorted(differences, key=lambda difference: make_natural_sort_key(difference.address))
 
@@ -98,7 +98,7 @@ def _make_change_fingerprint(
         for path, leaf in find_changed_leaves(replace(change, before=change.before or {})):
             attribute = format_path(tuple(truncate_sensitive_path(path[:1], sensitive)))
             leaves.setdefault(attribute, []).append(leaf)
-    # With the address in each digest, equal values of two resources can't be recognized.
+    # Each digest includes the address, so it doesn't reveal that two resources have equal values.
     return ChangeFingerprint(
         address=mask(change.address),
         actions=format_actions(change),

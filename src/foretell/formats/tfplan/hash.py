@@ -102,7 +102,7 @@ def _list_child_keys(before: Any, after: Any, unknown: Any) -> list[str] | range
 def _dump_leaf_if_changed(
     path: Path, before: Any, after: Any, unknown: Any, sensitive: tuple[Any, Any]
 ) -> Iterator[tuple[Path, str]]:
-    """Yield (path, JSON to hash) if the value is unknown, or it or its sensitivity changes."""
+    """Yield (path, JSON to hash) if the value is unknown, changes, or changes its sensitivity."""
     unknown = normalize_flags(unknown)
     presence_differs = (before is _MISSING) != (after is _MISSING)
     if (
@@ -161,8 +161,8 @@ def _get_flags_at(flags: Any, key: str | int) -> Any:
 def hash_plan(plan: Plan, key: bytes) -> str:
     """Return the keyed hash: `p2:` and 64 hex digits.
 
-    It has a key, because a plain hash of a short PIN can be guessed. It needs the real values,
-    because otherwise a changed secret wouldn't change it. Raises InvalidRequest for a short key and
+    Without a key, a short secret such as a PIN could be guessed from the hash. The plan must be
+    unredacted, so that a changed secret changes the hash. Raises InvalidRequest for a short key and
     for a redacted plan.
     """
     if len(key) < MIN_KEY_BYTES:
@@ -193,7 +193,7 @@ def choose_plan_key(configured: str | None, secret_key: bytes, context: Dispatch
 
     `configured` is the text of `planKey`. Other programs with the same key get the same hashes.
     Without it, each target has its own key, so equal changes of two targets can't be recognized.
-    Raises InvalidRequest if it has under 32 bytes.
+    Raises InvalidRequest if `configured` is shorter than 32 bytes.
     """
     if configured is not None:
         return make_key_with_id(configured.encode())

@@ -30,12 +30,15 @@ class Inputs:
 
 
 def hash_inputs(inputs: Inputs) -> str:
-    """Return the inputs hash. Raises InvalidRequest for unknown roles and fractional values."""
+    """Return the hash of a Terraform module's image, Cluster API values and variables.
+
+    Raises InvalidRequest for unknown roles and fractional values.
+    """
     if inputs.role not in _ROLES:
         raise InvalidRequest(f"unknown role {inputs.role!r}: expected {', '.join(_ROLES)}")
     _reject_fractions(inputs.values, "inputs")
     if inputs.values.get("autoscaling", {}).get("enabled"):
-        inputs = inputs.with_values(replicas=0)
+        inputs = inputs.with_values(replicas=0)  # autoscaling must not change the hash
     document = {
         "scheme": "h2",
         "contract": CONTRACT,
@@ -61,6 +64,7 @@ def hash_exports(exports: Any) -> str:
 
 
 def _hash(document: Any) -> str:
+    """Return the SHA-256 of the canonical JSON, prefixed with the name of the hash scheme."""
     return "h2:" + hashlib.sha256(dump_canonical(document, escape_html=False).encode()).hexdigest()
 
 

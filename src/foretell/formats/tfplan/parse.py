@@ -45,8 +45,7 @@ def parse(text: str | bytes | dict[str, Any]) -> Plan:
     """Parse a plan of format 0.1 to 1.x, or the redacted form of HCP Terraform.
 
     A dict is accepted too, but `json.loads` turns 1.10 into 1.1, which has another hash. Raises
-    InvalidRequest for anything else, and says what it is. Unknown minor versions are read,
-    unknown major ones are rejected.
+    InvalidRequest for any other input, including plans with an unknown major version.
     """
     if isinstance(text, dict):
         text = dumps(text)
@@ -98,8 +97,10 @@ def parse_document(document: dict[str, Any], *, redacted: bool = False) -> Plan:
         outputs=_read_outputs(document),
         drift=_read_changes(document, "resource_drift"),
         deferred=_read_deferred(document),
-        deferred_invocations=_read_invocations(document, "deferred_action_invocations"),
-        invocations=_read_invocations(document, "action_invocations"),
+        deferred_action_invocations=_read_action_invocations(
+            document, "deferred_action_invocations"
+        ),
+        action_invocations=_read_action_invocations(document, "action_invocations"),
         checks=tuple(_read_failing_checks(document)),
         applyable=_read_bool(document, "applyable"),
         complete=_read_bool(document, "complete"),
@@ -124,7 +125,7 @@ def _check_version(document: dict[str, Any], is_hcp_redacted: bool) -> str:
         raise InvalidRequest(f'the plan has no {key} like "1.2"; {_USAGE}')
     match = _VERSION.match(version)
     if match is None or int(match[1]) > 1 or (int(match[1]), int(match[2])) < (0, 1):
-        raise InvalidRequest(f"{key} {version[:20]!r} is not supported: 0.1 to 1.x are")
+        raise InvalidRequest(f"{key} {version[:20]!r} is not supported: expected 0.1 to 1.x")
     return version
 
 
@@ -205,14 +206,14 @@ def _read_deferred(document: dict[str, Any]) -> tuple[Deferred, ...]:
     )
 
 
-def _read_invocations(document: dict[str, Any], key: str) -> tuple[ActionInvocation, ...]:
+def _read_action_invocations(document: dict[str, Any], key: str) -> tuple[ActionInvocation, ...]:
     return tuple(
-        _read_invocation(entry, field_path)
+        _read_action_invocation(entry, field_path)
         for entry, field_path in _read_objects(document, key, key)
     )
 
 
-def _read_invocation(entry: dict[str, Any], field_path: str) -> ActionInvocation:
+def _read_action_invocation(entry: dict[str, Any], field_path: str) -> ActionInvocation:
     """Parse a call of a provider action. A deferred one is nested under `action_invocation`."""
     inner = entry.get("action_invocation")
     invocation = inner if isinstance(inner, dict) else entry

@@ -77,7 +77,7 @@ class Change:
 
     @property
     def is_shown(self) -> bool:
-        """Return whether the change is listed. Data sources that leave the state aren't."""
+        """Return whether reports list the change. They omit no-ops and removed data sources."""
         return self.has_effect and not (self.mode == "data" and "delete" in self.actions)
 
 
@@ -123,8 +123,8 @@ class Plan:
     outputs: tuple[Change, ...]
     drift: tuple[Change, ...]
     deferred: tuple[Deferred, ...]
-    deferred_invocations: tuple[ActionInvocation, ...]
-    invocations: tuple[ActionInvocation, ...]
+    deferred_action_invocations: tuple[ActionInvocation, ...]
+    action_invocations: tuple[ActionInvocation, ...]
     checks: tuple[Check, ...]
     applyable: bool | None
     complete: bool | None

@@ -431,18 +431,18 @@ def _format_output(change: Change) -> Iterator[Line]:
 
 def _format_other_sections(plan: Plan) -> Iterator[Iterable[Line]]:
     """Yield the lists of provider actions, deferred changes and failed checks."""
-    invoked = [escape_text(item.address) for item in plan.invocations]
+    actions = [escape_text(item.address) for item in plan.action_invocations]
     deferred = [
         f"{escape_text(item.change.address)} ({escape_text(describe_reason(item.reason))})"
         for item in plan.deferred
     ]
-    deferred += [escape_text(item.address) for item in plan.deferred_invocations]
+    deferred += [escape_text(item.address) for item in plan.deferred_action_invocations]
     failing = [
         f"{escape_text(check.address)} ({escape_text(check.status)}): {escape_text(message)}"
         for check in plan.checks
         for message in check.messages or ("no message",)
     ]
-    yield _format_titled_list("Actions to invoke:", invoked)
+    yield _format_titled_list("Actions to invoke:", actions)
     yield _format_titled_list("Deferred to a later plan:", deferred)
     yield _format_titled_list("Failed checks:", failing)
 
@@ -564,8 +564,8 @@ def _is_explained_by_note(attribute: Attribute, note: str) -> bool:
 def format_sides(change: Change) -> tuple[str, str]:
     """Return the object before and after the change as text, "" if it doesn't exist.
 
-    Notes such as "forces replacement" are part of the text after, so that every change shows in the
-    diff, even if its values are masked.
+    Notes such as "forces replacement" are part of the second text, so that every change shows in
+    the diff, even if its values are masked.
     """
     if change.mode == "output":
         return _format_output_sides(change)

@@ -17,11 +17,11 @@ from foretell.formats.secrets.sensitivity import (
     SensitiveFlags,
     get_child_flags,
     merge_flags,
+    merge_flags_across_sides,
     normalize_flags,
     parse_path_rule,
     read_schema_flags,
     remove_sensitive_keys,
-    share_flags,
     truncate_sensitive_path,
 )
 from foretell.formats.tfplan.parse import parse_document
@@ -46,7 +46,7 @@ _PUBLIC_FIELDS: Final = {
 _FLAG_TREES: Final = dict.fromkeys(
     ("after_unknown", "before_sensitive", "after_sensitive"), CACHEABLE
 )
-_SCHEMAS: Final = {"managed": "resource_schemas", "data": "data_source_schemas"}
+_SCHEMA_KEY_BY_MODE: Final = {"managed": "resource_schemas", "data": "data_source_schemas"}
 _NAMING_ATTRIBUTE: Final = re.compile(NAMING_ATTRIBUTE)
 _SECRET_RESOURCE_TYPE: Final = re.compile(
     r"(?:^|_)(?:password|credentials?|secret(?:_v\d+|_version)?|ssm_parameter|sensitive_file|token"
@@ -97,7 +97,7 @@ def redact_and_list_secrets(
     """Return the plan with all secrets masked, and the secret values. See `redact`."""
     if plan.redacted:
         return plan, frozenset()
-    flags = _SensitivityMarker(plan.document, rules).mark_document()
+    flags = _SensitiveFlagsBuilder(plan.document, rules).make_plan_flags()
     secrets = _collect_from_documents([(plan.document, flags)], rules)
     omitted = _OMITTED_SECTIONS if for_policies else _OMITTED_SECTIONS | _POLICY_SECTIONS
     document = {name: section for name, section in plan.document.items() if name not in omitted}
@@ -114,7 +114,10 @@ def collect_secrets(*plans: Plan, rules: MaskingRules = DEFAULT_RULES) -> Secret
     """Return the secrets of the plans, to mask them in messages and logs too."""
     documents = [plan.document for plan in plans]
     return _collect_from_documents(
-        [(document, _SensitivityMarker(document, rules).mark_document()) for document in documents],
+        [
+            (document, _SensitiveFlagsBuilder(document, rules).make_plan_flags())
+            for document in documents
+        ],
         rules,
     )
 
@@ -166,7 +169,8 @@ def _find_object_names(document: Mapping[str, Any], flags: SensitiveFlags) -> It
     for entry in document.get("resource_changes") or ():
         yield entry.get("name")
         if isinstance(key := entry.get("index"), str):
-            yield f"{entry.get('name')}.{key}"  # as only part of a name, a password stays masked
+            # The prefix ensures that a password equal to the `for_each` key is still masked.
+            yield f"{entry.get('name')}.{key}"
     for value, value_sensitivity in _list_change_sides(document, flags):
         # The ID of a `random_string` is its result, which may be used as a password.
         if isinstance(value, dict) and "result" not in value:
@@ -174,9 +178,10 @@ def _find_object_names(document: Mapping[str, Any], flags: SensitiveFlags) -> It
 
 
 def _list_nonsensitive_names(attributes: Mapping[str, Any], flags: SensitiveFlags) -> Iterator[Any]:
-    """Yield a resource's naming attributes, its `Name` tag and its Kubernetes name.
+    """Yield a resource's names: attributes such as `id`, its `Name` tag, its Kubernetes name.
 
-    The last two get a prefix, so that a password with the same value stays masked.
+    A value equal to one of these may stay readable. The tag and the Kubernetes name get a
+    prefix, so that a password with the same value is still masked.
     """
     keys = filter(_NAMING_ATTRIBUTE.fullmatch, attributes)
     yield from (attributes[key] for key in keys if not get_child_flags(flags, key))
@@ -220,7 +225,7 @@ def _annotate_changes(secrets: Secrets, value: Any, masked: Any, flags: Sensitiv
     }
 
 
-class _SensitivityMarker:
+class _SensitiveFlagsBuilder:
     """What a plan's JSON marks as sensitive, in the shape of the JSON.
 
     Sections may have any content, because only those with changes are checked before.
@@ -229,27 +234,32 @@ class _SensitivityMarker:
     def __init__(self, document: Mapping[str, Any], rules: MaskingRules) -> None:
         self._document = document
         self._names = rules.names
-        self._paths = [parse_path_rule(path) for path in rules.paths]
+        self._path_rules = [parse_path_rule(path) for path in rules.paths]
         self._schemas = rules.schemas or {}
-        self._by_type: dict[tuple[str, str, str], SensitiveFlags] = {}
-        self._outputs = frozenset(_find_sensitive_outputs(document))
+        self._flags_by_type: dict[tuple[str, str, str], SensitiveFlags] = {}
+        self._sensitive_outputs = frozenset(_find_sensitive_outputs(document))
 
-    def mark_document(self) -> dict[str, SensitiveFlags]:
+    def make_plan_flags(self) -> dict[str, SensitiveFlags]:
         """Return a tree in the shape of the plan JSON that says which values are sensitive."""
         get = self._document.get
         configuration = get_map(self._document, "configuration", "root_module")
         outputs = (
             name
             for name in get("output_changes") or ()
-            if name in self._outputs or self._names.is_secret(name)
+            if name in self._sensitive_outputs or self._names.is_secret(name)
         )
         return {
             "resource_changes": [
-                self._mark_entry(entry) for entry in get("resource_changes") or ()
+                self._make_change_flags(entry) for entry in get("resource_changes") or ()
             ],
-            "resource_drift": [self._mark_entry(entry) for entry in get("resource_drift") or ()],
+            "resource_drift": [
+                self._make_change_flags(entry) for entry in get("resource_drift") or ()
+            ],
             "deferred_changes": [
-                {"reason": PUBLIC, "resource_change": self._mark_entry(entry["resource_change"])}
+                {
+                    "reason": PUBLIC,
+                    "resource_change": self._make_change_flags(entry["resource_change"]),
+                }
                 for entry in get("deferred_changes") or ()
             ],
             "output_changes": {name: _SENSITIVE_CHANGE for name in outputs},
@@ -257,23 +267,23 @@ class _SensitivityMarker:
                 name: {"value": True}
                 for name in _list_sensitive_names(configuration.get("variables"))
             },
-            "planned_values": self._mark_state(get("planned_values")),
+            "planned_values": self._make_state_flags(get("planned_values")),
             "prior_state": {
-                "values": self._mark_state(get_map(self._document, "prior_state", "values"))
+                "values": self._make_state_flags(get_map(self._document, "prior_state", "values"))
             },
-            "configuration": {"root_module": _mark_configured_module(configuration)},
-            "action_invocations": _mark_invocations(get("action_invocations")),
-            "deferred_action_invocations": _mark_invocations(get("deferred_action_invocations")),
+            "configuration": {"root_module": _make_configuration_flags(configuration)},
+            "action_invocations": _make_action_flags(get("action_invocations")),
+            "deferred_action_invocations": _make_action_flags(get("deferred_action_invocations")),
         }
 
-    def _mark_entry(self, entry: Mapping[str, Any]) -> SensitiveFlags:
+    def _make_change_flags(self, entry: Mapping[str, Any]) -> SensitiveFlags:
         """Return which fields of one resource change are sensitive, and which are public."""
-        change, type_flags = entry["change"], self._mark_by_type(entry)
+        change, type_flags = entry["change"], self._get_type_flags(entry)
         old_flags, new_flags = (
             normalize_flags(change.get(f"{side}_sensitive")) for side in ("before", "after")
         )
         if old_flags != new_flags:
-            old_flags, new_flags = share_flags(
+            old_flags, new_flags = merge_flags_across_sides(
                 change.get("before"), change.get("after"), old_flags, new_flags
             )
         sides = {
@@ -283,49 +293,51 @@ class _SensitivityMarker:
         }
         return {**_PUBLIC_FIELDS, "change": sides | _FLAG_TREES}
 
-    def _mark_by_type(self, entry: Mapping[str, Any]) -> SensitiveFlags:
+    def _get_type_flags(self, entry: Mapping[str, Any]) -> SensitiveFlags:
         """Return which attributes are sensitive for every resource of the entry's type. Cached."""
         key = str(entry.get("provider_name")), str(entry.get("mode")), str(entry.get("type"))
-        if key not in self._by_type:
-            self._by_type[key] = reduce(merge_flags, self._find_flags(*key))
-        return self._by_type[key]
+        if key not in self._flags_by_type:
+            self._flags_by_type[key] = reduce(merge_flags, self._find_flags(*key))
+        return self._flags_by_type[key]
 
     def _find_flags(self, provider: str, mode: str, resource_type: str) -> Iterator[SensitiveFlags]:
         """Yield a type's sensitive attributes from its schema, built-in rules and path rules."""
-        schemas = get_map(self._schemas, "provider_schemas", provider, _SCHEMAS.get(mode, ""))
+        schemas = get_map(
+            self._schemas, "provider_schemas", provider, _SCHEMA_KEY_BY_MODE.get(mode, "")
+        )
         yield read_schema_flags(get_map(schemas, resource_type, "block"))
         yield _SECRET_ATTRIBUTES if _SECRET_RESOURCE_TYPE.search(resource_type) else None
-        yield from (flags for name, flags in self._paths if name in (resource_type, "*"))
+        yield from (flags for name, flags in self._path_rules if name in (resource_type, "*"))
 
-    def _mark_state(self, state: Any) -> SensitiveFlags:
+    def _make_state_flags(self, state: Any) -> SensitiveFlags:
         """Return which outputs and resource attributes of a state are sensitive."""
         return {
-            "outputs": {name: {"value": True} for name in self._outputs},
-            "root_module": self._mark_module(get_map(state, "root_module")),
+            "outputs": {name: {"value": True} for name in self._sensitive_outputs},
+            "root_module": self._make_module_flags(get_map(state, "root_module")),
         }
 
-    def _mark_module(self, module: Any) -> SensitiveFlags:
+    def _make_module_flags(self, module: Any) -> SensitiveFlags:
         """Return which resource attributes of a module and its child modules are sensitive."""
         return {
             "resources": [
-                self._mark_resource(resource) for resource in _list_items(module, "resources")
+                self._make_resource_flags(resource) for resource in _list_items(module, "resources")
             ],
             "child_modules": [
-                self._mark_module(child) for child in _list_items(module, "child_modules")
+                self._make_module_flags(child) for child in _list_items(module, "child_modules")
             ],
         }
 
-    def _mark_resource(self, resource: Any) -> SensitiveFlags:
+    def _make_resource_flags(self, resource: Any) -> SensitiveFlags:
         """Return which fields of a resource in a state are sensitive, and which are public."""
         if not isinstance(resource, dict):
             return None
         sensitive = merge_flags(
-            normalize_flags(resource.get("sensitive_values")), self._mark_by_type(resource)
+            normalize_flags(resource.get("sensitive_values")), self._get_type_flags(resource)
         )
         return {**_PUBLIC_FIELDS, "values": sensitive, "sensitive_values": CACHEABLE}
 
 
-def _mark_configured_module(module: Mapping[str, Any]) -> SensitiveFlags:
+def _make_configuration_flags(module: Mapping[str, Any]) -> SensitiveFlags:
     """Return the sensitive parts of a module's configuration.
 
     These are the defaults of sensitive variables, and the constants that are passed to them.
@@ -336,19 +348,19 @@ def _mark_configured_module(module: Mapping[str, Any]) -> SensitiveFlags:
         arguments = _list_sensitive_names(called_module.get("variables"))
         calls[name] = {
             "expressions": {argument: {"constant_value": True} for argument in arguments},
-            "module": _mark_configured_module(called_module),
+            "module": _make_configuration_flags(called_module),
         }
     variables = _list_sensitive_names(module.get("variables"))
     return {"variables": {name: {"default": True} for name in variables}, "module_calls": calls}
 
 
-def _mark_invocations(node: Any) -> SensitiveFlags:
+def _make_action_flags(node: Any) -> SensitiveFlags:
     """Return which `config_values` of provider actions are sensitive, per `config_sensitive`."""
     if isinstance(node, list):
-        return [_mark_invocations(item) for item in node]
+        return [_make_action_flags(item) for item in node]
     if not isinstance(node, dict):
         return None
-    field_flags = {key: _mark_invocations(value) for key, value in node.items()}
+    field_flags = {key: _make_action_flags(value) for key, value in node.items()}
     return {**field_flags, "config_values": normalize_flags(node.get("config_sensitive"))}
 
 

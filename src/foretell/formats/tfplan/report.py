@@ -56,7 +56,7 @@ def make_summary(plan: Plan, verdict: PlanVerdict) -> dict[str, Any]:
         "deferred": [
             {"address": item.change.address, "reason": item.reason} for item in plan.deferred
         ],
-        "actions": [item.address for item in plan.invocations],
+        "actions": [item.address for item in plan.action_invocations],
         "checks": [
             {"address": item.address, "status": item.status, "messages": list(item.messages)}
             for item in plan.checks
@@ -131,13 +131,13 @@ def _make_table_row(changes: list[Change], anchor: str = "") -> ChangeRow:
 
 def list_linked_rows(plan: Plan) -> Iterator[ChangeRow]:
     """Yield the summary table's rows, each with the HTML anchor of its diff, if it has one."""
-    number = 0
+    anchor_number = 0
     for changes in _group_by_table_row(plan):
         if changes[0].mode == "output" or is_move_only(changes[0]):
             yield _make_table_row(changes)
         else:
-            yield _make_table_row(changes, f"change-{number}")
-            number += len(changes)
+            yield _make_table_row(changes, f"change-{anchor_number}")
+            anchor_number += len(changes)
 
 
 def list_linked_lines(plan: Plan, verdict: PlanVerdict) -> Iterator[tuple[str, Line]]:

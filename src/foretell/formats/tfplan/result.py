@@ -139,7 +139,7 @@ def _make_resource_changes(plan: Plan) -> Iterator[ResourceChange]:
         tags = (f"output {escape_text('+'.join(output.actions))}", *list_tags(output))
         yield make_resource_change(output, tags)
     yield from (_make_deferred_change(item) for item in plan.deferred)
-    yield from (_make_invocation_change(item) for item in plan.invocations)
+    yield from (_make_provider_action_change(item) for item in plan.action_invocations)
 
 
 def make_resource_change(change: Change, tags: tuple[str, ...], context: int = 3) -> ResourceChange:
@@ -169,7 +169,7 @@ def _make_deferred_change(item: Deferred) -> ResourceChange:
     )
 
 
-def _make_invocation_change(item: ActionInvocation) -> ResourceChange:
+def _make_provider_action_change(item: ActionInvocation) -> ResourceChange:
     return _make_one_line_change(item.type, escape_text(item.address), "action to invoke")
 
 

@@ -7,7 +7,7 @@ from typing import Any, Final, NamedTuple
 
 from foretell.domain.wording import pluralize
 from foretell.formats.encoded_text import decode_for_display, describe_encoding
-from foretell.formats.exact_json import dumps, format_number, parse_json_container
+from foretell.formats.exact_json import dumps, format_json_literal, parse_json_container
 from foretell.formats.secrets.masking import MASKED_VALUE_PATTERN
 
 ABSENT: Final = object()
@@ -78,7 +78,9 @@ def format_scalar(value: Any) -> str:
     if isinstance(value, str):
         is_masked = MASKED_VALUE_PATTERN.fullmatch(value)
         return value if is_masked else escape_text(encode_basestring(value))
-    return escape_text(dumps(value)) if isinstance(value, dict | list) else format_number(value)
+    return (
+        escape_text(dumps(value)) if isinstance(value, dict | list) else format_json_literal(value)
+    )
 
 
 def format_key(name: str) -> str:

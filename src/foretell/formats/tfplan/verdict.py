@@ -78,8 +78,8 @@ def count_changes(plan: Plan) -> Counts:
             counts["unknown"] += not output.has_known_actions
     return Counts(
         **counts,
-        deferred=len(plan.deferred) + len(plan.deferred_invocations),
-        actions=len(plan.invocations),
+        deferred=len(plan.deferred) + len(plan.deferred_action_invocations),
+        actions=len(plan.action_invocations),
     )
 
 
@@ -101,23 +101,26 @@ def _choose_counter(change: Change) -> str | None:
 def is_partial(plan: Plan) -> bool:
     """Return whether the plan lacks resources or outputs, as after `-target` or `-exclude`.
 
-    Terraform reports it since 1.8, OpenTofu never does. A full plan lists every resource of the
-    prior state and every output, changed or not.
+    Only Terraform 1.8 and newer sets `complete`; OpenTofu doesn't. A full plan lists every
+    resource of the prior state and every output, changed or not.
     """
     if plan.complete is not None:
         return not plan.complete
     return not plan.is_hcp_redacted and (_lacks_resources(plan) or _lacks_outputs(plan))
 
 
-def _read_version(plan: Plan) -> tuple[int, int]:
+def _read_terraform_version(plan: Plan) -> tuple[int, int]:
     """Return (major, minor), or (0, 0) if the plan doesn't say."""
     match = re.match(r"(\d+)\.(\d+)", plan.terraform_version)
     return (int(match[1]), int(match[2])) if match else (0, 0)
 
 
 def _lacks_resources(plan: Plan) -> bool:
-    """Return whether a resource of the state is missing. Refresh-only plans list no changes."""
-    if _read_version(plan) < _FIRST_VERSION_WITH_FULL_ADDRESSES:
+    """Return whether the changes omit a resource of the prior state.
+
+    Returns False if the plan lists no changes at all, as in a refresh-only plan.
+    """
+    if _read_terraform_version(plan) < _FIRST_VERSION_WITH_FULL_ADDRESSES:
         return False
     listed = {change.address for change in plan.changes}
     resources = list_resources(get_map(plan.document, "prior_state", "values", "root_module"))
@@ -129,7 +132,7 @@ def _lacks_resources(plan: Plan) -> bool:
 
 def _lacks_outputs(plan: Plan) -> bool:
     """Return whether the plan omits an output that a full plan would list."""
-    if _read_version(plan) < _FIRST_VERSION_WITH_ALL_OUTPUTS:
+    if _read_terraform_version(plan) < _FIRST_VERSION_WITH_ALL_OUTPUTS:
         return False
     listed = {output.name for output in plan.outputs}
     return any(name not in listed for name, _ in list_child_objects(_list_expected_outputs(plan)))
@@ -258,7 +261,7 @@ def _has_resource_sections(plan: Plan) -> bool:
 
 
 def _list_incomplete_reasons(plan: Plan, run: RunOutcome) -> tuple[str, ...]:
-    deferred = bool(plan.deferred or plan.deferred_invocations)
+    deferred = bool(plan.deferred or plan.deferred_action_invocations)
     targeted = not deferred and not plan.errored and is_partial(plan)
     reasons = {"targeted": targeted, "deferred": deferred, "truncated": run.truncated}
     return tuple(reason for reason, applies in reasons.items() if applies)
@@ -266,12 +269,12 @@ def _list_incomplete_reasons(plan: Plan, run: RunOutcome) -> tuple[str, ...]:
 
 def _list_notes(plan: Plan, category: PlanCategory, counts: Counts) -> Iterator[str]:
     if category is PlanCategory.NEEDS_ATTENTION and not counts.unknown:
-        yield _explain_unproven(plan)
+        yield _explain_inconclusive_plan(plan)
     if plan.checks:
         yield f"failed checks: {len(plan.checks)}"
 
 
-def _explain_unproven(plan: Plan) -> str:
+def _explain_inconclusive_plan(plan: Plan) -> str:
     """Return why a plan without listed changes doesn't prove that nothing changes."""
     if plan.is_hcp_redacted:
         return "the redacted form of a plan cannot prove that nothing changes"

@@ -143,7 +143,7 @@ class _DocumentBuilder:
         self._limits = limits
         self._stack: list[_Collection] = []
         self._anchors: dict[str, tuple[Any, int]] = {}
-        self._plain_scalars: dict[str, Scalar] = {}
+        self._scalar_cache: dict[str, Scalar] = {}
         self._alias_nodes = 0
         self._root: Any = None
         self.duplicate_keys: list[DuplicateKey] = []
@@ -204,12 +204,13 @@ class _DocumentBuilder:
 
     def _add_scalar(self, event: Any) -> None:
         value, line = self._read_scalar(event), event.start_mark.line
+        # For the limit on alias expansion, a long string counts as several values.
         size = 1 + len(event.value) // _CHARACTERS_PER_VALUE
         if event.anchor:
             self._anchors[event.anchor] = (value, size)
         if self._expects_key():
             self._stack[-1].size += size - 1
-            is_merge = value == "<<" and event.implicit[0]
+            is_merge = value == "<<" and event.implicit[0]  # only if unquoted
             self._set_key(_MERGE_KEY if is_merge else value, line)
             return
         if type(value) is float:
@@ -224,9 +225,9 @@ class _DocumentBuilder:
             return _convert_tagged(tag, text, event.start_mark.line)
         if not event.implicit[0]:  # a quoted or block scalar
             return str(text)
-        value: Scalar = self._plain_scalars.get(text, _NO_KEY)
+        value: Scalar = self._scalar_cache.get(text, _NO_KEY)
         if value is _NO_KEY:
-            value = self._plain_scalars[text] = resolve_scalar(text)
+            value = self._scalar_cache[text] = resolve_scalar(text)
         return value
 
     def _expects_key(self) -> bool:

@@ -172,7 +172,7 @@ _SURROGATES = re.compile("[\ud800-\udfff]")
 def _parse_json(text: str, start: int, limits: Limits) -> list[ParsedDocument] | None:
     """Parse concatenated JSON documents. Return None if the first one isn't JSON: it may be YAML.
 
-    The line of a repeated key is that of its document, since Python's decoder reports no positions.
+    A repeated key is reported at its document's first line: Python's decoder gives no positions.
     """
     with_duplicates: list[_ObjectWithDuplicates] = []
     decoder = json.JSONDecoder(

@@ -35,7 +35,7 @@ _UINT64 = range(2**64)
 
 
 def resolve_scalar(text: str) -> Scalar:
-    """Return the value of an unquoted scalar without a tag. A whole float stays a float."""
+    """Return the value of an unquoted scalar without a tag. `1.0` stays a float."""
     if text in _KEYWORDS:
         return _KEYWORDS[text]
     first = text[0]
@@ -75,6 +75,7 @@ def _parse_float(digits: str, text: str) -> float | str:
 
 def to_json_number(value: float) -> int | float:
     """Return the number after a round trip through Go's JSON encoder and Kubernetes' decoder."""
+    # Go writes a whole number below 1e21 without a fraction or an exponent.
     if math.isfinite(value) and value.is_integer() and abs(value) < 1e21:
         return int(value)
     return value
