@@ -57,7 +57,7 @@ async def _measure(
 ) -> tuple[float, float]:
     """Return the fastest round of each, in seconds per evaluation."""
     ours, baseline = [], []
-    async with Opa(OpaLibrary(library, size=1)) as opa:
+    async with Opa(OpaLibrary(library, max_processes=1)) as opa:
         await opa.evaluate(rules, document)
         with subprocess.Popen(
             [sys.executable, "-c", _BASELINE],

@@ -277,7 +277,7 @@ async def test_a_result_is_read_again_if_its_plan_cannot_be_created(manual):
     assert (manual.pending_plan, len(manual.events("PlanReady"))) == (name, 1)
 
 
-async def test_a_new_plan_supersedes_the_live_one_and_a_late_approval_is_ignored(manual):
+async def test_a_new_plan_supersedes_the_previous_one_and_a_late_approval_is_ignored(manual):
     add_plan(manual, "older", "Pending")
     await manual.run_job()
     assert manual.phase("older") == "Superseded/NotApproved"
@@ -700,7 +700,7 @@ async def test_fields_of_other_controllers_are_kept(manual):
     assert manual.document["metadata"]["annotations"] == {"other": "kept"}
 
 
-async def test_a_kill_that_leaves_two_live_plans_does_not_apply_the_older_one(manual):
+async def test_a_kill_that_leaves_two_unfinished_plans_does_not_apply_the_older_one(manual):
     namespace, older = manual.namespace, "sorts-last"  # it wins a tie of the creation times
     add_plan(manual, older, "Pending")
     namespace.end_pod(manual.job, 0, format_result(plan=DELETES))

@@ -34,7 +34,7 @@ async def test_a_candidate_takes_over_only_after_the_lease_expired(cluster, mana
 async def test_a_leader_stops_without_the_lease_and_releases_it_at_the_end(cluster, manager_client):
     namespace, changes = cluster.create_namespace(), asyncio.Queue[str]()
     election = Election(manager_client, ManualClock(), namespace.name, "a")
-    election.renew_seconds, election.retry_seconds = 2, 0.2
+    election.renew_deadline_seconds, election.retry_seconds = 2, 0.2
 
     async def lead() -> None:
         changes.put_nowait("started")

@@ -74,7 +74,7 @@ async def link_terraform_plans(
     approvals = get_approvals(request)
     if workspace not in approvals.namespaces:
         return document
-    # Clients poll, and decoding a large plan each time would block the event loop.
+    # Search the raw JSON: decoding a large plan for each poll would block the event loop.
     hashes = {digest.decode() for digest in _PLAN_HASH_FIELD.findall(document.body)}
     if not hashes:
         return document
@@ -96,7 +96,7 @@ def _make_link(page_url: str, stored: StoredPlan) -> TerraformPlanDocument:
 
 
 def list_plan_hashes(report: PlanReport) -> set[str]:
-    """Return the hashes of a report's Terraform results."""
+    """Return the Terraform plan hashes (`p2:…`) in a report."""
     hashes = (result.content_hash for target in report.targets for result in target.results)
     return {digest for digest in hashes if digest.startswith("p2:")}
 

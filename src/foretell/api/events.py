@@ -99,6 +99,7 @@ class _Stream:
         return report, report is None or report.status is not PlanStatus.COMPUTING
 
     def _make_new_events(self, report: PlanReport, *, has_ended: bool) -> list[bytes]:
+        """Return the unsent events. Bit N of `sent_bitmap` is set once target N was sent."""
         events = []
         report = withhold_details(report)
         for index, target in enumerate(report.targets):

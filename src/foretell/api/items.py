@@ -219,7 +219,8 @@ def _convert_to_item_error(error: InvalidRequest, prefix: str) -> InvalidRequest
 
 
 async def _parse_inventory(services: Services, workspace: str, text: str) -> LoadedInventory:
-    """Return the inventory in `text`, which must be that of the workspace in the URL."""
+    """Parse the inventory in `text`. Raises InvalidRequest if it names another workspace."""
+    # Pass the URL's workspace as a second file: the parser rejects files that disagree on it.
     files = {_URL_FILE: f"workspace: {json.dumps(workspace)}\n", _BODY_FILE: text}
     try:
         return await parse_untrusted_inventory(files, services.agents, services.isolation)
@@ -252,7 +253,7 @@ def make_item_document(item: InventoryItem) -> dict[str, Any]:
         case AgentSpec():
             fields = {"name": item.name, "type": item.type, "config": dict(item.config)}
             if item.request_keys is not None:
-                fields["requestKeys"] = item.request_keys  # an empty tuple isn't left out below
+                fields["requestKeys"] = item.request_keys  # a tuple, so it's kept even if empty
         case Policy():
             fields = _serialize_policy(item)
     return {

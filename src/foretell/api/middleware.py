@@ -90,7 +90,7 @@ def _get_metrics(route: str, method: str, status: int) -> tuple[Counter, Histogr
 
 
 def _record_request(scope: Scope, status: int, seconds: float) -> None:
-    # Label metrics with the route: there would be too many paths.
+    # Label metrics with the route's template, because actual paths have too many distinct values.
     route = getattr(scope.get("route"), "path", _UNKNOWN)
     method = scope["method"] if route != _UNKNOWN else _UNKNOWN
     requests, durations = _get_metrics(route, method, status)

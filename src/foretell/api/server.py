@@ -106,8 +106,8 @@ def _listen(host: str, port: int) -> socket.socket:
             f"cannot listen on {_format_host(host)}:{port}: {os.strerror(error.errno or 0)}; "
             "choose another address with --host and --port"
         ) from error
-    # asyncio sets this only on its own sockets. Without it, a small body follows its headers
-    # after 40 ms.
+    # asyncio sets this only on its own sockets. Without it, Nagle's algorithm delays a small
+    # response body by 40 ms.
     listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     if hasattr(socket, "TCP_USER_TIMEOUT"):
         milliseconds = WRITE_TIMEOUT_SECONDS * 1000

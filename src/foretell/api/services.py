@@ -134,7 +134,7 @@ def require_plan(services: Services, access: Access) -> Plan:
 
 
 async def read_plan_document(services: Services, plan: Plan, mode: DiffMode) -> ETaggedDocument:
-    """Return the encoded plan. A completed plan is stored in this form, and cached."""
+    """Return the plan as JSON. A completed plan's full JSON is stored, and cached in memory."""
     is_stored = mode is DiffMode.FULL and plan.status is PlanStatus.COMPLETED
     key = f"{plan.id} {plan.overrides}"  # only an override changes a completed plan
     if is_stored and (cached := services.documents.get(key)):

@@ -69,7 +69,7 @@ async def receive_event(
     event: Annotated[str, Header(alias="X-GitHub-Event")] = "",
     delivery: Annotated[str, Header(alias="X-GitHub-Delivery")] = "",
 ) -> Response:
-    """The events `pull_request`, `issue_comment`, `check_run` and `check_suite` are used.
+    """Handles GitHub's `pull_request`, `issue_comment`, `check_run` and `check_suite` events.
 
     Returns 404 if no webhook secret is set.
     """
@@ -114,8 +114,8 @@ async def _read_signed_body(chunks: AsyncIterator[bytes], secret: bytes, signatu
 def _read_delivery(id: str, name: str, body: bytes, now: datetime) -> Delivery | None:
     """Parse a webhook delivery. Return None if it needs no action.
 
-    An event that is too old is ignored, because a replay of it wouldn't be recognized. Raises
-    InvalidRequest that names the field or the header.
+    An event older than the stored deliveries is ignored, because it could be an undetected replay.
+    Raises InvalidRequest that names the field or the header.
     """
     for header, value in (("X-GitHub-Delivery", id), ("X-GitHub-Event", name)):
         if not _HEADER_VALUE.match(value):

@@ -22,8 +22,8 @@ def validate_admission(
 ) -> list[Violation]:
     """Return all violations of a create (`old` is None) or an update by `user`.
 
-    The objects must match the CRD's schema. `manager` is the manager's username. If it's empty,
-    nobody has the manager's rights.
+    The objects must match the CRD's schema. `manager` is the operator's username. If it's empty,
+    no user counts as the operator.
     """
     is_manager = bool(manager) and user == manager
     violations = list(_check_approval_fields(new["spec"]))

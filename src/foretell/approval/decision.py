@@ -24,7 +24,7 @@ class Snapshot:
     """The inputs hash of the Terraform state: "" if it has none, None if there is no state."""
     history: History = field(default_factory=History)
     plan: Plan | None = None
-    """The live plan."""
+    """The pending or approved plan."""
     exports: Exports | None = None
     """Set for a pool."""
     is_manual: bool = False
@@ -66,7 +66,7 @@ class Snapshot:
 
 @dataclass(frozen=True, slots=True)
 class Decision:
-    """A Job to start, or the time to wait. `plan` names the live plan if it's still needed."""
+    """A Job to start, or the time to wait. `plan` names a TerraformPlan that is still needed."""
 
     reason: str
     operation: Operation | None = None
@@ -76,7 +76,7 @@ class Decision:
     allow_deletes_hash: str = ""
     removes_finalizer: bool = False
     inputs_compared: bool = True
-    """Plans may be superseded or pruned only if this is true."""
+    """Whether the inputs were compared with the state. If not, no plan is superseded or pruned."""
 
 
 def decide(snapshot: Snapshot) -> Decision:
@@ -85,14 +85,16 @@ def decide(snapshot: Snapshot) -> Decision:
         return replace(decision, inputs_compared=False)
     reason = find_apply_reason(snapshot)
     if not reason:
-        return _schedule_checks(snapshot, Decision("UpToDate", requeue_after=MAX_DELAY))
+        return _schedule_drift_check_or_refresh(
+            snapshot, Decision("UpToDate", requeue_after=MAX_DELAY)
+        )
     if snapshot.is_manual and snapshot.state_hash is not None:
         decision = _decide_manual_apply(snapshot, reason)
     else:
         decision = _decide_automatic_apply(snapshot, reason)
-    # A drift check with changed inputs would report the waiting change as drift.
+    # A drift check with changed inputs would report the unapplied change as drift.
     if decision.operation is None and snapshot.next_inputs_hash == snapshot.state_hash:
-        return _schedule_checks(snapshot, decision)
+        return _schedule_drift_check_or_refresh(snapshot, decision)
     return _back_off(snapshot, decision)
 
 
@@ -141,6 +143,7 @@ def _decide_special_cases(snapshot: Snapshot) -> Decision | None:
 def _decide_manual_apply(snapshot: Snapshot, reason: str) -> Decision:
     """Decide whether to plan, wait or apply when every change needs an approval."""
     plan = snapshot.plan
+    # If the plan of these inputs had no changes, there is nothing to approve.
     if snapshot.history.empty_plan == snapshot.next_inputs_hash:
         return Decision(reason, Operation.APPLY, expect_plan=EMPTY_HASH)
     if plan and plan.reason is Reason.MANUAL and plan.inputs_hash == snapshot.next_inputs_hash:
@@ -168,7 +171,7 @@ def _decide_automatic_apply(snapshot: Snapshot, reason: str) -> Decision:
 def is_blocked_without_plan(snapshot: Snapshot) -> bool:
     """Return whether an apply of the current inputs was blocked, and left nothing to approve."""
     run = snapshot.history.stopped_apply
-    if run is None or run.outcome is not Outcome.BLOCKED or run.has_plan:
+    if run is None or run.outcome is not Outcome.BLOCKED or run.has_planned_changes:
         return False
     if snapshot.exports_mode is ExportsMode.GUARDED_NO_FALLBACK and run.job.approval_hash:
         return run.job.approval_hash == snapshot.approval_hash
@@ -184,8 +187,8 @@ def _apply_if_approved(plan: Plan, reason: str, wait_reason: str) -> Decision:
     return replace(apply, expect_plan=plan.plan_hash)
 
 
-def _schedule_checks(snapshot: Snapshot, waiting: Decision) -> Decision:
-    """Return a drift check or refresh that is due. Otherwise, wait at most until the next one."""
+def _schedule_drift_check_or_refresh(snapshot: Snapshot, fallback: Decision) -> Decision:
+    """Decide to run a due drift check or refresh. Otherwise, requeue by the time one is due."""
     history, decisions = snapshot.history, []
     for reason, operation, interval, last_at in (
         ("DriftCheckDue", Operation.DRIFT, snapshot.drift_interval, history.drift_checked_at),
@@ -194,13 +197,13 @@ def _schedule_checks(snapshot: Snapshot, waiting: Decision) -> Decision:
         if not interval:
             continue
         if last_at and (remaining := last_at + interval - snapshot.now) > timedelta(0):
-            decision = replace(waiting, requeue_after=min(waiting.requeue_after, remaining))
+            decision = replace(fallback, requeue_after=min(fallback.requeue_after, remaining))
         else:
-            decision = _back_off(snapshot, Decision(reason, operation, plan=waiting.plan))
+            decision = _back_off(snapshot, Decision(reason, operation, plan=fallback.plan))
         if decision.operation:
             return decision
         decisions.append(decision)
-    return min(decisions, key=lambda decision: decision.requeue_after, default=waiting)
+    return min(decisions, key=lambda decision: decision.requeue_after, default=fallback)
 
 
 def _back_off(snapshot: Snapshot, decision: Decision) -> Decision:

@@ -38,9 +38,10 @@ class ExportsMode(Enum):
 def choose_exports_mode(
     exports: Exports, history: History, plan: Plan | None, state_hash: str
 ) -> ExportsMode:
-    """Decide whether a machine pool's next apply uses the cluster's new exports, and is guarded.
+    """Decide which exports a machine pool's next apply uses, and whether that apply is guarded.
 
-    A guarded apply stops before it deletes anything. `plan` is the pool's pending or approved plan.
+    A guarded apply stops before unapproved deletions. `NO_FALLBACK` means that the pool can't keep
+    using the previous exports meanwhile. `plan` is the pool's pending or approved plan.
     """
     if history.partial_apply:
         return ExportsMode.GUARDED_NO_FALLBACK

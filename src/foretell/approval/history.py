@@ -53,7 +53,7 @@ class Job:
     is_remediation: bool = False
     exports_hash: str = ""
     approval_hash: str = ""
-    """Set if a pool's apply is guarded."""
+    """The inputs hash without bootstrap data. Set if a pool's apply is checked for deletions."""
     is_held: bool = False
     """Whether a pool's Job uses the previous exports, because the new ones wait for approval."""
 
@@ -75,7 +75,7 @@ class Run:
     """False if it's certain that the Job didn't reach the apply step."""
 
     @property
-    def has_plan(self) -> bool:
+    def has_planned_changes(self) -> bool:
         return self.plan_hash not in ("", EMPTY_HASH)
 
 
@@ -135,8 +135,8 @@ def record_run(history: History, run: Run) -> History:
         return replace(history, has_drift=run.has_drift)
     if operation in (Operation.PLAN, Operation.APPLY):
         # An apply reports its plan if that differs from the approved one.
-        expected = Outcome.SUCCEEDED if operation is Operation.PLAN else Outcome.PLAN_CHANGED
-        is_empty = run.outcome is expected and run.plan_hash == EMPTY_HASH
+        plan_outcome = Outcome.SUCCEEDED if operation is Operation.PLAN else Outcome.PLAN_CHANGED
+        is_empty = run.outcome is plan_outcome and run.plan_hash == EMPTY_HASH
         history = replace(history, empty_plan=run.job.inputs_hash if is_empty else "")
     return _record_apply(history, run) if operation is Operation.APPLY else history
 
@@ -157,6 +157,7 @@ def _record_apply(history: History, run: Run) -> History:
     job = run.job
     if run.outcome in (Outcome.BLOCKED, Outcome.PLAN_CHANGED):
         return replace(history, stopped_apply=run)
+    # A held apply uses the previous exports, so the apply of the new exports stays blocked.
     stopped = history.stopped_apply if job.is_held else None
     if run.outcome is Outcome.SUCCEEDED:
         return History(
@@ -168,15 +169,15 @@ def _record_apply(history: History, run: Run) -> History:
             refreshed_at=run.finished_at,
             drift_checked_at=history.drift_checked_at or run.finished_at,
         )
-    has_vanished = run.outcome is Outcome.VANISHED
+    was_deleted = run.outcome is Outcome.VANISHED
     is_partial = bool(job.approval_hash) and run.may_have_applied
     remediation_failed = job.is_remediation and run.outcome is Outcome.FAILED
     return replace(
         history,
         failed=run,
         stopped_apply=stopped,
-        needs_retry=history.needs_retry or has_vanished or is_partial or not job.is_remediation,
-        vanished_apply=job if has_vanished else history.vanished_apply,
+        needs_retry=history.needs_retry or was_deleted or is_partial or not job.is_remediation,
+        vanished_apply=job if was_deleted else history.vanished_apply,
         partial_apply=history.partial_apply or (job if is_partial else None),
         remediation_failures=history.remediation_failures + remediation_failed,
     )

@@ -17,22 +17,23 @@ PLAN_HISTORY_LIMIT: Final = 10
 _FINAL_PHASES: Final = {Outcome.SUCCEEDED: Phase.APPLIED, Outcome.PLAN_CHANGED: Phase.FAILED}
 
 
-def find_live_plan(plans: Sequence[Plan]) -> Plan | None:
+def find_unfinished_plan(plans: Sequence[Plan]) -> Plan | None:
     """Return the newest plan that is Pending or Approved."""
-    return next((plan for plan in plans if plan.is_live), None)
+    return next((plan for plan in plans if not plan.is_finished), None)
 
 
 def supersede(plan: Plan) -> Plan:
     """Return the plan as Superseded, unless it's finished."""
-    return replace(plan, phase_label=Phase.SUPERSEDED) if plan.is_live else plan
+    return plan if plan.is_finished else replace(plan, phase_label=Phase.SUPERSEDED)
 
 
 def sync_plans(
     target: Target, plans: Sequence[Plan], run: Run | None, *, is_manual: bool
 ) -> list[Plan]:
-    """Return the plans after a Job finished, or after approvals. Idempotent.
+    """Return the plans with their phases updated for approvals and for `run`. Idempotent.
 
-    The Job's new plan comes first. At most one plan is live.
+    If `run` produced a plan that needs approval, that plan comes first. All unfinished plans except
+    the newest are superseded.
     """
     synced = [replace(plan, phase_label=_find_phase_after_run(plan, run)) for plan in plans]
     if run and (reason := _find_approval_reason(run, plans, is_manual)):
@@ -41,8 +42,8 @@ def sync_plans(
             inputs_hash = run.job.approval_hash or run.job.inputs_hash
             synced.insert(0, Plan(name, reason, run.plan_hash, inputs_hash, run.summary))
         synced.sort(key=lambda plan: plan.name != name)  # creation times have only whole seconds
-    live = find_live_plan(synced)
-    return [plan if plan is live else supersede(plan) for plan in synced]
+    unfinished = find_unfinished_plan(synced)
+    return [plan if plan is unfinished else supersede(plan) for plan in synced]
 
 
 def _find_phase_after_run(plan: Plan, run: Run | None) -> Phase:
@@ -53,7 +54,7 @@ def _find_phase_after_run(plan: Plan, run: Run | None) -> Phase:
 
 def _find_approval_reason(run: Run, plans: Sequence[Plan], is_manual: bool) -> Reason | None:
     """Return why the plan that `run` produced needs an approval, or None if it needs none."""
-    if not run.has_plan:
+    if not run.has_planned_changes:
         return None
     match run.job.operation, run.outcome:
         case Operation.PLAN, Outcome.SUCCEEDED:
@@ -69,7 +70,7 @@ def _find_approval_reason(run: Run, plans: Sequence[Plan], is_manual: bool) -> R
 
 
 def find_supersede_reason(snapshot: Snapshot, decision: Decision) -> str:
-    """Return why the live plan must be superseded, or "" if it stays."""
+    """Return why the pending or approved plan must be superseded, or "" to keep it."""
     plan = snapshot.plan
     if plan is None or not decision.inputs_compared or decision.plan == plan.name:
         return ""
@@ -82,12 +83,12 @@ def find_supersede_reason(snapshot: Snapshot, decision: Decision) -> str:
         return f"applyPolicy is {'Manual now' if snapshot.is_manual else 'no longer Manual'}"
     if plan.inputs_hash != snapshot.next_inputs_hash:
         return "the inputs changed"
-    return "no apply of its inputs is due anymore"
+    return "no apply of its inputs is due anymore"  # for example, the drift is gone
 
 
 def select_plans_to_prune(plans: Sequence[Plan]) -> list[Plan]:
     """Return the finished plans except the 10 newest."""
-    return [plan for plan in plans if not plan.is_live][PLAN_HISTORY_LIMIT:]
+    return [plan for plan in plans if plan.is_finished][PLAN_HISTORY_LIMIT:]
 
 
 def make_job(target: Target, snapshot: Snapshot, decision: Decision) -> Job | None:

@@ -41,24 +41,24 @@ def describe_transition(plan: Plan, cause: str) -> Event | None:
     return None
 
 
-def describe_run(target: Target, run: Run, live: Plan | None) -> Event:
-    """Return the event for a finished Job. `live` is the plan that is now pending or approved."""
+def describe_run(target: Target, run: Run, plan: Plan | None) -> Event:
+    """Return the event for a finished Job. `plan` is the pending or approved plan, if any."""
     job = f"Job {run.job.name}"
-    request = ""
-    if live and _is_plan_of_run(target, run, live):
-        request = _format_approval_request(target, live)
+    instructions = ""
+    if plan and _is_plan_of_run(target, run, plan):
+        instructions = _format_approval_instructions(target, plan)
     match run.outcome:
         case Outcome.BLOCKED:
-            note = f"{job} was blocked. {request or _NOTHING_TO_APPROVE}"
+            note = f"{job} was blocked. {instructions or _NOTHING_TO_APPROVE}"
             return Event(_BLOCKED, note, is_warning=True)
         case Outcome.PLAN_CHANGED:
             is_empty = run.plan_hash == EMPTY_HASH
             fallback = "The new plan changes nothing" if is_empty else "The next apply plans again"
-            note = f"{_describe_failure(run)}. {request or fallback}"
+            note = f"{_describe_failure(run)}. {instructions or fallback}"
             return Event("PlanChanged", note, is_warning=True)
         case Outcome.SUCCEEDED if run.job.operation is Operation.PLAN:
-            request = request or "No changes, so no approval is needed"
-            return Event("PlanReady", f"{job} planned inputs {run.job.inputs_hash}. {request}")
+            instructions = instructions or "No changes, so no approval is needed"
+            return Event("PlanReady", f"{job} planned inputs {run.job.inputs_hash}. {instructions}")
         case Outcome.SUCCEEDED:
             return Event("JobSucceeded", f"{job} succeeded")
         case Outcome.FAILED:
@@ -81,12 +81,12 @@ def describe_apply(target: Target, snapshot: Snapshot, job_names: Container[str]
         if snapshot.is_manual and not snapshot.is_deleting:
             return _describe_pending_approval(target, plan, run)
     if not find_apply_reason(snapshot):
-        return _describe_last_apply(history, is_due=False)
+        return _describe_last_apply(history, needs_apply=False)
     if stopped and is_blocked_without_plan(snapshot):
         return Condition(False, _BLOCKED, f"{_describe_failure(stopped)}. {_NOTHING_TO_APPROVE}")
     if last_run and (last_run.job.operation, last_run.outcome) == (Operation.PLAN, Outcome.FAILED):
         return Condition(False, "ApplyFailed", _describe_failure(last_run))
-    return _describe_last_apply(history, is_due=True)
+    return _describe_last_apply(history, needs_apply=True)
 
 
 def describe_drift(snapshot: Snapshot) -> Condition:
@@ -109,7 +109,7 @@ def _is_plan_of_run(target: Target, run: Run, plan: Plan) -> bool:
     return plan.name == target.make_plan_name(run.job.name, run.plan_hash)
 
 
-def _format_approval_request(target: Target, plan: Plan, detail: str = "") -> str:
+def _format_approval_instructions(target: Target, plan: Plan, detail: str = "") -> str:
     command = format_approve_command(target.namespace, plan.name)
     return f"TerraformPlan {plan.name}: {describe_counts(plan.summary)}{detail}. Approve: {command}"
 
@@ -126,10 +126,10 @@ def _describe_failure(run: Run) -> str:
 
 
 def _describe_pending_approval(target: Target, plan: Plan, run: Run | None) -> Condition:
-    request = _format_approval_request(target, plan, f", for inputs {plan.inputs_hash}")
+    instructions = _format_approval_instructions(target, plan, f", for inputs {plan.inputs_hash}")
     if run:
-        return Condition(None, "PlanChanged", f"{_describe_failure(run)}. {request}")
-    return Condition(None, "PlanAwaitingApproval", request)
+        return Condition(None, "PlanChanged", f"{_describe_failure(run)}. {instructions}")
+    return Condition(None, "PlanAwaitingApproval", instructions)
 
 
 def _describe_blocked_apply(
@@ -139,7 +139,7 @@ def _describe_blocked_apply(
         advice = "No apply runs, because the object is being deleted"
     else:
         detail = f". {_explain_exports_mode(snapshot)}" if snapshot.exports else ""
-        advice = _format_approval_request(target, plan, detail)
+        advice = _format_approval_instructions(target, plan, detail)
     return Condition(False, _BLOCKED, f"{_describe_failure(run)}. {advice}" if run else advice)
 
 
@@ -150,17 +150,17 @@ def _explain_exports_mode(snapshot: Snapshot) -> str:
         return "Until it's approved, the pool is held at the previous exports"
     unfinished = history.partial_apply or history.vanished_apply
     if unfinished is None:
-        return "The pool can't fall back to the previous exports: only a hash is recorded"
+        return "The pool can't fall back to the previous exports: only a hash of them is recorded"
     cause = f"Job {unfinished.name} may have applied some of its changes"
     if exports and history.applied and exports.hash == history.applied.exports_hash:
         return f"The approval is not for a change of the exports: {cause}"
     return f"The pool can't fall back to the previous exports: {cause}"
 
 
-def _describe_last_apply(history: History, *, is_due: bool) -> Condition:
+def _describe_last_apply(history: History, *, needs_apply: bool) -> Condition:
     if history.failed:
         return Condition(False, "ApplyFailed", _describe_failure(history.failed))
-    if is_due or history.applied is None:
+    if needs_apply or history.applied is None:
         return Condition(None, "ApplyPending")
     message = f"Job {history.applied.name} succeeded"
     if history.stopped_apply:

@@ -36,7 +36,7 @@ class Target(NamedTuple):
         return f"{digest}-{_SHORT_KINDS[self.kind]}"
 
     def make_secret_name(self, purpose: str) -> str:
-        """Return the name of the Secret for `inputs` or `plankey`."""
+        """Return the name of one of the target's Secrets. `purpose` is "inputs" or "plankey"."""
         return self._format_name(f"captf-{purpose}-{_SHORT_KINDS[self.kind]}-{{}}", _MAX_NAME)
 
     def make_plan_name(self, job: str, plan_hash: str) -> str:

@@ -70,8 +70,8 @@ class Plan:
         return Phase.APPROVED if self.approved_by else Phase.PENDING
 
     @property
-    def is_live(self) -> bool:
-        return self.phase not in TERMINAL
+    def is_finished(self) -> bool:
+        return self.phase in TERMINAL
 
     @property
     def is_destructive(self) -> bool:
@@ -88,7 +88,7 @@ class Plan:
     @property
     def conditions(self) -> dict[str, Condition]:
         if not self.approved_by:
-            approved = Condition(False, "Pending" if self.is_live else "NotApproved")
+            approved = Condition(False, "NotApproved" if self.is_finished else "Pending")
         elif self.phase is Phase.SUPERSEDED:
             message = f"Approved by {self.approved_by}, but superseded before it was applied"
             approved = Condition(False, "ApprovalIgnored", message)
@@ -98,7 +98,7 @@ class Plan:
         return {"Ready": Condition(is_ready, self.phase), "Approved": approved}
 
 
-def summarize(reported: Mapping[str, Any]) -> Summary:
+def make_plan_summary(reported: Mapping[str, Any]) -> Summary:
     """Return `spec.summary` for the `plan` of a runner's result, within the limits of the CRD."""
     entries = [entry for entry in reported.get("resources") or () if entry]
     optional = {

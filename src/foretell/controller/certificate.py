@@ -35,7 +35,7 @@ class Certificate:
     def __init__(self, client: Client, clock: Clock, namespace: str) -> None:
         self.tls = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
         self._client, self._clock, self._namespace = client, clock, namespace
-        self._published: dict[str, bytes] = {}
+        self._last_secret_data: dict[str, bytes] = {}
 
     async def run(self) -> None:
         """Refresh every minute, until canceled."""
@@ -52,9 +52,9 @@ class Certificate:
             data = await self._sync_webhook_certificate()
         except Conflict:  # another replica was faster
             return await self.refresh()
-        # Serve a new certificate one check later, when every API server trusts it.
-        served = self._published or data
-        self._published = data
+        # Don't serve a new certificate until the next refresh, when API servers have its caBundle.
+        served = self._last_secret_data or data
+        self._last_secret_data = data
         load_key_pair(self.tls, served["tls.crt"].decode(), served["tls.key"].decode())
 
     async def _sync_webhook_certificate(self) -> dict[str, bytes]:

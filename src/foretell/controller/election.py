@@ -22,7 +22,7 @@ _log = structlog.get_logger()
 class Election:
     """One candidate. A leader that can't renew the lease stops before another one starts."""
 
-    renew_seconds = 10.0
+    renew_deadline_seconds = 10.0
     retry_seconds = 2.0
 
     def __init__(self, client: Client, clock: Clock, namespace: str, identity: str) -> None:
@@ -31,7 +31,7 @@ class Election:
         self._seen_version, self._seen_at = "", clock.now()
 
     async def run(self, lead: Callable[[], Coroutine[Any, Any, None]]) -> None:
-        """Run `lead` whenever this candidate is the leader. Releases the lease when canceled."""
+        """Run `lead` whenever this replica is the leader. Releases the lease when canceled."""
         try:
             while True:
                 with suppress(TimeoutError):
@@ -39,7 +39,7 @@ class Election:
                 await asyncio.sleep(self.retry_seconds)
         finally:
             with suppress(ForetellError, TimeoutError):
-                await asyncio.wait_for(self._release(), self.renew_seconds)
+                await asyncio.wait_for(self._release(), self.renew_deadline_seconds)
 
     async def try_acquire(self) -> bool:
         """Take or renew the lease, and return whether that succeeded."""
@@ -53,7 +53,10 @@ class Election:
     async def _lead_if_elected(self, lead: Callable[[], Coroutine[Any, Any, None]]) -> None:
         """Run `lead` if the lease is free. Raises TimeoutError when the lease is lost."""
         loop = asyncio.get_running_loop()
-        async with asyncio.timeout(self.renew_seconds) as deadline, asyncio.TaskGroup() as group:
+        async with (
+            asyncio.timeout(self.renew_deadline_seconds) as deadline,
+            asyncio.TaskGroup() as group,
+        ):
             if not await self.try_acquire():
                 return
             _log.info("election.won", identity=self._identity)
@@ -62,10 +65,10 @@ class Election:
                 await asyncio.sleep(self.retry_seconds)
                 started = loop.time()
                 if await self.try_acquire():
-                    deadline.reschedule(started + self.renew_seconds)
+                    deadline.reschedule(started + self.renew_deadline_seconds)
 
     async def _write_lease(self) -> bool:
-        """Take or renew the Lease. Return False if another candidate still holds it."""
+        """Take or renew the Lease. Return False if another replica still holds it."""
         lease, now = await self._client.get("Lease", self._namespace, LEASE), self._clock.now()
         spec = {
             "holderIdentity": self._identity,

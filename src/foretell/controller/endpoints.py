@@ -26,8 +26,8 @@ def make_webhook_app(manager: str) -> FastAPI:
                 raise HTTPException(413)
         try:
             admission = json.loads(body)["request"]
-            denial = _find_denial(admission, manager)
-            response = {"uid": admission["uid"], "allowed": denial is None, "status": denial}
+            rejection = _find_rejection(admission, manager)
+            response = {"uid": admission["uid"], "allowed": rejection is None, "status": rejection}
         except (ValueError, KeyError, TypeError, AttributeError):
             raise HTTPException(400, "expected an AdmissionReview of a TerraformPlan") from None
         return {
@@ -39,7 +39,7 @@ def make_webhook_app(manager: str) -> FastAPI:
     return app
 
 
-def _find_denial(admission: Object, manager: str) -> Object | None:
+def _find_rejection(admission: Object, manager: str) -> Object | None:
     """Return the Status that denies an AdmissionRequest, or None to allow it."""
     if not (user := get_field(admission, "userInfo", "username")):
         return {"code": 500, "reason": "InternalError", "message": "the request has no user"}
@@ -60,7 +60,7 @@ def _find_denial(admission: Object, manager: str) -> Object | None:
 
 
 def make_monitoring_app() -> FastAPI:
-    """Return `/healthz` and `/metrics`."""
+    """Return the app that serves `/healthz` and `/metrics`."""
     app = FastAPI(openapi_url=None)
     app.add_route("/healthz", lambda _: Response("ok"))
     app.add_route("/metrics", lambda _: Response(generate_latest(), media_type=CONTENT_TYPE_LATEST))

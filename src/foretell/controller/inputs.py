@@ -97,7 +97,7 @@ def _get_exports(scope: Scope) -> Any:
     exports = get_field(scope.terraform_cluster, "status", "exports")
     if exports is None:
         label = f"{CLUSTER_LABEL}={scope.cluster_name}"
-        raise InvalidRequest(f"waiting for exactly one {CLUSTER} with {label} and exports")
+        raise InvalidRequest(f"waiting for exactly one {CLUSTER} with {label} and status.exports")
     return exports
 
 

@@ -59,19 +59,19 @@ def format_annotations(values: dict[str, str | bool]) -> dict[str, str]:
     }
 
 
-def build_job(scope: Scope, job: Job, history: History, image: str, stale_lock: str) -> Object:
+def build_job(scope: Scope, job: Job, history: History, image: str, stale_lock_id: str) -> Object:
     """Return the Job. Its `backoffLimit` is 0, because the operator schedules retries."""
     labels = scope.owner_labels | {OPERATION_LABEL: job.operation, ATTEMPT_LABEL: str(job.attempt)}
     metadata = scope.make_metadata(job.name, labels)
     volumes = _list_volumes(scope, job)
-    identity = scope.get_setting("identityRef.name")
+    identity_secret = scope.get_setting("identityRef.name")
     container = {
         "name": CONTAINER,
         "image": image,
         "command": [f"{_MOUNTS['runner']}/runner", "run"],
-        "args": _list_runner_flags(scope, job, image, stale_lock),
+        "args": _list_runner_flags(scope, job, image, stale_lock_id),
         "env": _list_environment_variables(scope),
-        "envFrom": [{"secretRef": {"name": identity}}] if identity else [],
+        "envFrom": [{"secretRef": {"name": identity_secret}}] if identity_secret else [],
         "volumeMounts": [
             {"name": name, "mountPath": _MOUNTS[name], "readOnly": name not in ("work", "tmp")}
             for name in volumes
@@ -144,7 +144,7 @@ def _make_job_annotations(job: Job, history: History) -> dict[str, str]:
     )
 
 
-def _list_runner_flags(scope: Scope, job: Job, image: str, stale_lock: str) -> list[str]:
+def _list_runner_flags(scope: Scope, job: Job, image: str, stale_lock_id: str) -> list[str]:
     is_guarded = _is_guarded(scope, job)
     options = {
         "op": job.operation,
@@ -153,7 +153,7 @@ def _list_runner_flags(scope: Scope, job: Job, image: str, stale_lock: str) -> l
         "event-object": "/".join(scope.target),
         "lock-timeout": f"{get_lock_timeout_seconds(scope)}s",
         "stop-timeout": f"{_STOP_SECONDS}s",
-        "force-unlock": stale_lock,
+        "force-unlock": stale_lock_id,
         "inputs-hash": (job.approval_hash or job.inputs_hash) if is_guarded else "",
         "expect-plan": job.expect_plan,
         "allow-deletes-hash": job.allow_deletes_hash,

@@ -9,7 +9,7 @@ import msgspec
 
 from foretell.approval.decision import MINUTE
 from foretell.approval.history import Job, Operation, Outcome, Run
-from foretell.approval.plan import summarize, truncate
+from foretell.approval.plan import make_plan_summary, truncate
 from foretell.controller.job_spec import (
     ATTEMPT_LABEL,
     CONTAINER,
@@ -91,7 +91,7 @@ class Jobs:
         has_planned = run.job.operation is Operation.PLAN and _is_complete(document)
         annotations = format_annotations(
             {
-                "bookkept": True,
+                "bookkept": True,  # marks the Job as processed
                 "plan-hash": run.plan_hash,
                 "destructive-plan-blocked": run.outcome is Outcome.BLOCKED,
                 "plan-changed": run.outcome is Outcome.PLAN_CHANGED,
@@ -119,7 +119,8 @@ class Jobs:
     async def _list_pods(self, job: Job) -> list[Object]:
         """Return the pods of a Job, oldest first. Kubernetes creates only one."""
         scope, selector = self._scope, f"batch.kubernetes.io/job-name={job.name}"
-        if document := self.documents.get(job.name):  # unlike its name, the UID is unpredictable
+        # Prefer the UID: the name is predictable, so someone could label a fake pod in advance.
+        if document := self.documents.get(job.name):
             selector = f"batch.kubernetes.io/controller-uid={document['metadata']['uid']}"
         pods = await scope.client.select("Pod", scope.target.namespace, labels=selector)
         return sorted(pods, key=lambda pod: pod["metadata"]["creationTimestamp"])
@@ -137,7 +138,7 @@ def _is_complete(job: Object) -> bool:
 
 def _parse_job(document: Object) -> Job:
     name, labels = document["metadata"]["name"], document["metadata"]["labels"]
-    return Job(name, Operation(labels[OPERATION_LABEL]), int(labels[ATTEMPT_LABEL]), "")
+    return Job(name, Operation(labels[OPERATION_LABEL]), int(labels[ATTEMPT_LABEL]), inputs_hash="")
 
 
 def _parse_run(job: Job, condition: Object, pod: Object | None) -> Run:
@@ -181,13 +182,15 @@ def _describe_init_failure(pod: Object | None) -> str:
 
 
 def _add_result(run: Run, result: RunResult) -> Run:
-    """Add the runner's result. Raises InvalidRequest if it lacks the plan or drift report."""
-    # A shortened result has no steps, or only the first and the last.
+    """Add the runner's result to `run`. Raises InvalidRequest if its plan or drift is missing."""
+    # The runner may have dropped steps to fit its result into the termination message.
     steps = {step.name for step in result.steps}
-    failed_early = result.error and result.error.step not in (None, "apply")
-    run = replace(run, may_have_applied="apply" in steps or not failed_early)
+    failed_in_other_step = result.error and result.error.step not in (None, "apply")
+    run = replace(run, may_have_applied="apply" in steps or not failed_in_other_step)
     if plan := result.plan:
-        run = replace(run, plan_hash=plan.hash, summary=summarize(msgspec.to_builtins(plan)))
+        run = replace(
+            run, plan_hash=plan.hash, summary=make_plan_summary(msgspec.to_builtins(plan))
+        )
     if error := result.error:
         fields = {
             "kind": error.kind.value,

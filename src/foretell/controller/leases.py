@@ -11,6 +11,8 @@ from foretell.controller.scope import Scope
 from foretell.formats.nested import get_field
 from foretell.kit.kubernetes.client import Object
 
+_MARGIN_SECONDS = 300
+
 
 async def acquire_leases(scope: Scope, job: Job) -> str:
     """Acquire a Job's leases. Return "" on success, or the name of the Job that holds one.
@@ -30,7 +32,7 @@ async def acquire_leases(scope: Scope, job: Job) -> str:
     spec = {
         "holderIdentity": job.name,
         "acquireTime": scope.now.isoformat(timespec="microseconds"),
-        "leaseDurationSeconds": get_deadline_seconds(scope) + GRACE_SECONDS + 300,
+        "leaseDurationSeconds": get_deadline_seconds(scope) + GRACE_SECONDS + _MARGIN_SECONDS,
     }
     names_to_acquire = names if scope.target.kind == CLUSTER else [run_lease]
     for name in names_to_acquire:

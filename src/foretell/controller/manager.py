@@ -34,7 +34,7 @@ class Manager:
     def __init__(self, client: Client, clock: Clock, runner_image: str) -> None:
         self._client, self._clock, self._runner_image = client, clock, runner_image
         self._queue: asyncio.Queue[Target] = asyncio.Queue()
-        self._dirty: set[Target] = set()
+        self._needs_reconcile: set[Target] = set()
         self._running: set[Target] = set()
         self._timers: dict[Target, asyncio.TimerHandle] = {}
         self._failures: Counter[Target] = Counter()
@@ -65,15 +65,15 @@ class Manager:
         return None
 
     async def _watch(self, kind: str) -> None:
-        version, failures = "", 0
+        resource_version, failures = "", 0
         while True:
             try:
-                version = await self._client.watch(
-                    kind, version, partial(self._enqueue_affected_targets, kind)
+                resource_version = await self._client.watch(
+                    kind, resource_version, partial(self._enqueue_affected_targets, kind)
                 )
                 failures = 0
             except (ForetellError, ValueError) as error:
-                version, failures = "", failures + 1
+                resource_version, failures = "", failures + 1
                 # The first watch of a kind often gets a 429, and Cluster API is optional.
                 if failures > 1 and not (isinstance(error, NotFound) and kind in _INPUT_KINDS):
                     _log.warning("watch.failed", kind=kind, error=str(error))
@@ -101,20 +101,20 @@ class Manager:
     def _enqueue(self, target: Target) -> None:
         if timer := self._timers.pop(target, None):
             timer.cancel()
-        if target not in self._dirty and target not in self._running:
+        if target not in self._needs_reconcile and target not in self._running:
             self._queue.put_nowait(target)
-        self._dirty.add(target)
+        self._needs_reconcile.add(target)
 
     async def _run_worker(self) -> None:
         loop = asyncio.get_running_loop()
         while True:
             target = await self._queue.get()
-            self._dirty.remove(target)
+            self._needs_reconcile.remove(target)
             self._running.add(target)
             with structlog.contextvars.bound_contextvars(target="/".join(target)):
                 delay = await self._try_reconcile(target)
             self._running.remove(target)
-            if target in self._dirty:
+            if target in self._needs_reconcile:
                 self._queue.put_nowait(target)
             elif delay is not None:
                 self._timers[target] = loop.call_later(delay.total_seconds(), self._enqueue, target)

@@ -6,7 +6,12 @@ from typing import Final, Self
 import structlog
 
 from foretell.approval.history import Run
-from foretell.approval.lifecycle import find_live_plan, select_plans_to_prune, supersede, sync_plans
+from foretell.approval.lifecycle import (
+    find_unfinished_plan,
+    select_plans_to_prune,
+    supersede,
+    sync_plans,
+)
 from foretell.approval.messages import describe_transition
 from foretell.approval.plan import PHASE_LABEL, Phase, Plan
 from foretell.controller import metrics
@@ -35,8 +40,8 @@ class Plans:
         return cls(scope, [parse_plan(document) for document in documents if scope.owns(document)])
 
     @property
-    def live(self) -> Plan | None:
-        return find_live_plan(self._newest_first)
+    def unfinished(self) -> Plan | None:
+        return find_unfinished_plan(self._newest_first)
 
     @property
     def _newest_first(self) -> list[Plan]:
@@ -45,16 +50,16 @@ class Plans:
     async def sync(self, run: Run | None, *, is_manual: bool) -> None:
         """Update the phases after approvals and after `run`, and create the plan of `run`."""
         plans = sync_plans(self._scope.target, self._newest_first, run, is_manual=is_manual)
-        live = find_live_plan(plans)
-        cause = f"the current plan is {live.name}" if live else "no plan is waiting"
+        unfinished = find_unfinished_plan(plans)
+        cause = f"the current plan is {unfinished.name}" if unfinished else "no plan is waiting"
         # An applied or failed plan is saved before the new one, and a superseded plan after it.
         with structlog.contextvars.bound_contextvars(job=run.job.name if run else ""):
             for plan in sorted(reversed(plans), key=lambda plan: plan.phase is Phase.SUPERSEDED):
                 await self._save(plan, cause)
 
-    async def supersede_live(self, cause: str) -> None:
-        """Supersede the live plan, if there is one."""
-        if plan := self.live:
+    async def supersede_unfinished(self, cause: str) -> None:
+        """Supersede the unfinished plan, if there is one."""
+        if plan := self.unfinished:
             await self._save(supersede(plan), cause)
 
     async def prune(self) -> None:
@@ -64,6 +69,7 @@ class Plans:
             _log.info("plan.pruned", plan=plan.name)
 
     async def _save(self, plan: Plan, cause: str) -> None:
+        """Create or update the TerraformPlan. If it's superseded, `cause` says why."""
         if stored := self._stored.get(plan.name):
             document = await self._update_phase_label(stored, plan, cause)
         else:

@@ -79,7 +79,7 @@ class _Reconciler:
             return decision.requeue_after
         await self._adopt_secrets(snapshot, state)
         if cause := find_supersede_reason(snapshot, decision):
-            await self.plans.supersede_live(cause)
+            await self.plans.supersede_unfinished(cause)
         if decision.inputs_compared:
             await self.plans.prune()
         if job := make_job(scope.target, snapshot, decision):
@@ -88,8 +88,8 @@ class _Reconciler:
             await self.jobs.prune(snapshot.failed_jobs_limit)
         if not job:
             await self._update_metadata(snapshot, blocks_move=bool(snapshot.history.active))
-        snapshot = replace(snapshot, plan=self.plans.live)
-        await self.store.annotate(self.plans.live)
+        snapshot = replace(snapshot, plan=self.plans.unfinished)
+        await self.store.annotate(self.plans.unfinished)
         await write_target_status(scope, snapshot, self.jobs, self.blocker)
         await self._clean_up_last_job()
         return _START_RETRY_DELAY if job and not snapshot.history.active else decision.requeue_after
@@ -100,7 +100,7 @@ class _Reconciler:
         run = await self.jobs.read_run(active) if active else None
         await self.plans.sync(run, is_manual=self.is_manual)
         if run:
-            await self._clean_up_last_job()  # a crash may have left the previous Job unmarked
+            await self._clean_up_last_job()  # in case a crash skipped this for the previous Job
             await self._save_job_result(run)
         if (job := self.jobs.unfinished) and await self.jobs.is_stuck(job):
             await self.store.save(self.store.record.cancel_job(self.jobs.last_attempt))
@@ -114,7 +114,7 @@ class _Reconciler:
     async def _save_job_result(self, run: Run) -> None:
         scope, job = self.scope, run.job
         record = self.store.record.add_run(run)
-        event = describe_run(scope.target, run, self.plans.live)
+        event = describe_run(scope.target, run, self.plans.unfinished)
         await scope.emit(event, job.name, self.jobs.documents.get(job.name))
         if job.operation is not Operation.PLAN:
             is_applied = record.history.applied == job
@@ -126,9 +126,9 @@ class _Reconciler:
         _log.info("job.finished", job=job.name, outcome=str(run.outcome))
 
     async def _read_snapshot(self, state: Object | None) -> Snapshot:
-        """Collect the target's settings, state and Job history for `decide`, without inputs."""
+        """Collect the target's settings, state and Job history. `_add_inputs` adds the inputs."""
         scope, history = self.scope, self.store.record.history
-        # After a crash, there can be a Job that the record doesn't have.
+        # After a crash, there can be a Job that the saved history doesn't have.
         active = history.active or self.jobs.unfinished
         attempt = max(history.attempt, self.jobs.last_attempt)
         refresh_seconds = scope.get_setting("membershipRefreshIntervalSeconds", 0)
@@ -137,7 +137,7 @@ class _Reconciler:
             inputs_hash="",
             state_hash=storage.get_inputs_hash(state) if state else None,
             history=msgspec.structs.replace(history, active=active, attempt=attempt),
-            plan=self.plans.live,
+            plan=self.plans.unfinished,
             is_manual=self.is_manual,
             is_paused=await scope.is_paused(),
             is_deleting=scope.is_deleting,
@@ -149,7 +149,7 @@ class _Reconciler:
         )
 
     async def _add_inputs(self, snapshot: Snapshot) -> Snapshot:
-        """Return `snapshot` with hashes of the Terraform inputs. On failure, set `blocker`."""
+        """Add the Terraform inputs' hashes to `snapshot`. An error is saved in `blocker`."""
         record = self.store.record
         try:
             # When a target is deleted, the sources of its inputs are often gone already.
@@ -169,12 +169,12 @@ class _Reconciler:
         return replace(snapshot, exports=exports)
 
     async def _adopt_secrets(self, snapshot: Snapshot, state: Object | None) -> None:
-        """Adopt a retained or restored state and record, so that they move with the target."""
+        """Make the target own its state and record Secrets, so `clusterctl move` includes them."""
         if snapshot.is_paused or snapshot.history.active:
             return
         if state and not storage.is_adopted(self.scope, state):
             await storage.adopt_state(self.scope)
-        # If the state is lost, users must be able to delete the record and start over.
+        # If the state is lost, users must be able to delete the record's Secret and start over.
         await self.store.adopt(has_finalizer=not snapshot.is_state_lost)
 
     async def _try_start(self, job: Job, snapshot: Snapshot, decision: Decision) -> Snapshot:
@@ -186,7 +186,8 @@ class _Reconciler:
             self.blocker = await self._prepare_start(job)
             if self.blocker:
                 return snapshot
-            # `clusterctl move` pauses and then checks the annotation, so use the opposite order.
+            # `clusterctl move` pauses the Cluster, then reads the block-move annotation. To avoid
+            # a race, set the annotation first, then check for a pause.
             await self._update_metadata(snapshot, blocks_move=True)
             if await self.scope.is_paused():
                 return snapshot
@@ -225,7 +226,10 @@ class _Reconciler:
                 metrics.INPUT_CHANGES.labels(scope.target.kind).inc()
 
     async def _start(self, job: Job, inputs: Inputs) -> None:
-        """Create a Job. Its Secret is created last, so the pod can't start unrecorded."""
+        """Create a Job, then save it in the history, then create the Secret that its pod needs.
+
+        This order keeps the pod from starting before the Job is in the history.
+        """
         scope, image = self.scope, inputs.image
         record = replace(self.store.record, defaults=scope.defaults)
         if job_spec.needs_plan_key(scope, job):
@@ -238,9 +242,9 @@ class _Reconciler:
         elif job.operation is not Operation.PLAN:
             image = record.image_digests.get(image, image)
         last_run = record.history.last_run
-        has_unlocked = last_run and last_run.outcome is Outcome.SUCCEEDED
-        stale_lock = "" if has_unlocked else await storage.find_stale_lock(scope)
-        body = job_spec.build_job(scope, job, record.history, image, stale_lock)
+        lock_was_released = last_run and last_run.outcome is Outcome.SUCCEEDED
+        stale_lock_id = "" if lock_was_released else await storage.find_stale_lock(scope)
+        body = job_spec.build_job(scope, job, record.history, image, stale_lock_id)
         self.jobs.documents[job.name] = document = await scope.client.create("Job", body)
         await self.store.save(replace(record, history=record_start(record.history, job)))
         metadata = scope.make_metadata(job_spec.make_run_secret_name(job.name))

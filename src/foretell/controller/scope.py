@@ -96,14 +96,15 @@ class Scope:
         return await self.client.get(kind, self.target.namespace, name)
 
     async def is_paused(self) -> bool:
-        """Return whether the target or its Cluster is paused. A missing owner counts as paused."""
+        """Return whether the target or its Cluster is paused, or its owning Cluster is missing."""
         metadata = self.document["metadata"]
         if _PAUSING_ANNOTATIONS.intersection(metadata.get("annotations", ())):
             return True
         self.subscribe("Cluster", self.cluster_name)
         if self.cluster_name and (cluster := await self.get("Cluster", self.cluster_name)):
             return bool(get_field(cluster, "spec", "paused"))
-        # During a move or restore, the state may arrive late. An apply would then skip approval.
+        # During `clusterctl move` or a restore, the Terraform state may be missing too. An apply
+        # would then count as the first one, which needs no approval.
         owners = {owner["kind"] for owner in metadata.get("ownerReferences", ())}
         return "Cluster" in owners and not self.is_deleting
 
@@ -127,7 +128,7 @@ class Scope:
             await self.client.create("Event", body)
         except Conflict:
             return False
-        except Forbidden as error:  # for example by a quota, which must not stop an apply
+        except Forbidden as error:  # a refused event, as with a full quota, must not stop an apply
             _log.warning("event.refused", reason=event.reason, error=error.message)
         return True
 
@@ -183,7 +184,7 @@ def is_terminating(document: Object) -> bool:
 
 
 def make_finalizers(document: Object, *, has_finalizer: bool) -> list[str] | None:
-    """Return an object's finalizers with the operator's added or removed, or None if empty."""
+    """Return an object's finalizers with `FINALIZER` added or removed, or None if empty."""
     names = document["metadata"].get("finalizers", [])
     if not has_finalizer:
         names = [name for name in names if name != FINALIZER]

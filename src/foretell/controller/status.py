@@ -12,7 +12,7 @@ from foretell.controller.scope import Scope, find_condition
 from foretell.controller.storage import read_exports
 from foretell.kit.kubernetes.client import Object
 
-_APPLY: Final = "ApplyJobSucceeded"
+_APPLY_JOB_SUCCEEDED: Final = "ApplyJobSucceeded"
 _MAX_EXPORTS_BYTES: Final = 64 * 1024
 
 
@@ -41,8 +41,8 @@ async def write_target_status(
         else:
             should_warn = has_new_run and not snapshot.is_deleting
             fields["exports"] = await _load_exports(scope, should_warn)
-    apply = describe_apply(scope.target, snapshot, jobs.documents)
-    conditions = _make_conditions(scope, snapshot, apply, blocker, has_new_run)
+    apply_condition = describe_apply(scope.target, snapshot, jobs.documents)
+    conditions = _make_conditions(scope, snapshot, apply_condition, blocker, has_new_run)
     scope.document = await scope.write_status(scope.document, fields, conditions)
 
 
@@ -60,30 +60,31 @@ async def _load_exports(scope: Scope, should_warn: bool) -> Any:
 def _make_conditions(
     scope: Scope,
     snapshot: Snapshot,
-    apply: Condition,
+    apply_condition: Condition,
     blocker: Condition | None,
     has_new_run: bool,
 ) -> dict[str, Condition]:
-    previous = find_condition(scope.document, _APPLY)
+    """Return the target's conditions by type. `blocker` says why no Job can start."""
+    previous = find_condition(scope.document, _APPLY_JOB_SUCCEEDED)
     if snapshot.inputs_hash:
-        apply = blocker or apply
+        apply_condition = blocker or apply_condition
     elif previous and not (has_new_run or snapshot.is_deleting):
         # Without inputs, it's unknown whether an apply is due.
         status = {"True": True, "False": False}.get(previous["status"])
-        apply = Condition(status, previous["reason"], previous["message"])
+        apply_condition = Condition(status, previous["reason"], previous["message"])
     paused = Condition(snapshot.is_paused, "Paused" if snapshot.is_paused else "NotPaused")
-    ready = _describe_readiness(scope, snapshot, apply)
+    ready = _describe_readiness(scope, snapshot, apply_condition)
     if blocker and blocker.status is False:
         ready = blocker
     return {
         "Ready": ready,
-        _APPLY: apply,
+        _APPLY_JOB_SUCCEEDED: apply_condition,
         "DriftDetected": describe_drift(snapshot),
         "Paused": paused,
     }
 
 
-def _describe_readiness(scope: Scope, snapshot: Snapshot, apply: Condition) -> Condition:
+def _describe_readiness(scope: Scope, snapshot: Snapshot, apply_condition: Condition) -> Condition:
     if snapshot.is_state_lost:
         message = (
             f"Secret tfstate-default-{scope.target.state_suffix} is missing: restore it. To create "
@@ -92,6 +93,6 @@ def _describe_readiness(scope: Scope, snapshot: Snapshot, apply: Condition) -> C
         return Condition(False, "StateLost", message)
     if snapshot.is_deleting:
         return Condition(False, "Deleting")
-    if apply.status is False and (scope.target.kind == POOL or not snapshot.state_hash):
-        return apply
+    if apply_condition.status is False and (scope.target.kind == POOL or not snapshot.state_hash):
+        return apply_condition
     return Condition(True, "Ready") if snapshot.state_hash else Condition(False, "Provisioning")

@@ -60,10 +60,10 @@ class Record:
 
     def add_run(self, run: Run) -> Self:
         """Return the record with the result of the active Job."""
-        has_stopped = run.outcome in (Outcome.BLOCKED, Outcome.PLAN_CHANGED)
-        has_failed_early = run.outcome is not Outcome.SUCCEEDED and not run.may_have_applied
+        plan_was_rejected = run.outcome in (Outcome.BLOCKED, Outcome.PLAN_CHANGED)
+        failed_before_apply = run.outcome is not Outcome.SUCCEEDED and not run.may_have_applied
         inputs = self.inputs
-        if self.previous_inputs and (has_stopped or has_failed_early):
+        if self.previous_inputs and (plan_was_rejected or failed_before_apply):
             inputs = self.previous_inputs
         history = record_run(self.history, run)
         record = replace(self, history=history, inputs=inputs, previous_inputs=None)
@@ -75,13 +75,13 @@ class Record:
         return replace(record, applied_exports=inputs.values.get(EXPORTS), image_digests=digests)
 
     def cancel_job(self, attempt: int) -> Self:
-        """Return the record without the active Job, which never ran. `attempt` isn't reused."""
+        """Return the record without the active Job, which never ran but counts as an attempt."""
         history = msgspec.structs.replace(self.history, active=None, attempt=attempt)
         inputs = self.previous_inputs or self.inputs
         return replace(self, history=history, inputs=inputs, previous_inputs=None)
 
-    def make_annotations(self, live_plan: Plan | None) -> dict[str, str | None]:
-        """Return the annotations that summarize the record for other tools. None removes one."""
+    def make_annotations(self, unfinished_plan: Plan | None) -> dict[str, str | None]:
+        """Summarize the record as annotations for other tools. None removes an annotation."""
         history = self.history
         applied, partial, vanished = history.applied, history.partial_apply, history.vanished_apply
         image = self.inputs.image if self.inputs else ""
@@ -91,7 +91,7 @@ class Record:
             "image-digest": self.image_digests.get(image, ""),
             "identity": self.identity,
             "applied-cluster-outputs-hash": applied.exports_hash if applied else "",
-            "pending-cluster-outputs": self._format_pending_exports() if live_plan else "",
+            "pending-cluster-outputs": self._format_pending_exports() if unfinished_plan else "",
             "partial-cluster-outputs": _format_exports_change(partial) if partial else "",
             "interrupted-apply": vanished.name if vanished else "",
         }
@@ -145,10 +145,10 @@ class RecordStore:
             self._secret = await scope.client.create("Secret", body)
         self.record = record
 
-    async def annotate(self, live_plan: Plan | None) -> None:
+    async def annotate(self, unfinished_plan: Plan | None) -> None:
         """Update the Secret's annotations. The operator never reads them."""
         current = get_field(self._secret, "metadata", "annotations") or {}
-        annotations = self.record.make_annotations(live_plan)
+        annotations = self.record.make_annotations(unfinished_plan)
         if self._secret and any(current.get(key) != value for key, value in annotations.items()):
             self._secret = await _update_metadata(
                 self._scope, self._secret, annotations=annotations
@@ -170,7 +170,7 @@ async def ensure_plan_key(scope: Scope) -> None:
     """Create the key of the target's plan hashes, unless it exists."""
     name = scope.target.make_secret_name("plankey")
     if await _read_secret(scope, name) is None:
-        # As text, so that it also works as the `planKey` of an agent.
+        # The key is hex text, so that it also works as the `planKey` of an agent.
         data = encode_secret_data({"key": secrets.token_hex(MIN_KEY_BYTES).encode()})
         with suppress(Conflict):
             await scope.client.create(
@@ -215,11 +215,12 @@ async def adopt_state(scope: Scope, inputs_hash: str = "") -> None:
     No Job may be running: Terraform fails to save a state that changes at the same time.
     """
     chunks = await _list_state_chunks(scope)
-    # Terraform deletes chunks when a state shrinks, and can't read it until they are gone.
-    used = _count_used_chunks(chunks) if any(map(is_terminating, chunks[1:])) else len(chunks)
+    # When a state shrinks, Terraform deletes the unused chunks. Remove their finalizers, because
+    # it can't read the state until they are gone.
+    used_count = _count_used_chunks(chunks) if any(map(is_terminating, chunks[1:])) else len(chunks)
     changes = {"annotations": {_INPUTS_HASH_ANNOTATION: inputs_hash}} if inputs_hash else {}
     for index in reversed(range(len(chunks))):  # `is_adopted` checks only the first chunk
-        await _adopt_secret(scope, chunks[index], has_finalizer=index < used, **changes)
+        await _adopt_secret(scope, chunks[index], has_finalizer=index < used_count, **changes)
 
 
 async def release_state(scope: Scope) -> None:
@@ -230,7 +231,8 @@ async def release_state(scope: Scope) -> None:
 
 
 async def delete_state(scope: Scope) -> None:
-    for chunk in reversed(await _list_state_chunks(scope)):  # a gap would hide the later chunks
+    # Delete from the end: after a crash, listing would stop at the first missing chunk.
+    for chunk in reversed(await _list_state_chunks(scope)):
         await _remove_finalizer_and_delete(scope, chunk)
 
 
@@ -260,7 +262,7 @@ def _make_state_name(scope: Scope) -> str:
 
 
 async def _list_state_chunks(scope: Scope) -> list[Object]:
-    """Return the Secrets of the state in order. Terraform splits a large one."""
+    """Return the Secrets of the state in order. Terraform splits a large state into several."""
     name = _make_state_name(scope)
     chunks: list[Object] = []
     while chunk := await scope.get("Secret", name):
@@ -270,7 +272,7 @@ async def _list_state_chunks(scope: Scope) -> list[Object]:
 
 
 def _count_used_chunks(chunks: list[Object]) -> int:
-    """Return the number of chunks up to the end of the gzip stream. If it's unreadable, all."""
+    """Count the state Secrets up to the end of the gzip stream, or all if it's unreadable."""
     stream = zlib.decompressobj(_GZIP_WINDOW_BITS)
     with suppress(zlib.error):
         for count, chunk in enumerate(chunks, 1):

@@ -64,8 +64,8 @@ class ConfigReader(Generic[M]):
     def find_errors(self, config: JsonObject, *, partial: bool) -> list[FieldError]:
         """Return the errors in a config whose templates aren't rendered yet.
 
-        A template or a reference may stand for any valid value. If `partial` is set, another layer
-        of the config may still add missing keys.
+        Templates and secret references are assumed to be valid. With `partial`, missing keys are
+        allowed, because the config is later merged with other configs.
         """
         secret_errors = _find_plaintext_secrets(config, self._secret_paths)
         paths = {error.path for error in secret_errors}
@@ -80,7 +80,7 @@ class ConfigReader(Generic[M]):
             ]
         return secret_errors
 
-    def check_references(self, config: JsonObject) -> None:
+    def reject_plaintext_secrets(self, config: JsonObject) -> None:
         """Raise AgentRejected for a plain-text secret where a reference is required."""
         if errors := _find_plaintext_secrets(config, self._secret_paths):
             raise self._make_config_error(errors)
@@ -88,7 +88,7 @@ class ConfigReader(Generic[M]):
     async def resolve(
         self, side: Side, tools: AgentTools, workspace_id: WorkspaceId
     ) -> ResolvedValue:
-        """Return the rendered config of a side, with the secrets that its connections need.
+        """Render a side's config. Only the keys for connecting to other systems get real secrets.
 
         Raises AgentRejected, without quoting a secret, for an invalid template or reference.
         """
@@ -96,9 +96,9 @@ class ConfigReader(Generic[M]):
         async def render(other_side: Side) -> JsonObject:
             return dict((await self._render(other_side, tools, workspace_id)).value)
 
-        self.check_references(side.agent_config)
+        self.reject_plaintext_secrets(side.agent_config)
         resolved = await self._render(side, tools, workspace_id)
-        if not tools.settings.trusted:
+        if not tools.settings.trusted:  # on a server, requests must not choose URLs or credentials
             keys = self._connection_keys.difference(self._version_keys)
             url_keys = {key for key in keys if "://" in str(resolved.value.get(key))}
             await check_protected_fields(
@@ -109,7 +109,7 @@ class ConfigReader(Generic[M]):
     async def _render(
         self, side: Side, tools: AgentTools, workspace_id: WorkspaceId
     ) -> ResolvedValue:
-        """Render the config with real secrets in connection keys, and placeholders elsewhere."""
+        """Render the config with real secrets in `connection_keys`, and placeholders elsewhere."""
         renderer = _ConfigRenderer(side, tools, self._version_keys)
         connection_placeholders = Placeholders.make_for_connections(tools.secrets)
         output_placeholders = Placeholders.make_for_output(
@@ -222,7 +222,7 @@ class _ConfigRenderer:
         tag = side.version.tag
         version = {"tag": tag} if _SAFE_TAG.fullmatch(tag) else {}
         inventory_variables = side.inventory_variables
-        restricted = self._make_variables(
+        restricted_variables = self._make_variables(
             version,
             side.variables if inventory_variables is None else inventory_variables,
             placeholders,
@@ -230,7 +230,10 @@ class _ConfigRenderer:
         version_config = {key: value for key, value in config.items() if key in self._version_keys}
         other_config = {key: value for key, value in config.items() if key not in version_config}
         rendered = await templates.render(version_config, variables)
-        return {**rendered, **await self._render_restricted(other_config, restricted, variables)}
+        return {
+            **rendered,
+            **await self._render_restricted(other_config, restricted_variables, variables),
+        }
 
     def unescape_literals(self, value: Any) -> Any:
         """Replace each token from `_escape_literal` with the request's original string."""
@@ -249,7 +252,7 @@ class _ConfigRenderer:
     ) -> JsonObject:
         """Return the template variables.
 
-        References in `version` aren't resolved, because they come from the request.
+        Secret references in `version` aren't resolved, because they come from the request.
         """
         side = self._side
         inventory = placeholders.replace_references(
@@ -266,12 +269,12 @@ class _ConfigRenderer:
         return {**inventory, "version": version, "release": release}
 
     async def _render_restricted(
-        self, config: JsonObject, restricted: JsonObject, variables: JsonObject
+        self, config: JsonObject, restricted_variables: JsonObject, variables: JsonObject
     ) -> JsonMap:
-        """Render with `restricted`. The full `variables` are only used to explain a failure."""
+        """Render with `restricted_variables`. `variables` is only used to explain a failure."""
         templates = self._tools.templates
         try:
-            rendered: JsonMap = await templates.render(config, restricted)
+            rendered: JsonMap = await templates.render(config, restricted_variables)
             return rendered
         except AgentRejected as error:
             await templates.render(config, variables)  # raises if the template itself is invalid

@@ -44,7 +44,7 @@ def compare_inventories(old: Inventory, new: Inventory) -> list[ItemChange]:
 
 
 def index_items(inventory: Inventory, kind: InventoryKind) -> dict[str, InventoryItem]:
-    """Return the items of one kind by ref."""
+    """Return the items of one kind by their `ref`: a slug, name or identifier."""
     items_by_kind: Mapping[InventoryKind, Sequence[InventoryItem]] = {
         InventoryKind.DEPLOYMENT: inventory.deployments,
         InventoryKind.ENVIRONMENT: inventory.environments,
@@ -109,7 +109,7 @@ def _flatten(item: InventoryItem) -> dict[str, Any]:
 
 
 def _index_by_name(value: Any) -> Mapping[str, Any] | None:
-    """Return a map as it is, a tuple as a map by each item's key or name, else None."""
+    """Index a tuple's items by `key` or `name`. Return a map unchanged, and None otherwise."""
     if isinstance(value, Mapping):
         return value
     if isinstance(value, tuple):

@@ -77,27 +77,27 @@ class IgnoreRules:
                 for path, message in model.find_problems()
             ]
             problems += [
-                source.make_problem((rule_index, "jq", index), message)
-                async for index, message in self.check_jq(model.to_domain().jq)
+                source.make_problem((rule_index, "jq", jq_index), message)
+                async for jq_index, message in self.check_jq(model.to_domain().jq)
             ]
         _raise_for_problems(problems)
 
-        def describe(rule_index: int, index: int) -> str:
-            location = source.make_problem((rule_index, "jq", index), "")
+        def describe_location(rule_index: int, jq_index: int) -> str:
+            location = source.make_problem((rule_index, "jq", jq_index), "")
             return f"{location.where}: {location.field}"
 
         return tuple(
             rule
             for rule_index, model in models
-            for rule in self._make_rules(describe, rule_index, model.to_domain())
+            for rule in self._make_rules(describe_location, rule_index, model.to_domain())
         )
 
     async def compile_entries(self, entries: Sequence[IgnoreEntry]) -> tuple[IgnoreRule, ...]:
         """Return the rules for these entries. Raises InvalidRequest for invalid jq."""
         problems = [
-            Problem("the inventory", _describe_location(rule_index, index), message)
+            Problem("the inventory", _describe_location(rule_index, jq_index), message)
             for rule_index, entry in enumerate(entries)
-            async for index, message in self.check_jq(entry.jq)
+            async for jq_index, message in self.check_jq(entry.jq)
         ]
         _raise_for_problems(problems)
         return tuple(
@@ -108,24 +108,24 @@ class IgnoreRules:
 
     async def check_jq(self, expressions: Sequence[str]) -> AsyncIterator[tuple[int, str]]:
         """Yield the index of each invalid expression, and its error message."""
-        for index, expression in enumerate(expressions):
+        for jq_index, expression in enumerate(expressions):
             try:
                 await self._sandbox.call({"expression": expression})
             except FunctionFailed as error:
-                yield index, f"not a jq path expression: {error.message}"
+                yield jq_index, f"not a jq path expression: {error.message}"
 
     def _make_rules(
-        self, describe: DescribeLocation, rule_index: int, entry: IgnoreEntry
+        self, describe_location: DescribeLocation, rule_index: int, entry: IgnoreEntry
     ) -> list[IgnoreRule]:
-        scope = IgnoreRule(
+        base_rule = IgnoreRule(
             group=entry.group, kind=entry.kind, namespace=entry.namespace, name=entry.name
         )
         rules = []
         if entry.pointers or entry.names:
-            rules.append(replace(scope, pointers=entry.pointers, names=entry.names))
-        for index, expression in enumerate(entry.jq):
-            jq_filter = self._make_jq_filter(describe(rule_index, index), expression)
-            rules.append(replace(scope, transform=jq_filter))
+            rules.append(replace(base_rule, pointers=entry.pointers, names=entry.names))
+        for jq_index, expression in enumerate(entry.jq):
+            jq_filter = self._make_jq_filter(describe_location(rule_index, jq_index), expression)
+            rules.append(replace(base_rule, transform=jq_filter))
         return rules
 
     def _make_jq_filter(
@@ -184,7 +184,8 @@ async def open_compare_options(
 ) -> AsyncIterator[tuple[CompareOptions, IgnoreRules]]:
     """Yield the options for a comparison, and the rules with their warnings.
 
-    Compare inside the block, in another thread. Raises AgentRejected for invalid jq.
+    Use the options inside the `async with` block and in a worker thread, because jq filters wait
+    for the event loop. Raises AgentRejected for invalid jq.
     """
     async with IgnoreRules() as rules:
         try:
@@ -227,8 +228,8 @@ def _parse_ignore_entries(
     return models, problems
 
 
-def _describe_location(rule_index: int, index: int) -> str:
-    return f"plan.ignore[{rule_index}].jq[{index}]"
+def _describe_location(rule_index: int, jq_index: int) -> str:
+    return f"plan.ignore[{rule_index}].jq[{jq_index}]"
 
 
 def _raise_for_problems(problems: Sequence[Problem]) -> None:

@@ -56,7 +56,7 @@ def _resolve_path(path: list[Any], value: Any) -> list[str | int] | None:
     """Return the path with non-negative indexes, or None if it doesn't exist."""
     steps: list[str | int] = []
     for step in path:
-        if isinstance(step, dict):
+        if isinstance(step, dict):  # a slice, such as .[1:3]
             raise NotApplicable
         if isinstance(step, int) and step < 0 and isinstance(value, list):
             step += len(value)

@@ -23,9 +23,9 @@ from foretell.ports import MaskedSecret, Secrets
 _HASH_DIGITS = 24
 _WILDCARD = re.compile(r"[#?]")
 _MIN_WILDCARDS = 8
-_MIN_WORD_LENGTH = 6
+_MIN_SECRET_LENGTH = 6
 _ROTATED_SECRET_PLACEHOLDER = b64encode(b"an older secret, unknown").decode()
-_DISTINCTIVE = re.compile(r"(?=.*[^A-Za-z])(?=.*\D).{8,}", re.DOTALL)
+_NOT_A_WORD_OR_NUMBER = re.compile(r"(?=.*[^A-Za-z])(?=.*\D).{8,}", re.DOTALL)
 """A secret that isn't an ordinary word or a number."""
 
 
@@ -53,13 +53,13 @@ class Placeholders:
     def make_for_connections(cls, secrets: Secrets) -> Self:
         """Return placeholders that `restore` replaces with the secrets.
 
-        They can't be guessed, so a request can't contain one. The colon shows whether a template
-        encoded the secret for a URL.
+        They are random, so a request can't forge one. If a template URL-encodes a placeholder, the
+        colon in its prefix becomes `%3A`, which tells `restore` to URL-encode the secret too.
         """
         return cls(secrets, random.token_bytes(MIN_KEY_BYTES), "secret:")
 
     def replace_references(self, value: Any) -> Any:
-        """Return `value` with a placeholder for each reference.
+        """Return `value` with a placeholder for each secret reference.
 
         Raises AgentRejected for a missing secret or an invalid `placeholder`.
         """
@@ -131,10 +131,12 @@ def mask_deployed_secrets(
 ) -> Any:
     """Replace the secrets in `deployed` with placeholders, to compare it with `proposed`.
 
-    A secret is masked where `proposed` has its placeholder. A rotated secret there gets a
-    different placeholder. Secrets that don't look like ordinary words are masked everywhere. So
-    are secrets of at least 6 characters that the proposed string doesn't contain, because a
-    request can remove a placeholder.
+    A secret in a string is masked in any of these cases:
+    - The same field of `proposed` has its placeholder. If the secret was rotated, the old value
+      gets a different placeholder.
+    - The secret doesn't look like an ordinary word or number.
+    - The secret has at least 6 characters and isn't in the same field of `proposed`. Otherwise, a
+      request could reveal it by overriding that field.
     """
     if isinstance(deployed, Mapping):
         counterparts = proposed if isinstance(proposed, Mapping) else {}
@@ -167,8 +169,8 @@ def _mask_string(text: str, proposed: str, placeholders: Mapping[str, MaskedSecr
     """Replace the secrets in a deployed string with placeholders; see `mask_deployed_secrets`."""
     expected = [placeholder for placeholder in placeholders if placeholder in proposed]
     for placeholder, secret in sorted(placeholders.items(), key=lambda item: -len(item[1].value)):
-        is_removed = len(secret.value) >= _MIN_WORD_LENGTH and secret.value not in proposed
-        if placeholder in expected or is_removed or _DISTINCTIVE.fullmatch(secret.value):
+        is_removed = len(secret.value) >= _MIN_SECRET_LENGTH and secret.value not in proposed
+        if placeholder in expected or is_removed or _NOT_A_WORD_OR_NUMBER.fullmatch(secret.value):
             text = text.replace(secret.value, placeholder)
     if text == proposed or not expected:
         return text

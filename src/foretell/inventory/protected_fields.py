@@ -27,7 +27,7 @@ async def check_protected_fields(
     fields: Collection[str],
     render: Callable[[Side], Awaitable[JsonObject]],
 ) -> None:
-    """Raise AgentRejected if a field depends on the version or on recorded variables.
+    """Raise AgentRejected if a field depends on a version or variables that API callers send.
 
     `config` is the result of `render(side)`. `fields` are paths such as `repository.url`. A path
     through a list selects all its items.

@@ -53,7 +53,7 @@ class FieldMask:
     children: dict[str, "FieldMask"] = field(default_factory=dict)
 
     def select(self, value: Any) -> Any:
-        """Return `value` without unused keys."""
+        """Return `value` with only the keys that the selector uses."""
         if self.selects_all or not isinstance(value, Mapping):
             return convert_to_builtins(value)
         return {key: mask.select(value[key]) for key, mask in self.children.items() if key in value}
@@ -69,7 +69,7 @@ def convert_to_builtins(value: Any) -> Any:
 
 
 def format_position(text: str, offset: int) -> str:
-    """Return an index of the text as `line 2, column 5`."""
+    """Format an offset into the text as `line 2, column 5`."""
     line = text.count("\n", 0, offset) + 1
     column = offset - text.rfind("\n", 0, offset)
     return f"line {line}, column {column}"
@@ -94,12 +94,12 @@ class Cost:
 
     has_comprehension: bool = False
     operations_per_iteration: int = 0
-    max_literals: int = 0
+    token_count: int = 0
 
 
 def estimate_cost(text: str, tokens: Sequence[Token]) -> Cost:
     """Return the selector's cost. Raises InvalidRequest, with the position, if it's too high."""
-    cost, counts = Cost(max_literals=len(tokens)), Counter[str]()
+    cost, counts = Cost(token_count=len(tokens)), Counter[str]()
     open_brackets: list[bool] = []  # whether each one belongs to a comprehension
     depth = 0  # of nested comprehensions
     for index, token in enumerate(tokens):
@@ -110,7 +110,7 @@ def estimate_cost(text: str, tokens: Sequence[Token]) -> Cost:
             counts["comprehension"] += 1
         if call or token.text == "+":
             counts[token.text] += 1
-        _check_counts(text, token, counts)
+        _check_usage_limits(text, token, counts)
         cost.has_comprehension |= macro
         if depth and (call or token.text in _COSTLY_OPERATORS):
             cost.operations_per_iteration += 1
@@ -134,7 +134,7 @@ def _is_macro(tokens: Sequence[Token], index: int) -> bool:
     return follows_dot and tokens[index].text in _MACROS and is_call(tokens, index)
 
 
-def _check_counts(text: str, token: Token, counts: Mapping[str, int]) -> None:
+def _check_usage_limits(text: str, token: Token, counts: Mapping[str, int]) -> None:
     for name, max_count in _MAX_COUNTS.items():
         if counts[name] > max_count:
             _raise_too_expensive(text, token, f"using {name} more than {max_count} times")
@@ -198,7 +198,8 @@ def check_runtime_cost(cost: Cost, variables: Mapping[str, Any]) -> None:
             f"it iterates over values with a list or map of {longest:,} items, "
             f"the limit is {MAX_ITEMS:,}"
         )
-    longest, size = max(longest, cost.max_literals), size + cost.max_literals
+    # A list literal in the selector can have at most as many items as the selector has tokens.
+    longest, size = max(longest, cost.token_count), size + cost.token_count
     if cost.operations_per_iteration * longest * size > MAX_COMPARISONS:
         raise InvalidRequest(
             "it may compare too many values: simplify the comprehension, or select by metadata"
@@ -208,7 +209,7 @@ def check_runtime_cost(cost: Cost, variables: Mapping[str, Any]) -> None:
 def _measure_size(value: Any) -> tuple[int, int]:
     """Return the length of the longest list or map, and the number of all values.
 
-    A long string counts as several values.
+    A string counts as one more value for every 64 characters.
     """
     if isinstance(value, Mapping):
         items = [*value, *value.values()]

@@ -61,9 +61,9 @@ _FUNCTIONS: Final = _CONVERSIONS | _STRING_FUNCTIONS | _EXTENSIONS | _TIME_FUNCT
 _CEL_NAMES: Final = {"str": "string", "float": "double", "dict": "map", "NoneType": "null"}
 _RE2_MATCHES: Final = "matchesWithRe2"
 """Replaces `matches`: the built-in function can take seconds to compile a pattern on each call."""
-_SECONDS_PER_CALL: Final = 0.001
-_MAX_EXCESS_SECONDS: Final = 1.0
-"""The CPU time that all calls of a selector together may take beyond `_SECONDS_PER_CALL`."""
+_BUDGET_SECONDS_PER_CALL: Final = 0.001
+_MAX_SECONDS_OVER_BUDGET: Final = 1.0
+"""The CPU time by which all calls of a selector together may exceed their budget."""
 _POSITION: Final = re.compile(r"ERROR: <input>:(\d+):(\d+): (?:Syntax error: )?([^\n]*)")
 
 
@@ -118,7 +118,7 @@ class CelSelectors:
         inventory: Inventory,
         request: PlanRequest,
     ) -> T:
-        """Call `function` with a matcher, in isolation if the request has a selector."""
+        """Call `function` with a selector matcher. A request's own selectors run in `isolation`."""
         has_selector = request.environment_selector or request.resource_selector
         isolation = self._isolation if has_selector else ThreadIsolation()
         with reject_expensive_input("the selector"):
@@ -132,7 +132,7 @@ class CelSelectors:
         exist, and raises InvalidRequest if a selector takes too much CPU time.
         """
         results: dict[tuple[str, ...], bool] = {}
-        excess_seconds = defaultdict[str, float](float)
+        seconds_over_budget = defaultdict[str, float](float)
 
         def matches(text: str, scope: Mapping[str, Any]) -> bool:
             if not text:
@@ -143,13 +143,13 @@ class CelSelectors:
             ]
             key = (text, *ids)
             if key not in results:
-                if excess_seconds[text] > _MAX_EXCESS_SECONDS:
+                if seconds_over_budget[text] > _MAX_SECONDS_OVER_BUDGET:
                     _raise_invalid_selector(
                         text, "it takes too long: simplify it, or select by metadata"
                     )
                 started = thread_time()
                 results[key] = selector(scope, on_missing_key=on_missing_key)
-                excess_seconds[text] += thread_time() - started - _SECONDS_PER_CALL
+                seconds_over_budget[text] += thread_time() - started - _BUDGET_SECONDS_PER_CALL
             return results[key]
 
         return matches
@@ -212,9 +212,9 @@ def check_selector(text: str | None) -> None:
 
 
 def _check_result_type(selector: Selector) -> None:
-    """Evaluate the selector over empty maps: the result is true, false or "no such key".
+    """Raise InvalidRequest if the selector returns a non-boolean when its variables are empty.
 
-    Errors that depend on values, such as a division by zero, are ignored here.
+    Missing keys are ignored, and so are errors that depend on values, such as a division by zero.
     """
     empty: dict[str, Any] = {name: {} for name in VARIABLES}
     check_runtime_cost(selector._cost, empty)
@@ -270,7 +270,7 @@ def _evaluate(text: str, program: "cel.Program", variables: Mapping[str, Any]) -
 
 @cache
 def _make_extensions() -> dict[str, Any]:
-    """Return `matches`, and the useful part of cel-go's strings extension."""
+    """Return extra CEL functions: a `matches` that uses RE2, and three string functions."""
     from cel import stdlib
 
     return {

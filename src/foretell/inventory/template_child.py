@@ -100,7 +100,7 @@ class _LeadingDotExtension(Extension):
     """Reads `{{ .release.name }}` as `{{ release.name }}`."""
 
     def filter_stream(self, stream: TokenStream) -> Iterator[Token]:
-        """Drop each dot that starts a path. `stream.current` is the token after `token`."""
+        """Turn Go-style `.a.b` into `a.b`. `stream.current` is the token after `token`."""
         previous_type, follows_operand = "", False
         for token in stream:
             starts_path = (
@@ -256,7 +256,7 @@ def _render_template(path: str, source: str, variables: Mapping[str, Any]) -> An
 
 
 def _explain_error(error: Exception) -> str:
-    """Return the message for the author. Unknown exceptions may quote values, so only name them."""
+    """Describe a template's error. Unknown exceptions may quote secrets: show only their type."""
     match error:
         case TemplateSyntaxError():
             return f"line {error.lineno}: {error.message} ({_SYNTAX_HINT})"

@@ -79,7 +79,7 @@ class FieldError:
 
     @property
     def field(self) -> str:
-        """Return the path as the author would write it: `variables[1].key`."""
+        """Return the path as text, such as `variables[1].key`."""
         return format_path(self.path)
 
 

@@ -27,7 +27,7 @@ from foretell.policy.rego import Module, Reference, RefPath, Segment
 
 
 def find_undefined_paths(module: Module) -> Iterator[tuple[Reference, str]]:
-    """Yield each reference that no policy input has, with the reason."""
+    """Yield each reference to a field of `input` that never exists, with an explanation."""
     if module.replaces_input:
         return
     for reference in module.references:
@@ -38,7 +38,8 @@ def find_undefined_paths(module: Module) -> Iterator[tuple[Reference, str]]:
 def _explain_undefined(reference: Reference) -> str:
     """Explain why the reference is never defined.
 
-    Returns "" if it may be defined, or if the invalid part is in the definition of its variable.
+    Returns "" if it may be defined. Also returns "" for `x.name` after `x := input.resource.typo`,
+    because the assignment already gets the warning.
     """
     path = reference.path
     values: Sequence[Any] = [_make_example_input()]
@@ -50,7 +51,7 @@ def _explain_undefined(reference: Reference) -> str:
             values = children
         elif index == 1:
             return _explain_missing_top_level_key(reference)
-        elif index < reference.prefix_length:
+        elif index < reference.variable_path_length:
             return ""
         else:
             return _explain_missing_key(path[:index], str(segment), values)
@@ -62,7 +63,8 @@ def _explain_missing_top_level_key(reference: Reference) -> str:
     example = _make_example_input()
     _, key, *subpath = reference.path
     may_be_kind = not subpath or subpath[0] is None or subpath[0] in example[PLAN_KIND]
-    is_reported_at_definition = reference.prefix_length > 2
+    # After `x := input.KEY.field`, report the assignment, and not each use of `x`.
+    is_reported_at_definition = reference.variable_path_length > 2
     if may_be_kind or is_reported_at_definition:
         return ""
     return (
@@ -99,7 +101,7 @@ def _explain_missing_key(parent: RefPath, key: str, values: Sequence[Any]) -> st
 def _make_example_input() -> dict[str, Any]:
     """Return an input with every documented key.
 
-    An empty map stands for content that agents, inventories and requests choose.
+    An empty map stands for free-form content, such as metadata, which can have any key.
     """
     deployment = Deployment(DeploymentId("d"), "d", "d")
     target = Target(Environment(EnvironmentId("e"), "e"), Resource(ResourceId("r"), "r", "r"))

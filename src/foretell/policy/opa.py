@@ -24,7 +24,7 @@ _MAX_CACHED_RULES: Final = 1_000
 
 
 @dataclass(frozen=True, slots=True)
-class ModuleCheck:
+class Inspection:
     """The result of checking a module. `module` is None if it doesn't compile."""
 
     module: Module | None
@@ -37,8 +37,8 @@ class Opa:
 
     def __init__(self, runtime: Runtime) -> None:
         self._runtime = runtime
-        self._inspections: dict[str, ModuleCheck] = {}
-        self._unbatchable: set[str] = set()
+        self._inspections: dict[str, Inspection] = {}
+        self._failed_sources: set[str] = set()
 
     async def __aenter__(self) -> Self:
         return self
@@ -57,7 +57,7 @@ class Opa:
             raise InvalidRequest("the rules have errors", errors)
         return warnings
 
-    async def inspect(self, rego: str) -> ModuleCheck:
+    async def inspect(self, rego: str) -> Inspection:
         """Compile a rule and find mistakes that would keep it from ever denying anything.
 
         Raises InvalidRequest if OPA is missing.
@@ -66,24 +66,24 @@ class Opa:
             try:
                 module = await self.compile(rego)
             except EvaluationFailed as error:
-                inspection = ModuleCheck(None, error.errors)
+                inspection = Inspection(None, error.errors)
             except ProcessError as error:  # not cached: the rule may not be the cause
-                return ModuleCheck(None, [RegoError(0, _describe_error(error))])
+                return Inspection(None, [RegoError(0, _describe_error(error))])
             else:
                 inspection = _inspect_module(module)
             if len(self._inspections) >= _MAX_CACHED_RULES:
                 self._inspections.clear()
-                self._unbatchable.clear()
+                self._failed_sources.clear()
             self._inspections[rego] = inspection
         return self._inspections[rego]
 
-    async def compile(self, rego: str, *others: str) -> Module:
-        """Compile a module that may import the others.
+    async def compile(self, rego: str, *dependencies: str) -> Module:
+        """Compile a module that may import the modules in `dependencies`.
 
         Raises EvaluationFailed with its errors, ProcessError, and InvalidRequest if OPA is
         missing.
         """
-        modules = {"module.rego": rego, **_assign_file_names(others)}
+        modules = {"module.rego": rego, **_assign_file_names(dependencies)}
         parse = 'rego.parse_module("module.rego", input)'
         (tree,) = await self._runtime.evaluate(modules, parse, json.dumps(rego))
         try:
@@ -115,7 +115,7 @@ class Opa:
         if not rules:
             return ()
         try:
-            # Parsers create no cycles; not looking for them saves a fifth of the time.
+            # Parsed data has no circular references. Skipping that check saves a fifth of the time.
             input_json = json.dumps(
                 document, default=_convert_to_json, allow_nan=False, check_circular=False
             )
@@ -127,9 +127,9 @@ class Opa:
         return tuple(results[rule.rego].make_verdict(rule) for rule in rules)
 
     async def _evaluate_sources(
-        self, sources: Iterable[str], document: str
+        self, sources: Iterable[str], input_json: str
     ) -> dict[str, RuleResult]:
-        """Evaluate Rego sources with `document` as input, and return the results by source."""
+        """Evaluate Rego sources, and return the results by source."""
         results: dict[str, RuleResult] = {}
         batched: list[Module] = []
         unbatched: list[Module] = []
@@ -137,43 +137,43 @@ class Opa:
             inspection = await self.inspect(source)
             if inspection.module is None or inspection.errors:
                 results[source] = RuleResult(error="; ".join(map(str, inspection.errors[:5])))
-            elif inspection.module.is_relocatable and source not in self._unbatchable:
+            elif inspection.module.can_rename_package and source not in self._failed_sources:
                 batched.append(inspection.module)
             else:
                 unbatched.append(inspection.module)
         batches = [[module] for module in unbatched] + ([batched] if batched else [])
-        return results | await self._evaluate_batches(batches, document)
+        return results | await self._evaluate_batches(batches, input_json)
 
     async def _evaluate_batches(
-        self, batches: Iterable[Sequence[Module]], document: str
+        self, batches: Iterable[Sequence[Module]], input_json: str
     ) -> dict[str, RuleResult]:
         batch_results = await asyncio.gather(
-            *(self._evaluate_batch(batch, document) for batch in batches)
+            *(self._evaluate_batch(batch, input_json) for batch in batches)
         )
         return {rego: result for results in batch_results for rego, result in results.items()}
 
     async def _evaluate_batch(
-        self, modules: Sequence[Module], document: str
+        self, modules: Sequence[Module], input_json: str
     ) -> dict[str, RuleResult]:
         """Evaluate modules together. If that fails, evaluate each alone."""
-        relocated = modules
-        if len(modules) > 1:
-            relocated = [module.prefix_package(f"rule{n}") for n, module in enumerate(modules)]
-        files = _assign_file_names([module.text for module in relocated])
-        query = f"[{', '.join(map(_build_query, relocated))}]"
+        renamed = modules
+        if len(modules) > 1:  # OPA would merge modules that have the same package
+            renamed = [module.prefix_package(f"rule{n}") for n, module in enumerate(modules)]
+        files = _assign_file_names([module.text for module in renamed])
+        query = f"[{', '.join(map(_build_query, renamed))}]"
         try:
-            (values,) = await self._runtime.evaluate(files, query, document)
+            (values,) = await self._runtime.evaluate(files, query, input_json)
         except (EvaluationFailed, ProcessError) as error:
             if len(modules) == 1:
-                self._unbatchable.add(modules[0].text)
+                self._failed_sources.add(modules[0].text)
                 return {modules[0].text: RuleResult(error=_describe_error(error))}
         else:
             results = [parse_rule_result(value["deny"], value["warn"]) for value in values]
             return {module.text: result for module, result in zip(modules, results, strict=True)}
-        return await self._evaluate_batches([[module] for module in modules], document)
+        return await self._evaluate_batches([[module] for module in modules], input_json)
 
 
-def _inspect_module(module: Module) -> ModuleCheck:
+def _inspect_module(module: Module) -> Inspection:
     """Find a module's mistakes: no `deny` or `warn` rule, and references that are undefined."""
     errors = []
     if not module.deny_rules and not module.warn_rules:
@@ -187,7 +187,7 @@ def _inspect_module(module: Module) -> ModuleCheck:
         RegoError(module.find_line(reference), reason)
         for reference, reason in find_undefined_paths(module)
     }
-    return ModuleCheck(module, _sort_errors(errors), _sort_errors(warnings))
+    return Inspection(module, _sort_errors(errors), _sort_errors(warnings))
 
 
 def _is_in_own_package(module: Module, reference: Reference) -> bool:

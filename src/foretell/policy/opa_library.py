@@ -24,6 +24,7 @@ def evaluate(request: Mapping[str, Any]) -> dict[str, Any]:
     try:
         engine = _engines.pop(key) if key in _engines else _create_engine(opa, modules)
         _engines[key] = engine  # the most recently used engine comes last
+        # The two zeros turn off coverage and tracing.
         return _call(opa, "OpaEvalQuery", engine, request["query"], request["input"], 0, 0)
     except ValueError as error:
         return {"error": str(error)}

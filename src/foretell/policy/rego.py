@@ -14,7 +14,7 @@ Segment = str | int | None
 """A constant key, `_ANY_INDEX` for an element of a list such as `[_]`, or None if it's computed."""
 RefPath = tuple[Segment, ...]
 _ANY_INDEX: Final = 0
-_UNKNOWN: Final[RefPath] = ()
+_UNKNOWN_PATH: Final[RefPath] = ()
 """The path of a variable that isn't bound to a reference."""
 
 FORBIDDEN_FUNCTIONS: Final = {
@@ -34,12 +34,12 @@ class Reference:
     """A reference in a rule. `literal_path` is what the source says, such as `change.after`.
 
     In `path`, the leading variable is expanded: `input.manifest.changes[_].after`. It's () if the
-    variable's value isn't known. Its first `prefix_length` segments come from the variable.
+    variable's value isn't known. Its first `variable_path_length` segments come from the variable.
     """
 
     literal_path: RefPath
     path: RefPath
-    prefix_length: int
+    variable_path_length: int
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,7 +62,7 @@ class Module:
         return [name for name in self.rules if _WARN.fullmatch(name)]
 
     @property
-    def is_relocatable(self) -> bool:
+    def can_rename_package(self) -> bool:
         """Return whether the module behaves the same in another package."""
         depends_on_package = any(
             reference.literal_path[0] == "data"
@@ -81,7 +81,7 @@ class Module:
         return "data" + "".join(f"[{json.dumps(part)}]" for part in (*self.package[1:], rule))
 
     def find_line(self, reference: Reference) -> int:
-        """Return the first line with the reference, or 0 if no line has all of it."""
+        """Return the number of the first line that contains the whole reference, or 0."""
         first, *segments = reference.literal_path
         pattern = re.escape(str(first)) + "".join(map(_make_segment_pattern, segments))
         for number, line in enumerate(self.text.split("\n"), 1):
@@ -135,14 +135,14 @@ def _read_references(node: Any, bindings: Mapping[str, RefPath]) -> Iterator[Ref
 def _read_body(node: Mapping[str, Any], bindings: Mapping[str, RefPath]) -> Iterator[Reference]:
     """Yield the references in a rule, comprehension or `every`, which has its own variables."""
     function_args = node.get("head", {}).get("args")
-    declared: list[tuple[Any, RefPath]] = [(function_args, _UNKNOWN)]
+    declared: list[tuple[Any, RefPath]] = [(function_args, _UNKNOWN_PATH)]
     if "domain" in node:  # every key, value in domain { … }
-        declared.append(([node["key"], node["value"]], _UNKNOWN))
+        declared.append(([node["key"], node["value"]], _UNKNOWN_PATH))
     for expression in node["body"]:
         declared += _read_declarations(expression["terms"])
     scope = dict(bindings)
     for pattern, _ in declared:  # local variables shadow outer ones
-        scope |= dict.fromkeys(_find_bound_variables(pattern), _UNKNOWN)
+        scope |= dict.fromkeys(_find_bound_variables(pattern), _UNKNOWN_PATH)
     for pattern, path in declared:
         if path and isinstance(pattern, dict) and pattern["type"] == "var":
             scope[pattern["value"]] = _resolve_reference(path, scope).path
@@ -159,9 +159,9 @@ def _read_declarations(terms: Any) -> list[tuple[Any, RefPath]]:
     match terms:
         case {"symbols": [{"type": "call", "value": [_, *keys, value, collection]}]}:
             path = _read_path(collection)
-            return [(keys, _UNKNOWN), (value, (*path, _ANY_INDEX) if path else _UNKNOWN)]
+            return [(keys, _UNKNOWN_PATH), (value, (*path, _ANY_INDEX) if path else _UNKNOWN_PATH)]
         case {"symbols": symbols}:
-            return [(symbols, _UNKNOWN)]
+            return [(symbols, _UNKNOWN_PATH)]
         case [{"type": "ref", "value": [{"value": "assign"}]}, pattern, value]:
             return [(pattern, _read_path(value))]
         case _:
@@ -210,7 +210,7 @@ def _resolve_reference(path: RefPath, bindings: Mapping[str, RefPath]) -> Refere
     """Return the reference, with its leading variable expanded to the path that it's bound to."""
     variable, *segments = path
     prefix = bindings.get(str(variable), (variable,))
-    return Reference(path, (*prefix, *segments) if prefix else _UNKNOWN, len(prefix))
+    return Reference(path, (*prefix, *segments) if prefix else _UNKNOWN_PATH, len(prefix))
 
 
 def _replaces_input(node: Any) -> bool:

@@ -48,7 +48,7 @@ class RuleResult:
 
 
 def parse_rule_result(deny: Mapping[str, list[Any]], warn: Mapping[str, list[Any]]) -> RuleResult:
-    """Read the values of rules by name. An undefined rule has an empty list."""
+    """Parse OPA's output. Both maps have `[value]` for each rule name, or `[]` if undefined."""
     try:
         return RuleResult(
             denials=tuple(_read_denials(deny)),

@@ -81,7 +81,7 @@ class EvaluationFailed(ForetellError):
 
 
 def _read_errors(output: str) -> Sequence[RegoError]:
-    """Parse OPA's errors without duplicates, which `rego.parse_module` can cause."""
+    """Parse OPA's errors, and drop the duplicates that `rego.parse_module` can cause."""
     errors = [RegoError(int(line), text[:300]) for line, text in _ERROR_WITH_LINE.findall(output)]
     if errors:
         return list(dict.fromkeys(errors))
@@ -92,27 +92,27 @@ class Runtime(Protocol):
     """A way to run OPA. `modules` are sources by file name, `document` is the input as JSON."""
 
     async def evaluate(
-        self, modules: Mapping[str, str], query: str, document: str
+        self, modules: Mapping[str, str], query: str, input_json: str
     ) -> Sequence[Any]:
-        """Return the query's values, or none if it is undefined.
+        """Return the query's values, or an empty list if it is undefined.
 
         Raises EvaluationFailed, or ProcessError if it exceeds a limit.
         """
 
     async def aclose(self) -> None:
-        """Stop its child processes."""
+        """Stop OPA's child processes."""
 
 
 class OpaCli:
-    """The `opa` executable, 1.0 or newer: one process per query, at most `size` at a time."""
+    """The `opa` executable, 1.0 or newer: one process per query, up to `max_processes` at once."""
 
-    def __init__(self, path: Path, limits: Limits = LIMITS, *, size: int = 2) -> None:
+    def __init__(self, path: Path, limits: Limits = LIMITS, *, max_processes: int = 2) -> None:
         self._path, self._limits = path, limits
-        self._semaphore = asyncio.Semaphore(size)
+        self._semaphore = asyncio.Semaphore(max_processes)
         self._capabilities = ""
 
     async def evaluate(
-        self, modules: Mapping[str, str], query: str, document: str
+        self, modules: Mapping[str, str], query: str, input_json: str
     ) -> Sequence[Any]:
         argv = [str(self._path), "eval", "--format=json", "--strict-builtin-errors"]
         argv += ["--stdin-input", f"--capabilities={_CAPABILITIES_FILE}"]
@@ -127,7 +127,7 @@ class OpaCli:
                     limits=self._limits,
                     cwd=Path(folder),
                     env=_ENVIRONMENT,
-                    stdin=document.encode(),
+                    stdin=input_json.encode(),
                 )
         try:
             response = json.loads(completed.stdout or "{}")
@@ -159,21 +159,21 @@ class OpaCli:
 
 
 class OpaLibrary:
-    """OPA as a C library, in up to `size` children that stay warm between queries."""
+    """OPA as a C library, in up to `max_processes` children that stay warm between queries."""
 
-    def __init__(self, path: Path, limits: Limits = LIMITS, *, size: int = 2) -> None:
+    def __init__(self, path: Path, limits: Limits = LIMITS, *, max_processes: int = 2) -> None:
         self._path = path
         limits = replace(limits, memory_bytes=_LIBRARY_ADDRESS_SPACE_BYTES)
-        self._sandbox = Sandbox("foretell.policy.opa_library:evaluate", limits, size=size)
+        self._sandbox = Sandbox("foretell.policy.opa_library:evaluate", limits, size=max_processes)
 
     async def evaluate(
-        self, modules: Mapping[str, str], query: str, document: str
+        self, modules: Mapping[str, str], query: str, input_json: str
     ) -> Sequence[Any]:
         request = {
             "library": str(self._path),
             "modules": dict(modules),
             "query": query,
-            "input": document,
+            "input": input_json,
         }
         try:
             response = await self._sandbox.call(request)
@@ -192,7 +192,7 @@ def _read_query_values(response: Mapping[str, Any]) -> Sequence[Any]:
 
 
 def _format_errors(response: Mapping[str, Any]) -> str:
-    """Return the CLI's errors in the format of the library."""
+    """Format the errors of `opa eval` as OPA's shared library does."""
     lines = []
     for error in response.get("errors", ()):
         location = error.get("location") or {}
@@ -216,15 +216,15 @@ class InstalledOpa:
         self._retry_at = 0.0
 
     async def evaluate(
-        self, modules: Mapping[str, str], query: str, document: str
+        self, modules: Mapping[str, str], query: str, input_json: str
     ) -> Sequence[Any]:
         async with self._lock:
             if self._runtime is None:
                 self._runtime = await self._find_runtime()
-        return await self._runtime.evaluate(modules, query, document)
+        return await self._runtime.evaluate(modules, query, input_json)
 
     async def _find_runtime(self) -> Runtime:
-        """Choose the runtime. A failed download is cached for a minute, so targets fail fast."""
+        """Choose OPA's CLI, or else its library. A failed download isn't retried for a minute."""
         executable = self._executable or shutil.which("opa")
         if executable:
             return OpaCli(Path(executable))
@@ -242,7 +242,7 @@ class InstalledOpa:
 
 
 async def find_library(cache_dir: Path) -> Path:
-    """Return the library's path. Download it if `cache_dir` doesn't have it."""
+    """Return the path of OPA's shared library. Download it if `cache_dir` doesn't have it."""
     folder = cache_dir / "opa-1.20"
     if not folder.exists():
         await _download(folder)
@@ -250,7 +250,7 @@ async def find_library(cache_dir: Path) -> Path:
 
 
 async def _download(folder: Path) -> None:
-    """Download the library. The folder is never incomplete, even if several processes download."""
+    """Download OPA's shared library. `folder` appears atomically, so concurrent calls are safe."""
     _log.info("opa.downloading", folder=str(folder), reason="no opa program on PATH")
     folder.parent.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory(dir=folder.parent, prefix=".opa-") as temp_dir:

@@ -63,6 +63,7 @@ def _is_test_of(name: str, rule: str) -> bool:
 
 
 def _is_example_of(name: str, rule: str) -> bool:
+    """Return whether the file `name` is a test case, such as `NAME.CASE.yaml` for `NAME.rego`."""
     return name.startswith(rule.removesuffix("rego")) and name.endswith(EXAMPLE_SUFFIXES)
 
 
@@ -105,7 +106,7 @@ async def _run_test_module(
 
 
 async def _run_example(opa: Opa, rule: Rule, name: str, text: str) -> str:
-    """Return how the rule's messages differ from the expected ones."""
+    """Evaluate a rule on the test case in `text`. Return why the test fails, or ""."""
     try:
         example = _read_example(text, name)
     except InvalidRequest as error:

@@ -94,7 +94,7 @@ class Masker:
 
 
 def find_sensitive_strings(value: Any, flags: SensitiveFlags) -> Iterator[str]:
-    """Yield the strings of a JSON value that `flags` covers. True covers all."""
+    """Yield the strings of a JSON value that `flags` marks as sensitive. True marks them all."""
     if isinstance(value, str) and flags is True:
         yield value
     elif isinstance(value, dict | list) and flags:

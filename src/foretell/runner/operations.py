@@ -91,7 +91,7 @@ class Runner:
     ) -> None:
         self.plan: Plan | None = None
         self._request, self._terraform, self._plan_key = request, terraform, plan_key
-        self._log, self._mask = terraform.control.log, terraform.masker.mask_address
+        self._log, self._mask_address = terraform.control.log, terraform.masker.mask_address
         self._plan_file = plan_folder / f"{request.operation}.tfplan"
         self._lock_timeout = f"-lock-timeout={request.lock_timeout.total_seconds():.0f}s"
         self._options = ("-input=false", "-no-color", self._lock_timeout)
@@ -137,11 +137,11 @@ class Runner:
                     "apply-refresh-only", "apply", "-refresh-only", *options
                 )
         if self._request.operation is Operation.DRIFT:
-            drift = summarize_drift(await self._make_plan("-refresh=false"), self._mask)
+            drift = summarize_drift(await self._make_plan("-refresh=false"), self._mask_address)
             self._result = replace(self._result, drift=drift)
 
     async def _apply_guarded(self) -> None:
-        """Plan, check the plan, and apply the same file. Terraform refuses it if it's stale."""
+        """Plan, check the plan, and apply that plan file. Terraform refuses a stale plan file."""
         plan = await self._make_plan()
         actual_hash = self._report_plan(plan)
         if self._request.expect_plan:
@@ -149,7 +149,7 @@ class Runner:
             self._log("Applying approved plan")
         elif not self._request.allows_deletes:
             self._reject_deletions(plan)
-        # A plan in the result is one that waits for approval.
+        # Remove the plan from the result: an apply reports its plan only if it refused to apply it.
         self._result = replace(self._result, plan=None)
         if actual_hash == EMPTY_HASH and not plan.action_invocations:
             self._result = replace(self._result, changes=Changes(0, 0, 0))
@@ -177,18 +177,18 @@ class Runner:
         if addresses := find_resources_with_provisioners(plan, root, data_dir):
             lines = (
                 "these resources may run provisioners, which the plan hash doesn't cover:",
-                *(f"  {self._mask(address)}" for address in addresses),
+                *(f"  {self._mask_address(address)}" for address in addresses),
                 "Nothing was applied. Review their current code, then add --allow-provisioners.",
             )
             raise RunFailed(ErrorKind.BLOCKED, "\n".join(lines))
 
     def _reject_deletions(self, plan: Plan) -> None:
         if deletions := [change for change in plan.changes if "delete" in change.actions]:
-            raise RunFailed(ErrorKind.BLOCKED, describe_deletions(deletions, self._mask))
+            raise RunFailed(ErrorKind.BLOCKED, describe_deletions(deletions, self._mask_address))
 
     def _report_plan(self, plan: Plan) -> str:
         """Add the plan to the result and the log, and return its hash."""
-        summary = summarize_plan(plan, self._plan_key, self._mask)
+        summary = summarize_plan(plan, self._plan_key, self._mask_address)
         self.plan = plan
         self._result = replace(self._result, plan=summary)
         self._log(f"Plan computed: {summary.hash}\n  {describe_counts(to_builtins(summary))}")

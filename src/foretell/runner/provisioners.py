@@ -22,13 +22,13 @@ def find_resources_with_provisioners(plan: Plan, root: Path, data_dir: Path) -> 
     The list can have false positives: a plan doesn't say whether a provisioner runs on creation or
     on deletion. `root` is the root module, and `data_dir` its `.terraform`.
     """
-    configured = dict(_list_resources(get_map(plan.document, "configuration", "root_module")))
-    in_removed_block = _has_provisioner_in_removed_block(root, data_dir)
+    has_provisioner = dict(_list_resources(get_map(plan.document, "configuration", "root_module")))
+    removed_has_provisioner = _has_provisioner_in_removed_block(root, data_dir)
     return [
         change.address
         for change in plan.changes
         if "create" in change.actions or change.is_destructive
-        if configured.get(_INSTANCE_KEY.sub("", change.address), in_removed_block)
+        if has_provisioner.get(_INSTANCE_KEY.sub("", change.address), removed_has_provisioner)
     ]
 
 
@@ -41,7 +41,7 @@ def _list_resources(module: Mapping[str, Any], prefix: str = "") -> Iterator[tup
 
 
 def _has_provisioner_in_removed_block(root: Path, data_dir: Path) -> bool:
-    """Search the source, because a plan omits `removed` blocks. True if it can't be read."""
+    """Search the modules' files, because a plan omits `removed` blocks. True if reading fails."""
     try:
         return any(map(_REMOVED_WITH_PROVISIONER.match, _read_sources(root, data_dir)))
     except (OSError, ValueError, KeyError):

@@ -77,8 +77,8 @@ class Terraform:
         return completed
 
     async def call(self, *arguments: str, stoppable: bool = True) -> CompletedProcess:
-        """Run a command without recording it. If it can't run, the exit code is 1."""
-        # Killing an apply loses state, so time and memory are limited only by the caller's job.
+        """Run a command without adding it to `steps`. If it can't run, the exit code is 1."""
+        # Killing an apply loses state, so time and memory are limited only by the pod or CI job.
         limits = Limits(
             timedelta.max,
             sys.maxsize,

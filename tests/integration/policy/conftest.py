@@ -14,6 +14,6 @@ from tests.integration.policy.harness import PolicyHarness
 @pytest.fixture
 async def harness(database: str, opa_library: Path) -> AsyncIterator[PolicyHarness]:
     store = await open_store(database)
-    async with Opa(OpaLibrary(opa_library, size=1)) as opa:
+    async with Opa(OpaLibrary(opa_library, max_processes=1)) as opa:
         yield PolicyHarness(store, database, opa)
     await store.close()

@@ -66,7 +66,7 @@ def test_plain_http_is_only_allowed_for_this_machine() -> None:
 @pytest.mark.parametrize("key", ["token", "planKey"])
 def test_a_secret_is_a_reference(key: str) -> None:
     with pytest.raises(AgentRejected, match=f"{key}: expected a reference"):
-        CONFIG.check_references({**UNRESOLVED_CONFIG, key: "canary-" * 6})
+        CONFIG.reject_plaintext_secrets({**UNRESOLVED_CONFIG, key: "canary-" * 6})
     assert [
         error.field for error in CONFIG.find_errors({**UNRESOLVED_CONFIG, key: "x"}, partial=False)
     ] == [key]

@@ -81,7 +81,7 @@ def test_an_inventory_is_checked_before_its_templates_are_rendered() -> None:
 def test_a_plan_key_in_plain_text_is_refused() -> None:
     assert [error.field for error in CONFIG.find_errors(FULL_CONFIG, partial=False)] == ["planKey"]
     with pytest.raises(AgentRejected, match="planKey: expected a reference"):
-        CONFIG.check_references(FULL_CONFIG)
+        CONFIG.reject_plaintext_secrets(FULL_CONFIG)
 
 
 def test_passed_variables_are_secrets_unless_their_name_says_otherwise() -> None:

@@ -224,4 +224,4 @@ def test_the_plan_of_the_last_job_supersedes_one_that_looks_newer():
     run = Run(replace(JOB, operation=PLAN), Outcome.SUCCEEDED, NOW, "p2:x")
     [created] = sync_plans(target, [], run, is_manual=True)
     plans = sync_plans(target, [pending_plan("Manual"), created], run, is_manual=True)
-    assert [plan for plan in plans if plan.is_live] == [created]
+    assert [plan for plan in plans if not plan.is_finished] == [created]

@@ -1,7 +1,7 @@
 import pytest
 
 from foretell.approval.names import CLUSTER, POOL, Target
-from foretell.approval.plan import Plan, Reason, describe_counts, summarize
+from foretell.approval.plan import Plan, Reason, describe_counts, make_plan_summary
 
 
 @pytest.mark.parametrize(
@@ -30,7 +30,9 @@ def test_only_replace_and_delete_are_destructive(count):
 
 
 def test_a_plan_that_only_changes_outputs_does_not_read_as_empty():
-    summary = summarize({"hash": "p2:x", "outputChanges": 2, "import": 0, "resources": [""]})
+    summary = make_plan_summary(
+        {"hash": "p2:x", "outputChanges": 2, "import": 0, "resources": [""]}
+    )
     assert summary == {"create": 0, "update": 0, "replace": 0, "delete": 0, "outputChanges": 2}
     assert describe_counts(summary) == (
         "0 to create, 0 to update, 0 to replace, 0 to delete, 2 output(s) to change"
@@ -38,7 +40,7 @@ def test_a_plan_that_only_changes_outputs_does_not_read_as_empty():
 
 
 def test_resources_are_truncated_and_counts_are_kept():
-    summary = summarize({"create": 53, "resources": ["a" + "é" * 400] * 53})
+    summary = make_plan_summary({"create": 53, "resources": ["a" + "é" * 400] * 53})
     assert summary["resources"] == ["a" + "é" * 299] * 50
     assert (summary["create"], summary["truncated"]) == (53, True)
 

@@ -20,8 +20,8 @@ from foretell.approval.history import (
     record_start,
 )
 from foretell.approval.lifecycle import (
-    find_live_plan,
     find_supersede_reason,
+    find_unfinished_plan,
     make_job,
     supersede,
     sync_plans,
@@ -46,7 +46,9 @@ def reconcile(state: OperatorState, run: Run | None) -> OperatorState:
     history = record_run(snapshot.history, run) if run else snapshot.history
     assert history.applied
     state_hash = history.applied.inputs_hash
-    snapshot = replace(snapshot, history=history, state_hash=state_hash, plan=find_live_plan(plans))
+    snapshot = replace(
+        snapshot, history=history, state_hash=state_hash, plan=find_unfinished_plan(plans)
+    )
     decision = decide(snapshot)
     if find_supersede_reason(snapshot, decision):
         plans = [supersede(plan) for plan in plans]
@@ -120,7 +122,7 @@ def for_every_step(check):
 
 @for_every_step
 def test_a_finished_plan_never_changes(before, after):
-    assert all(plan in after.plans for plan in before.plans if not plan.is_live)
+    assert all(plan in after.plans for plan in before.plans if plan.is_finished)
 
 
 @for_every_step
@@ -130,10 +132,13 @@ def test_an_approval_is_never_withdrawn(before, after):
 
 
 @for_every_step
-def test_at_most_one_plan_is_live(before, after):
-    assert sum(plan.is_live for plan in after.plans) <= 1
+def test_at_most_one_plan_is_unfinished(before, after):
+    assert sum(not plan.is_finished for plan in after.plans) <= 1
     injected = [Plan("injected", Reason.MANUAL, "p2:x", "h1"), *after.plans]
-    assert sum(plan.is_live for plan in sync_plans(TARGET, injected, None, is_manual=True)) == 1
+    assert (
+        sum(not plan.is_finished for plan in sync_plans(TARGET, injected, None, is_manual=True))
+        == 1
+    )
 
 
 @for_every_step

@@ -70,7 +70,7 @@ ItemRef = Annotated[
     tags=["workspaces"],
 )
 async def put_workspace(request: Request, ref: WorkspaceRef, caller: AnyAdmin) -> Response:
-    """Only an admin of the instance can create workspaces."""
+    """Only an instance admin can create workspaces."""
     body = await read_model(request, WorkspaceBody)
     try:
         async with get_services(request).store.begin() as tx:
@@ -93,11 +93,11 @@ async def _find_workspace(tx: Tx, ref: str, caller: Caller) -> Workspace | None:
 
 
 def _check_new_slug(request: Request, caller: Caller, slug: str) -> None:
-    """Raise Forbidden if the slug would give a workspace's admin access to other TerraformPlans."""
+    """Raise Forbidden if a workspace admin picks a slug that grants access to TerraformPlans."""
     if caller.workspace_id is not None and slug in get_approvals(request).namespaces:
         raise Forbidden(
             f"the slug {slug!r} is reserved by FORETELL_APPROVAL_NAMESPACES. Choose another one, "
-            "or ask an admin of the instance to rename the workspace"
+            "or ask an instance admin to rename the workspace"
         )
 
 
@@ -173,13 +173,13 @@ async def delete_inventory(request: Request, access: Admin) -> Response:
     openapi_extra=describe_body(DeployedVersionBody),
     tags=["inventory"],
 )
-async def put_current(
+async def put_recorded_version(
     request: Request,
     environment_ref: Annotated[str, Path(alias="environment", description="A UUID or a name.")],
     resource_ref: Annotated[str, Path(alias="resource", description="A UUID or an identifier.")],
     access: Planner,
 ) -> Response:
-    """Call this after each deploy. The next plans compare with it."""
+    """Call this after each deploy. Later plans compare with the recorded version."""
     services = get_services(request)
     body = await read_model(request, DeployedVersionBody)
     reject_secret_references({"config": body.config, "variables": body.variables})
@@ -219,7 +219,7 @@ def _add_item_routes(kind: InventoryKind) -> None:
     )
     operation = name.title().replace(" ", "")
     article = "an" if name[0] in "aeiou" else "a"
-    # The config of an agent says where its secrets are.
+    # Only admins can read job agents, because their config says where secrets are stored.
     Reader: Any = Admin if kind is InventoryKind.AGENT else Viewer
 
     async def get_item(request: Request, ref: ItemRef, access: Reader) -> Response:

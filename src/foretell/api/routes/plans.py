@@ -131,7 +131,7 @@ async def create_plan(request: Request, access: Planner, key: IdempotencyKey = N
     except Unavailable as error:
         if created.status is not PlanStatus.COMPUTING:
             raise
-        # Don't fail: the plan is saved, and the client would request another one.
+        # Don't fail: the plan is saved, and a client that retries would create a duplicate.
         _log.warning("request.without_targets", plan=created.id, error=error.message)
         plan, document = created, _make_fallback_document(access, deployment, created)
     if plan.status is not PlanStatus.COMPUTING:
@@ -216,7 +216,7 @@ async def get_plan(
     access: Viewer,
     diff: Diff = DiffMode.FULL,
 ) -> Response:
-    """Returns 404 once the plan has expired: after an hour, or with its pull request."""
+    """Returns 404 once the plan has expired: after an hour, or 14 days if it has `github`."""
     services = get_services(request)
     plan = require_plan(services, access)
     document = await read_plan_document(services, plan, diff)
@@ -282,7 +282,7 @@ async def list_plans(
 
 
 async def _check_cursor(tx: Tx, deployment: Deployment, cursor: str) -> None:
-    """Raise InvalidRequest if the plan is gone: an empty page would look like the last one."""
+    """Raise InvalidRequest if the cursor's plan is gone, so the list doesn't seem to end there."""
     id = parse_uuid(cursor)
     plan = await tx.get_plan(PlanId(id)) if id else None
     if plan is None or plan.deployment_id != deployment.id:
@@ -337,7 +337,10 @@ async def get_policy_input(
     ],
     access: Viewer,
 ) -> Response:
-    """See docs/reference/policy-input.md. Returns 409 if the results are withheld or malformed."""
+    """See docs/reference/policy-input.md.
+
+    Returns 409 if the results are malformed, or may contain secrets of an unfinished target.
+    """
     services = get_services(request)
     plan = require_plan(services, access)
     async with services.store.begin() as tx:
@@ -372,7 +375,7 @@ async def get_result(
     result_ref: Annotated[str, Path(alias="resultId")],
     access: Viewer,
 ) -> Response:
-    """`current` and `proposed` are redacted. Returns 409 while the plan's results are withheld."""
+    """Secrets are masked. Returns 409 if the result may contain an unfinished target's secrets."""
     services = get_services(request)
     plan = require_plan(services, access)
     async with services.store.begin() as tx:

@@ -114,7 +114,7 @@ async def parse_untrusted_inventory(
 def _parse_without_agents(files: Mapping[str, str]) -> tuple[LoadedInventory, AgentConfigs]:
     """Return the inventory without targets, and the configs that agents still have to check."""
     loaded, configs = _add_targets(*_parse_files(files, None))
-    return replace(loaded, targets={}), configs  # there can be too many targets to copy
+    return replace(loaded, targets={}), configs  # too many to send to the parent process
 
 
 def _parse_files(
