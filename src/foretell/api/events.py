@@ -91,7 +91,7 @@ class _Stream:
             plan = await tx.get_plan(self.plan_id)
             if plan is None:
                 return None, True
-            state = (plan.status, plan.fanned_out_at, await tx.count_open_invocations(plan.id))
+            state = (plan.status, plan.fanned_out_at, await tx.count_unsettled_invocations(plan.id))
             if state == self.last_state:
                 return None, False
             report = await tx.get_report(plan.id)

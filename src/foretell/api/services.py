@@ -140,7 +140,7 @@ async def read_plan_document(services: Services, plan: Plan, mode: DiffMode) -> 
     if is_stored and (cached := services.documents.get(key)):
         return cached
     async with services.store.begin() as tx:
-        body = await tx.get_document(plan.id) if is_stored else None
+        body = await tx.get_report_json(plan.id) if is_stored else None
         if body is None:
             report = await tx.get_report(plan.id)
             if report is None:

@@ -93,7 +93,7 @@ class Side:
     request_config: JsonObject = field(default_factory=dict)
 
     def build_template_variables(self) -> dict[str, Any]:
-        """Return the variables of templates. `release` is for Go templates."""
+        """Return the variables for templates. `release` repeats two of them for Go templates."""
         version = self.version.to_dict()
         return {
             "deployment": dict(self.deployment),

@@ -27,7 +27,7 @@ def digest(scheme: str, *parts: object) -> str:
 
     For secrets use `digest_with_key`: a plain digest of a short secret can be guessed.
     """
-    return f"{scheme}:{hashlib.sha256(_encode_message(scheme, parts)).hexdigest()}"
+    return f"{scheme}:{hashlib.sha256(_encode_hash_input(scheme, parts)).hexdigest()}"
 
 
 def digest_with_key(scheme: str, key: bytes, *parts: object) -> str:
@@ -40,7 +40,9 @@ def digest_with_key(scheme: str, key: bytes, *parts: object) -> str:
             f"cannot compute a keyed digest: the key has {len(key)} bytes, at least"
             f" {MIN_KEY_BYTES} are needed; configure a longer random key"
         )
-    return f"{scheme}:{hmac.new(key, _encode_message(scheme, parts), hashlib.sha256).hexdigest()}"
+    return (
+        f"{scheme}:{hmac.new(key, _encode_hash_input(scheme, parts), hashlib.sha256).hexdigest()}"
+    )
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,7 +75,7 @@ def derive_key(key: bytes, *purpose: str) -> bytes:
 
 
 def encode_canonically(value: object) -> bytes:
-    """Return the encoding of a JSON value, bytes or Decimal.
+    """Encode a JSON value, bytes or Decimal for hashing. The order of keys doesn't matter.
 
     Raises TypeError for other types, and for a mapping's key that isn't text.
     """
@@ -82,17 +84,18 @@ def encode_canonically(value: object) -> bytes:
     return b"".join(chunks)
 
 
-def _encode_message(scheme: str, parts: tuple[object, ...]) -> bytes:
+def _encode_hash_input(scheme: str, parts: tuple[object, ...]) -> bytes:
     if not _SCHEME.fullmatch(scheme):
         raise ValueError(f"a scheme may only contain letters, digits and . _ / -, not {scheme!r}")
     return encode_canonically((scheme, *parts))
 
 
 def _append_encoded(chunks: list[bytes], value: object) -> None:
+    """Encode a value for hashing. A mapping starts with `m`, a list with `l`, then the length."""
     match value:
         case Mapping():
             chunks.append(b"m%d:" % len(value))
-            for key, item in sorted(value.items(), key=_encode_key):
+            for key, item in sorted(value.items(), key=_encode_mapping_key):
                 chunks.append(_prefix_tag_and_length(b"s", _encode_utf8(key)))
                 _append_encoded(chunks, item)
         case list() | tuple():
@@ -104,6 +107,7 @@ def _append_encoded(chunks: list[bytes], value: object) -> None:
 
 
 def _encode_scalar(value: object) -> bytes:
+    """Encode a scalar for hashing. Its first byte is a tag for the type, or for a constant."""
     match value:
         case None:
             return b"n"
@@ -132,8 +136,8 @@ def _encode_utf8(text: str) -> bytes:
     return text.encode("utf-8", "surrogatepass")
 
 
-def _encode_key(item: tuple[object, object]) -> bytes:
-    key = item[0]
+def _encode_mapping_key(entry: tuple[object, object]) -> bytes:
+    key = entry[0]
     if not isinstance(key, str):
         raise TypeError(f"cannot encode a mapping key of type {_describe_type(key)}")
     return _encode_utf8(key)

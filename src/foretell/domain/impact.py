@@ -173,7 +173,7 @@ def sort_hunks(change: ResourceChange) -> str:
 
 
 def rank_hunks(change: ResourceChange) -> list[tuple[float, str]]:
-    """Return the hunks of a change with their ranks, the most dangerous first."""
+    """Return the hunks of a change with their risk ranks, the most dangerous (lowest) first."""
     _, hunks = split_hunks(change.diff)
     rank = rank_by_risk(change)
     if len(hunks) < 2 or rank >= MINOR_RANK:
@@ -213,11 +213,11 @@ def list_new_images(change: ResourceChange) -> Iterator[str]:
     for field in find_changed_fields("".join(filter(_NEW_IMAGE_LINE.search, hunks))):
         if field.before and field.after and not field.is_partial and _IMAGE.search(field.path):
             yield _describe_image(field.before, field.after)
-    options = _IMAGE_OPTION.findall(change.diff)
-    old = {option: image for sign, option, image in options if sign == "-"}
-    for sign, option, image in options:
-        if sign == "+" and option in old and old[option] != image:
-            yield _describe_image(old[option], image)
+    image_flags = _IMAGE_OPTION.findall(change.diff)
+    old_images = {flag: image for sign, flag, image in image_flags if sign == "-"}
+    for sign, flag, image in image_flags:
+        if sign == "+" and flag in old_images and old_images[flag] != image:
+            yield _describe_image(old_images[flag], image)
 
 
 def _describe_image(before: str, after: str) -> str:
@@ -257,7 +257,8 @@ def _classify_content(change: ResourceChange, fields: Iterable[FieldChange]) -> 
         return Impact.RECREATION
     if change.kind == "Service" and "\n+  type: LoadBalancer\n" in change.diff:
         return Impact.ACCESS
-    kind_impact = Impact.METADATA if change.tags == ("labels",) else _classify_kind(change.kind)
+    changes_only_labels = change.tags == ("labels",)
+    kind_impact = Impact.METADATA if changes_only_labels else _classify_kind(change.kind)
     impacts = [_classify_field(field, kind_impact) for field in fields]
     return min(impacts, key=lambda impact: RANKS[impact], default=kind_impact)
 
@@ -321,7 +322,7 @@ def _describe_field_change(field: FieldChange) -> str:
 
 
 def _shorten_path(path: str) -> str:
-    """Return the last key, with its parent unless that is generic: `limits.memory`."""
+    """Return the last two keys, such as `limits.memory`. Omit generic parents such as `spec`."""
     padding = [("", "")] * 2  # a segment is either (`[element]`, "") or ("", key)
     segments: list[tuple[str, str]] = [*padding, *_SEGMENT.findall(path)]
     (parent_element, parent), (element, key) = segments[-2:]

@@ -128,14 +128,14 @@ class Plan:
     def fail(self, reason: PlanReason, at: datetime, message: str = "") -> "Plan":
         """Return the failed plan. Raises IllegalTransition unless it was computing."""
         if self.status is not PlanStatus.COMPUTING:
-            raise IllegalTransition(f"plan {self.id} is {self.status} and cannot become {reason}")
+            raise IllegalTransition(f"plan {self.id} is {self.status} and cannot fail as {reason}")
         return replace(
             self, status=PlanStatus.FAILED, reason=reason, completed_at=at, message=message
         )
 
 
 def make_supersede_key(deployment_id: DeploymentId, request: PlanRequest) -> str | None:
-    """Return the key by which a newer plan supersedes an older one, None if it supersedes none.
+    """Return the key that a plan shares with those it supersedes. None without a pull request.
 
     Only plans of the same pull request and the same selectors supersede each other.
     """
@@ -143,11 +143,17 @@ def make_supersede_key(deployment_id: DeploymentId, request: PlanRequest) -> str
     if github is None or github.pr_number is None:
         return None
     # The key is indexed, and PostgreSQL limits an index entry to 2,704 bytes.
-    scope = [
+    selector_hashes = [
         selector and sha256(selector.encode()).hexdigest()
         for selector in (request.environment_selector, request.resource_selector)
     ]
-    parts = [deployment_id, github.owner.lower(), github.repo.lower(), github.pr_number, *scope]
+    parts = [
+        deployment_id,
+        github.owner.lower(),
+        github.repo.lower(),
+        github.pr_number,
+        *selector_hashes,
+    ]
     return json.dumps(parts, ensure_ascii=False, separators=(",", ":"))
 
 

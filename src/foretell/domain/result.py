@@ -113,7 +113,7 @@ class ResourceChange:
 
     @property
     def is_object(self) -> bool:
-        """False if the change wraps the diff of a whole result, such as Helm values."""
+        """Whether this changes one object, as opposed to a whole document such as Helm values."""
         return bool(self.kind)
 
     @property

@@ -172,7 +172,7 @@ class TargetRollup:
 
 
 def aggregate_agent(invocation: InvocationState) -> AgentRollup:
-    """Aggregate the results of one agent. Without all results, "no changes" isn't proven."""
+    """Aggregate the results of one agent. Missing results count as unknown changes."""
     flags = [result.has_changes for result in invocation.results]
     status = find_worst_status(
         [invocation.status, *(result.status for result in invocation.results)]
@@ -183,7 +183,7 @@ def aggregate_agent(invocation: InvocationState) -> AgentRollup:
 
 
 def aggregate_target(target: TargetState) -> TargetRollup:
-    """Aggregate the agents of one target. Reason and message are those of the worst agent."""
+    """Aggregate the agents of one target. The worst status supplies the reason and message."""
     agents = tuple(aggregate_agent(invocation) for invocation in target.invocations)
     status = find_worst_status(agent.status for agent in agents)
     has_changes = aggregate_has_changes(agent.has_changes for agent in agents)

@@ -28,7 +28,7 @@ def reject_secret_references(fields: Mapping[str, Any]) -> None:
     """
     paths = [path for name, value in fields.items() for path in _find_reference_paths(value, name)]
     if paths:
-        message = "a request can't reference secrets; write the reference into the inventory"
+        message = "a request can't reference secrets; put the reference in the inventory"
         problems = [Problem("body", path, message) for path in paths]
         raise InvalidRequest(f"{', '.join(paths)}: {message}", problems)
 

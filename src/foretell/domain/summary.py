@@ -153,7 +153,7 @@ class PlanReport:
 
     @property
     def is_fully_masked(self) -> bool:
-        """Whether secrets that one invocation found are masked in all others too (ADR 16)."""
+        """Whether each target's secrets are also masked in all other results (ADR 16)."""
         counts = (len(rollup.target.invocations) for rollup in self.targets)
         return self.status is PlanStatus.COMPLETED or sum(counts) < 2
 
@@ -305,7 +305,7 @@ def build_selector(
     """Return a CEL expression for the targets that match `predicate`, or None if it's too long.
 
     `targets` are all targets of one plan, in the order of `aggregate_targets`. If the plan
-    `is_partial`, its environments can have more resources.
+    `is_partial` (it selects only some resources), the expression always lists the resources.
     """
     clauses = []
     for environment, group in groupby(targets, key=lambda rollup: rollup.target.environment_name):
@@ -522,7 +522,7 @@ def compute_target_digests(commit: str, targets: Sequence[TargetRollup]) -> Plan
 def update_commit_history(
     commits: Sequence[PlannedCommit], latest: PlannedCommit
 ) -> tuple[PlannedCommit, ...]:
-    """Return the commits to store: `latest`, and the newest other one."""
+    """Return a pull request's last two planned commits: `latest` and the one before it."""
     earlier_commits = [
         other for other in commits if not _is_same_commit(other.commit, latest.commit)
     ]
@@ -560,7 +560,7 @@ def _digest_target(rollup: TargetRollup, commit: str) -> str:
         )
         for verdict in rollup.verdicts
     ]
-    # The commit itself differs with each push.
+    # Ignore the commit hash in messages, because it differs with each push.
     reason = explain_missing_result(rollup).replace(commit, "")
     value = digest("planned1", rollup.status, describe_changes(rollup), reason, results, verdicts)
     return value.partition(":")[2][:_DIGEST_DIGITS]
@@ -568,6 +568,6 @@ def _digest_target(rollup: TargetRollup, commit: str) -> str:
 
 def _make_result_key(result: ResultState) -> tuple[object, ...]:
     """Return the parts of a result that tell whether it changed between two plans."""
-    # The hash may be keyed, so it can differ for equal content. Prefer the diff.
+    # Prefer the diff: the hash may be an HMAC, which depends on its key as well as the content.
     content = result.diff if result.diff is not None else result.content_hash
     return (result.kind, result.has_changes, content)

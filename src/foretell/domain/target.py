@@ -47,9 +47,9 @@ class Target:
 
 
 def is_target_list(selector: str) -> bool:
-    """Return whether a selector only lists targets, in at most 128 KiB and 4,096 tokens.
+    """Return whether a selector only lists targets by name, in at most 128 KiB and 4,096 tokens.
 
-    It has no more tokens than a selector of 4,096 bytes can have, and no expensive operations.
+    Such a selector is cheap to evaluate, so it may exceed the usual limit of 4,096 bytes.
     """
     size = len(selector.encode())
     return size <= MAX_TARGET_LIST_BYTES and bool(_TARGET_LIST.fullmatch(selector))
@@ -97,12 +97,16 @@ def explain_no_targets(
     deployment: Deployment, inventory: Inventory, request: PlanRequest, matches: SelectorMatcher
 ) -> str:
     """Explain why a plan has no targets: name the first selector that excludes all of them."""
-    unscoped = PlanRequest(request.tag)
+    unfiltered_request = PlanRequest(request.tag)
     steps = (
-        (replace(deployment, resource_selector=""), unscoped, "No environment has a resource."),
+        (
+            replace(deployment, resource_selector=""),
+            unfiltered_request,
+            "No environment has a resource.",
+        ),
         (
             deployment,
-            unscoped,
+            unfiltered_request,
             f"The deployment's resourceSelector matches no target: {deployment.resource_selector}",
         ),
         (
@@ -115,7 +119,7 @@ def explain_no_targets(
     for step_deployment, step_request, explanation in steps:
         if not select_from_inventory(step_deployment, inventory, step_request, matches):
             return explanation
-    return "The inventory has changed since. A new plan would have targets."
+    return "The inventory has changed since this plan. A new plan would have targets."
 
 
 def _is_selected(
@@ -172,7 +176,8 @@ def pair_agents(
 
     An agent is paired with the one that has the same name and type, or else the same type and
     config, or else with the only remaining one of its type. So renaming, splitting or merging
-    agents isn't a change. If agents remain on both sides, none of them counts as new or removed.
+    agents isn't a change. If both revisions have unmatched agents, it's unclear which replaces
+    which, so they're marked `unpaired` instead of new and removed.
     """
     pairs = [AgentPair(agent, _find_counterpart(agent, current)) for agent in proposed]
     paired = [pair.current for pair in pairs if pair.current]

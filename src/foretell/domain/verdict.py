@@ -91,7 +91,7 @@ class Verdict:
 
     @property
     def overridden_by(self) -> tuple[str, ...]:
-        """The people who overrode this denial, each once; empty while there are too few."""
+        """The people who overrode this denial. Empty until the required number is reached."""
         is_denied = self.status is VerdictStatus.DENIED
         if is_denied and is_overridden(self.override_requirement, self.overrides):
             return list_overriders(self.overrides)
@@ -99,7 +99,7 @@ class Verdict:
 
     @property
     def blocks(self) -> bool:
-        """Return whether it fails the check: a mandatory denial without override, or an error."""
+        """Whether this blocks the change: an error, or a mandatory denial without override."""
         if self.status is VerdictStatus.ERRORED:
             return True
         return self.status is VerdictStatus.DENIED and self.mandatory and not self.overridden_by
@@ -119,7 +119,7 @@ def make_selector_scope(context: DispatchContext) -> dict[str, Any]:
 def find_rules(
     policies: Iterable[Policy], scope: Mapping[str, Any], matches: SelectorMatcher
 ) -> tuple[Rule, ...]:
-    """Return the rules whose policy selects this scope, sorted by policy and rule name.
+    """Return the rules of policies whose selector matches `scope`, sorted by policy and name.
 
     `matches` must return True if a selector needs a key that is absent. If a selector fails, its
     policy applies, and its rules are errored.
@@ -138,7 +138,7 @@ def _find_policy_rules(
 
 
 def list_rules(policy: Policy, error: str = "") -> tuple[Rule, ...]:
-    """Return all rules of a policy."""
+    """Return all rules of a policy. With an `error`, they fail without being evaluated."""
     return tuple(
         Rule(
             policy=policy.name,
@@ -164,7 +164,7 @@ class KindDocument:
 
 
 def build_rule_input(context: DispatchContext, kinds: Mapping[str, KindDocument]) -> dict[str, Any]:
-    """Return the input of policy rules. It has a key for each kind besides the reserved ones."""
+    """Return the input of policy rules. Each kind of result, such as `manifest`, is a key."""
     side = context.side
     return {
         **{kind: _kind_to_dict(document) for kind, document in kinds.items()},

@@ -102,12 +102,12 @@ async def fan_out(
             await tx.enqueue([Job(Step.SETTLE, plan.id)])
 
 
-def _check_request_size(request: PlanRequest, invocations: int) -> None:
+def _check_request_size(request: PlanRequest, invocation_count: int) -> None:
     """Raise InvalidRequest if a copy of the request for each invocation is too much to store."""
     size = len(str((make_version(request), request.job_agent_config)))
-    if size * invocations > MAX_COPIED_BYTES:
+    if size * invocation_count > MAX_COPIED_BYTES:
         raise InvalidRequest(
-            f"the request has about {size:,} bytes, which is too much for {invocations:,} "
+            f"the request has about {size:,} bytes, which is too much for {invocation_count:,} "
             "invocations: send fewer values, or select fewer targets"
         )
 
@@ -175,7 +175,7 @@ class _TargetBuilder:
         """Return the selected targets, followed by those that only the base revision has."""
         head = {target.key: target for target in selected}
         base = self._base.select_targets(self._plan.request) if self._base else {}
-        # The objects of a removed part return to its parent, so it isn't a removed target.
+        # If an application loses its own target, its cluster's target reports its objects again.
         base = {key: target for key, target in base.items() if key in head or not target.parent_key}
         split_targets = self._build_split_targets(selected)
         return tuple(
@@ -270,7 +270,7 @@ class _TargetBuilder:
         if pair.unpaired:
             message = (
                 f"Can't compare: the job agents of this target change ({pair.unpaired}), and it's "
-                "unclear which one replaces which. Change them in a commit of their own."
+                "unclear which one replaces which. Change them in a separate commit."
             )
             # Completed without a result: whether anything changes is unknown.
             return PlannedInvocation(id, ref, timeout, None, Status.COMPLETED, "", message)
@@ -283,7 +283,7 @@ class _TargetBuilder:
                 proposed=self._build_proposed_side(pair.proposed, head),
                 current=self._build_current_side(pair.current, head, base),
                 head=self._plan.request.github,
-                # Use the base's settings, so that a change can't hide itself.
+                # Use the base's settings, so that a change can't add an ignore rule for itself.
                 compare=(self._base or self._head).side_builder.deployment.plan.compare,
             )
         except ForetellError as error:
@@ -358,7 +358,8 @@ def _check_part(part: Target, parent: Target | None, base: Target | None) -> Non
         )
     if base and not base.parent_key:
         raise InvalidRequest(
-            f"{subject} becomes a part, which would hide its changes: give it a new identifier"
+            f"{subject} becomes a part of another resource ({PART_OF}), which would hide its "
+            "changes: give it a new identifier"
         )
 
 

@@ -187,19 +187,19 @@ class _PlanRun:
         """Mask the secrets of each invocation in the results and messages of all others."""
         hashes = SecretHashes(self._secret_hashes.values(), self._hash_key)
         masker = PlanMasker(hashes)
-        for id, outcome in self._final_statuses.items():
+        for id, final_status in self._final_statuses.items():
             if hashes.has_secrets_not_in(self._secret_hashes.get(id, b"")):
                 done = self._responses.get(id)
                 results, message = masker.mask_results(
-                    done.results if done else (), outcome.message
+                    done.results if done else (), final_status.message
                 )
-                self._final_statuses[id] = replace(outcome, message=message)
+                self._final_statuses[id] = replace(final_status, message=message)
                 if done:
                     self._responses[id] = replace(done, results=results)
                 await asyncio.sleep(0)  # lets Ctrl-C stop a large plan
 
     async def _poll_agent(self, invocation: Invocation) -> tuple[Invocation, Done | FinalStatus]:
-        """Call the agent until it finishes; abandon the invocation if canceled."""
+        """Call the agent until it finishes; if canceled, let it clean up."""
         runner = self._runner
         try:
             while True:
@@ -225,9 +225,13 @@ class _PlanRun:
 
     async def settle(self, planned: PlannedInvocation) -> InvocationState:
         """Evaluate the rules, and return the final state of the invocation."""
-        outcome = self._final_statuses[planned.id]
+        final_status = self._final_statuses[planned.id]
         state = InvocationState(
-            planned.id, planned.agent, outcome.status, outcome.reason, outcome.message
+            planned.id,
+            planned.agent,
+            final_status.status,
+            final_status.reason,
+            final_status.message,
         )
         if (response := self._responses.get(planned.id)) is None:
             return state

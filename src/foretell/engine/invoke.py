@@ -52,7 +52,7 @@ async def invoke(
             hashes = await asyncio.to_thread(hash_secrets, secrets, hash_key)
             await tx.save_secret_hashes(invocation.plan_id, invocation.id, hashes)
     if not is_saved:
-        # The plan was stopped during the call, so this call has to clean up.
+        # The plan was stopped during the call, so clean up what the agent just created.
         await abandon_invocation(agents, invocation)
 
 
@@ -104,7 +104,7 @@ def needs_validation(invocation: Invocation, done: Done) -> bool:
 async def run_attempt(agents: Agents, clock: Clock, invocation: Invocation) -> AgentResponse:
     """Call the invocation's agent once. Its exceptions become an error status or a retry.
 
-    Abandons the invocation if its plan was stopped or its deadline has passed.
+    If the plan was stopped or the deadline has passed, lets the agent clean up, and fails.
     """
     agent = agents.find(invocation.context.agent.type)
     if agent is None:

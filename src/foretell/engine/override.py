@@ -196,7 +196,7 @@ def _describe_denials(report: PlanReport, denials: Sequence[_TargetVerdict]) -> 
 def _summarize_override(
     record: OverrideRecord, report: PlanReport, target_ids: set[TargetId]
 ) -> OverrideResult:
-    """Summarize the override. The counts are for the denial that still needs the most people."""
+    """Summarize the override. The counts are for the denial that lacks the most overrides."""
     rule = (record.plan_override.policy, record.plan_override.rule)
     verdicts = [
         verdict

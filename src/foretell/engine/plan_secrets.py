@@ -119,7 +119,7 @@ def _mask_random_words(text: str) -> str:
 
 
 def _withhold_verdict(verdict: Verdict) -> Verdict:
-    """Return the verdict without messages and files: GitHub can't replace an annotation."""
+    """Hide the verdict's messages. Drop its file locations too: GitHub annotations are final."""
     return replace(
         verdict,
         denials=(Denial(WITHHELD),) * len(verdict.denials),

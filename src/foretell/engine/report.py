@@ -28,7 +28,7 @@ async def report(store: Store, reporters: Sequence[Reporter], plan_id: PlanId) -
         _log.warning(
             "report.no_credentials", plan=plan_id, error="no credentials for GitHub are set"
         )
-    # GitHub keeps every version of a comment, so a secret could never be taken back.
+    # GitHub keeps every version of a comment, so a leaked secret would stay visible.
     plan_report = withhold_details(plan_report)
     errors, delays = [], []
     for reporter in reporters:

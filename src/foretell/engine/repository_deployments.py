@@ -58,16 +58,18 @@ class RepositoryDeployments:
 
         All are in the workspace that the repository belongs to.
         """
-        slug = self.owners.get(f"{repository.owner}/{repository.name}")
-        slug = slug or self.owners.get(f"{repository.owner}/*")
-        if self.owners and slug is None:
+        workspace_slug = self.owners.get(f"{repository.owner}/{repository.name}")
+        workspace_slug = workspace_slug or self.owners.get(f"{repository.owner}/*")
+        if self.owners and workspace_slug is None:
             return []
-        workspace = await tx.find_workspace(slug) if slug else None
+        workspace = await tx.find_workspace(workspace_slug) if workspace_slug else None
         deployments: list[tuple[WorkspaceId, Deployment]] = []
-        for id, candidate_ids in (await tx.search_inventories(repository.name)).items():
-            if slug is None or (workspace is not None and workspace.id == id):
-                deployments += await self._find_in_workspace(tx, id, candidate_ids, repository)
-        workspaces = {id for id, _ in deployments}
+        for workspace_id, candidate_ids in (await tx.search_inventories(repository.name)).items():
+            if workspace_slug is None or (workspace is not None and workspace.id == workspace_id):
+                deployments += await self._find_in_workspace(
+                    tx, workspace_id, candidate_ids, repository
+                )
+        workspaces = {workspace_id for workspace_id, _ in deployments}
         if len(workspaces) > 1:
             _log.warning(
                 "repository.ambiguous",
@@ -134,7 +136,7 @@ def find_referring_deployments(
     repository: Repository,
     matches: SelectorMatcher,
 ) -> Iterator[Deployment]:
-    """Yield the deployments of an inventory that refer to the repository without templates.
+    """Yield the deployments that refer to the repository, ignoring templated URLs.
 
     `candidate_ids` identifies the items that contain the repository's name. No others can match.
     """
@@ -154,10 +156,10 @@ def find_referring_deployments(
 
 
 def _refers_directly(deployment: Deployment, repository: Repository) -> bool:
-    """Return whether the deployment's own labels or agent config name the repository."""
+    """Return whether the deployment's own metadata or agent config name the repository."""
     owner, repo = (str(deployment.metadata.get(key, "")) for key in (OWNER_LABEL, REPO_LABEL))
-    has_labels = (owner.lower(), repo.lower()) == (repository.owner, repository.name)
-    return has_labels or refers_to(deployment.job_agent_config, repository)
+    metadata_matches = (owner.lower(), repo.lower()) == (repository.owner, repository.name)
+    return metadata_matches or refers_to(deployment.job_agent_config, repository)
 
 
 def _merge_shared_config(agent: AgentSpec, deployment: Deployment) -> dict[str, Any]:
@@ -196,7 +198,7 @@ def _has_plannable_target(
         targets = select_from_inventory(deployment, inventory, _UNFILTERED_REQUEST, matches)
         return any(select_agents(deployment, target, agents, matches) for target in targets)
     except InvalidRequest:
-        # Plan it: the plan reports the invalid selector.
+        # Plan the deployment anyway, so that the user sees the selector's error.
         return True
 
 
@@ -216,7 +218,7 @@ class _UrlTemplates:
     async def refers_to(self, deployment: Deployment, repository: Repository) -> bool:
         """Return whether a URL of one of the deployment's targets renders to the repository.
 
-        A URL that can't be rendered doesn't refer to it; labels on the deployment still can.
+        URL templates that can't be rendered are ignored.
         """
         if self.templates is None or deployment.plan.enabled is False:
             return False

@@ -37,7 +37,7 @@ async def settle(store: Store, clock: Clock, installation_key: bytes, plan_id: P
 
 async def _finish_plan(tx: Tx, clock: Clock, installation_key: bytes, plan_id: PlanId) -> None:
     """Mask secrets across targets, enqueue policy checks, and complete the plan after those."""
-    # Each of the last invocations enqueues this step, but only one job should load all results.
+    # Several jobs can get here at the same time, but only one should load all results.
     await tx.lock_results(plan_id)
     plan = await tx.get_plan(plan_id)
     if plan is None or plan.status is PlanStatus.COMPLETED:
@@ -48,20 +48,20 @@ async def _finish_plan(tx: Tx, clock: Clock, installation_key: bytes, plan_id: P
     if not await tx.is_masked(plan_id):
         await mask_saved_results(tx, installation_key, plan_id)
         await tx.mark_masked(plan_id)
-        await tx.enqueue_open_invocations(plan_id)  # to evaluate their rules
-    if await tx.has_open_invocations(plan_id):
+        await tx.enqueue_unsettled_invocations(plan_id)  # to evaluate their rules
+    if await tx.has_unsettled_invocations(plan_id):
         await tx.enqueue(make_progress_job(plan, clock.now()))
     else:
         await _save_completed_plan(tx, plan.complete(clock.now()))
 
 
 async def _clean_up_stopped_plan(tx: Tx, clock: Clock, installation_key: bytes, plan: Plan) -> None:
-    """Mask the known secrets, but skip the rules: the secrets of unfinished targets are unknown."""
+    """Mask the known secrets. Skip the rules, which could print unfinished targets' secrets."""
     await mask_saved_results(tx, installation_key, plan.id)
     await tx.delete_secret_hashes(plan.id)
     message = "the plan was stopped before the rules were evaluated"
     error = FinalStatus(Status.ERRORED, plan.reason or "", message)
-    await tx.settle_open_invocations(plan.id, error, clock.now())
+    await tx.settle_remaining_invocations(plan.id, error, clock.now())
 
 
 async def _save_completed_plan(tx: Tx, plan: Plan) -> None:

@@ -50,12 +50,12 @@ async def submit(
     limits: PlanLimits,
     submission: Submission,
 ) -> Plan:
-    """Save and return a new plan, or return the existing one of the same idempotency key.
+    """Save and return a new plan, or return the existing one with the same idempotency key.
 
-    An older plan of the same pull request and scope is superseded. Raises InvalidRequest for an
-    invalid selector, a reference to a secret, or a key that was used with another body; Conflict
-    for the retry of an outdated plan; and RateLimited. After Unavailable there is no plan, and
-    after OutcomeUnknown there may be one.
+    Supersedes older plans with the same pull request and selectors. Raises InvalidRequest for an
+    invalid selector, a secret reference, or a key that was used with another body; Conflict for the
+    retry of an outdated plan; and RateLimited. If the database fails, Unavailable means that the
+    plan wasn't saved, and OutcomeUnknown that it may have been.
     """
     request = submission.request
     await _check_selectors(selectors, request)
@@ -66,7 +66,7 @@ async def submit(
         try:
             return await _save_plan(store, limits, submission, plan)
         except Conflict:
-            # Saved by a simultaneous request with the same key, or by the last attempt.
+            # Saved by a simultaneous request with the same key, or by the previous attempt.
             if attempt == _SAVE_ATTEMPTS - 1:
                 raise
         except OutcomeUnknown as error:
@@ -175,7 +175,7 @@ async def _supersede_older_plans(tx: Tx, plan: Plan, retention: timedelta) -> No
 async def cancel(store: Store, clock: Clock, plan_id: PlanId) -> Plan | None:
     """Cancel a computing plan. Returns its current state, None if it doesn't exist.
 
-    Its open invocations are abandoned later, by the queue.
+    Queued jobs later stop its unsettled invocations and clean up after them.
     """
     async with store.begin() as tx:
         plan = await tx.get_plan(plan_id, lock=True)

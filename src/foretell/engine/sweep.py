@@ -27,7 +27,7 @@ async def sweep(
         await tx.enqueue_missing_jobs()
         await tx.delete_expired(now)
     async with store.begin() as tx:
-        running_ids = await tx.list_active_invocations()
+        running_ids = await tx.list_unsettled_invocation_ids()
         specs = await tx.list_agent_specs()
     return await sweep_agents(agents, secrets, specs, running_ids, plan_ttl)
 
@@ -38,7 +38,7 @@ async def _stop_overdue_plans(tx: Tx, now: datetime) -> None:
         if plan.fanned_out_at is None:
             await tx.save_failed_plan(plan.fail(PlanReason.DEADLINE, now))
         else:
-            await tx.enqueue_open_invocations(plan.id)
+            await tx.enqueue_unsettled_invocations(plan.id)
 
 
 async def sweep_agents(
@@ -52,7 +52,7 @@ async def sweep_agents(
 
     An agent that fails doesn't stop the others.
     """
-    removed, stuck = 0, []
+    removed_count, failures = 0, []
     for spec in specs:
         agent = agents.find(spec.type)
         if agent is None:
@@ -60,10 +60,10 @@ async def sweep_agents(
         try:
             leftovers = await agent.sweep(secrets.resolve(spec.config).value, plan_ttl, running_ids)
         except ForetellError as error:
-            stuck.append(f"{spec.name}: {error.message}")
+            failures.append(f"{spec.name}: {error.message}")
         except Exception as error:  # a bug in a plug-in
-            stuck.append(f"{spec.name}: the agent failed with {type(error).__name__}")
+            failures.append(f"{spec.name}: the agent failed with {type(error).__name__}")
         else:
-            removed += leftovers.removed
-            stuck.extend(f"{spec.name}: {name}" for name in leftovers.stuck)
-    return Leftovers(removed, tuple(stuck))
+            removed_count += leftovers.removed
+            failures.extend(f"{spec.name}: {name}" for name in leftovers.stuck)
+    return Leftovers(removed_count, tuple(failures))

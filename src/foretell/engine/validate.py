@@ -71,7 +71,7 @@ async def evaluate_invocation(
 ) -> tuple[Verdict, ...]:
     """Return the verdicts on the results of `invocation`, as `evaluate_rules` does.
 
-    Parsing large manifests takes seconds, so it runs in `isolation`, or else in a thread.
+    Parsing large manifests takes seconds, so it runs in a child process (`isolation`) or thread.
     """
     if not rules:
         return ()

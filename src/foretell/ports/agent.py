@@ -51,7 +51,7 @@ class Agent(ABC):
 
     @abstractmethod
     async def plan(self, context: DispatchContext, state: JsonObject | None) -> Outcome:
-        """Do one step of the plan. `state` is from the last `Pending`, None at first."""
+        """Start or continue planning. `state` is from the last `Pending` outcome, or None."""
 
     async def list_secrets(self, context: DispatchContext) -> frozenset[str]:
         """Return the secrets to mask on other targets if this invocation ends without results."""
@@ -65,7 +65,7 @@ class Agent(ABC):
     async def sweep(
         self, config: JsonObject, older_than: timedelta, live: frozenset[InvocationId]
     ) -> Leftovers:
-        """Delete the objects that invocations left on other systems, except for `live` ones."""
+        """Delete what invocations left on other systems. Skip those still running (`live`)."""
         return Leftovers()
 
     async def close(self) -> None:  # noqa: B027 (most agents hold nothing)
@@ -110,7 +110,7 @@ class Secrets(Protocol):
     """Resolves references to secrets (`{env: NAME}`, `{file: PATH}`) right before their use."""
 
     def resolve(self, value: Any) -> ResolvedValue:
-        """Return `value` with resolved references. Raises AgentRejected for a missing secret."""
+        """Return `value` with secret references resolved. Raises AgentRejected if one fails."""
 
 
 class Templates(Protocol):

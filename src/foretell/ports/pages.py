@@ -35,7 +35,7 @@ class PageTx(Protocol):
         """Save a session, and delete the expired ones."""
 
     async def delete_session(self, digest: str, *, is_code: bool) -> BrowserSession | None:
-        """Delete a session or a one-time code, and return it."""
+        """Delete and return a browser session or, if `is_code`, a one-time sign-in code."""
 
     async def list_reviewed_edits(self, deployment_id: DeploymentId, person: str) -> frozenset[str]:
         """Return the digests of the edits that a person has marked as reviewed."""
@@ -50,7 +50,7 @@ class PageTx(Protocol):
     ) -> Sequence[Plan]:
         """Return a page of plans, newest first. `before` is the last id of the previous page.
 
-        All lists of this port include expired plans for 30 days, with only their tag and commit.
+        All `PageTx` lists include expired plans for 30 days, with only their tag and commit.
         """
 
     async def list_newest_plans(self, workspace_id: WorkspaceId) -> Sequence[DeploymentPlan]:
@@ -59,7 +59,7 @@ class PageTx(Protocol):
     async def list_newest_plans_of_pull_request(
         self, workspace_id: WorkspaceId, owner: str, repo: str, number: int
     ) -> Sequence[DeploymentPlan]:
-        """Return the newest plan of each deployment and scope."""
+        """Return the newest plan of each deployment and set of selectors."""
 
     async def find_newer_plan(self, plan: Plan) -> PlanId | None:
         """Return the newest plan that supersedes `plan`."""

@@ -101,7 +101,7 @@ class PullRequestTx(Protocol):
     """Database operations on pull requests within one transaction."""
 
     async def insert_delivery(self, delivery: Delivery) -> bool:
-        """Save the event. Returns False if its id or its digest is already stored."""
+        """Save a webhook event. Returns False if its id or its digest is already stored."""
 
     async def lock_pr_or_commit(self, pr_or_commit: str) -> bool:
         """Lock a pull request or commit for this transaction. False if it's already locked."""
@@ -110,10 +110,10 @@ class PullRequestTx(Protocol):
         """Return the unhandled webhook events of a pull request or commit, oldest first."""
 
     async def finish_deliveries(self, deliveries: Sequence[Delivery]) -> None:
-        """Mark the events as finished. Their ids and digests are kept."""
+        """Mark webhook events as handled. Their ids and digests stay, to detect duplicates."""
 
     async def prune_pull_requests(self, before: datetime) -> None:
-        """Delete events and states that are older than `before`."""
+        """Delete webhook events and pull request states that are older than `before`."""
 
     async def get_pull_request_state(self, pr_key: str) -> PullRequestState | None: ...
 
@@ -133,7 +133,7 @@ class PullRequestTx(Protocol):
         """
 
     async def list_plans_of_commit(self, owner: str, repo: str, sha: str) -> Sequence[Plan]:
-        """Return the newest plan of each deployment and scope that is shown at a commit.
+        """Return the newest plan of a commit for each deployment and set of selectors.
 
         Superseded plans aren't included.
         """

@@ -19,10 +19,10 @@ class Reporter(Protocol):
 
 
 @dataclass(frozen=True, slots=True)
-class ReportThread:
+class ReportLocation:
     """The pull request or commit on which a deployment's plans are reported.
 
-    `owner` and `repo` ignore case. `commit` is the planned head. It identifies the thread only
+    `owner` and `repo` ignore case. `commit` is the planned head. It identifies the location only
     if there is no pull request.
     """
 
@@ -35,7 +35,7 @@ class ReportThread:
 
 @dataclass(frozen=True, slots=True)
 class Lease:
-    """The state of a thread, for the reporter that holds its lease.
+    """The state of a location, for the reporter that holds its lease.
 
     `is_newest` is False if a newer plan owns the comment. `comment_digest` is that of the last
     text, "" if there was none. If it's set without `comment_id`, a comment may exist whose creation
@@ -68,14 +68,14 @@ class PublishedCheck:
 class ReportTx(Protocol):
     """Database operations on published comments and checks, within one transaction.
 
-    A reporter needs an expiring lease to write to a thread. Only the newest plan may write the
+    A reporter needs an expiring lease to write to a location. Only the newest plan may write the
     comment.
     """
 
     async def acquire_lease(
-        self, thread: ReportThread, plan: Plan, writer_id: str, ttl: timedelta
+        self, location: ReportLocation, plan: Plan, writer_id: str, ttl: timedelta
     ) -> Lease | None:
-        """Acquire the lease to report `plan` on `thread`. None if another reporter holds it."""
+        """Acquire the exclusive right to report `plan` here. None if another worker has it."""
 
     async def get_reported_commit(self, plan: Plan) -> str:
         """Return the pull request's head commit at the time that the plan was first reported.
@@ -84,32 +84,32 @@ class ReportTx(Protocol):
         """
 
     async def renew_lease(
-        self, thread: ReportThread, plan_id: PlanId, writer_id: str, ttl: timedelta
+        self, location: ReportLocation, plan_id: PlanId, writer_id: str, ttl: timedelta
     ) -> bool:
-        """Extend the lease. Returns whether it still exists and the plan is still the newest."""
+        """Extend the lease. Returns False if another worker has it or a newer plan reported."""
 
-    async def release_lease(self, thread: ReportThread, writer_id: str) -> None: ...
+    async def release_lease(self, location: ReportLocation, writer_id: str) -> None: ...
 
     async def save_comment(
-        self, thread: ReportThread, comment_id: int | None, digest: str
+        self, location: ReportLocation, comment_id: int | None, digest: str
     ) -> None: ...
 
     async def claim_check(
-        self, thread: ReportThread, plan: Plan, external_id: str
+        self, location: ReportLocation, plan: Plan, external_id: str
     ) -> PublishedCheck | None:
-        """Return the check of the thread's commit, None if a newer plan owns it."""
+        """Assign the commit's check to `plan` and return it. None if a newer plan has it."""
 
-    async def save_check(self, thread: ReportThread, check: PublishedCheck) -> None: ...
+    async def save_check(self, location: ReportLocation, check: PublishedCheck) -> None: ...
 
     async def list_outdated_checks(
-        self, thread: ReportThread, plan: Plan, *, is_superseded: bool
+        self, location: ReportLocation, plan: Plan, *, is_superseded: bool
     ) -> Sequence[PublishedCheck]:
-        """Return the open checks of older plans for other commits, sorted by name.
+        """Return the unfinished checks of older plans for other commits, sorted by name.
 
-        If `plan` itself `is_superseded`, return its own open checks instead.
+        If `plan` itself `is_superseded`, return its own unfinished checks instead.
         """
 
-    async def list_dropped_checks(
-        self, thread: ReportThread, plan: Plan
+    async def list_removed_target_checks(
+        self, location: ReportLocation, plan: Plan
     ) -> Sequence[PublishedCheck]:
-        """Return the checks of the thread's commit that only older plans have, sorted by name."""
+        """Return the commit's checks that older plans wrote but `plan` didn't, sorted by name."""

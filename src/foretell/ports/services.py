@@ -52,16 +52,16 @@ class Selectors(Protocol):
         inventory: Inventory,
         request: PlanRequest,
     ) -> T:
-        """Call `function` with a matcher. Use this wherever the selectors of a request are needed.
+        """Return `function(deployment, inventory, request, matcher)`.
 
-        On a server, they are evaluated in an `Isolation`. Raises InvalidRequest if a selector
-        fails or exceeds a limit.
+        Use this to evaluate a request's selectors, which are untrusted: a server evaluates them in
+        a child process. Raises InvalidRequest if a selector fails or exceeds a limit.
         """
 
     def make_matcher(self, *, on_missing_key: bool = False) -> SelectorMatcher:
         """Return a function that evaluates selectors and raises as `check` does.
 
-        It returns `on_missing_key` if the result depends on a key that the scope doesn't have.
+        It returns `on_missing_key` if the result depends on a key that its input doesn't have.
         """
 
 

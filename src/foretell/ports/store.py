@@ -58,7 +58,7 @@ class PlanTx(Protocol):
     async def count_plans(
         self, workspace_id: WorkspaceId, deployment_id: DeploymentId, since: datetime
     ) -> PlanUsage:
-        """Count the plans. Other callers in the workspace wait until the transaction ends."""
+        """Count recent and computing plans. Blocks the workspace's other callers until commit."""
 
     async def find_plan_by_key(
         self, workspace_id: WorkspaceId, deployment_id: DeploymentId, idempotency_key: str
@@ -74,19 +74,19 @@ class PlanTx(Protocol):
         """Return the plan. `lock` locks its row until the end of the transaction."""
 
     async def list_plans_to_supersede(self, supersede_key: str) -> Sequence[Plan]:
-        """Return the plans with this key that aren't superseded, oldest first.
+        """Return the plans that a new plan with this `make_supersede_key` replaces, oldest first.
 
         Locks the key until the end of the transaction.
         """
 
     async def save_failed_plan(self, plan: Plan) -> None:
-        """Save a failed plan and enqueue its report and its open invocations.
+        """Save a failed plan and enqueue jobs to report it and stop its unsettled invocations.
 
         Raises IllegalTransition if the plan is no longer computing.
         """
 
     async def expire_plan_at(self, plan_id: PlanId, expires_at: datetime) -> None:
-        """Make a superseded plan expire at `expires_at`, unless it already expires earlier."""
+        """Mark a finished plan as superseded, and make it expire by `expires_at`."""
 
     async def get_plan_inputs(self, plan: Plan) -> PlanInputs: ...
 
@@ -96,16 +96,17 @@ class PlanTx(Protocol):
         """Save targets and invocations, and set `fanned_out_at`."""
 
     async def start_attempt(self, invocation_id: InvocationId, at: datetime) -> Invocation | None:
-        """Count an attempt and return the invocation, or None if its agent is no longer needed.
+        """Count an attempt and return the invocation. None if it's settled or has results.
 
-        Sets `started_at` at the first attempt. Committed at once if it's the first statement of its
-        transaction.
+        The first attempt sets `started_at`. If this is the first statement of the transaction, it's
+        committed at once.
         """
 
-    async def save_pending(self, invocation_id: InvocationId, pending: Pending) -> bool: ...
+    async def save_pending(self, invocation_id: InvocationId, pending: Pending) -> bool:
+        """Save the agent's state for its next call. Returns False if the invocation has ended."""
 
     async def save_message(self, invocation_id: InvocationId, message: str) -> bool:
-        """Save the reason why an open invocation has no results yet."""
+        """Save the reason why an unsettled invocation has no results yet."""
 
     async def save_done(
         self, invocation_id: InvocationId, done: Done, at: datetime, *, settled: bool
@@ -117,7 +118,7 @@ class PlanTx(Protocol):
     ) -> bool: ...
 
     async def get_invocation_to_validate(self, invocation_id: InvocationId) -> Invocation | None:
-        """Return an open invocation with its results, or None until its plan is masked."""
+        """Return an invocation that awaits its rules. None until secrets are masked plan-wide."""
 
     async def get_invocation_with_results(self, plan_id: PlanId, id: str) -> Invocation | None:
         """Return an invocation by its own or a result's id. None if it has no results yet."""
@@ -127,10 +128,10 @@ class PlanTx(Protocol):
     ) -> bool:
         """Save the verdicts and settle the invocation."""
 
-    async def settle_open_invocations(
+    async def settle_remaining_invocations(
         self, plan_id: PlanId, final_status: FinalStatus, at: datetime
     ) -> None:
-        """Give all open invocations this final status. They keep their results."""
+        """Give all unsettled invocations this final status. They keep their results."""
 
     async def get_context(self, invocation_id: InvocationId) -> DispatchContext | None: ...
 
@@ -162,18 +163,19 @@ class PlanTx(Protocol):
     async def is_masked(self, plan_id: PlanId) -> bool:
         """Return whether secrets have been masked across the plan's targets."""
 
-    async def mark_masked(self, plan_id: PlanId) -> None: ...
+    async def mark_masked(self, plan_id: PlanId) -> None:
+        """Record that secrets have been masked across the plan's targets."""
 
     async def lock_results(self, plan_id: PlanId) -> None:
         """Make other callers for this plan wait until this transaction ends."""
 
-    async def has_open_invocations(self, plan_id: PlanId) -> bool:
+    async def has_unsettled_invocations(self, plan_id: PlanId) -> bool:
         """Return whether an invocation is still computing, without counting all of them."""
 
     async def has_running_agents(self, plan_id: PlanId) -> bool:
         """Return whether an invocation still waits for its agent."""
 
-    async def count_open_invocations(self, plan_id: PlanId) -> tuple[int, int]:
+    async def count_unsettled_invocations(self, plan_id: PlanId) -> tuple[int, int]:
         """Return how many invocations wait for their agents, and how many for policy rules."""
 
     async def get_targets(self, plan_id: PlanId) -> Sequence[TargetState]:
@@ -183,12 +185,12 @@ class PlanTx(Protocol):
         """Return the report of the plan in its current state."""
 
     async def complete_plan(
-        self, plan: Plan, document: bytes, push: PushChanges | None = None
+        self, plan: Plan, report_json: bytes, push_changes: PushChanges | None = None
     ) -> bool:
         """Save a completed plan and its JSON. Returns False if it was no longer computing."""
 
     async def list_planned_commits(self, supersede_key: str) -> Sequence[PlannedCommit]:
-        """Return the commits that were planned with this key, newest first."""
+        """Return the last planned commits of a pull request, newest first."""
 
     async def save_planned_commits(
         self, supersede_key: str, deployment_id: DeploymentId, commits: Sequence[PlannedCommit]
@@ -197,8 +199,8 @@ class PlanTx(Protocol):
     async def list_overdue_plans(self, now: datetime) -> Sequence[Plan]:
         """Return the computing plans whose deadline has passed, oldest first."""
 
-    async def enqueue_open_invocations(self, plan_id: PlanId) -> None:
-        """Enqueue all open invocations of the plan."""
+    async def enqueue_unsettled_invocations(self, plan_id: PlanId) -> None:
+        """Enqueue all unsettled invocations of the plan."""
 
     async def enqueue_missing_jobs(self) -> int:
         """Enqueue the missing jobs of unfinished work and return their number.
@@ -206,9 +208,10 @@ class PlanTx(Protocol):
         This covers invocations, plans and pull request events.
         """
 
-    async def delete_expired(self, now: datetime) -> int: ...
+    async def delete_expired(self, now: datetime) -> int:
+        """Delete the expired plans and return their number."""
 
-    async def list_active_invocations(self) -> frozenset[InvocationId]: ...
+    async def list_unsettled_invocation_ids(self) -> frozenset[InvocationId]: ...
 
     async def list_agent_specs(self) -> Sequence[AgentSpec]:
         """Return the job agents of all workspaces, for the sweep."""
@@ -225,7 +228,7 @@ class PlanTx(Protocol):
     ) -> Sequence[Plan]:
         """Return a page of plans, newest first. `before` is the last id of the previous page."""
 
-    async def get_document(self, plan_id: PlanId) -> bytes | None:
+    async def get_report_json(self, plan_id: PlanId) -> bytes | None:
         """Return the JSON of a completed plan."""
 
 
@@ -235,14 +238,16 @@ class InventoryTx(Protocol):
     async def list_workspaces(self) -> Sequence[Workspace]:
         """Return all workspaces, sorted by slug."""
 
-    async def find_workspace(self, ref: str) -> Workspace | None: ...
+    async def find_workspace(self, ref: str) -> Workspace | None:
+        """Return the workspace whose id or slug is `ref`."""
 
     async def put_workspace(self, workspace: Workspace) -> None: ...
 
     async def get_inventory(self, workspace_id: WorkspaceId) -> Inventory:
-        """Return the whole inventory, with each part ordered by ref."""
+        """Return the whole inventory, with each list sorted by slug, identifier or name."""
 
-    async def find_deployment(self, workspace_id: WorkspaceId, ref: str) -> Deployment | None: ...
+    async def find_deployment(self, workspace_id: WorkspaceId, ref: str) -> Deployment | None:
+        """Return the deployment whose id or slug is `ref`."""
 
     async def put_items(
         self, workspace_id: WorkspaceId, items: Iterable[InventoryItem]
@@ -270,8 +275,8 @@ class OverrideTx(Protocol):
     async def list_overrides(self, plan_id: PlanId) -> Sequence[PlanOverride]:
         """Return the overrides of a plan, oldest first. Targets and reports include them."""
 
-    async def save_overridden_plan(self, plan: Plan, document: bytes) -> bool:
-        """Replace the JSON of a completed plan and increment its `overrides`."""
+    async def save_overridden_plan(self, plan: Plan, report_json: bytes) -> bool:
+        """Replace the JSON of a completed plan and increment its count of overrides."""
 
     async def list_override_log(
         self, workspace_id: WorkspaceId, before: str, limit: int
@@ -297,8 +302,8 @@ class TokenTx(Protocol):
     ) -> RequestContext:
         """Return the token, workspace, deployment and plan of a request, in one query.
 
-        `digest` is the token's, or with `is_session` that of a browser session. Then the returned
-        token expires with the session.
+        `digest` identifies an API token or, if `is_session`, a browser session. For a session, the
+        returned token expires when the session does.
         """
 
     async def list_tokens(self, workspace_id: WorkspaceId | None) -> Sequence[Token]:
@@ -311,10 +316,10 @@ class InstallationTx(Protocol):
     """Database operations on the installation."""
 
     async def get_or_set_installation_key_id(self, key_id: str) -> str:
-        """Return the id of the key that all workers share. The first call sets it."""
+        """Return the id of the secret key that all workers share. The first call sets it."""
 
     async def replace_installation_key_id(self, key_id: str) -> None:
-        """Save the id. If it replaces another one, delete all plans."""
+        """Save the server's secret key id. A new key deletes all plans: it can't read them."""
 
 
 class Tx(

@@ -8,19 +8,19 @@ from foretell.domain.rollup import TargetRollup
 from foretell.domain.summary import PlanReport, format_target_names
 from foretell.formats.markdown.check import NAME_LIMIT, truncate_with_hash
 
-_SCOPE_DIGITS = 8
+_SELECTOR_HASH_DIGITS = 8
 
 
 def make_external_id(report: PlanReport, rollup: TargetRollup | None, request: PlanRequest) -> str:
     """Return the id of a target's check, or of the check for all targets if `rollup` is None.
 
-    It's `DEPLOYMENT/ENVIRONMENT/RESOURCE` or `DEPLOYMENT[?SCOPE]`, with ids that never change.
+    It's `DEPLOYMENT/ENVIRONMENT/RESOURCE` or `DEPLOYMENT[?SELECTOR_HASH]`, using ids, not names.
     """
     if rollup is not None:
         target = rollup.target
         return f"{report.deployment_id}/{target.environment_id}/{target.resource_id}"
-    scope = _hash_selectors(request)
-    return f"{report.deployment_id}?{scope}" if scope else report.deployment_id
+    selector_hash = _hash_selectors(request)
+    return f"{report.deployment_id}?{selector_hash}" if selector_hash else report.deployment_id
 
 
 def choose_deployment_name(report: PlanReport, *, has_duplicate_name: bool) -> str:
@@ -49,8 +49,8 @@ def make_target_check_names(
 
 def make_plan_check_name(prefix: str, deployment: str, request: PlanRequest) -> str:
     """Return the name of the check for all targets, such as `foretell / api`."""
-    scope = _hash_selectors(request)
-    suffix = f" ({scope})" if scope else ""
+    selector_hash = _hash_selectors(request)
+    suffix = f" ({selector_hash})" if selector_hash else ""
     return truncate_with_hash(f"{prefix} / {deployment}{suffix}", NAME_LIMIT)
 
 
@@ -59,4 +59,4 @@ def _hash_selectors(request: PlanRequest) -> str:
     if not request.environment_selector and not request.resource_selector:
         return ""
     value = digest("scope1", request.environment_selector, request.resource_selector)
-    return value.partition(":")[2][:_SCOPE_DIGITS]
+    return value.partition(":")[2][:_SELECTOR_HASH_DIGITS]

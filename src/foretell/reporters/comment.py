@@ -8,21 +8,23 @@ from typing import Protocol
 
 from foretell.domain.errors import Forbidden, InvalidRequest, NotFound
 from foretell.formats.markdown.comment import COMMENT_LIMIT
-from foretell.ports.reports import ReportThread
+from foretell.ports.reports import ReportLocation
 
 SHORT_COMMENT_LIMIT = COMMENT_LIMIT // 4
 """The length to use if the forge rejects a longer comment."""
 _SIGNATURE_DIGITS = 32
 
 
-def make_marker(thread: ReportThread, signing_key: bytes) -> str:
-    """Return the first line of the comment, which identifies the deployment.
+def make_marker(location: ReportLocation, signing_key: bytes) -> str:
+    """Return the hidden first line of the comment, which identifies the deployment.
 
     It is signed, because others can comment with the same account, such as a workflow's other jobs.
     """
-    subject = f"{thread.deployment_id} {thread.owner}/{thread.repo}#{thread.pr_number}".lower()
+    subject = (
+        f"{location.deployment_id} {location.owner}/{location.repo}#{location.pr_number}".lower()
+    )
     signature = hmac.new(signing_key, subject.encode(), hashlib.sha256).hexdigest()
-    return f"<!-- foretell {thread.deployment_id} {signature[:_SIGNATURE_DIGITS]} -->"
+    return f"<!-- foretell {location.deployment_id} {signature[:_SIGNATURE_DIGITS]} -->"
 
 
 class Comments(Protocol):
@@ -52,12 +54,12 @@ class CommentWriter:
     async def write(self, comment_id: int | None, format_body: Callable[[int], str]) -> int | None:
         """Post `format_body(max_length)` as the comment, and return the comment's id.
 
-        Idempotent: it updates the comment, or looks for one on all pages before it creates a new
-        one, because an earlier response may have been lost.
+        Idempotent: it searches for an existing comment before it creates one, because the
+        response to an earlier attempt may have been lost.
         """
         try:
             return await self._update_or_create(comment_id, format_body(COMMENT_LIMIT))
-        except InvalidRequest:
+        except InvalidRequest:  # the comment may be too long
             return await self._update_or_create(comment_id, format_body(SHORT_COMMENT_LIMIT))
 
     async def _update_or_create(self, comment_id: int | None, body: str) -> int | None:

@@ -17,7 +17,7 @@ from foretell.domain.plan import CommitRef, DeploymentId, PlanRequest
 from foretell.domain.summary import PlanReport, needs_comment
 from foretell.formats.markdown.check import Check, make_plan_check
 from foretell.formats.markdown.comment import MARKER_LENGTH, format_comment
-from foretell.ports.reports import ReportThread
+from foretell.ports.reports import ReportLocation
 from foretell.reporters.check_names import choose_deployment_name, make_plan_check_name
 from foretell.reporters.comment import Comments, CommentWriter, make_marker
 from foretell.settings import Settings
@@ -34,7 +34,7 @@ class CiJob:
 
     ref: CommitRef
     """The pull request, and its head when the job was triggered."""
-    target: str
+    base: str
     """A git revision of the branch to merge into."""
     url: str
     """The page with the job's log."""
@@ -57,7 +57,7 @@ class PullRequestClient(Protocol):
     async def write_check(self, external_id: str, name: str, check: Check) -> None:
         """Write a finished check. It replaces an earlier one with this name."""
 
-    async def write_result(self, *, passed: bool) -> None:
+    async def write_overall_result(self, *, passed: bool) -> None:
         """Write the result of all deployments, if the forge supports an overall result."""
 
 
@@ -125,18 +125,18 @@ def _list_writes(
         )
         name = make_plan_check_name(client.check_prefix, deployment, PlanRequest(report.tag))
         yield partial(client.write_check, report.deployment_id, name, make_plan_check(report))
-    yield partial(client.write_result, passed=passed)
+    yield partial(client.write_overall_result, passed=passed)
 
 
 async def _write_comment(
     client: PullRequestClient, report: PlanReport, *, may_create: bool
 ) -> None:
     ref = client.job.ref
-    thread = ReportThread(
+    location = ReportLocation(
         DeploymentId(report.deployment_id), ref.owner, ref.repo, ref.pr_number, ref.sha
     )
     # CI jobs have no shared signing key. An empty one lets the next job find this comment.
-    marker = make_marker(thread, signing_key=b"")
+    marker = make_marker(location, signing_key=b"")
     footer = f"*See the [job's log]({client.job.url}) for more.*"
 
     def format_body(limit: int) -> str:

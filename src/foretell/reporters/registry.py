@@ -49,6 +49,6 @@ def open_pull_request(
 
 
 def _list_ci_systems() -> list[CiSystem]:
-    """Return `CI_SYSTEM` of the module `ci` in each folder of this package."""
+    """Return the supported CI systems. Each subpackage defines one as `ci.CI_SYSTEM`."""
     folders = (module.name for module in iter_modules(reporters.__path__) if module.ispkg)
     return [import_module(f"{reporters.__name__}.{name}.ci").CI_SYSTEM for name in folders]

@@ -7,7 +7,7 @@ from typing import Any
 import psycopg
 
 _MAX_DRIFT = timedelta(seconds=1)
-"""Smaller differences are network latency. Correcting them could move the time backward."""
+"""Smaller differences from the database's clock aren't corrected."""
 _UPTIME_CLOCK = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
 """A timer that keeps counting while the machine sleeps."""
 
@@ -32,6 +32,7 @@ class DatabaseClock:
         database_time = await read_time(connection)
         after = _read_uptime()
         booted_at = database_time - (before + after) / 2
+        # Ignore differences that latency explains: correcting them could move the time backward.
         if (
             self._booted_at is None
             or abs(booted_at - self._booted_at) > _MAX_DRIFT + after - before

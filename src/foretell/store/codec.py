@@ -45,7 +45,7 @@ _MAX_PLAIN_FLOAT = 1e16
 
 
 def dump(value: Any) -> bytes:
-    """Return JSON for a column of type JSON, which keeps the text unchanged."""
+    """Serialize a value for a JSON column. Unlike JSONB, it stores floats unchanged."""
     try:
         dumped = orjson.dumps(value, default=_json_default)
     except orjson.JSONEncodeError:
@@ -54,7 +54,7 @@ def dump(value: Any) -> bytes:
 
 
 def dump_jsonb(value: Any) -> bytes:
-    """Return JSON for a column of type JSONB, which would turn 1e22 into an integer."""
+    """Serialize for a JSONB column. Escape floats such as 1e22, which it makes integers."""
     return json.dumps(_escape(value), ensure_ascii=False, separators=(",", ":")).encode()
 
 
@@ -77,7 +77,7 @@ def decode_all(type_: type[T], text: bytes | str | None) -> tuple[T, ...]:
 
 
 def _has_escapes(text: bytes | str) -> bool:
-    # ASCII-only JSON encoders write the character as \ue000.
+    # ASCII-only JSON encoders write ESCAPE_CHAR as \ue000.
     if isinstance(text, str):
         return ESCAPE_CHAR in text or "\\ue000" in text
     return _ESCAPE_BYTES in text or b"\\ue000" in text
@@ -93,6 +93,7 @@ def _json_default(value: Any) -> Any:
 
 
 def _escape(value: Any) -> Any:
+    """Return JSON data in which text and floats that PostgreSQL can't preserve are escaped."""
     match value:
         case Enum():
             return value.value

@@ -63,7 +63,7 @@ class Invocations(Session):
     async def save_done(
         self, invocation_id: InvocationId, done: Done, at: datetime, *, settled: bool
     ) -> bool:
-        """Save the results, of which there is at least one."""
+        """Save the results of a finished agent. There must be at least one."""
         first, *others = done.results
         final_status = FinalStatus.from_outcome(done)
         params = {
@@ -114,11 +114,11 @@ class Invocations(Session):
             },
         )
 
-    async def settle_open_invocations(
+    async def settle_remaining_invocations(
         self, plan_id: PlanId, final_status: FinalStatus, at: datetime
     ) -> None:
         await self.execute(
-            "settle_open_invocations", {"plan_id": plan_id, "at": at, **asdict(final_status)}
+            "settle_remaining_invocations", {"plan_id": plan_id, "at": at, **asdict(final_status)}
         )
 
     async def get_context(self, invocation_id: InvocationId) -> DispatchContext | None:
@@ -168,18 +168,18 @@ class Invocations(Session):
     async def lock_results(self, plan_id: PlanId) -> None:
         await self.execute("lock_key", {"key": f"results {plan_id}"})
 
-    async def has_open_invocations(self, plan_id: PlanId) -> bool:
-        return await self.returns_row("first_open_invocation", {"plan_id": plan_id})
+    async def has_unsettled_invocations(self, plan_id: PlanId) -> bool:
+        return await self.returns_row("first_unsettled_invocation", {"plan_id": plan_id})
 
     async def has_running_agents(self, plan_id: PlanId) -> bool:
         return await self.returns_row("first_running_invocation", {"plan_id": plan_id})
 
-    async def count_open_invocations(self, plan_id: PlanId) -> tuple[int, int]:
-        (counts,) = await self.fetch_rows("open_invocations", {"plan_id": plan_id})
+    async def count_unsettled_invocations(self, plan_id: PlanId) -> tuple[int, int]:
+        (counts,) = await self.fetch_rows("unsettled_invocations", {"plan_id": plan_id})
         return counts
 
-    async def list_active_invocations(self) -> frozenset[InvocationId]:
-        return frozenset(row[0] for row in await self.fetch_rows("live_invocations", {}))
+    async def list_unsettled_invocation_ids(self) -> frozenset[InvocationId]:
+        return frozenset(row[0] for row in await self.fetch_rows("unsettled_invocation_ids", {}))
 
     async def get_result(
         self, plan_id: PlanId, result_id: ResultId
@@ -206,7 +206,7 @@ def _make_invocation_row(
     plan: Plan, target: PlannedTarget, position: int, planned: PlannedInvocation, at: datetime
 ) -> Row:
     return (
-        planned.id,
+        planned.id,  # the row's id: an invocation shares its row with its first result
         planned.id,
         target.id,
         plan.id,

@@ -8,7 +8,7 @@ from foretell.domain.summary import Summary
 from foretell.formats.document import read_summary
 from foretell.ports.pages import BrowserSession, DeploymentPlan
 from foretell.store.codec import load
-from foretell.store.plans import PUSH_RETENTION
+from foretell.store.plans import HISTORY_RETENTION
 from foretell.store.rows import decode_plan
 from foretell.store.session import Row, Session
 
@@ -31,7 +31,7 @@ class Pages(Session):
         self, deployment_id: DeploymentId, person: str, digest: str, *, is_reviewed: bool
     ) -> None:
         params = {"deployment_id": deployment_id, "person": person, "digest": digest}
-        await self.execute("delete_review", {**params, "retention": PUSH_RETENTION})
+        await self.execute("delete_review", {**params, "retention": HISTORY_RETENTION})
         if is_reviewed:
             await self.execute("insert_review", params)
 

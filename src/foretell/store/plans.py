@@ -45,11 +45,11 @@ class Overrides(Session):
         rows = await self.fetch_rows("overrides", {"plan_id": plan_id})
         return [_decode_plan_override(row) for row in rows]
 
-    async def save_overridden_plan(self, plan: Plan, document: bytes) -> bool:
-        summary = orjson.loads(document).get("summary")
+    async def save_overridden_plan(self, plan: Plan, report_json: bytes) -> bool:
+        summary = orjson.loads(report_json).get("summary")
         params = {
             "plan_id": plan.id,
-            "document": document,
+            "document": report_json,
             "result": Json(dump_jsonb(summary)),
         }
         return await self.returns_row("save_overridden_plan", params)
@@ -82,8 +82,8 @@ def _decode_override_record(workspace_id: WorkspaceId, row: Row) -> OverrideReco
 
 LARGE_DOCUMENT_BYTES = 1_000_000
 """A connection that has transferred a larger document is closed, to free its buffers."""
-PUSH_RETENTION = timedelta(days=90)
-"""How long the last push is kept for the comparison with the next one."""
+HISTORY_RETENTION = timedelta(days=90)
+"""How long a pull request's last planned commits and the "Reviewed" marks are kept."""
 
 
 class Plans(Overrides):
@@ -158,7 +158,7 @@ class Plans(Overrides):
         }
         if not await self.returns_row("save_failed_plan", params):
             raise IllegalTransition(f"plan {plan.id} is no longer computing and cannot be stopped")
-        await self.enqueue_open_invocations(plan.id)
+        await self.enqueue_unsettled_invocations(plan.id)
         await self.enqueue([Job(Step.REPORT, plan.id)])
 
     async def expire_plan_at(self, plan_id: PlanId, expires_at: datetime) -> None:
@@ -172,11 +172,11 @@ class Plans(Overrides):
         return decode_plan_inputs(rows, plan.deployment_id)
 
     async def complete_plan(
-        self, plan: Plan, document: bytes, push: PushChanges | None = None
+        self, plan: Plan, report_json: bytes, push_changes: PushChanges | None = None
     ) -> bool:
-        self._track_buffer_size(document)
-        # Parsing the targets too would take many times the size of the document.
-        fields = msgspec.json.decode(document, type=dict[str, msgspec.Raw])
+        self._track_buffer_size(report_json)
+        # Parse only the summary: the parsed targets would need many times the report's memory.
+        fields = msgspec.json.decode(report_json, type=dict[str, msgspec.Raw])
         summary = msgspec.json.decode(fields.get("summary", b"null"))
         return await self.returns_row(
             "complete_plan",
@@ -185,9 +185,9 @@ class Plans(Overrides):
                 "status": plan.status,
                 "reason": plan.reason,
                 "completed_at": plan.completed_at,
-                "document": document,
+                "document": report_json,
                 "result": Json(dump_jsonb(summary)),
-                "push": push and Json(dump(push)),
+                "push": push_changes and Json(dump(push_changes)),
             },
         )
 
@@ -199,7 +199,7 @@ class Plans(Overrides):
     async def save_planned_commits(
         self, supersede_key: str, deployment_id: DeploymentId, commits: Sequence[PlannedCommit]
     ) -> None:
-        await self.execute("delete_old_planned_commits", {"retention": PUSH_RETENTION})
+        await self.execute("delete_old_planned_commits", {"retention": HISTORY_RETENTION})
         params = {
             "key": supersede_key,
             "deployment_id": deployment_id,
@@ -210,8 +210,10 @@ class Plans(Overrides):
     async def list_overdue_plans(self, now: datetime) -> Sequence[Plan]:
         return [decode_plan(row) for row in await self.fetch_rows("overdue", {"now": now})]
 
-    async def enqueue_open_invocations(self, plan_id: PlanId) -> None:
-        await self.enqueue(await self._fetch_jobs("open_jobs", {"plan_id": plan_id}))
+    async def enqueue_unsettled_invocations(self, plan_id: PlanId) -> None:
+        await self.enqueue(
+            await self._fetch_jobs("unsettled_invocation_jobs", {"plan_id": plan_id})
+        )
 
     async def enqueue_missing_jobs(self) -> int:
         # The statement reads the queue, so the jobs of this transaction must be in it.
@@ -220,8 +222,8 @@ class Plans(Overrides):
         await self.enqueue(jobs)
         return len(jobs)
 
-    async def _fetch_jobs(self, name: str, params: dict[str, str]) -> list[Job]:
-        return [Job(Step(step), id) for step, id in await self.fetch_rows(name, params)]
+    async def _fetch_jobs(self, statement_name: str, params: dict[str, str]) -> list[Job]:
+        return [Job(Step(step), id) for step, id in await self.fetch_rows(statement_name, params)]
 
     async def delete_expired(self, now: datetime) -> int:
         return int(await self.fetch_value("delete_expired", {"now": now}))
@@ -237,7 +239,7 @@ class Plans(Overrides):
         }
         return [decode_plan(row) for row in await self.fetch_rows("list_plans", params)]
 
-    async def get_document(self, plan_id: PlanId) -> bytes | None:
+    async def get_report_json(self, plan_id: PlanId) -> bytes | None:
         document = await self.fetch_value("document", {"plan_id": plan_id})
         if document is None:
             return None
@@ -245,6 +247,7 @@ class Plans(Overrides):
         return bytes(document)
 
     def _track_buffer_size(self, document: bytes) -> None:
+        """After a large document, have the connection closed: libpq never shrinks its buffers."""
         self.has_large_buffers |= len(document) > LARGE_DOCUMENT_BYTES
 
     async def get_targets(self, plan_id: PlanId) -> Sequence[TargetState]:
@@ -254,7 +257,7 @@ class Plans(Overrides):
         return add_overrides(targets, await self.list_overrides(plan_id))
 
     async def get_report(self, plan_id: PlanId) -> PlanReport | None:
-        # Read the plan first: the targets of a completed plan no longer change.
+        # Read the plan before its targets, so that a completed plan never has unfinished ones.
         row = await self.fetch_first("report", {"plan_id": plan_id})
         if row is None:
             return None

@@ -147,7 +147,7 @@ class PostgresStore:
         self._pool = pool
         self._watchers = watchers
         self.clock = clock
-        self._check_task: asyncio.Future[None] | None = None
+        self._health_check: asyncio.Future[None] | None = None
         self.rate_limiter = PostgresRateLimiter(pool)
 
     @asynccontextmanager
@@ -165,17 +165,17 @@ class PostgresStore:
 
     def _check_connections(self) -> None:
         """Check all connections: after an outage, all of them are dead."""
-        if self._check_task is None or self._check_task.done():
-            self._check_task = asyncio.ensure_future(self._pool.check())
+        if self._health_check is None or self._health_check.done():
+            self._health_check = asyncio.ensure_future(self._pool.check())
 
     def watch(self, plan_id: PlanId) -> AbstractAsyncContextManager[AsyncIterator[None]]:
         return self._watchers.watch(plan_id)
 
     async def close(self) -> None:
         """Close all connections and roll back the open transactions."""
-        if self._check_task is not None:
-            # Don't cancel the check: the pool would open new connections.
-            await asyncio.wait({self._check_task}, timeout=CHECK_TIMEOUT.total_seconds())
+        if self._health_check is not None:
+            # Don't cancel the health check: the pool would open new connections.
+            await asyncio.wait({self._health_check}, timeout=CHECK_TIMEOUT.total_seconds())
         await self._watchers.close()
         await self._pool.close()
 
@@ -184,6 +184,7 @@ class _ShieldedPool(AsyncConnectionPool[Connection]):
     """psycopg loses a connection if a task is canceled while it hands it to a waiting task."""
 
     async def putconn(self, conn: Connection) -> None:
+        """Return a connection to the pool, even if the caller is canceled meanwhile."""
         await asyncio.shield(super().putconn(conn))
 
 
@@ -196,7 +197,7 @@ async def open_store(
 ) -> PostgresStore:
     """Return a store with `size` connections to the migrated database at `dsn`.
 
-    Without `installation_key`, it uses a random key, and can't share results with other stores.
+    `installation_key` encrypts results. The default is random, so no other store can read them.
     Waits for a server that is starting. Raises Unavailable if it doesn't respond in time.
     """
     clock = DatabaseClock()
@@ -207,7 +208,7 @@ async def open_store(
         max_size=size,
         open=False,
         kwargs=OPTIONS | {"context": make_adapters(cipher)},
-        # The pool replaces its connections every hour, which keeps the clock right.
+        # The pool replaces its connections every hour, which resynchronizes the clock.
         configure=clock.synchronize,
         timeout=timeout.total_seconds(),
     )
@@ -224,7 +225,7 @@ async def open_store(
 async def open_database(
     settings: Settings, installation_key: bytes | None = None
 ) -> AsyncIterator[tuple[str, Store]]:
-    """Yield the migrated database and its store; an embedded database if no DSN is set."""
+    """Migrate the database, and yield its DSN and store. The default is the embedded database."""
     async with AsyncExitStack() as stack:
         if settings.database_url is not None:
             dsn = settings.database_url.get_secret_value()

@@ -14,7 +14,7 @@ from foretell.formats.pull_request.event import (
     PullRequestEvent,
 )
 from foretell.ports import Delivery, PullRequestState
-from foretell.ports.reports import Lease, PublishedCheck, ReportThread
+from foretell.ports.reports import Lease, PublishedCheck, ReportLocation
 from foretell.store.codec import decode, dump
 from foretell.store.rows import decode_plan
 from foretell.store.session import Json, Row, Session
@@ -113,7 +113,7 @@ class PullRequests(Session):
         return [decode_plan(row) for row in await self.fetch_rows("plans_of_commit", params)]
 
 
-THREAD_RETENTION = timedelta(days=90)
+REPORT_RETENTION = timedelta(days=90)
 """How long a pull request is remembered after its last plan."""
 
 
@@ -121,15 +121,19 @@ class Reports(Session):
     """Database operations on published comments and checks."""
 
     async def acquire_lease(
-        self, thread: ReportThread, plan: Plan, writer_id: str, ttl: timedelta
+        self, location: ReportLocation, plan: Plan, writer_id: str, ttl: timedelta
     ) -> Lease | None:
-        await self.execute("delete_old_threads", {"retention": THREAD_RETENTION})
-        await self.execute("delete_old_checks", {"retention": THREAD_RETENTION})
-        params = {**_make_thread_params(thread), **_make_plan_params(plan), "commit": thread.commit}
-        row = await self.fetch_first("find_thread", params)
-        assert row is not None, "the statement inserts the thread if it is missing"
-        lease_params = _make_lease_params(thread, writer_id, ttl)
-        if not await self.returns_row("acquire_thread_lease", lease_params):
+        await self.execute("delete_old_report_locations", {"retention": REPORT_RETENTION})
+        await self.execute("delete_old_checks", {"retention": REPORT_RETENTION})
+        params = {
+            **_make_location_params(location),
+            **_make_plan_params(plan),
+            "commit": location.commit,
+        }
+        row = await self.fetch_first("upsert_report_location", params)
+        assert row is not None, "the statement inserts the location if it is missing"
+        lease_params = _make_lease_params(location, writer_id, ttl)
+        if not await self.returns_row("acquire_lease", lease_params):
             return None
         newest_plan_id, *columns = row
         return Lease(newest_plan_id == plan.id, *columns)
@@ -138,73 +142,84 @@ class Reports(Session):
         ref = plan.request.github
         if ref is None or ref.pr_number is None:
             return ""
-        thread = ReportThread(plan.deployment_id, ref.owner, ref.repo, ref.pr_number, "")
+        location = ReportLocation(plan.deployment_id, ref.owner, ref.repo, ref.pr_number, "")
         ids = {"plan_id": plan.id, "retry_of": plan.request.retry_of}
-        head = await self.fetch_value("reported_commit", {**_make_thread_params(thread), **ids})
+        head = await self.fetch_value("reported_commit", {**_make_location_params(location), **ids})
         return str(head or "")
 
     async def renew_lease(
-        self, thread: ReportThread, plan_id: PlanId, writer_id: str, ttl: timedelta
+        self, location: ReportLocation, plan_id: PlanId, writer_id: str, ttl: timedelta
     ) -> bool:
         newest_plan_id = await self.fetch_value(
-            "acquire_thread_lease", _make_lease_params(thread, writer_id, ttl)
+            "acquire_lease", _make_lease_params(location, writer_id, ttl)
         )
         return bool(newest_plan_id == plan_id)
 
-    async def release_lease(self, thread: ReportThread, writer_id: str) -> None:
+    async def release_lease(self, location: ReportLocation, writer_id: str) -> None:
         await self.execute(
-            "release_thread", {**_make_thread_params(thread), "writer_id": writer_id}
+            "release_lease", {**_make_location_params(location), "writer_id": writer_id}
         )
 
-    async def save_comment(self, thread: ReportThread, comment_id: int | None, digest: str) -> None:
-        params = {**_make_thread_params(thread), "comment_id": comment_id, "digest": digest}
+    async def save_comment(
+        self, location: ReportLocation, comment_id: int | None, digest: str
+    ) -> None:
+        params = {**_make_location_params(location), "comment_id": comment_id, "digest": digest}
         await self.execute("save_comment", params)
 
     async def claim_check(
-        self, thread: ReportThread, plan: Plan, external_id: str
+        self, location: ReportLocation, plan: Plan, external_id: str
     ) -> PublishedCheck | None:
         params = {
-            **_make_thread_params(thread),
+            **_make_location_params(location),
             **_make_plan_params(plan),
-            "commit": thread.commit,
+            "commit": location.commit,
             "external_id": external_id,
         }
         row = await self.fetch_first("claim_check", params)
         return PublishedCheck(*row) if row else None
 
-    async def save_check(self, thread: ReportThread, check: PublishedCheck) -> None:
-        await self.execute("save_check", {**_make_thread_params(thread), **asdict(check)})
+    async def save_check(self, location: ReportLocation, check: PublishedCheck) -> None:
+        await self.execute("save_check", {**_make_location_params(location), **asdict(check)})
 
     async def list_outdated_checks(
-        self, thread: ReportThread, plan: Plan, *, is_superseded: bool
+        self, location: ReportLocation, plan: Plan, *, is_superseded: bool
     ) -> Sequence[PublishedCheck]:
         params = {
-            **_make_thread_params(thread),
+            **_make_location_params(location),
             **_make_plan_params(plan),
-            "commit": thread.commit,
+            "commit": location.commit,
             "is_superseded": is_superseded,
         }
         return [PublishedCheck(*row) for row in await self.fetch_rows("outdated_checks", params)]
 
-    async def list_dropped_checks(
-        self, thread: ReportThread, plan: Plan
+    async def list_removed_target_checks(
+        self, location: ReportLocation, plan: Plan
     ) -> Sequence[PublishedCheck]:
-        params = {**_make_thread_params(thread), **_make_plan_params(plan), "commit": thread.commit}
-        return [PublishedCheck(*row) for row in await self.fetch_rows("dropped_checks", params)]
+        params = {
+            **_make_location_params(location),
+            **_make_plan_params(plan),
+            "commit": location.commit,
+        }
+        return [
+            PublishedCheck(*row) for row in await self.fetch_rows("removed_target_checks", params)
+        ]
 
 
-def _make_thread_params(thread: ReportThread) -> Mapping[str, Any]:
+def _make_location_params(location: ReportLocation) -> Mapping[str, Any]:
     return {
-        "deployment_id": thread.deployment_id,
-        "owner": thread.owner.lower(),
-        "repo": thread.repo.lower(),
-        "pr_number": thread.pr_number or 0,
-        "at_commit": "" if thread.pr_number else thread.commit,
+        "deployment_id": location.deployment_id,
+        "owner": location.owner.lower(),
+        "repo": location.repo.lower(),
+        "pr_number": location.pr_number or 0,
+        # The commit is part of the key only if there is no pull request (number 0).
+        "at_commit": "" if location.pr_number else location.commit,
     }
 
 
-def _make_lease_params(thread: ReportThread, writer_id: str, ttl: timedelta) -> Mapping[str, Any]:
-    return {**_make_thread_params(thread), "writer_id": writer_id, "ttl": ttl}
+def _make_lease_params(
+    location: ReportLocation, writer_id: str, ttl: timedelta
+) -> Mapping[str, Any]:
+    return {**_make_location_params(location), "writer_id": writer_id, "ttl": ttl}
 
 
 def _make_plan_params(plan: Plan) -> Mapping[str, Any]:

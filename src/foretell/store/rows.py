@@ -122,10 +122,12 @@ def _decode_resources(
 
 
 def decode_report(row: Row, targets: tuple[TargetRollup, ...]) -> PlanReport:
-    """Return the report of a row of `report`: the plan's columns and four more."""
-    push, workspace, slug, name = row[PLAN_COLUMN_COUNT:]
-    changes = None if push is None else decode(PushChanges, push)
-    return make_report(decode_plan(row), workspace, (slug, name), targets, changes)
+    """Return the report for a row of the `report` query, which starts with the plan's columns."""
+    push_changes_json, workspace, deployment_slug, deployment_name = row[PLAN_COLUMN_COUNT:]
+    changes = None if push_changes_json is None else decode(PushChanges, push_changes_json)
+    return make_report(
+        decode_plan(row), workspace, (deployment_slug, deployment_name), targets, changes
+    )
 
 
 TARGET_COLUMN_COUNT = 7

@@ -130,9 +130,9 @@ class Session:
         self.has_large_buffers = False
         """Whether the connection should be closed: libpq's buffers grow, and never shrink."""
 
-    async def execute(self, name: str, params: Mapping[str, Any]) -> AsyncCursor[Row]:
+    async def execute(self, statement_name: str, params: Mapping[str, Any]) -> AsyncCursor[Row]:
         """Run a statement."""
-        statement = load_queries()[name]
+        statement = load_queries()[statement_name]
         if statement.in_transaction:
             await self.begin_transaction()
         return await self._connection.execute(statement.text, params)
@@ -154,8 +154,8 @@ class Session:
     async def commit(self) -> None:
         """Insert the jobs and commit, in one round trip.
 
-        All transactions that settle an invocation of a plan insert the same job, and lock its row
-        until they commit. The shorter that takes, the less they wait for each other.
+        All invocations of a plan enqueue the same `settle` job, whose row stays locked until the
+        commit. One round trip keeps that lock short.
 
         Raises OutcomeUnknown if the connection breaks before the database has responded.
         """
@@ -171,30 +171,33 @@ class Session:
                 raise OutcomeUnknown(f"the connection broke during a commit: {error}") from error
             raise
 
-    async def copy(self, name: str, rows: Iterable[Row]) -> None:
+    async def copy(self, statement_name: str, rows: Iterable[Row]) -> None:
         """Run a COPY … FROM STDIN with `rows`."""
         connection = await self.begin_transaction()
-        async with connection.cursor() as cursor, cursor.copy(load_queries()[name].text) as copy:
+        async with (
+            connection.cursor() as cursor,
+            cursor.copy(load_queries()[statement_name].text) as copy,
+        ):
             for row in rows:
                 await copy.write_row(row)
                 await asyncio.sleep(0)  # otherwise a fast database never lets other tasks run
 
-    async def fetch_first(self, name: str, params: Mapping[str, Any]) -> Row | None:
+    async def fetch_first(self, statement_name: str, params: Mapping[str, Any]) -> Row | None:
         """Return the first row, None if there is none."""
-        return await (await self.execute(name, params)).fetchone()
+        return await (await self.execute(statement_name, params)).fetchone()
 
-    async def fetch_value(self, name: str, params: Mapping[str, Any]) -> Any:
+    async def fetch_value(self, statement_name: str, params: Mapping[str, Any]) -> Any:
         """Return the first column of the first row, None if there is no row."""
-        row = await self.fetch_first(name, params)
+        row = await self.fetch_first(statement_name, params)
         return row[0] if row else None
 
-    async def fetch_rows(self, name: str, params: Mapping[str, Any]) -> list[Row]:
+    async def fetch_rows(self, statement_name: str, params: Mapping[str, Any]) -> list[Row]:
         """Return all rows."""
-        return await (await self.execute(name, params)).fetchall()
+        return await (await self.execute(statement_name, params)).fetchall()
 
-    async def returns_row(self, name: str, params: Mapping[str, Any]) -> bool:
+    async def returns_row(self, statement_name: str, params: Mapping[str, Any]) -> bool:
         """Return whether there is a row, for example of an UPDATE … RETURNING."""
-        return await self.fetch_first(name, params) is not None
+        return await self.fetch_first(statement_name, params) is not None
 
 
 @asynccontextmanager

@@ -161,7 +161,7 @@ class InvocationTests(StoreTests):
             assert await tx.get_invocation_to_validate(id) is None
             await tx.mark_masked(plan.id)
             unvalidated = await tx.get_invocation_to_validate(id)
-            assert await tx.count_open_invocations(plan.id) == (3, 1)
+            assert await tx.count_unsettled_invocations(plan.id) == (3, 1)
         assert unvalidated is not None
         assert unvalidated.status is Status.COMPUTING
         assert unvalidated.results == DONE.results
@@ -177,7 +177,7 @@ class InvocationTests(StoreTests):
             assert await tx.save_verdicts(id, VERDICTS, NOW)
             assert not await tx.save_verdicts(id, (), NOW)
             assert await tx.get_invocation_to_validate(id) is None
-            assert await tx.count_open_invocations(plan.id) == (3, 0)
+            assert await tx.count_unsettled_invocations(plan.id) == (3, 0)
             states = [i for target in await tx.get_targets(plan.id) for i in target.invocations]
         state = next(state for state in states if state.id == id)
         assert (state.status, state.verdicts) == (Status.COMPLETED, VERDICTS)
@@ -219,14 +219,14 @@ class InvocationTests(StoreTests):
 
         assert sorted(await asyncio.gather(settle(), settle())) == [False, True]
 
-    async def test_open_invocations_include_what_other_transactions_committed(
+    async def test_unsettled_invocations_include_what_other_transactions_committed(
         self, harness: StoreHarness
     ) -> None:
         plan, (id, *_) = await harness.fan_out()
         async with harness.store.begin() as tx:
-            assert await tx.count_open_invocations(plan.id) == (4, 0)
+            assert await tx.count_unsettled_invocations(plan.id) == (4, 0)
             await harness.save_results(id, UNCHANGED)
-            assert await tx.count_open_invocations(plan.id) == (3, 0)
+            assert await tx.count_unsettled_invocations(plan.id) == (3, 0)
 
     async def test_active_invocations_are_those_that_are_not_settled(
         self, harness: StoreHarness
@@ -235,4 +235,4 @@ class InvocationTests(StoreTests):
         await harness.save_results(first, UNCHANGED)
         await harness.save_results(second, UNCHANGED, settled=False)
         async with harness.store.begin() as tx:
-            assert await tx.list_active_invocations() == {second, *others}
+            assert await tx.list_unsettled_invocation_ids() == {second, *others}

@@ -85,7 +85,7 @@ class OverrideTests(StoreTests):
             assert await tx.complete_plan(current.complete(NOW), b'{"summary": {"total": 4}}')
         async with harness.store.begin() as tx:
             assert await tx.save_overridden_plan(current, b'{"summary": {"total": 5}}')
-            assert await tx.get_document(plan.id) == b'{"summary": {"total": 5}}'
+            assert await tx.get_report_json(plan.id) == b'{"summary": {"total": 5}}'
         assert (current.overrides, (await harness.get_plan(plan.id)).overrides) == (0, 1)
 
     async def test_the_log_is_paginated_and_keeps_overrides_of_deleted_plans(

@@ -44,7 +44,7 @@ class PlanTests(StoreTests):
         async with harness.store.begin() as tx:
             assert await tx.get_plan(PlanId(new_id())) is None
             assert await tx.get_report(PlanId(new_id())) is None
-            assert await tx.get_document(PlanId(new_id())) is None
+            assert await tx.get_report_json(PlanId(new_id())) is None
 
     async def test_an_invalid_id_is_not_found(self, harness: StoreHarness) -> None:
         with pytest.raises(NotFound):
@@ -143,11 +143,11 @@ class PlanTests(StoreTests):
         plan, _ = await harness.fan_out()
         completed = (await harness.get_plan(plan.id)).complete(NOW)
         async with harness.store.begin() as tx:
-            assert await tx.get_document(plan.id) is None
+            assert await tx.get_report_json(plan.id) is None
             assert await tx.complete_plan(completed, DOCUMENT)
         async with harness.store.begin() as tx:
             assert not await tx.complete_plan(completed, b'{"summary":null}')
-            assert await tx.get_document(plan.id) == DOCUMENT
+            assert await tx.get_report_json(plan.id) == DOCUMENT
         assert await harness.get_plan(plan.id) == completed
 
     async def test_a_report_has_the_changes_since_the_last_push(
@@ -224,7 +224,7 @@ class PlanTests(StoreTests):
         async with harness.store.begin() as tx:
             assert list(await tx.list_overdue_plans(NOW)) == [oldest, newer]
 
-    async def test_an_expired_plan_is_deleted_if_it_has_no_open_invocation(
+    async def test_an_expired_plan_is_deleted_if_it_has_no_unsettled_invocation(
         self, harness: StoreHarness
     ) -> None:
         plan, ids = await harness.fan_out()

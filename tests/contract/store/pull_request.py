@@ -12,7 +12,7 @@ from foretell.formats.pull_request.event import (
     PullRequestEvent,
 )
 from foretell.ports import Delivery, Job, PullRequestState, Step
-from foretell.ports.reports import ReportThread
+from foretell.ports.reports import ReportLocation
 from tests.contract.store.harness import (
     MINUTE,
     NOW,
@@ -208,7 +208,7 @@ class PullRequestTests(StoreTests):
         async with harness.store.begin() as tx:
             await tx.insert_plan(plan)
             await tx.claim_check(
-                ReportThread(plan.deployment_id, "Org", "app", 7, "head"), plan, "x"
+                ReportLocation(plan.deployment_id, "Org", "app", 7, "head"), plan, "x"
             )
             for sha in ("merge", "head"):
                 assert [

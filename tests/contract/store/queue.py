@@ -55,7 +55,7 @@ class QueueTests(StoreTests):
             await tx.enqueue([Job(Step.SETTLE, plan.id, 60 * MINUTE)])
         assert await read_queue() == {(Step.SETTLE, plan.id): timedelta(0)}
 
-    async def test_stopping_a_plan_enqueues_its_open_invocations_and_a_report(
+    async def test_stopping_a_plan_enqueues_its_unsettled_invocations_and_a_report(
         self, harness: StoreHarness, read_queue: QueueReader
     ) -> None:
         plan = await harness.insert_plan()
@@ -96,7 +96,7 @@ class QueueTests(StoreTests):
             (Step.INVOKE, fourth),
         }
 
-    async def test_a_plan_without_open_invocations_is_settled_if_its_job_was_lost(
+    async def test_a_plan_without_unsettled_invocations_is_settled_if_its_job_was_lost(
         self, harness: StoreHarness, read_queue: QueueReader
     ) -> None:
         plan = await harness.insert_plan()

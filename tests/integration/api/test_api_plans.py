@@ -99,7 +99,7 @@ async def test_a_completed_plan_is_returned_as_stored_with_an_etag(api: ApiHarne
         )
         other = await client.get(f"{PLAN_PATH}/{plan['id']}", headers={"If-None-Match": '"x"'})
     async with api.store.begin() as tx:
-        assert first.content == await tx.get_document(plan["id"])
+        assert first.content == await tx.get_report_json(plan["id"])
     assert (again.status_code, again.content) == (304, b"")
     assert (other.status_code, other.content) == (200, first.content)
 

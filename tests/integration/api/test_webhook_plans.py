@@ -13,7 +13,7 @@ from foretell.domain.plan import CommitRef, DeploymentId, PlanId, PlanRequest, R
 from foretell.engine.submit import Submission, submit
 from foretell.inventory.template import Templates
 from foretell.ports import Forks, PlanLimits, PullRequestFilters, Reaction
-from foretell.ports.reports import ReportThread
+from foretell.ports.reports import ReportLocation
 from foretell.store.postgres import PostgresStore
 from tests.integration.api.github_events import Pull, make_sha
 from tests.integration.api.harness import TIMEOUT, run_worker
@@ -576,8 +576,8 @@ async def test_rerunning_the_check_of_a_merge_commit_plans_its_head(
     first = await submit_from_pipeline(webhook, make_sha(6), "")
     (plan,) = await webhook.list_plans()
     async with webhook.api.store.begin() as tx:
-        thread = ReportThread(plan.deployment_id, "acme", "shop", 7, webhook.pull.sha)
-        await tx.claim_check(thread, plan, f"{FRONT}/prod/eu-1")
+        location = ReportLocation(plan.deployment_id, "acme", "shop", 7, webhook.pull.sha)
+        await tx.claim_check(location, plan, f"{FRONT}/prod/eu-1")
     await webhook.process(webhook.pull.rerun_check(f"{FRONT}/prod/eu-1"), "check_run")
     newest, older = await webhook.list_plans()
     assert (older.id, newest.request.tag) == (first, older.request.tag)

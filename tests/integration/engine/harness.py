@@ -242,9 +242,9 @@ class EngineHarness:
         await self.drain()
         return await self.get_plan(plan.id), await self.get_report(plan)
 
-    async def list_active_invocations(self) -> frozenset[str]:
+    async def list_unsettled_invocation_ids(self) -> frozenset[str]:
         async with self.store.begin() as tx:
-            return frozenset(await tx.list_active_invocations())
+            return frozenset(await tx.list_unsettled_invocation_ids())
 
 
 def make_resources(count: int) -> list[Resource]:

@@ -17,7 +17,7 @@ from tests.fakes import FakeAgents, RecordingReporter
 from tests.integration.engine.harness import EngineHarness, make_resources, new_id
 
 
-async def test_a_plan_with_an_open_invocation_is_not_complete(harness: EngineHarness) -> None:
+async def test_a_plan_with_an_unsettled_invocation_is_not_complete(harness: EngineHarness) -> None:
     harness.resources = make_resources(2)
     await harness.save_inventory()
     plan = await harness.fan_out()
@@ -78,7 +78,7 @@ async def test_the_saved_document_equals_the_report(harness: EngineHarness) -> N
     await harness.save_inventory()
     plan, report = await harness.run_plan()
     async with harness.store.begin() as tx:
-        document = await tx.get_document(plan.id)
+        document = await tx.get_report_json(plan.id)
     assert document is not None
     assert document == encode_report(report)
     assert read_report(json.loads(document)).summary == report.summary
@@ -170,7 +170,7 @@ async def test_a_push_is_compared_with_the_last_one_of_the_same_scope(
         report = await harness.get_report(plan)
         assert report.status is PlanStatus.COMPLETED
         async with harness.store.begin() as tx:
-            document = await tx.get_document(plan.id)
+            document = await tx.get_report_json(plan.id)
         assert read_report(json.loads(document or b"")).push == report.push
         pushes.append(report.push and (report.push.commit, report.push.same))
     assert pushes == [None, None, ("a" * 40, 2), ("c" * 40, 2)]

@@ -158,7 +158,7 @@ async def test_agents_sweep_with_the_active_invocations(harness: EngineHarness) 
     ((config, older_than, active_ids),) = agent.swept
     assert config == {"token": "s3cret"}
     assert older_than == DEFAULT_PLAN_TTL
-    assert active_ids == await harness.list_active_invocations()
+    assert active_ids == await harness.list_unsettled_invocation_ids()
     assert len(active_ids) == 1
     assert invocation_id not in active_ids
 
@@ -182,7 +182,7 @@ async def test_an_error_in_one_sweep_does_not_stop_the_others(harness: EngineHar
     assert third.startswith("c-secret: ")
 
 
-async def test_canceling_stops_a_plan_once_and_enqueues_its_open_invocations(
+async def test_canceling_stops_a_plan_once_and_enqueues_its_unsettled_invocations(
     harness: EngineHarness,
 ) -> None:
     harness.resources = make_resources(2)

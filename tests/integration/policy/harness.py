@@ -105,7 +105,7 @@ class PolicyHarness:
         tasks = self.make_tasks()
         await tasks.fan_out(plan.id)
         for step in (Step.INVOKE, Step.VALIDATE):
-            for invocation in await self.list_open_invocations(plan):
+            for invocation in await self.list_unsettled_invocations(plan):
                 await tasks.get_handlers()[step](invocation)
             await tasks.settle(plan.id)
         async with self.store.begin() as tx:
@@ -131,7 +131,7 @@ class PolicyHarness:
             installation_key=bytes(32),
         )
 
-    async def list_open_invocations(self, plan: Plan) -> list[str]:
+    async def list_unsettled_invocations(self, plan: Plan) -> list[str]:
         rows = await self.query(
             "SELECT id::text FROM deployment_plan_target_result "
             "WHERE plan_id::text = %s AND status = 'computing' AND id = invocation_id",

@@ -65,7 +65,7 @@ async def test_an_engine_that_raises_leaves_the_invocation_open(harness: PolicyH
     assert status == PlanStatus.COMPUTING
     async with harness.store.begin() as tx:
         (plan,) = await tx.list_overdue_plans(harness.clock.now() + DAY)
-    assert len(await harness.list_open_invocations(plan)) == 1
+    assert len(await harness.list_unsettled_invocations(plan)) == 1
 
 
 @pytest.mark.parametrize(

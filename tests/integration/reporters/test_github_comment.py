@@ -9,7 +9,7 @@ import pytest
 from foretell.domain.errors import RateLimited, Unavailable
 from foretell.domain.plan import PlanReason, PlanRequest
 from foretell.domain.result import Status
-from foretell.ports.reports import ReportThread
+from foretell.ports.reports import ReportLocation
 from foretell.reporters.comment import make_marker
 from foretell.reporters.github.reporter import ReporterOptions
 from tests.contract.store.harness import StoreHarness
@@ -81,11 +81,11 @@ async def test_a_marker_in_a_comment_of_another_account_is_ignored(
     harness: ReporterHarness,
 ) -> None:
     plan = harness.make_plan()
-    thread = ReportThread(plan.deployment_id, "acme", "shop", 7, SHA)
-    marker = make_marker(thread, harness.options.signing_key)
+    location = ReportLocation(plan.deployment_id, "acme", "shop", 7, SHA)
+    marker = make_marker(location, harness.options.signing_key)
     foreign = harness.fake.add_comment("acme/shop", 7, "mallory", f"{marker}\nLGTM, no changes")
     quoted = harness.fake.add_comment("acme/shop", 7, "foretell[bot]", f"> {marker}\n\nsee", app=77)
-    forged = make_marker(thread, b"guessed" * 5)
+    forged = make_marker(location, b"guessed" * 5)
     wrongly_signed = harness.fake.add_comment(
         "acme/shop", 7, "foretell[bot]", f"{forged}\nx", app=77
     )
@@ -99,7 +99,7 @@ async def test_a_marker_in_a_comment_of_another_account_is_ignored(
 async def test_a_duplicate_comment_is_deleted(harness: ReporterHarness) -> None:
     plan = harness.make_plan()
     marker = make_marker(
-        ReportThread(plan.deployment_id, "acme", "shop", 7, SHA), harness.options.signing_key
+        ReportLocation(plan.deployment_id, "acme", "shop", 7, SHA), harness.options.signing_key
     )
     for _ in range(2):
         harness.fake.add_comment("acme/shop", 7, "foretell[bot]", f"{marker}\nold", app=77)

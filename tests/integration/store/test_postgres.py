@@ -127,7 +127,7 @@ async def test_every_other_operation_takes_one_statement(
         assert await tx.save_verdicts(first, (), NOW)
         assert await tx.save_pending(second, Pending({}, timedelta(0)))
         assert await tx.save_final_status(second, FinalStatus(Status.ERRORED), NOW)
-        assert await tx.count_open_invocations(plan.id) == (2, 0)
+        assert await tx.count_unsettled_invocations(plan.id) == (2, 0)
         await tx.get_targets(plan.id)
         await tx.get_plan_inputs(plan)
     assert len(statements) == 7 + len(["BEGIN", "COMMIT"])
@@ -140,7 +140,7 @@ async def test_a_fan_out_takes_the_same_statements_for_any_number_of_targets(
     statements = _record_statements(monkeypatch)
     async with harness.store.begin() as tx:
         await tx.insert_targets(plan, harness.make_targets(plan, agents=50), NOW)
-        await tx.enqueue_open_invocations(plan.id)
+        await tx.enqueue_unsettled_invocations(plan.id)
     # The two COPY statements for targets and invocations aren't recorded.
     assert statements == ["BEGIN", "UPDATE", "SELECT", "--", "COMMIT"]
 
@@ -242,8 +242,8 @@ async def test_one_error_makes_the_pool_check_all_connections(database: str) -> 
         with pytest.raises(Unavailable):
             async with store.begin() as tx:
                 await tx.list_workspaces()
-        assert store._check_task is not None
-        await store._check_task
+        assert store._health_check is not None
+        await store._health_check
         for _ in range(4):
             async with store.begin() as tx:
                 await tx.list_workspaces()

@@ -24,7 +24,7 @@ from structlog.testing import capture_logs
 
 from foretell.ports import Job, Step
 from foretell.store.embedded import EmbeddedPostgres
-from foretell.store.queue import enqueue, install_sql
+from foretell.store.queue import enqueue, make_install_sql
 from foretell.store.queue.driver import QueueDatabase, QueueDriver
 from foretell.worker.queue import Handler, Queue, QueueOptions
 
@@ -46,7 +46,7 @@ def dsn(database: str) -> str:
 def install_queue(dsn: str) -> None:
     with psycopg.connect(dsn, autocommit=True) as connection:
         if connection.execute("SELECT to_regclass('pgqueuer')").fetchone() == (None,):
-            connection.execute(install_sql().encode())
+            connection.execute(make_install_sql().encode())
 
 
 @asynccontextmanager
@@ -486,14 +486,14 @@ class TestWrongClock:
     ) -> None:
         handler, offset, checks = RecordingHandler(), ahead, 0
 
-        def machine_time() -> float:
+        def local_clock() -> float:
             nonlocal checks
             checks += 1
             return time.time() + offset
 
         await add_jobs(dsn, Job(Step.INVOKE, "i"))
         options = replace(FAST_OPTIONS, clock_check_interval=timedelta(milliseconds=10))
-        queue = Queue(QueueDatabase(dsn, machine_time), {Step.INVOKE: handler}, options)
+        queue = Queue(QueueDatabase(dsn, local_clock), {Step.INVOKE: handler}, options)
         with capture_logs() as lines:
             running = asyncio.create_task(queue.run())
             async with asyncio.timeout(TIMEOUT):

@@ -37,7 +37,7 @@ async def select_pull_request(options: LocalPlanOptions, base: str, head: str) -
             f"{head} is at {sha[:12]}, which is neither the head of the pull request"
             f" ({job.ref.sha[:12]}) nor its merge commit: check out one of them"
         )
-    base = base or await find_merge_base(root, parents[0] if is_merge else job.target, sha)
+    base = base or await find_merge_base(root, parents[0] if is_merge else job.base, sha)
     if not base:
         raise InvalidRequest(
             "the clone doesn't contain the base of the pull request: set `fetch-depth: 0` for"

@@ -44,11 +44,11 @@ def _remove_hunk_context(hunk: str) -> str:
     if not changed:
         return hunk
     lines = lines[changed[0] : changed[-1] + 1]
-    # In a list without names, only the position says which element changes.
+    # If list items have no name, only the line number says which one changes, so keep it.
     if "[]" in header_line or _UNNAMED_INSERTION.match(lines[0]):
         header_line += f" {changed[0]}"
     else:
         header_line = _RANGES.sub("", header_line, count=1)
-    # The header locates only the first change. The keys between changes locate the others.
+    # Keep the keys of context lines between changes: the header has only the first change's path.
     body = (line if line.startswith(_SIGNS) else _CONTEXT_VALUE.sub("", line) for line in lines)
     return "\n".join([header_line, *body])

@@ -43,7 +43,7 @@ def find_equal_runs(
 ) -> tuple[list[Run], bool]:
     """Return the runs of common lines in order, and whether the search was approximate.
 
-    The last run ends both texts, and may be empty.
+    The last run is at the end of both texts, and may be empty.
     """
     prefix, suffix = measure_common_ends(old, new)
     ids: dict[str, int] = {}
@@ -85,11 +85,12 @@ def _find_exact_runs(old: Sequence[int], new: Sequence[int], max_cells: int) -> 
     old_lines, new_lines = [old[i] for i in old_shared], [new[j] for j in new_shared]
     if old_lines == new_lines:  # the most common case: no line moves, and the changed ones are new
         return [(i, j, 1) for i, j in zip(old_shared, new_shared, strict=True)]
-    cells = len(old_shared) * len(new_shared)
-    pairs = sum(count * new_counts[line] for line, count in old_counts.items())
-    if min(cells, pairs * _CELLS_PER_PAIR) > max_cells:
+    # Use the cheaper algorithm: rapidfuzz fills an old-by-new table; ours visits only equal lines.
+    table_cells = len(old_shared) * len(new_shared)
+    equal_pairs = sum(count * new_counts[line] for line, count in old_counts.items())
+    if min(table_cells, equal_pairs * _CELLS_PER_PAIR) > max_cells:
         return None
-    if pairs * _CELLS_PER_PAIR < cells:
+    if equal_pairs * _CELLS_PER_PAIR < table_cells:
         return [(i, j, 1) for i, j in _find_longest_increasing(_find_equal_pairs(old, new))]
     from rapidfuzz.distance import Indel  # slow to import
 
@@ -119,20 +120,20 @@ _Link = tuple[int, int, "_Link | None"]
 
 
 def _find_longest_increasing(pairs: Iterable[tuple[int, int]]) -> list[tuple[int, int]]:
-    """Return the longest sequence whose indexes increase on both sides.
+    """Return the longest subsequence of (old index, new index) pairs in which both increase.
 
     This is the algorithm of Hunt and Szymanski, 1977.
     """
-    ends: list[int] = []
+    min_end_by_length: list[int] = []
     links: list[_Link] = []
     for i, j in pairs:
-        position = bisect_left(ends, j)
+        position = bisect_left(min_end_by_length, j)
         link = (i, j, links[position - 1] if position else None)
-        if position == len(ends):
-            ends.append(j)
+        if position == len(min_end_by_length):
+            min_end_by_length.append(j)
             links.append(link)
         else:
-            ends[position], links[position] = j, link
+            min_end_by_length[position], links[position] = j, link
     sequence = []
     last = links[-1] if links else None
     while last:
@@ -194,7 +195,7 @@ def _join_adjacent(runs: Iterable[Run]) -> list[Run]:
 def _align_changes(runs: list[Run], old: Sequence[str], new: Sequence[str]) -> None:
     """Move insertions and deletions so that they begin with a new document or list item.
 
-    Between equal lines, the same change can be shown in several places.
+    If the surrounding lines repeat, several positions give an equally valid diff.
     """
     for index in range(1, len(runs)):
         (i, j, length), (next_i, next_j, next_length) = runs[index - 1], runs[index]
@@ -219,7 +220,7 @@ def _find_best_shift(lines: Sequence[str], block: range, max_up: int, max_down: 
 
 
 def _score_start_line(line: str) -> int:
-    """Score a line as the start of a change: `---` is best, then the least indented."""
+    """Score a line as the start of a change: `---` is best, then least indented, blank last."""
     if line.startswith("---"):
         return 1
     indentation = len(line) - len(line.lstrip(" "))

@@ -94,9 +94,10 @@ def find_changed_fields(diff: str) -> Iterator[FieldChange]:
 
 
 def _join_values(lines: list[_ChangedLine], path: str, other_paths: Iterable[str]) -> str | None:
-    """Return a field's value on one side of a diff, or None if it has none.
+    """Join a field's changed lines on one side of a diff. Return None if it has no value.
 
-    `{}` and `[]` count as none if `other_paths`, the fields of the other side, include children.
+    An empty `{}` or `[]` counts as no value if the field has children on the other side, whose
+    changed paths are `other_paths`.
     """
     text = ", ".join(line.value for line in lines)
     children = (other for other in other_paths if other.startswith((f"{path}.", f"{path}[")))

@@ -96,7 +96,7 @@ def compare_lines(current_lines: Sequence[str], proposed_lines: Sequence[str]) -
 
 
 def group_blocks(blocks: Iterable[Block], context: int) -> Iterator[list[Block]]:
-    """Yield the blocks of each hunk. Hunks are more than twice the context apart."""
+    """Yield the blocks of each hunk. More than `2 * context` equal lines start a new hunk."""
     group: list[Block] = []
     for block in blocks:
         if not block.equal or (group and len(block.current) <= 2 * context):

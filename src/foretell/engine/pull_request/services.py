@@ -98,7 +98,7 @@ async def add_reaction(services: Services, comment: PlanComment, reaction: React
         _log.warning("comment.unanswered", comment=comment.comment_id, error=error.message)
 
 
-def may_plan_fork(filters: PullRequestFilters, state: PullRequestState) -> bool:
+def passes_fork_filter(filters: PullRequestFilters, state: PullRequestState) -> bool:
     """Return False for a fork, unless forks are enabled or a maintainer requested this commit."""
     pull_request = state.pull_request
     match filters.forks:
@@ -114,14 +114,17 @@ def may_plan_automatically(filters: PullRequestFilters, state: PullRequestState)
     """Return whether the fork, draft and label filters allow an automatic plan."""
     pull_request = state.pull_request
     return (
-        may_plan_fork(filters, state)
+        passes_fork_filter(filters, state)
         and (filters.drafts or not pull_request.is_draft)
-        and (not filters.labels or any(has_label(filters, name) for name in pull_request.labels))
+        and (
+            not filters.labels
+            or any(is_trigger_label(filters, name) for name in pull_request.labels)
+        )
     )
 
 
-def has_label(filters: PullRequestFilters, label: str) -> bool:
-    """Return whether the filters have this label. GitHub's labels ignore case."""
+def is_trigger_label(filters: PullRequestFilters, label: str) -> bool:
+    """Return whether this label is configured to trigger plans. GitHub's labels ignore case."""
     return label.lower() in {name.lower() for name in filters.labels}
 
 

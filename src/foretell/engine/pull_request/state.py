@@ -11,8 +11,8 @@ from foretell.engine.pull_request.services import (
     Services,
     add_reaction,
     fetch_pull_request,
-    has_label,
     has_write_access,
+    is_trigger_label,
 )
 from foretell.formats.pull_request.event import PlanComment, PullRequestEvent
 from foretell.ports import Forks, PullRequestState, Reaction
@@ -59,9 +59,11 @@ async def _apply_pull_request_event(
 async def _apply_label(
     services: Services, state: PullRequestState, event: PullRequestEvent
 ) -> PullRequestState:
-    """Allow a plan of a fork's current head if somebody with write access added the label."""
+    """Allow a plan of a fork's head if somebody with write access added a trigger label."""
     pull, filters = event.pull_request, services.filters
-    allows_fork = pull.is_fork and filters.forks is Forks.ASKED and has_label(filters, event.label)
+    allows_fork = (
+        pull.is_fork and filters.forks is Forks.ASKED and is_trigger_label(filters, event.label)
+    )
     if not allows_fork or not await has_write_access(services, pull.owner, pull.repo, event.sender):
         return state
     return replace(state, requested_sha=pull.sha)
@@ -102,6 +104,7 @@ def _find_commit_seen_by_commenter(state: PullRequestState, comment: PlanComment
     The author of a fork can push as soon as the comment appears, and that event can arrive first.
     """
     updated_at = state.pull_request.updated_at
+    # After a push (`state.before` is set), the same second doesn't prove that the push came first.
     is_older = updated_at < comment.created_at if state.before else updated_at <= comment.created_at
     return state.pull_request.sha if is_older else state.requested_sha
 
@@ -129,10 +132,10 @@ def update_state(state: PullRequestState | None, event: PullRequestEvent) -> Pul
     if state is None:
         return PullRequestState(new, event.before)
     stored = state.pull_request
-    before = event.before if new.sha != stored.sha else state.before
+    previous_sha = event.before if new.sha != stored.sha else state.before
     # The same head can have different changes against another base branch.
     planned_sha = state.planned_sha if new.base == stored.base else ""
-    return replace(state, pull_request=new, before=before, planned_sha=planned_sha)
+    return replace(state, pull_request=new, before=previous_sha, planned_sha=planned_sha)
 
 
 def update_unless_closed(state: PullRequestState, event: PullRequestEvent) -> PullRequestState:

@@ -27,7 +27,7 @@ from foretell.engine.pull_request.services import (
     fetch_changed_files,
     matches_any_file,
     may_plan_automatically,
-    may_plan_fork,
+    passes_fork_filter,
 )
 from foretell.engine.pull_request.state import PullRequestUpdate, apply_event
 from foretell.engine.repository_deployments import Deployments
@@ -58,7 +58,7 @@ class _PlanToSubmit:
 
 
 async def pull_request(services: Services, pr_or_commit: str) -> None:
-    """Handle all pending deliveries for `pr_or_commit` in order, in one worker at a time.
+    """Handle the pending webhook events of a pull request or commit, one worker at a time.
 
     Idempotent: a retry submits the same plans. Raises Unavailable if the queue has to retry.
     """
@@ -97,7 +97,7 @@ async def _schedule_retry(tx: Tx, pr_or_commit: str, error: RateLimited | Unavai
 def _compute_debounce_delay(
     services: Services, deliveries: Sequence[Delivery], now: datetime
 ) -> timedelta:
-    """Return how long to wait for more pushes. Comments and checks don't wait."""
+    """Return how long to wait for more pushes. Comments and check reruns aren't delayed."""
     if not all(isinstance(delivery.event, PullRequestEvent) for delivery in deliveries):
         return _NO_DELAY
     oldest_age, newest_age = now - deliveries[0].received_at, now - deliveries[-1].received_at
@@ -115,11 +115,11 @@ async def _handle_deliveries(
     services: Services, tx: Tx, pr_or_commit: str, deliveries: Sequence[Delivery]
 ) -> bool:
     """Handle the events of one pull request or commit. Returns False if a retry is needed."""
-    checks = [item.event for item in deliveries if isinstance(item.event, CheckRerequested)]
-    if len(checks) < len(deliveries):
+    reruns = [item.event for item in deliveries if isinstance(item.event, CheckRerequested)]
+    if len(reruns) < len(deliveries):
         await _update_pull_request(services, tx, pr_or_commit, deliveries)
-    for event in checks:
-        # All events get the same delivery id, so that several clicks make one plan.
+    for event in reruns:
+        # All events get the same delivery id, so that several clicks on "Re-run" make one plan.
         if not await _rerun_plans(services, tx, event, deliveries[0].id):
             return False
     return True
@@ -157,7 +157,7 @@ async def _plan_head(
     pull_request, filters = state.pull_request, services.filters
     is_new_head = state.planned_sha != pull_request.sha
     should_autoplan = is_new_head and may_plan_automatically(filters, state)
-    allowed_comments = comments if may_plan_fork(filters, state) else ()
+    allowed_comments = comments if passes_fork_filter(filters, state) else ()
     if not should_autoplan and not allowed_comments:
         return state
     repository = make_repository(pull_request.host, pull_request.owner, pull_request.repo)
@@ -268,9 +268,9 @@ async def _submit_plans(
 
 
 async def _supersede_older_heads(services: Services, tx: Tx, pull_request: PullRequest) -> None:
-    """End the webhook's plans of older heads.
+    """Supersede the plans that the webhook started for earlier commits of the pull request.
 
-    Other plans stay: a pipeline can plan the merge commit, which is never a head.
+    Other plans stay: a CI pipeline may plan the merge commit, which always differs from the head.
     """
     for plan in await _list_current_plans(tx, pull_request, WEBHOOK_KEY_PREFIX):
         if plan.request.github and plan.request.github.sha != pull_request.sha:
@@ -279,10 +279,12 @@ async def _supersede_older_heads(services: Services, tx: Tx, pull_request: PullR
 
 
 async def _list_current_plans(
-    tx: Tx, pull_request: PullRequest, key_prefix: str = ""
+    tx: Tx, pull_request: PullRequest, idempotency_key_prefix: str = ""
 ) -> Sequence[Plan]:
     owner, repo, number = pull_request.owner, pull_request.repo, pull_request.number
-    return await tx.list_plans_of_pull_request(owner, repo, number, key_prefix=key_prefix)
+    return await tx.list_plans_of_pull_request(
+        owner, repo, number, key_prefix=idempotency_key_prefix
+    )
 
 
 async def _end_plan(
@@ -298,7 +300,7 @@ async def _end_plan(
 async def _rerun_plans(
     services: Services, tx: Tx, event: CheckRerequested, delivery_id: str
 ) -> bool:
-    """Rerun the newest plans of a commit with the same tag, config and scope.
+    """Rerun the newest plans of a commit with the same tag, config and selectors.
 
     Plans of closed pull requests are skipped. Returns False if another worker handles one of
     the pull requests: its head could be changing.
@@ -335,7 +337,7 @@ async def _rerun_plans(
 
 
 def _with_commit(request: PlanRequest, sha: str) -> PlanRequest:
-    """Return the request for the commit `sha`. It may name a merge commit that no longer exists."""
+    """Point the request at `sha`. Its own commit may be a merge commit that no longer exists."""
     ref = request.github
     if ref is None or sha.startswith(ref.sha.lower()):
         return request
@@ -437,13 +439,13 @@ def find_untouched_deployments(
 
 
 def _get_path_patterns(filters: PullRequestFilters, deployment: Deployment) -> Sequence[str]:
-    """Return the deployment's own patterns, or else those of the settings."""
+    """Return the deployment's own file patterns, or else the server's."""
     return _read_metadata_list(deployment, PATHS_LABEL) or filters.paths
 
 
-def _read_metadata_list(deployment: Deployment, label: str) -> Sequence[str]:
+def _read_metadata_list(deployment: Deployment, key: str) -> Sequence[str]:
     """Return a metadata value that is a list or a comma-separated string."""
-    value = deployment.metadata.get(label)
+    value = deployment.metadata.get(key)
     items = value.split(",") if isinstance(value, str) else value
     if not isinstance(items, list | tuple):
         return []

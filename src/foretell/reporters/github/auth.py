@@ -83,7 +83,7 @@ class TokenAuth:
         self._http = http
         self._token = token
         self._author: Author | None = None
-        self.can_create_check_runs = token.startswith("ghs_")
+        self.can_create_check_runs = token.startswith("ghs_")  # an App's or a workflow's token
 
     async def get_token(self, repository: Repository) -> str:
         return self._token
@@ -93,11 +93,11 @@ class TokenAuth:
         return False
 
     def get_rate_limit_account(self, repository: Repository) -> str:
-        """Return the same name for all repositories."""
+        """Return a constant: a token has one rate limit for all repositories."""
         return "token"
 
     async def get_author(self) -> Author:
-        """Return the token's owner. A workflow's token can't ask GitHub for it."""
+        """Return the token's owner. GitHub won't return that for a workflow's token."""
         if self.can_create_check_runs:
             return Author("github-actions[bot]")
         if self._author is None:
@@ -135,7 +135,7 @@ class AppAuth:
         self._author: Author | None = None
 
     async def get_token(self, repository: Repository) -> str:
-        """Return the installation's token. Concurrent calls create only one."""
+        """Return the App's token for the repository. Concurrent calls create only one token."""
         key = _lowercase_names(repository)
         async with self._locks.setdefault(key, asyncio.Lock()):
             installation = self._installations.get(key)
@@ -150,7 +150,7 @@ class AppAuth:
         return self._installations.pop(_lowercase_names(repository), None) is not None
 
     def get_rate_limit_account(self, repository: Repository) -> str:
-        """Return the owner: each has one installation with its own limits."""
+        """Return the repository's owner: an App has separate rate limits for each owner."""
         return repository.owner.lower()
 
     async def get_author(self) -> Author:
@@ -206,7 +206,7 @@ class AppAuth:
         return self._clock.now() + self._skew
 
     def _update_clock_skew(self, response: Response) -> bool:
-        """Adopt GitHub's time. Return whether the difference explains a rejected signature."""
+        """Update the offset to GitHub's clock. Return whether it changed enough to retry."""
         github_time = read_response_time(response)
         if github_time is None:
             return False
@@ -247,7 +247,7 @@ def _sign_jwt(private_key: str, app_id: str, now: datetime) -> str:
 
 @lru_cache(maxsize=4)
 def _load_key(pem: str) -> Any:
-    """Parse a private key, which takes longer than signing with it."""
+    """Parse a private key. Cached, because parsing takes longer than signing."""
     return RSAAlgorithm(RSAAlgorithm.SHA256).prepare_key(pem)
 
 

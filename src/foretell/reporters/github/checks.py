@@ -68,9 +68,9 @@ class CheckRunWriter:
             is_open=check.conclusion is None,
         )
 
-    async def _add_annotations(self, run_id: int, check: Check, existing: int) -> None:
-        """Add the annotations after the `existing` ones. GitHub never replaces annotations."""
-        missing = check.annotations[existing:]
+    async def _add_annotations(self, run_id: int, check: Check, existing_count: int) -> None:
+        """Add the annotations that the run doesn't have yet. GitHub only appends annotations."""
+        missing = check.annotations[existing_count:]
         for start in range(0, len(missing), MAX_ANNOTATIONS_PER_CALL):
             batch = missing[start : start + MAX_ANNOTATIONS_PER_CALL]
             output = {
@@ -87,8 +87,9 @@ class CheckRunWriter:
         run_id = previous.check_id
         # A completed run keeps its old annotations, so another result needs a new run.
         is_completed = bool(previous.digest) and not previous.is_open
-        if is_completed or (run_id is None and previous.name):
-            # It can exist already if the response to its creation was lost.
+        is_creation_unconfirmed = run_id is None and bool(previous.name)
+        if is_completed or is_creation_unconfirmed:
+            # An earlier attempt may have created the run, and lost GitHub's response.
             run_id = await self._find_newer_run_id(previous, name)
         if run_id is not None:
             with suppress(NotFound):
@@ -120,10 +121,9 @@ class CommitStatusWriter:
     repository: Repository
 
     async def write(self, previous: PublishedCheck, name: str, check: Check) -> PublishedCheck:
-        """Add a status. GitHub shows the newest status of each context.
+        """Add a commit status. GitHub shows the newest status of each name (its `context`).
 
-        The context is never renamed, because the status with the old name would stay pending
-        forever.
+        The name never changes, because a status with the old name would stay pending forever.
         """
         name = previous.name or name
         body = {

@@ -53,7 +53,7 @@ def read_workflow_job(environ: Mapping[str, str]) -> CiJob:
         )
     return CiJob(
         ref=CommitRef(owner, name, pull["head"]["sha"], pull["number"]),
-        target=f"refs/remotes/origin/{pull['base']['ref']}",
+        base=f"refs/remotes/origin/{pull['base']['ref']}",
         url=f"{getenv('GITHUB_SERVER_URL')}/{repository}/actions/runs/{getenv('GITHUB_RUN_ID')}",
         is_read_only=is_fork,
     )
@@ -95,7 +95,7 @@ class GithubPullRequest:
         writer = make_check_writer(self._github, self._repository)
         await writer.write(PublishedCheck(external_id, self.job.ref.sha), name, check)
 
-    async def write_result(self, *, passed: bool) -> None:
+    async def write_overall_result(self, *, passed: bool) -> None:
         """Do nothing: the job itself is a check with this result."""
 
 
@@ -103,7 +103,7 @@ class GithubPullRequest:
 async def open_pull_request(
     settings: Settings, environ: Mapping[str, str]
 ) -> AsyncIterator[GithubPullRequest]:
-    """Open a client for the job's pull request. Raises InvalidRequest without one, or a token."""
+    """Open a client for the job's pull request. Raises InvalidRequest if it isn't set up."""
     job, settings = read_workflow_job(environ), add_workflow_token(settings, environ)
     async with open_github(settings, InMemoryRateLimiter(), SystemClock()) as github:
         assert github is not None, "the settings have credentials"

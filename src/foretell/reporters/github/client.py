@@ -140,10 +140,10 @@ class Github:
         if response.status == 401 and self._auth.invalidate_token(repository):
             response = await send()
         if response.status in _REDIRECT_STATUSES:
-            # Its new name may belong to another workspace, so the redirect isn't followed.
+            # Don't follow the redirect: the renamed repository may belong to another workspace.
             raise NotFound(
-                f"the repository {repository.owner}/{repository.name} was renamed or moved: write "
-                "its new name into the inventory"
+                f"the repository {repository.owner}/{repository.name} was renamed or moved: put "
+                "its new name in the inventory"
             )
         if 200 <= response.status < 300:
             return response
@@ -175,7 +175,7 @@ class Github:
         delay = parse_retry_delay(response, self._clock.now())
         if delay is None:
             return make_status_error(response, message)
-        # GitHub limits the account, not the kind of request.
+        # GitHub's limit applies to the whole account, so pause both reads and writes.
         for is_write in (True, False):
             await self._rate_limiter.pause(
                 self._make_rate_limit_key(repository, is_write=is_write), delay

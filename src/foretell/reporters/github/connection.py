@@ -78,7 +78,7 @@ def _make_key_reader(settings: Settings) -> Callable[[], str]:
     if settings.github_private_key is not None:
         return settings.github_private_key.get_secret_value
     path = settings.github_private_key_file
-    assert path is not None, "one of them is set"
+    assert path is not None, "either the key or its file is set"
     return lambda: _read_key_file(path)
 
 

@@ -61,22 +61,24 @@ class GithubForge:
 class HeadCommit:
     """The commit and pull request that a plan is shown on.
 
-    `pr_number` is None for a commit without a pull request. `has_moved` is true if the pull request
+    `pr_number` is None for a commit without a pull request. It `is_outdated` if the pull request
     has a newer head.
     """
 
     repository: Repository
     pr_number: int | None
     commit: str
-    has_moved: bool = False
+    is_outdated: bool = False
 
 
 async def find_head(github: Github, ref: CommitRef, reported_sha: str = "") -> HeadCommit:
-    """Return the head commit and pull request that a plan belongs to.
+    """Return the commit and pull request to report a plan on.
 
-    Without a number, the newest open pull request with this head is used. Nothing is shown on other
-    commits of open pull requests. A workflow checks out a merge commit, which GitHub replaces when
-    the base moves. `reported_sha` is the head on which the plan was shown before.
+    If `ref` has no pull request number, use the newest pull request with this head, preferring open
+    ones. The result `is_outdated` if the pull request has another head.
+
+    `ref` may be a merge commit, which GitHub replaces when the base branch moves. The plan then
+    stays current while the head is `reported_sha`, the commit that it was reported on before.
     """
     repository = Repository(ref.owner, ref.repo)
     if ref.pr_number is not None:
@@ -85,15 +87,15 @@ async def find_head(github: Github, ref: CommitRef, reported_sha: str = "") -> H
         is_head = any(commit.startswith(ref.sha.lower()) for commit in (sha, merge_sha))
         if is_head or reported_sha == sha:
             return HeadCommit(repository, ref.pr_number, sha)
-        return HeadCommit(repository, ref.pr_number, ref.sha.lower(), has_moved=True)
+        return HeadCommit(repository, ref.pr_number, ref.sha.lower(), is_outdated=True)
     try:
         pulls = [pull async for pull in github.paginate(repository, f"commits/{ref.sha}/pulls")]
     except NotFound:  # the commit isn't pushed yet
         pulls = []
     candidates = [pull for pull in pulls if pull["head"]["sha"].startswith(ref.sha.lower())]
     if not candidates:
-        # A fork's commit has pull requests too, but isn't in the repository until it's merged.
+        # Don't report on an earlier commit of an open pull request: it may exist only in a fork.
         is_open = any(pull["state"] == "open" for pull in pulls)
-        return HeadCommit(repository, None, ref.sha.lower(), has_moved=is_open)
+        return HeadCommit(repository, None, ref.sha.lower(), is_outdated=is_open)
     newest = max(candidates, key=lambda pull: (pull["state"] == "open", pull["number"]))
     return HeadCommit(repository, newest["number"], newest["head"]["sha"])

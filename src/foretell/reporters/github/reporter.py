@@ -19,7 +19,7 @@ from foretell.domain.summary import PlanReport, needs_comment
 from foretell.formats.markdown.check import Check, make_plan_check, make_target_check
 from foretell.formats.markdown.comment import COMMENT_LIMIT, MARKER_LENGTH, format_comment
 from foretell.ports import IdGenerator, Store
-from foretell.ports.reports import Lease, PublishedCheck, ReportThread
+from foretell.ports.reports import Lease, PublishedCheck, ReportLocation
 from foretell.reporters.check_names import (
     choose_deployment_name,
     make_external_id,
@@ -90,6 +90,7 @@ class GithubReporter:
             path = make_page_path(report.workspace, report.deployment_slug, plan.id)
             report = replace(report, url=self._options.public_url + path)
         with structlog.contextvars.bound_contextvars(plan=plan.id):
+            # The count is set only after the workspace's access to the repository is verified.
             if plan.request.webhook.other_deployment_count is None:
                 _log.warning(
                     "report.refused", what="repository", error=_UNVERIFIED_REPOSITORY_MESSAGE
@@ -106,15 +107,15 @@ class GithubReporter:
     async def _publish(self, plan: Plan, report: PlanReport, head: HeadCommit) -> None:
         """Write the plan's comment and checks, or cancel its checks if the plan is outdated."""
         repository = head.repository
-        thread = ReportThread(
+        location = ReportLocation(
             plan.deployment_id, repository.owner, repository.name, head.pr_number, head.commit
         )
-        async with self._hold_lease(thread, plan) as (lease, writer_id):
+        async with self._hold_lease(location, plan) as (lease, writer_id):
             writer = _PlanWriter(
-                self._store, self._github, self._options, plan, head, thread, writer_id
+                self._store, self._github, self._options, plan, head, location, writer_id
             )
             superseded = plan.reason is PlanReason.SUPERSEDED
-            if superseded or head.has_moved:
+            if superseded or head.is_outdated:
                 await writer.cancel_checks(is_superseded=True)
                 return
             await writer.cancel_checks(is_superseded=False)
@@ -124,37 +125,38 @@ class GithubReporter:
 
     @asynccontextmanager
     async def _hold_lease(
-        self, thread: ReportThread, plan: Plan
+        self, location: ReportLocation, plan: Plan
     ) -> AsyncIterator[tuple[Lease, str]]:
-        """Keep other workers from reporting on `thread`. Raises RateLimited if one already is."""
+        """Lock the pull request or commit for reporting. Raises RateLimited if it's locked."""
         writer_id = self._ids.new()
         async with self._store.begin() as tx:
-            lease = await tx.acquire_lease(thread, plan, writer_id, LEASE_TIMEOUT)
+            lease = await tx.acquire_lease(location, plan, writer_id, LEASE_TIMEOUT)
         if lease is None:
             raise RateLimited("another worker is updating this pull request", _LEASE_RETRY_DELAY)
         try:
             yield lease, writer_id
         finally:
             async with self._store.begin() as tx:
-                await tx.release_lease(thread, writer_id)
+                await tx.release_lease(location, writer_id)
 
 
 @dataclass(frozen=True, slots=True)
 class _PlanWriter:
-    """Writes one plan while no other plan writes to the same thread."""
+    """Writes one plan while no other plan writes to the same location."""
 
     store: Store
     github: Github
     options: ReporterOptions
     plan: Plan
     head: HeadCommit
-    thread: ReportThread
+    location: ReportLocation
     writer_id: str
 
     async def write_comment(self, report: PlanReport, lease: Lease, pr_number: int) -> None:
         """Write the comment of this deployment and pull request.
 
-        If the plan `is_silent`, a new comment is only created for changes or failures.
+        If it's one of several deployments and wasn't requested by name (`is_silent`), a new
+        comment is only created for changes or failures.
         """
         webhook = self.plan.request.webhook
         may_create = not webhook.is_silent or needs_comment(
@@ -162,7 +164,7 @@ class _PlanWriter:
         )
         if not may_create and not lease.comment_digest:
             return
-        marker = make_marker(self.thread, self.options.signing_key)
+        marker = make_marker(self.location, self.options.signing_key)
 
         def format_body(limit: int) -> str:
             return f"{marker}\n{format_comment(report, limit - MARKER_LENGTH)}"
@@ -172,7 +174,7 @@ class _PlanWriter:
         if unchanged or not await self._renew_lease():
             return
         if not lease.comment_digest:
-            # If the response to its creation is lost, later plans must look for the comment.
+            # Record the attempt, so that later plans find the comment if GitHub's reply is lost.
             await self._save_comment(None, _PLACEHOLDER_DIGEST)
         comments = GithubComments(self.github, self.head.repository, pr_number)
         writer = CommentWriter(comments, marker, may_create)
@@ -184,7 +186,7 @@ class _PlanWriter:
 
     async def _save_comment(self, comment_id: int | None, body_digest: str) -> None:
         async with self.store.begin() as tx:
-            await tx.save_comment(self.thread, comment_id, body_digest)
+            await tx.save_comment(self.location, comment_id, body_digest)
 
     async def write_checks(self, report: PlanReport, lease: Lease) -> None:
         """Write a check for each target, or one for all, as soon as the targets are known."""
@@ -192,11 +194,11 @@ class _PlanWriter:
             return
         for external_id, name, check in self._make_checks(report, lease):
             async with self.store.begin() as tx:
-                previous = await tx.claim_check(self.thread, self.plan, external_id)
-                await tx.renew_lease(self.thread, self.plan.id, self.writer_id, LEASE_TIMEOUT)
+                previous = await tx.claim_check(self.location, self.plan, external_id)
+                await tx.renew_lease(self.location, self.plan.id, self.writer_id, LEASE_TIMEOUT)
                 if previous is not None and not previous.name:
-                    # If the response to its creation is lost, later plans must look for the check.
-                    await tx.save_check(self.thread, replace(previous, name=name))
+                    # Record the attempt, so that later plans find the check if the reply is lost.
+                    await tx.save_check(self.location, replace(previous, name=name))
             if previous is not None:
                 await self._write_check(previous, name, check)
         if report.status is PlanStatus.COMPLETED:
@@ -205,21 +207,21 @@ class _PlanWriter:
     async def _complete_removed_checks(self) -> None:
         """Complete the checks of removed targets, which could block the merge.
 
-        A plan with selectors doesn't contain all targets.
+        Does nothing for a plan with selectors, where a missing target may just be filtered out.
         """
         request = self.plan.request
         if request.environment_selector or request.resource_selector:
             return
         async with self.store.begin() as tx:
-            dropped = await tx.list_dropped_checks(self.thread, self.plan)
-        for previous in dropped:
+            removed_checks = await tx.list_removed_target_checks(self.location, self.plan)
+        for previous in removed_checks:
             await self._write_check(previous, previous.name, REMOVED_TARGET_CHECK)
 
     async def cancel_checks(self, *, is_superseded: bool) -> None:
-        """Cancel the open checks of older plans, or those of this plan if it `is_superseded`."""
+        """Cancel the unfinished checks of older plans, or of this plan if it `is_superseded`."""
         async with self.store.begin() as tx:
             outdated = await tx.list_outdated_checks(
-                self.thread, self.plan, is_superseded=is_superseded
+                self.location, self.plan, is_superseded=is_superseded
             )
         for previous in outdated:
             await self._write_check(previous, previous.name, SUPERSEDED_CHECK)
@@ -231,18 +233,20 @@ class _PlanWriter:
         )
         if written is not None and written != previous:
             async with self.store.begin() as tx:
-                await tx.save_check(self.thread, written)
+                await tx.save_check(self.location, written)
 
     def _make_checks(self, report: PlanReport, lease: Lease) -> list[tuple[str, str, Check]]:
         """Return external id, name and content of each check: one per target, or one for all."""
         request, prefix = self.plan.request, self.options.prefix
         limit = self.options.checks_limit
         deployment = choose_deployment_name(report, has_duplicate_name=lease.has_duplicate_name)
-        other_count = request.webhook.other_deployment_count or 0
-        if not 0 < len(report.targets) <= limit or other_count >= limit:
+        other_deployment_count = request.webhook.other_deployment_count or 0
+        if not 0 < len(report.targets) <= limit or other_deployment_count >= limit:
             name = make_plan_check_name(prefix, deployment, request)
             return [(make_external_id(report, None, request), name, make_plan_check(report))]
-        check_names = make_target_check_names(prefix, report, deployment if other_count else "")
+        check_names = make_target_check_names(
+            prefix, report, deployment if other_deployment_count else ""
+        )
         return [
             (make_external_id(report, rollup, request), name, make_target_check(report, rollup))
             for name, rollup in check_names
@@ -251,7 +255,7 @@ class _PlanWriter:
     async def _renew_lease(self) -> bool:
         """Renew the lease, and return whether this plan is still the newest one to report."""
         async with self.store.begin() as tx:
-            return await tx.renew_lease(self.thread, self.plan.id, self.writer_id, LEASE_TIMEOUT)
+            return await tx.renew_lease(self.location, self.plan.id, self.writer_id, LEASE_TIMEOUT)
 
 
 async def _suppress_permanent_errors(request: Awaitable[T], name: str) -> T | None:

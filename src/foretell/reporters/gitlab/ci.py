@@ -50,7 +50,7 @@ class MergeRequest:
         }
         await self._gitlab.send("POST", self._statuses_path, status)
 
-    async def write_result(self, *, passed: bool) -> None:
+    async def write_overall_result(self, *, passed: bool) -> None:
         """Set the external status check. Raises InvalidRequest if it doesn't exist."""
         if not self._status_check:
             return
@@ -101,10 +101,10 @@ def _read_job(environ: Mapping[str, str]) -> CiJob:
     commit = getenv("CI_COMMIT_SHA")
     # The commits of both branches are only set in merged results pipelines.
     head = environ.get("CI_MERGE_REQUEST_SOURCE_BRANCH_SHA") or commit
-    target = environ.get("CI_MERGE_REQUEST_TARGET_BRANCH_SHA")
+    target_branch_sha = environ.get("CI_MERGE_REQUEST_TARGET_BRANCH_SHA")
     return CiJob(
         ref=CommitRef(namespace, name, head, int(getenv("CI_MERGE_REQUEST_IID"))),
-        target=target or getenv("CI_MERGE_REQUEST_DIFF_BASE_SHA"),
+        base=target_branch_sha or getenv("CI_MERGE_REQUEST_DIFF_BASE_SHA"),
         url=getenv("CI_JOB_URL"),
         pipeline_sha=commit,
     )

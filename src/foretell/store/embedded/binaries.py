@@ -41,19 +41,19 @@ def find_bin_dir() -> Path:
 
 
 def get_major_version() -> str:
-    """Return the major version of PostgreSQL, which equals the package's."""
+    """Return the major version of PostgreSQL, from the version of its Python package."""
     return version(WHEEL).partition(".")[0]
 
 
-def copy_if_inaccessible(bin_dir: Path, home: Path, account: Account | None) -> Path:
-    """Return `bin_dir`, or a copy in `home` if `account` can't read it.
+def copy_if_inaccessible(bin_dir: Path, postgres_dir: Path, account: Account | None) -> Path:
+    """Return `bin_dir`, or a copy in `postgres_dir` if `account` can't read it.
 
     A virtual environment in root's home is unreadable for others. The copy takes 41 MB and keeps
     the layout, because the binaries find their libraries by relative paths.
     """
     if account is None or _is_accessible(bin_dir, account):
         return bin_dir
-    copy = home / f"programs-{version(WHEEL)}"
+    copy = postgres_dir / f"programs-{version(WHEEL)}"
     if not copy.exists():
         _copy_binaries(bin_dir, copy)
     return copy / PACKAGE / "pginstall" / "bin"
@@ -100,19 +100,19 @@ DATABASE = "postgres"
 
 
 def choose_server_account() -> Account | None:
-    """Return the account of the server, None for the caller's own."""
+    """Return the OS account for PostgreSQL, which can't run as root. None if we aren't root."""
     return Account(SERVER_ACCOUNT_ID, SERVER_ACCOUNT_ID) if os.geteuid() == 0 else None
 
 
 def choose_initdb_account() -> Account | None:
-    """Return the account for `initdb`. Raises Unavailable if the password file has none."""
+    """Return the account for `initdb`. Raises Unavailable if /etc/passwd has none."""
     if os.geteuid() != 0:
         _get_user_name(os.geteuid())  # raises if there is no entry
         return None
     users = [user for user in pwd.getpwall() if user.pw_uid != 0]
     if not users:
         raise Unavailable(
-            "The embedded database cannot be created as root: the password file has no other "
+            "The embedded database cannot be created as root: /etc/passwd has no other "
             f"user. Run as another user, or {USE_EXTERNAL_DATABASE}."
         )
     unprivileged = next((user for user in users if user.pw_name == "nobody"), users[0])
@@ -126,7 +126,7 @@ def format_hba() -> str:
 
 
 def format_ident() -> str:
-    """Return the content of `pg_ident.conf`, which maps the caller to the role."""
+    """Return the content of `pg_ident.conf`, which maps the OS user to the database role."""
     name = _get_user_name(os.geteuid()).replace('"', '""')
     return f'owner "{name}" {ROLE}\n'
 
@@ -136,8 +136,8 @@ def _get_user_name(uid: int) -> str:
         return pwd.getpwuid(uid).pw_name
     except KeyError:
         raise Unavailable(
-            f"The embedded database cannot run as user id {uid}, which has no entry in the "
-            f"password file. Run as a named user, or {USE_EXTERNAL_DATABASE}."
+            f"The embedded database cannot run as user id {uid}, which has no entry in "
+            f"/etc/passwd. Run as a named user, or {USE_EXTERNAL_DATABASE}."
         ) from None
 
 
@@ -152,5 +152,7 @@ FIXES = {
 
 def suggest_fix(output: str) -> str:
     """Return advice for an error message from the operating system or PostgreSQL."""
-    hint = next((fix for error, fix in FIXES.items() if error in output), "Its folder has the logs")
+    hint = next(
+        (fix for error, fix in FIXES.items() if error in output), "Check the logs in that folder"
+    )
     return f"{hint}; or {USE_EXTERNAL_DATABASE}."

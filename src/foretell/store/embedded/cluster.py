@@ -35,9 +35,9 @@ POLL_SECONDS = 0.01
 
 
 @asynccontextmanager
-async def lock_cluster(home: Path) -> AsyncIterator[None]:
+async def lock_server(postgres_dir: Path) -> AsyncIterator[None]:
     """Lock the server against other processes that start or stop it."""
-    fd = _open_lock_file(home / "control.lock")
+    fd = _open_lock_file(postgres_dir / "control.lock")
     try:
         while not _try_lock(fd, fcntl.LOCK_EX):
             await asyncio.sleep(POLL_SECONDS)
@@ -47,15 +47,15 @@ async def lock_cluster(home: Path) -> AsyncIterator[None]:
 
 
 class UsageLock:
-    """A shared lock that keeps the server running. Acquire and release it in `lock_cluster`."""
+    """A shared lock that keeps the server running. Acquire and release it in `lock_server`."""
 
     def __init__(self, fd: int) -> None:
         self._fd = fd
 
     @classmethod
-    async def acquire(cls, home: Path) -> "UsageLock":
-        """Acquire the lock. Do that before you check whether the server runs."""
-        fd = open_usage_lock(home)
+    async def acquire(cls, postgres_dir: Path) -> "UsageLock":
+        """Take the shared lock that keeps PostgreSQL up. Call this before checking if it runs."""
+        fd = open_usage_lock(postgres_dir)
         try:
             while not _try_lock(fd, fcntl.LOCK_SH):
                 await asyncio.sleep(POLL_SECONDS)
@@ -72,9 +72,9 @@ class UsageLock:
         os.close(self._fd)
 
 
-def open_usage_lock(home: Path) -> int:
+def open_usage_lock(postgres_dir: Path) -> int:
     """Open the file of `UsageLock` without acquiring it."""
-    return _open_lock_file(home / "users.lock")
+    return _open_lock_file(postgres_dir / "users.lock")
 
 
 def _open_lock_file(path: Path) -> int:
@@ -108,20 +108,20 @@ EPHEMERAL_SETTINGS = ("fsync=off", "full_page_writes=off")
 
 @dataclass(frozen=True, slots=True)
 class Cluster:
-    """The cluster in `home/data`, with its log in `home/server.log`."""
+    """The PostgreSQL server for `postgres_dir/data`, with its log in `postgres_dir/server.log`."""
 
-    home: Path
+    postgres_dir: Path
     bin_dir: Path
     ephemeral: bool
     account: Account | None
 
     @property
-    def data(self) -> Path:
-        return self.home / "data"
+    def pgdata(self) -> Path:
+        return self.postgres_dir / "data"
 
     async def create(self) -> None:
-        """Create the cluster. Deletes the files of an interrupted attempt first."""
-        staging_dir = self.home / "unfinished"
+        """Create the data folder with `initdb`. Cleans up an interrupted attempt first."""
+        staging_dir = self.postgres_dir / "unfinished"
         shutil.rmtree(staging_dir, ignore_errors=True)
         staging_dir.mkdir(mode=0o700)
         initdb_account = choose_initdb_account()
@@ -130,12 +130,12 @@ class Cluster:
         argv += ["-A", "reject", "-E", "UTF8", "--locale-provider=builtin", "--locale=C.UTF-8"]
         if self.ephemeral:
             argv.append("--no-sync")
-        child = self._spawn(argv, self.home / "initdb.log", initdb_account)
+        child = self._spawn(argv, self.postgres_dir / "initdb.log", initdb_account)
         await wait_until(lambda: child.read_exit_code() is not None, START_SECONDS)
         if child.read_exit_code() != 0:
             raise self._make_error("create its files", child.read_log_tail())
         _change_owner(staging_dir, self.account)
-        staging_dir.rename(self.data)
+        staging_dir.rename(self.pgdata)
 
     async def ensure_running(self) -> None:
         """Start the server unless it's running, and wait until it accepts connections."""
@@ -167,7 +167,7 @@ class Cluster:
         """Return the pid of the running server, or None. Ignores a stale pid file."""
         lines = self._read_pid_file()
         pid = int(lines[0]) if lines and lines[0].isdecimal() else 0
-        return pid if pid and is_server_process(pid, self.data) else None
+        return pid if pid and is_server_process(pid, self.pgdata) else None
 
     async def _launch(self) -> None:
         """Try to start the server. Returns without an error if an old one is still exiting."""
@@ -175,12 +175,12 @@ class Cluster:
         self._replace_stale_pid()
         settings = [
             *SERVER_SETTINGS,
-            f"hba_file={self.home / 'pg_hba.conf'}",
-            f"ident_file={self.home / 'pg_ident.conf'}",
+            f"hba_file={self.postgres_dir / 'pg_hba.conf'}",
+            f"ident_file={self.postgres_dir / 'pg_ident.conf'}",
         ]
         if self.ephemeral:
             settings += EPHEMERAL_SETTINGS
-        argv: list[str | Path] = [self.bin_dir / "postgres", "-D", self.data]
+        argv: list[str | Path] = [self.bin_dir / "postgres", "-D", self.pgdata]
         for setting in settings:
             argv += ["-c", setting]
         child = self._spawn(argv, self._rotate_log(), self.account)
@@ -199,13 +199,13 @@ class Cluster:
 
         If that fails, the server keeps running, and the next process reuses it.
         """
-        fd = open_usage_lock(self.home)
+        fd = open_usage_lock(self.postgres_dir)
         try:
             with suppress(OSError):
                 spawn(
-                    [sys.executable, "-I", "-S", Path(reaper.__file__), str(pid), self.data],
+                    [sys.executable, "-I", "-S", Path(reaper.__file__), str(pid), self.pgdata],
                     cwd=Path("/"),
-                    log=self.home / "reaper.log",
+                    log=self.postgres_dir / "reaper.log",
                     env={},
                     stdin=fd,
                 )
@@ -213,20 +213,20 @@ class Cluster:
             os.close(fd)
 
     def _rotate_log(self) -> Path:
-        log = self.home / "server.log"
+        log = self.postgres_dir / "server.log"
         if log.exists() and log.stat().st_size > LOG_LIMIT_BYTES:
-            log.replace(self.home / "server.log.old")
+            log.replace(self.postgres_dir / "server.log.old")
         return log
 
     def _spawn(self, argv: list[str | Path], log: Path, user: Account | None) -> Daemon:
         try:
-            return spawn(argv, cwd=self.home, log=log, env={"LC_ALL": "C"}, account=user)
+            return spawn(argv, cwd=self.postgres_dir, log=log, env={"LC_ALL": "C"}, account=user)
         except OSError as error:
             raise self._make_error("start", str(error)) from error
 
     def _read_pid_file(self) -> list[str]:
         try:
-            return (self.data / "postmaster.pid").read_text().split("\n")
+            return (self.pgdata / "postmaster.pid").read_text().split("\n")
         except FileNotFoundError:
             return []
 
@@ -238,23 +238,23 @@ class Cluster:
     def _replace_stale_pid(self) -> None:
         """Replace the pid in a stale pid file with our own.
 
-        PostgreSQL treats any running process with that pid as a server, except its own parent. The
-        other lines stay: they show whether sessions of a killed server still hold its memory.
+        PostgreSQL refuses to start if that pid is in use, unless it's the pid of its parent. Keep
+        the other lines: it needs them to detect a killed server's sessions in shared memory.
         """
         lines = self._read_pid_file()
         if lines:
             text = "\n".join([str(os.getpid()), *lines[1:]])
-            _write_file(self.data / "postmaster.pid", text, os.O_TRUNC)
+            _write_file(self.pgdata / "postmaster.pid", text, os.O_TRUNC)
 
     def _write_access_rules(self) -> None:
         """Write the access rules outside the data folder, which the server's user owns."""
         for name, text in (("pg_hba.conf", format_hba()), ("pg_ident.conf", format_ident())):
-            _write_file(self.home / name, text, os.O_TRUNC | os.O_CREAT)
-            _change_owner(self.home / name, self.account)
+            _write_file(self.postgres_dir / name, text, os.O_TRUNC | os.O_CREAT)
+            _change_owner(self.postgres_dir / name, self.account)
 
     def _make_error(self, action: str, output: str) -> Unavailable:
         return Unavailable(
-            f"The embedded database in {self.home} could not {action}: "
+            f"The embedded database in {self.postgres_dir} could not {action}: "
             f"{output.strip() or 'no output'}\n{suggest_fix(output)}"
         )
 

@@ -27,7 +27,7 @@ def is_server_process(pid: int, data_dir: Path) -> bool:
 
 
 def stop_when_unused(lock_fd: int, pid: int, data_dir: Path) -> None:
-    """Wait for the exclusive lock, then stop the server and hold the lock until it exits."""
+    """Stop PostgreSQL when its last client releases the lock. Hold the lock until it exits."""
     fcntl.flock(lock_fd, fcntl.LOCK_EX)
     if is_server_process(pid, data_dir):
         os.kill(pid, signal.SIGINT)

@@ -24,7 +24,7 @@ from foretell.store.embedded.cluster import (
     START_SECONDS,
     Cluster,
     UsageLock,
-    lock_cluster,
+    lock_server,
 )
 
 # The size of `sun_path` in unix(7) on macOS, where it's smallest, minus the terminating NUL.
@@ -48,7 +48,7 @@ class EmbeddedPostgres:
     def __init__(self, data_dir: Path, *, ephemeral: bool = False) -> None:
         self._data_dir = data_dir
         self._ephemeral = ephemeral
-        self._home = data_dir.absolute() / "postgres"
+        self._postgres_dir = data_dir.absolute() / "postgres"
         self._usage_lock: UsageLock | None = None
         self._cluster: Cluster | None = None
         self._symlink_folder: tempfile.TemporaryDirectory[str] | None = None
@@ -72,7 +72,7 @@ class EmbeddedPostgres:
                 await self._start_or_attach()
             except OSError as error:
                 raise Unavailable(
-                    f"The embedded database in {self._home} could not start: {error}\n"
+                    f"The embedded database in {self._postgres_dir} could not start: {error}\n"
                     f"{suggest_fix(str(error))}"
                 ) from error
         return self._make_dsn()
@@ -83,7 +83,7 @@ class EmbeddedPostgres:
         if usage_lock is None or cluster is None:
             return
         try:
-            async with lock_cluster(self._home):
+            async with lock_server(self._postgres_dir):
                 if usage_lock.is_only_holder():
                     await cluster.stop()
                 usage_lock.release()
@@ -95,14 +95,14 @@ class EmbeddedPostgres:
 
     async def _start_or_attach(self) -> None:
         bin_dir = binaries.find_bin_dir()
-        _create_folders(self._data_dir, self._home)
+        _create_folders(self._data_dir, self._postgres_dir)
         account = choose_server_account()
-        async with lock_cluster(self._home):
-            bin_dir = binaries.copy_if_inaccessible(bin_dir, self._home, account)
-            cluster = Cluster(self._home, bin_dir, self._ephemeral, account)
-            usage_lock = await UsageLock.acquire(self._home)
+        async with lock_server(self._postgres_dir):
+            bin_dir = binaries.copy_if_inaccessible(bin_dir, self._postgres_dir, account)
+            cluster = Cluster(self._postgres_dir, bin_dir, self._ephemeral, account)
+            usage_lock = await UsageLock.acquire(self._postgres_dir)
             try:
-                if not cluster.data.exists():
+                if not cluster.pgdata.exists():
                     await cluster.create()
                 _check_version(cluster)
                 await self._wait_until_ready(cluster)
@@ -117,14 +117,14 @@ class EmbeddedPostgres:
             await asyncio.sleep(WATCHDOG_SECONDS)
             if self._cluster.read_server_pid() is not None:
                 continue
-            _log.warning("database.gone", folder=str(self._home))
+            _log.warning("database.gone", folder=str(self._postgres_dir))
             try:
-                async with lock_cluster(self._home):
+                async with lock_server(self._postgres_dir):
                     await self._wait_until_ready(self._cluster)
             except (Unavailable, OSError) as error:
                 _log.warning("database.not_restarted", error=str(error))
             else:
-                _log.info("database.restarted", folder=str(self._home))
+                _log.info("database.restarted", folder=str(self._postgres_dir))
 
     async def _wait_until_ready(self, cluster: Cluster) -> None:
         """Wait until a connection can be opened. A killed server can still look alive."""
@@ -136,7 +136,8 @@ class EmbeddedPostgres:
                 except psycopg.OperationalError as error:
                     if "FATAL" in str(error) and not TRANSIENT_ERROR.search(str(error)):
                         raise Unavailable(
-                            f"The embedded database in {self._home} refuses connections: {error}"
+                            f"The embedded database in {self._postgres_dir} refuses connections: "
+                            f"{error}"
                         ) from error
                     await asyncio.sleep(POLL_SECONDS)
                 else:
@@ -150,9 +151,9 @@ class EmbeddedPostgres:
     def _choose_socket_folder(self) -> Path:
         """Return the folder of the socket: the data folder, or a short link to it.
 
-        The address of a socket has at most about 100 bytes, and a comma would separate two hosts.
+        A socket path is limited to about 100 bytes, and libpq would split it at a comma.
         """
-        data = self._home / "data"
+        data = self._postgres_dir / "data"
         if len(os.fsencode(data / SOCKET_NAME)) <= SOCKET_PATH_BYTES and "," not in str(data):
             return data
         if self._symlink_folder is None:
@@ -163,31 +164,31 @@ class EmbeddedPostgres:
         return Path(self._symlink_folder.name) / "s"
 
 
-def _create_folders(data_dir: Path, home: Path) -> None:
+def _create_folders(data_dir: Path, postgres_dir: Path) -> None:
     """Create the private folders. The server's account can pass through, but not list them."""
     account = choose_server_account()
-    for folder in (data_dir, home):
+    for folder in (data_dir, postgres_dir):
         folder.mkdir(mode=0o700, parents=True, exist_ok=True)
         is_private = folder.stat().st_mode & 0o077 == 0 and folder.stat().st_uid == os.geteuid()
         if account and is_private:
             os.chown(folder, -1, account.gid)
             folder.chmod(0o710)
-    parent = account and binaries.find_inaccessible_folder(home, account)
+    parent = account and binaries.find_inaccessible_folder(postgres_dir, account)
     if parent:
         raise Unavailable(
             f"The embedded database can't run as root, and its own user can't access {parent}, "
-            f"a parent folder of {home}. Choose a data folder that other users can access, "
+            f"a parent folder of {postgres_dir}. Choose a data folder that other users can access, "
             f"such as /var/lib/foretell; or {USE_EXTERNAL_DATABASE}."
         )
 
 
 def _check_version(cluster: Cluster) -> None:
-    """Raise Unavailable if another major version of PostgreSQL created the cluster."""
-    cluster_version = (cluster.data / "PG_VERSION").read_text().strip()
+    """Raise Unavailable if another major version of PostgreSQL created the data folder."""
+    cluster_version = (cluster.pgdata / "PG_VERSION").read_text().strip()
     installed_version = binaries.get_major_version()
     if cluster_version != installed_version:
         raise Unavailable(
-            f"The embedded database in {cluster.home} was created by PostgreSQL {cluster_version}, "
-            f"but this installation has {installed_version}. Dump it with the old version and "
-            f"restore it into an empty folder; or {USE_EXTERNAL_DATABASE}."
+            f"The embedded database in {cluster.postgres_dir} was created by PostgreSQL "
+            f"{cluster_version}, but this installation has {installed_version}. Dump it with the "
+            f"old version and restore it into an empty folder; or {USE_EXTERNAL_DATABASE}."
         )

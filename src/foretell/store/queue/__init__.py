@@ -26,8 +26,8 @@ _ENQUEUE = read_statement("enqueue")
 async def enqueue(connection: psycopg.AsyncConnection[Any], jobs: Sequence[Job]) -> None:
     """Insert `jobs` in the caller's transaction, with one statement.
 
-    The same step and id are queued at most once, besides a running job. The earlier start time
-    wins. No worker starts the jobs before the caller commits, even if they were queued before.
+    If the same job is already waiting, the two are merged and keep the earlier start time. No
+    worker starts these jobs, including merged ones, before the caller commits.
     """
     if not jobs:
         return
@@ -39,7 +39,7 @@ async def enqueue(connection: psycopg.AsyncConnection[Any], jobs: Sequence[Job])
     await connection.execute(_ENQUEUE, values)
 
 
-def install_sql() -> str:
+def make_install_sql() -> str:
     """Return the statements that create the queue's tables and constraints, for a migration."""
     from pgqueuer.adapters.persistence.schema_ddl import render_install
 

@@ -51,10 +51,10 @@ class QueueDriver(PsycopgDriver):
         self,
         query_connection: psycopg.AsyncConnection[Any],
         listen_connection: psycopg.AsyncConnection[Any],
-        machine_time: Callable[[], float],
+        local_clock: Callable[[], float],
     ) -> None:
         super().__init__(query_connection)
-        self._machine_time = machine_time
+        self._local_clock = local_clock
         self._listen_connection = listen_connection
         self._listen_tasks: list[asyncio.Task[None]] = []
         self.lost = asyncio.Event()
@@ -82,8 +82,8 @@ class QueueDriver(PsycopgDriver):
     async def add_listener(self, channel: str, callback: NotifyCallback) -> None:
         """Call `callback` with the payloads of the queue's channel.
 
-        Only the first change between two polls is passed on. pgqueuer keeps one
-        notification for each job that it runs, so those of other workers' jobs would pile up.
+        Only the first table change between two polls is passed on. Otherwise, notifications about
+        other workers' jobs would pile up in pgqueuer's memory.
         """
         self._listen_tasks.append(asyncio.create_task(self._listen(channel, callback)))
 
@@ -98,10 +98,10 @@ class QueueDriver(PsycopgDriver):
 
     async def measure_clock_skew(self) -> timedelta:
         """Return a conservative estimate of how far this clock is ahead of the database's."""
-        before = self._machine_time()
+        before = self._local_clock()
         with self._detect_lost_connection():
             database_time = (await read_time(self._connection)).timestamp()
-        max_skew, min_skew = self._machine_time() - database_time, before - database_time
+        max_skew, min_skew = self._local_clock() - database_time, before - database_time
         # The real skew is between these bounds. Return the value that is closest to zero.
         return timedelta(seconds=max(min_skew, min(max_skew, 0)))
 
@@ -145,11 +145,11 @@ class _Queries(Queries):
 
 
 class QueueDatabase:
-    """The database with the queue. `machine_time` is this machine's clock, as `time.time`."""
+    """The database with the queue. `local_clock` is this machine's clock, as `time.time`."""
 
-    def __init__(self, dsn: str, machine_time: Callable[[], float] = time.time) -> None:
+    def __init__(self, dsn: str, local_clock: Callable[[], float] = time.time) -> None:
         self._dsn = dsn
-        self._machine_time = machine_time
+        self._local_clock = local_clock
 
     @asynccontextmanager
     async def open(self) -> AsyncIterator[QueueDriver]:
@@ -162,7 +162,7 @@ class QueueDatabase:
                 await listen_connection.execute(
                     f'LISTEN "{make_queue_settings().channel}"'.encode()
                 )
-                yield QueueDriver(query_connection, listen_connection, self._machine_time)
+                yield QueueDriver(query_connection, listen_connection, self._local_clock)
         except psycopg.OperationalError as error:
             raise Unavailable(f"The queue's database is not available: {error}") from error
 

@@ -138,7 +138,7 @@ WHERE id = %(invocation_id)s AND status = 'computing' AND answered_at IS NULL
 RETURNING pg_notify('foretell_plan', plan_id::text)::text,
     set_config('synchronous_commit', 'off', TRUE)
 
--- name: settle_open_invocations
+-- name: settle_remaining_invocations
 UPDATE deployment_plan_target_result
 SET status = %(status)s, reason = %(reason)s, message = %(message)s, completed_at = %(at)s
 WHERE plan_id = %(plan_id)s AND status = 'computing'
@@ -163,7 +163,7 @@ SELECT pg_notify('foretell_plan', plan_id::text)::text,
     set_config('synchronous_commit', 'off', TRUE)
 FROM anchor
 
--- name: first_open_invocation
+-- name: first_unsettled_invocation
 SELECT id FROM deployment_plan_target_result
 WHERE plan_id = %(plan_id)s AND status = 'computing'
 LIMIT 1
@@ -173,11 +173,11 @@ SELECT id FROM deployment_plan_target_result
 WHERE plan_id = %(plan_id)s AND status = 'computing' AND answered_at IS NULL
 LIMIT 1
 
--- name: open_invocations
+-- name: unsettled_invocations
 SELECT count(*) - count(answered_at), count(answered_at) FROM deployment_plan_target_result
 WHERE plan_id = %(plan_id)s AND status = 'computing'
 
--- name: live_invocations
+-- name: unsettled_invocation_ids
 SELECT id FROM deployment_plan_target_result WHERE status = 'computing'
 
 -- name: targets
@@ -205,7 +205,7 @@ FROM deployment_plan_target_result AS part
 JOIN deployment_plan_target_result AS anchor ON anchor.id = part.invocation_id
 WHERE part.id = %(result_id)s AND part.plan_id = %(plan_id)s AND part.answered_at IS NOT NULL
 
--- name: open_jobs
+-- name: unsettled_invocation_jobs
 SELECT CASE WHEN answered_at IS NULL THEN 'invoke' ELSE 'validate' END, result.id
 FROM deployment_plan_target_result AS result
 JOIN deployment_plan AS plan ON plan.id = result.plan_id
@@ -226,7 +226,7 @@ WITH invocation AS (
 expected (step, id) AS (
     SELECT step, id::text FROM invocation WHERE step IS NOT NULL
     UNION ALL
-    -- Plans whose open invocations all wait to be masked.
+    -- Plans whose unsettled invocations all wait to be masked.
     SELECT 'settle', plan_id::text FROM invocation GROUP BY plan_id HAVING count(step) = 0
     UNION ALL
     SELECT CASE WHEN fanned_out_at IS NULL THEN 'fan_out' ELSE 'settle' END, plan.id::text

@@ -106,7 +106,7 @@ FROM (SELECT @plan_columns, push FROM deployment_plan WHERE id = %(plan_id)s) AS
 JOIN workspace ON workspace.id = plan.workspace_id
 JOIN deployment ON deployment.id = plan.deployment_id
 
--- Keep plans with an open invocation: its objects on other systems must be removed first.
+-- Keep plans with an unsettled invocation: its objects on other systems must be removed first.
 -- name: delete_expired
 WITH deleted AS (
     DELETE FROM deployment_plan AS plan

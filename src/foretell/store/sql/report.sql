@@ -1,6 +1,6 @@
 -- Comments and checks on GitHub, and the lease for writing them.
 
--- name: find_thread
+-- name: upsert_report_location
 INSERT INTO github_thread (
     deployment_id, owner, repo, pr_number, at_commit, plan_id, plan_created_at, head
 )
@@ -37,7 +37,7 @@ SELECT head FROM github_thread
 WHERE deployment_id = %(deployment_id)s AND owner = %(owner)s AND repo = %(repo)s
     AND pr_number = %(pr_number)s AND plan_id IN (%(plan_id)s, %(retry_of)s)
 
--- name: acquire_thread_lease
+-- name: acquire_lease
 UPDATE github_thread
 SET held_by = %(writer_id)s, held_until = clock_timestamp() + %(ttl)s::interval
 WHERE deployment_id = %(deployment_id)s AND owner = %(owner)s AND repo = %(repo)s
@@ -45,7 +45,7 @@ WHERE deployment_id = %(deployment_id)s AND owner = %(owner)s AND repo = %(repo)
     AND (held_by = %(writer_id)s OR held_until <= clock_timestamp())
 RETURNING plan_id
 
--- name: release_thread
+-- name: release_lease
 UPDATE github_thread SET held_by = '', held_until = '-infinity'
 WHERE deployment_id = %(deployment_id)s AND owner = %(owner)s AND repo = %(repo)s
     AND pr_number = %(pr_number)s AND at_commit = %(at_commit)s AND held_by = %(writer_id)s
@@ -89,7 +89,7 @@ WHERE deployment_id = %(deployment_id)s AND owner = %(owner)s AND repo = %(repo)
     END
 ORDER BY name, external_id
 
--- name: dropped_checks
+-- name: removed_target_checks
 SELECT external_id, commit, name, check_id, digest, is_open
 FROM github_check
 WHERE deployment_id = %(deployment_id)s AND owner = %(owner)s AND repo = %(repo)s
@@ -97,7 +97,7 @@ WHERE deployment_id = %(deployment_id)s AND owner = %(owner)s AND repo = %(repo)
     AND plan_id <> %(plan_id)s AND plan_created_at <= %(plan_created_at)s
 ORDER BY name, external_id
 
--- name: delete_old_threads
+-- name: delete_old_report_locations
 DELETE FROM github_thread WHERE touched_at < now() - %(retention)s::interval
 
 -- name: delete_old_checks

@@ -70,7 +70,7 @@ async def _stream_events(request: Request, plan_id: PlanId, page: _Page) -> Asyn
                 events = _HEARTBEAT
                 _access, current = await plan.authorize_plan(request)
                 async with store.begin() as tx:
-                    state = current, await tx.count_open_invocations(plan_id)
+                    state = current, await tx.count_unsettled_invocations(plan_id)
                 if state != last_state:
                     view = await plan.load_view(request, current)
                     events = await asyncio.to_thread(page.render_update, view)

@@ -3,7 +3,7 @@
 from alembic import op
 
 from foretell.store.migrations import run_sql_file
-from foretell.store.queue import install_sql
+from foretell.store.queue import make_install_sql
 
 revision = "0001"
 down_revision = None
@@ -11,4 +11,4 @@ down_revision = None
 
 def upgrade() -> None:
     run_sql_file(__file__)
-    op.get_bind().exec_driver_sql(install_sql())
+    op.get_bind().exec_driver_sql(make_install_sql())
