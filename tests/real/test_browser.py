@@ -230,7 +230,7 @@ async def test_failed_requests_and_the_end_of_the_session(fleet: Fleet, page: Pa
 async def test_a_thousand_targets(fleet: Fleet, page: Page) -> None:
     await fleet.put_clusters({f"edge-{n:03}": "common" for n in range(1000 - len(CLUSTERS))})
     await page.goto(await fleet.plan())
-    await expect(page.locator(".row-link")).to_have_count(8)
+    await expect(page.locator(".row-link")).to_have_count(7)
     await expect(page.locator("#map a")).to_have_count(1000)
     await expect(page.get_by_role("link", name="sessions deleted")).to_be_in_viewport()
     await page.keyboard.press("2")

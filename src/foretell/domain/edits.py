@@ -228,13 +228,20 @@ def group_edits(targets: Sequence[TargetRollup]) -> tuple[Edit, ...]:
             groups[key] = _TargetGroup(classify_target(rollup), [], changes)
         groups[key].targets.append(rollup)
     by_size = sorted(groups.values(), key=lambda group: -len(group.targets))
-    common = next((group for group in by_size if group.category is TargetCategory.CHANGED), None)
+    changed = (group for group in by_size if group.category is TargetCategory.CHANGED)
+    common = min(changed, key=_rank_as_common_edit, default=None)
     common_changes = common.changes if common else []
     edits = [_make_edit(group, common_changes) for group in by_size if group is not common]
     edits.sort(key=lambda edit: edit.rank)
     if common:
         edits.insert(0, Edit(tuple(common.targets), _sort_by_risk(common.changes), is_common=True))
     return tuple(edits)
+
+
+def _rank_as_common_edit(group: _TargetGroup) -> tuple[int, list[float], bool]:
+    """Return a sort key: the most targets first, and in a tie, the least dangerous changes."""
+    risks = sorted((-rank_by_risk(shared.change) for shared in group.changes), reverse=True)
+    return -len(group.targets), risks, is_blocked(group.targets[0])
 
 
 def list_shared_changes(edits: Sequence[Edit]) -> list[SharedChange]:
@@ -365,7 +372,7 @@ def _make_object_key(shared: SharedChange) -> Hashable:
 
 
 def _make_status_key(rollup: TargetRollup) -> tuple[object, ...]:
-    """Return a key for everything that reports show about a target, except for its changes."""
+    """Return a key for what reports show about a target, except for changes and passed rules."""
     kinds = tuple(
         (result.kind, result.has_changes)
         for result in rollup.results
@@ -380,6 +387,7 @@ def _make_status_key(rollup: TargetRollup) -> tuple[object, ...]:
             *(denial.message for denial in verdict.denials),
         )
         for verdict in rollup.verdicts
+        if verdict.status is not VerdictStatus.PASSED
     )
     status = (
         "rules pending" if rollup.is_planned and not rollup.settled else classify_target(rollup)

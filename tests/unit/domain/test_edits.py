@@ -57,7 +57,7 @@ def test_the_digest_of_an_edit_stays_if_other_targets_change() -> None:
     release, limits = make_update("web", IMAGE), make_update("payments", MEMORY)
     (first,) = group_targets(make_cluster("eu-1", release))
     edits = group_targets(make_cluster("eu-1", release), make_cluster("eu-3", limits))
-    assert first.digest == edits[0].digest != edits[1].digest
+    assert first.digest == edits[1].digest != edits[0].digest
     in_other_order = group_targets(make_cluster("eu-1", limits, release))[0]
     assert in_other_order.digest == group_targets(make_cluster("eu-1", release, limits))[0].digest
 
@@ -99,6 +99,13 @@ def test_edits_share_common_changes_and_the_most_dangerous_follows_the_common_ed
     assert common.is_common
     assert limiting.common == deleting.missing == common.specific
     assert [shared.change for shared in deleting.specific] == [volume]
+
+
+def test_the_less_dangerous_edit_is_the_common_one_in_a_tie() -> None:
+    release = make_update("web", IMAGE)
+    volume = make_change(Action.DELETE, "PersistentVolumeClaim/shop/data", "a: 1\n", "")
+    _, other = group_targets(make_cluster("a", release, volume), make_cluster("b", release))
+    assert other.title == "PersistentVolumeClaim/data deleted"
 
 
 def test_line_numbers_do_not_split_an_edit() -> None:

@@ -209,9 +209,10 @@ def _list_sections(edits: Sequence[Edit]) -> Iterator["_AgentSection"]:
     """Yield one section per agent. Targets with identical results share their sections.
 
     With many targets, only the common edit is shown in full. The others show how they differ.
+    With few targets, the most dangerous edit comes first.
     """
     total = sum(len(edit.targets) for edit in edits)
-    for edit in edits:
+    for edit in edits if total > MANY_TARGETS else sorted(edits, key=lambda edit: edit.rank):
         groups: dict[tuple[object, ...], list[TargetRollup]] = {}
         for rollup in edit.targets:
             groups.setdefault(tuple(map(_make_agent_key, rollup.agents)), []).append(rollup)
