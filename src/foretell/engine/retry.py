@@ -5,7 +5,7 @@ A retry has all targets, so it replaces the earlier plan in the comment and the 
 
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import asdict
-from datetime import datetime
+from datetime import datetime, timedelta
 
 from foretell.domain.context import DispatchContext
 from foretell.domain.digest import digest
@@ -14,12 +14,23 @@ from foretell.domain.result import Done, Status
 from foretell.domain.rollup import InvocationState, TargetState, aggregate_targets
 from foretell.ports import FinalStatus, PlannedTarget, Tx
 
+_DOUBLE_CLICK_TIME = timedelta(seconds=2)
 
-async def make_retry_key(tx: Tx, plan: Plan, target_id: TargetId | None) -> str:
-    """Return the idempotency key of a retry. It keeps the webhook prefix of the original key."""
+
+async def make_retry_key(tx: Tx, plan: Plan, target_id: TargetId | None, now: datetime) -> str:
+    """Return the idempotency key of a retry. It keeps the webhook prefix of the original key.
+
+    The key stays the same until shortly after the retry ends, so a double click makes one plan.
+    """
     previous_key = await tx.get_idempotency_key(plan.id)
     prefix = WEBHOOK_KEY_PREFIX if previous_key.startswith(WEBHOOK_KEY_PREFIX) else ""
-    return f"{prefix}retry:{plan.id}:{target_id or ''}"
+    key = f"{prefix}retry:{plan.id}:{target_id or ''}"
+    while existing := await tx.find_plan_by_key(plan.workspace_id, plan.deployment_id, key):
+        retry, _ = existing
+        if retry.completed_at is None or now - retry.completed_at < _DOUBLE_CLICK_TIME:
+            break
+        key = f"{prefix}retry-after:{retry.id}"
+    return key
 
 
 async def reuse_results(

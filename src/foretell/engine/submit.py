@@ -163,9 +163,10 @@ async def _supersede_older_plans(tx: Tx, plan: Plan, retention: timedelta) -> No
     if key is None:
         return
     older_plans = await tx.list_plans_to_supersede(key)
-    retry_of = plan.request.retry_of
-    if retry_of is not None and retry_of not in {older.id for older in older_plans}:
-        raise Conflict("cannot plan again: the pull request has a newer plan, or is closed")
+    if plan.request.retry_of:
+        if not older_plans or older_plans[-1].id != plan.request.retry_of:
+            raise Conflict("cannot plan again: the pull request has a newer plan, or is closed")
+        return  # keep the original plan, so that it can be retried again if this retry fails
     for older in older_plans:
         if older.status is PlanStatus.COMPUTING:
             await tx.save_failed_plan(older.fail(PlanReason.SUPERSEDED, plan.created_at))

@@ -3,7 +3,7 @@
 from fastapi import FastAPI
 
 from foretell.web.routes import lists, live, login, plan
-from foretell.web.routes.base import PageRoute, get_asset
+from foretell.web.routes.base import NotFoundRoute, PageRoute, get_asset
 
 _PLAN = "/w/{workspace}/{deployment}/plans/{plan}"
 _ROUTES = (
@@ -29,3 +29,4 @@ def add_pages(app: FastAPI) -> None:
     """Serve the pages with the services of an application from `create_app`."""
     app.state.plan_views = plan.PlanViewCache(app.state.services.store)
     app.router.routes[:0] = _ROUTES
+    app.router.routes.append(NotFoundRoute())

@@ -189,9 +189,15 @@ class TargetRow:
         )
         return max(durations, default=0)
 
+    @cached_property
+    def _searchable_names(self) -> str:
+        """The names of the target, and of the policies and rules that ran on it, in lowercase."""
+        rules = (f"{verdict.policy} {verdict.rule}" for verdict in self.rollup.verdicts)
+        return " ".join([self.name, self.rollup.target.ref, *rules]).casefold()
+
     def matches(self, query: Query, search_text: str) -> bool:
         """Return whether the target matches the filters. The search also covers `search_text`."""
-        names = f"{self.name} {self.rollup.target.ref}".casefold()
+        names = self._searchable_names
         return (
             query.show in ("", *self.filters)
             and query.environment in ("", escape_invisible(self.environment))

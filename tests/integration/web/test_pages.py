@@ -13,6 +13,7 @@ from httpx import AsyncClient
 from foretell.domain.result import Done, Kind, KindResult, Outcome, Unsupported
 from foretell.engine.submit import cancel
 from foretell.formats.markdown.comment import format_comment
+from foretell.web.render import render
 from foretell.web.routes import lists
 from tests.canary import assert_absent
 from tests.fleet import PULL_REQUEST, Fleet, get_page_path
@@ -44,7 +45,9 @@ async def test_the_three_views_and_their_filters(fleet: Fleet) -> None:
         "show=errored": "af-south-01 Error Unknown",
         "environment=staging": "Showing 2 of 9 targets",
         "q=EU+central": "Showing 2 of 9 targets",
-        "q=memory-limits": "Showing 1 of 9 targets",
+        "q=memory-limits&show=blocked": "Showing 1 of 9 targets",
+        "q=pinned-images": "Showing 7 of 9 targets",
+        "view=objects&q=guard-rails&show=blocked": "Showing 5 of 6 objects",
         "view=edits": "Affects Secret/gateway. In 4 other objects, only the version changes.",
         "view=edits&q=limit": "+0 \N{MINUS SIGN}2 of +8 \N{MINUS SIGN}10",
         "view=edits&q=sessions": "Showing 1 of 7 rows",
@@ -124,12 +127,57 @@ async def test_only_the_role_of_the_policy_can_override(fleet: Fleet) -> None:
     assert "/overrides" not in (await planner.get(dialog)).text
     assert (await planner.post(f"{path}/overrides", data=form)).status_code == 403
     assert (await admin.post(f"{path}/overrides", data=form | {"reason": ""})).status_code == 422
+    for reason in (" ", "x" * 1001):
+        response = await admin.post(f"{path}/overrides", data=form | {"reason": reason})
+        assert "expected a reason of 1 to 1000 characters" in response.text
     digest = re.findall('data-review="(.*?)"', (await admin.get(dialog)).text)[0]
     await admin.post(f"{path}/reviews", data={"digest": digest, "reviewed": "true"})
     await admin.post(f"{path}/overrides", data=form)
     assert "1 of 4 reviewed" in await read_page(admin, path)
     assert "overridden by admin: load test" in await read_page(planner, dialog)
     assert "blocks" not in await read_page(planner, "/w/shop")
+
+
+async def test_the_dialog_of_an_outdated_plan_warns_and_offers_no_override(fleet: Fleet) -> None:
+    client, path = await fleet.sign_in(), await fleet.plan(github=PULL_REQUEST)
+    newer = await fleet.submit(github=NEXT_PUSH)
+    target = await find_target(client, path, "eu-central-02")
+    dialog = (await client.get(f"{path}/dialog?edit={target}")).text
+    assert f'out of date. <a href="{newer.id}">' in dialog
+    assert "Override" not in dialog
+
+
+async def test_a_rule_that_passes_on_some_targets_does_not_split_an_edit(fleet: Fleet) -> None:
+    await fleet.put_clusters({"edge-01": "common"})  # the policy excludes it
+    client, path = await fleet.sign_in(), await fleet.plan()
+    assert "4 get the same edit" in await read_page(client, path)
+    assert "Showing 0 of 10" in await read_page(client, f"{path}?q=edge+pinned-images")
+    checked, excluded = [
+        await read_page(client, f"{path}/dialog?edit={await find_target(client, path, name)}")
+        for name in ("stage-02", "edge-01")
+    ]
+    assert "2 rules passed on staging / stage-02" in checked
+    assert "passed" not in excluded
+
+
+async def test_a_browser_gets_an_error_page_for_an_unknown_url(fleet: Fleet) -> None:
+    client = await fleet.sign_in()
+    for path in ("/w/shop/", "/w/shop/storefront/plans", "/shop", "/v1/shop"):
+        response = await client.get(path, headers={"Accept": "text/html"})
+        assert response.status_code == 404
+        assert ("<h1>Not found" in response.text) is (path != "/v1/shop")
+    assert (await client.get("/shop")).json()["status"] == 404
+
+
+def test_setup_commands_have_the_options_that_they_need() -> None:
+    assert "--workspace" in render("login.html", user=None, next="/", problem="")
+    assert "--create-workspace" in render("workspaces.html", user=None, workspaces=[])
+
+
+def test_a_workspace_tile_shows_the_slug_only_if_it_differs_from_the_name() -> None:
+    for name in ("shop", "Online store"):
+        page = render("workspaces.html", user=None, workspaces=[{"slug": "shop", "name": name}])
+        assert page.count(">shop<") == 1
 
 
 async def test_plans_without_a_result_say_why(fleet: Fleet) -> None:

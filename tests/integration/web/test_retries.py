@@ -1,10 +1,13 @@
 """The button "Plan again"."""
 
 from dataclasses import replace
+from datetime import timedelta
 
 from foretell.domain.plan import WEBHOOK_KEY_PREFIX, Plan, PlanId
 from foretell.domain.result import Kind, KindResult, Unsupported
 from foretell.engine.report import report
+from foretell.engine.submit import cancel
+from foretell.ports.reports import ReportLocation
 from tests.fakes import RecordingReporter
 from tests.fleet import PULL_REQUEST, Fleet, get_page_path, make_results
 from tests.integration.api.harness import CANARY
@@ -91,6 +94,7 @@ async def test_only_a_planner_can_retry_and_only_the_newest_plan(fleet: Fleet) -
     client, path = await fleet.sign_in("planner"), await fleet.plan(github=PULL_REQUEST)
     assert (await (await fleet.sign_in("viewer")).post(f"{path}/retries")).status_code == 403
     assert "Plan again" in await read_page(client, f"{path}?view=edits")
+    assert "Plan 2 errored targets again" in await read_page(client, f"{path}?view=targets")
     computing = await fleet.submit(github=NEXT_PUSH)
     await fleet.advance(computing, 1)
     for page in (path, get_page_path(computing)):
@@ -100,9 +104,40 @@ async def test_only_a_planner_can_retry_and_only_the_newest_plan(fleet: Fleet) -
 
 async def test_a_double_click_creates_one_retry_that_the_webhook_manages(fleet: Fleet) -> None:
     path = await fleet.plan(github=PULL_REQUEST, key=f"{WEBHOOK_KEY_PREFIX}1")
-    first, second = await retry(fleet, path), await retry(fleet, path)
+    fleet.api.clock.ahead = timedelta(minutes=1)
+    first = await retry(fleet, path)
+    fleet.api.clock.ahead = timedelta(0)  # the second click is in time even on a slow machine
+    second = await retry(fleet, path)
     async with fleet.api.store.begin() as tx:
-        (managed,) = await tx.list_plans_of_pull_request(
+        _original, managed = await tx.list_plans_of_pull_request(
             "acme", "shop", 482, key_prefix=WEBHOOK_KEY_PREFIX
         )
     assert first.id == second.id == managed.id
+
+
+async def test_a_plan_without_a_pull_request_can_be_retried_repeatedly(fleet: Fleet) -> None:
+    client, path = await fleet.sign_in(), await fleet.plan()
+    for minutes in range(3):
+        fleet.api.clock.ahead = timedelta(minutes=minutes)
+        first_click = await client.post(f"{path}/retries")
+        assert get_page_path(await retry(fleet, path)) == first_click.headers["location"]
+        assert sorted(fleet.planned) == ["af-south-01", "me-central-01"]
+
+
+async def test_a_canceled_retry_in_a_pull_request_can_be_repeated(fleet: Fleet) -> None:
+    client, path = await fleet.sign_in(), await fleet.plan(github=PULL_REQUEST)
+    page = (await client.post(f"{path}/retries")).headers["location"]
+    canceled = await cancel(fleet.api.store, fleet.api.clock, PlanId(page.rpartition("/")[2]))
+    assert canceled
+    assert f'action="{canceled.request.retry_of}/retries"' in (await client.get(page)).text
+
+    fleet.api.clock.ahead = timedelta(minutes=1)
+    repeated = await retry(fleet, path)
+    assert sorted(fleet.planned) == ["af-south-01", "me-central-01"]
+    assert "Plan again" not in await read_page(client, page)
+    async with fleet.api.store.begin() as tx:
+        location = ReportLocation(canceled.deployment_id, "acme", "shop", 482, "head")
+        await tx.acquire_lease(location, canceled, "worker", timedelta(0))
+        assert await tx.get_reported_commit(repeated) == "head"
+    fleet.api.clock.ahead = timedelta(minutes=2)
+    assert (await client.post(f"{path}/retries")).status_code == 409

@@ -35,7 +35,14 @@ RETURNING
 -- name: reported_commit
 SELECT head FROM github_thread
 WHERE deployment_id = %(deployment_id)s AND owner = %(owner)s AND repo = %(repo)s
-    AND pr_number = %(pr_number)s AND plan_id IN (%(plan_id)s, %(retry_of)s)
+    AND pr_number = %(pr_number)s
+    AND (
+        plan_id IN (%(plan_id)s, %(retry_of)s)
+        -- An earlier retry of the same plan has failed.
+        OR %(retry_of)s = (
+            SELECT (request ->> 'retry_of')::uuid FROM deployment_plan WHERE id = plan_id
+        )
+    )
 
 -- name: acquire_lease
 UPDATE github_thread

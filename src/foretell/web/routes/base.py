@@ -7,7 +7,7 @@ from urllib.parse import parse_qsl, quote, urlencode
 import structlog
 from fastapi import Request, Response
 from fastapi.responses import HTMLResponse, RedirectResponse
-from starlette.routing import Route
+from starlette.routing import Match, Route
 from starlette.types import Receive, Scope, Send
 
 from foretell.api.requests import read_chunks
@@ -15,7 +15,7 @@ from foretell.api.responses import handle_foretell_error
 from foretell.api.services import get_services
 from foretell.auth.dependencies import Access, Authentication, PathRefs
 from foretell.auth.tokens import Caller, check_role, check_workspace, find_caller, hash_token
-from foretell.domain.errors import Forbidden, ForetellError, NotFound
+from foretell.domain.errors import Forbidden, ForetellError, InvalidRequest, NotFound
 from foretell.ports import RequestContext, Role
 from foretell.web.render import load_assets, render
 
@@ -59,6 +59,23 @@ class PageRoute(Route):
         response.headers.setdefault("Cache-Control", "no-store")
         response.raw_headers += _SECURITY_HEADERS
         await response(scope, receive, send)
+
+
+class NotFoundRoute(PageRoute):
+    """The last route: shows browsers an error page instead of JSON, except in the API."""
+
+    def __init__(self) -> None:
+        super().__init__("GET", "/{path:path}", _raise_not_found)
+
+    def matches(self, scope: Scope) -> tuple[Match, Scope]:
+        is_page = scope.get("method") == "GET" and not scope["path"].startswith("/v1/")
+        if is_page and "text/html" in Request(scope).headers.get("accept", ""):
+            return super().matches(scope)
+        return Match.NONE, {}
+
+
+async def _raise_not_found(request: Request) -> Response:
+    raise NotFound("this page doesn't exist. Check the URL")
 
 
 async def authenticate(request: Request) -> Caller:
@@ -145,7 +162,7 @@ def _check_origin(request: Request) -> None:
     if not is_same_origin:
         raise Forbidden(
             "this form was sent from another site. If the server is behind a proxy, set "
-            "FORETELL_PUBLIC_URL to the address in your browser"
+            "FORETELL_PUBLIC_URL to the URL in your browser"
         )
 
 
@@ -163,11 +180,15 @@ async def _render_error(request: Request, error: ForetellError) -> Response:
     status = HTTPStatus((await handle_foretell_error(request, error)).status_code)
     is_internal = status >= HTTPStatus.INTERNAL_SERVER_ERROR
     message = "the database is unavailable. Reload the page" if is_internal else error.message
+    heading = status.phrase.capitalize()
+    if isinstance(error, InvalidRequest):
+        heading = "Invalid request"
+        message = "; ".join(f"{item.field}: {item.message}" for item in error.problems) or message
     return render_response(
         request,
         "error.html",
         status,
-        heading=status.phrase.capitalize(),
+        heading=heading,
         message=message,
         path_params=request.path_params,
     )

@@ -114,7 +114,7 @@ async def retry_plan(request: Request) -> Response:
         raise Conflict("only the errored targets of a completed plan can be planned again")
     retry = replace(plan.request, retry_of=plan.id, retry_target=target.id if target else None)
     async with services.store.begin() as tx:
-        idempotency_key = await make_retry_key(tx, plan, retry.retry_target)
+        idempotency_key = await make_retry_key(tx, plan, retry.retry_target, services.clock.now())
     submission = Submission(plan.workspace_id, plan.deployment_id, retry, idempotency_key)
     created = await services.submit(submission)
     return redirect(_make_path(access, created))
