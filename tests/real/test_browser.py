@@ -153,6 +153,10 @@ async def test_a_review_by_keyboard(fleet: Fleet, page: Page) -> None:
     await expect(dialog).to_contain_text("may lose data")
     await keys.press("j")
     await expect(dialog).to_contain_text("Denied by memory-limits")
+    await keys.press("?")
+    await expect(dialog.get_by_text("Mark as reviewed")).to_be_visible()
+    await keys.press("Escape")
+    await expect(dialog.get_by_text("Mark as reviewed")).to_be_hidden()
     await keys.press("s")
     await expect(dialog.locator(".split").first).to_be_visible()
     await keys.press("v")
@@ -199,6 +203,54 @@ async def test_rows_fill_in_place_and_a_lost_connection_is_shown(fleet: Fleet, p
     await expect(row.get_by_role("link")).to_be_focused()
     await page.get_by_text("Show the result").click()
     await expect(page.locator("tbody tr").first).to_contain_text("eu-central-02")
+
+
+async def test_an_open_dialog_links_to_new_results(fleet: Fleet, page: Page) -> None:
+    plan, dialog = await fleet.submit(), page.get_by_role("dialog")
+    await fleet.advance(plan, 0)
+    await page.set_viewport_size({"width": 390, "height": 800})
+    await page.goto(get_page_path(plan))
+    await page.get_by_role("link", name="af-south-01").click()
+    status = dialog.get_by_role("status")
+    for count, old_text in ((1, "no complete result yet"), (None, "still computing")):
+        await expect(status).to_contain_text(old_text)
+        position = await status.bounding_box()
+        await fleet.advance(plan, count)
+        await expect(status).to_contain_text("has finished")
+        assert await status.bounding_box() == position
+        await status.get_by_role("link").click()
+    await expect(dialog).to_contain_text(fleet.errors["expired"])
+
+
+async def test_saves_marks_on_a_page_opened_while_computing(fleet: Fleet, page: Page) -> None:
+    plan = await fleet.submit()
+    await fleet.advance(plan, 0)
+    await page.goto(get_page_path(plan))
+    await fleet.advance(plan)
+    for name in ("ap-south-01", "eu-central-02"):
+        await page.get_by_role("link", name=name).click()
+        async with page.expect_response("**/reviews"):
+            await page.get_by_label("Reviewed").click()
+        await page.keyboard.press("Escape")
+    await page.reload()
+    await expect(page.get_by_text("2 of 4 reviewed")).to_be_visible()
+
+
+async def test_a_plan_is_superseded_while_its_page_is_open(fleet: Fleet, page: Page) -> None:
+    plan = await fleet.submit(github=PULL_REQUEST)
+    await fleet.advance(plan, 0)
+    await page.goto(get_page_path(plan))
+    await fleet.advance(plan, 4)
+    await expect(page.locator("h1")).to_have_text("4 of 9 planned")
+    await page.get_by_role("link", name="stage-02").click()
+    await expect(page.get_by_role("dialog")).to_be_visible()
+    newer = await fleet.submit(github=PULL_REQUEST)
+    await expect(page.locator("h1")).to_have_text("A newer plan superseded this one")
+    await expect(page.get_by_role("dialog")).to_contain_text("superseded")
+    await expect(page.locator("table")).not_to_contain_text(re.compile("Computing|pending"))
+    await page.keyboard.press("Escape")
+    await page.get_by_text("Open the newer plan").click()
+    await page.wait_for_url(get_page_path(newer))
 
 
 async def test_failed_requests_and_the_end_of_the_session(fleet: Fleet, page: Page) -> None:

@@ -26,6 +26,7 @@ from foretell.domain.summary import (
     TargetCategory,
     classify_target,
     describe_changes,
+    describe_unsettled,
     explain_missing_result,
     iter_keyed_changes,
 )
@@ -273,6 +274,7 @@ def describe_edits(edits: Sequence[Edit]) -> str:
     largest = max(edit_sizes, default=0)
     others_phrase = "get another one" if len(edit_sizes) == 2 else "get other edits"
     common_count = largest if largest > 1 else 0
+    unsettled = describe_unsettled(edit.targets[0] for edit in edits)
     parts = (
         (common_count, "gets the same edit", "get the same edit"),
         (
@@ -284,7 +286,7 @@ def describe_edits(edits: Sequence[Edit]) -> str:
         (counts[TargetCategory.ERRORED], "has an error", "have errors"),
         (counts[TargetCategory.UNKNOWN], "is unknown", "are unknown"),
         (counts[TargetCategory.UNSUPPORTED], "isn't supported", "aren't supported"),
-        (counts[TargetCategory.COMPUTING], "is computing", "are computing"),
+        (counts[TargetCategory.COMPUTING], f"is {unsettled}", f"are {unsettled}"),
     )
     phrases = [pluralize(count, singular, plural) for count, singular, plural in parts if count]
     return f"Of {counts.total()} targets, {', '.join(phrases)}"

@@ -131,7 +131,10 @@ class AgentRollup:
 
 @dataclass(frozen=True, slots=True)
 class TargetRollup:
-    """The state of one target over all its agents."""
+    """The state of one target over all its agents.
+
+    `is_stopped`: its plan ended before it settled.
+    """
 
     target: TargetState
     agents: tuple[AgentRollup, ...]
@@ -140,6 +143,7 @@ class TargetRollup:
     has_changes: bool | None
     reason: str = ""
     message: str = ""
+    is_stopped: bool = False
 
     @property
     def is_planned(self) -> bool:

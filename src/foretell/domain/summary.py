@@ -3,7 +3,7 @@
 import json
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import datetime
 from enum import StrEnum
 from functools import cache
@@ -150,6 +150,12 @@ class PlanReport:
     resource_selector: str = ""
     push: PushChanges | None = None
     url: str = ""
+
+    def __post_init__(self) -> None:
+        # The unsettled targets of a failed plan keep the status `computing`.
+        if self.status is PlanStatus.FAILED:
+            targets = (replace(rollup, is_stopped=not rollup.settled) for rollup in self.targets)
+            object.__setattr__(self, "targets", tuple(targets))
 
     @property
     def is_fully_masked(self) -> bool:
@@ -413,7 +419,10 @@ def describe_changes(target: TargetRollup) -> str:
     if category is TargetCategory.CHANGED:
         return describe_counts(count_changes(target.resources)) or "Changed"
     if category is TargetCategory.COMPUTING and target.is_planned:
-        return f"{describe_counts(count_changes(target.resources)) or 'Planned'}, rules pending"
+        rules = "rules not evaluated" if target.is_stopped else "rules pending"
+        return f"{describe_counts(count_changes(target.resources)) or 'Planned'}, {rules}"
+    if target.is_stopped:
+        return "Partly planned" if target.results else "Not planned"
     suppressed = sum(result.suppressed for result in target.results)
     if suppressed and category is TargetCategory.UNCHANGED:
         return f"{_CATEGORY_LABELS[category]} ({suppressed} suppressed)"
@@ -427,6 +436,11 @@ _CATEGORY_LABELS = {
     TargetCategory.UNSUPPORTED: "Not supported",
     TargetCategory.UNCHANGED: "No changes",
 }
+
+
+def describe_unsettled(targets: Iterable[TargetRollup]) -> str:
+    """Return the word for a plan's unsettled targets: `computing`, or `unfinished` if it failed."""
+    return "unfinished" if any(target.is_stopped for target in targets) else "computing"
 
 
 def explain_missing_result(target: TargetRollup) -> str:
@@ -458,7 +472,7 @@ def format_summary_line(targets: Sequence[TargetRollup], summary: Summary) -> st
             (summary.errored, "errored"),
             (summary.unknown, "unknown"),
             (summary.unsupported, "not supported"),
-            (summary.computing, "computing"),
+            (summary.computing, describe_unsettled(targets)),
             (summary.violations, "violations" if summary.violations > 1 else "violation"),
             (summary.overridden, "overridden"),
             (summary.validation_errors, "rules errored" if has_several_errors else "rule errored"),

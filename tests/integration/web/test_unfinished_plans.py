@@ -3,11 +3,18 @@
 import re
 from collections import Counter
 
+import pytest
+
 from foretell.api.events import stream_plan_events
+from foretell.cli.options import Output
+from foretell.cli.output import write_reports
 from foretell.domain.edits import group_edits
 from foretell.domain.result import Done
 from foretell.engine.plan_secrets import WITHHELD, withhold_details
+from foretell.engine.submit import cancel
 from foretell.formats.document import DiffMode
+from foretell.formats.markdown.check import make_plan_check
+from foretell.formats.markdown.comment import format_comment
 from tests.fleet import Fleet, get_page_path
 from tests.integration.web.test_pages import read_page
 from tests.unit.formats.manifests import config_map
@@ -50,6 +57,29 @@ async def test_withheld_diffs_are_grouped_like_the_real_ones(fleet: Fleet) -> No
         for version in (report, withhold_details(report))
     )
     assert withheld == real
+
+
+async def test_no_report_says_that_a_canceled_plan_is_computing(
+    fleet: Fleet, capsys: pytest.CaptureFixture[str]
+) -> None:
+    client, plan = await fleet.sign_in(), await fleet.submit()
+    await fleet.advance(plan, 4)
+    await cancel(fleet.api.store, fleet.api.clock, plan.id)
+    async with fleet.api.store.begin() as tx:
+        report = await tx.get_report(plan.id)
+    assert report
+    assert report.targets[-1].status == "computing"
+    write_reports([report], Output.TABLE)
+    for text in (
+        await read_page(client, get_page_path(plan)),
+        await read_page(client, f"{get_page_path(plan)}?view=edits"),
+        format_comment(report),
+        make_plan_check(report).summary,
+        capsys.readouterr().out,
+    ):
+        assert not re.search("computing|pending", text.lower())
+        assert re.search("8 (are )?unfinished", text)
+        assert text.index("5 modified, rules not evaluated") < text.index("Not planned")
 
 
 async def test_targets_that_wait_for_the_rules_count_as_progress(fleet: Fleet) -> None:

@@ -121,7 +121,8 @@ def make_plan_check(report: PlanReport, limit: int = CHECK_LIMIT) -> Check:
     is_finished = report.status is not PlanStatus.COMPUTING
     summary = report.summary
     conclusion = _choose_conclusion(report, summary, settled=is_finished)
-    title = _format_plan_title(report.targets, summary, conclusion) if summary else "Computing"
+    status = report.status.capitalize()
+    title = _format_plan_title(report.targets, summary, conclusion) if summary else status
     edits = group_edits(report.targets)
     table = format_target_table(report.targets, edits, limit // 3) if report.targets else ""
     failed = f"**Failed:** {escape_inline(describe_failure(report))}"
@@ -195,7 +196,7 @@ def _format_summary(
     """Return a check's summary in `limit` characters."""
     name, tag = escape_inline(report.deployment_name), escape_inline(report.tag)
     title = f"**Deployment:** {name} **Version:** {tag}"
-    line = format_summary_line(targets, summarize(targets)) if report.summary else "computing"
+    line = format_summary_line(targets, summarize(targets)) if report.summary else report.status
     highlights = format_highlights(edits, limit // 8)
     paragraphs = [title, f"**Summary:** {line}", *filter(None, [highlights, *extra_paragraphs])]
     remaining = limit - len("\n\n".join(paragraphs)) - len("\n\n")

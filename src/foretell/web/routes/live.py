@@ -42,7 +42,7 @@ class _Page:
         self._is_empty = is_empty
         self._sent_rows: set[tuple[str, bool, str, str]] = set()
 
-    def render_update(self, view: PlanView) -> str:
+    def render_update(self, view: PlanView, newer_plan: PlanId | None) -> str:
         """Return the events that bring the page up to date."""
         if self._is_empty:
             return _HEARTBEAT if view.is_computing and not view.targets else _RELOAD
@@ -50,11 +50,19 @@ class _Page:
         rows = {
             (id, row.rollup.settled, row.edit_row.title, row.edit_row.icon): row
             for id, row in view.targets.items()
-            if row.rollup.is_planned
+            if row.rollup.is_planned or row.rollup.is_stopped
         }
-        changed = [row for key, row in rows.items() if key not in self._sent_rows]
+        changed = [
+            row for key, row in rows.items() if key not in self._sent_rows or row.rollup.is_stopped
+        ]
         self._sent_rows = set(rows)
-        markup = render("plan/update.html", plan=view, rows=changed, link=self._query.link)
+        markup = render(
+            "plan/update.html",
+            plan=view,
+            rows=changed,
+            link=self._query.link,
+            newer_plan=newer_plan,
+        )
         data = markup.replace("\n", "\ndata: ")
         return f"data: {data}\n\n{'' if view.is_computing else _END}"
 
@@ -73,7 +81,9 @@ async def _stream_events(request: Request, plan_id: PlanId, page: _Page) -> Asyn
                     state = current, await tx.count_unsettled_invocations(plan_id)
                 if state != last_state:
                     view = await plan.load_view(request, current)
-                    events = await asyncio.to_thread(page.render_update, view)
+                    async with store.begin() as tx:
+                        newer_plan = await tx.find_newer_plan(current)
+                    events = await asyncio.to_thread(page.render_update, view, newer_plan)
                     last_state = state
                 seconds = time.monotonic() - started
                 yield events

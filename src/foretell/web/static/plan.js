@@ -108,8 +108,9 @@ async function saveReview(digest, reviewed) {
     box.checked = box.defaultChecked = response?.ok ? reviewed : !reviewed;
   }
   showToast(response?.ok ? "" : "Cannot save the mark. Try again.");
-  if (!response?.ok) return;
+  // A page that was opened while the plan was computing has no counter.
   const progress = document.getElementById("reviewed");
+  if (!response?.ok || !progress) return;
   progress.value += reviewed ? 1 : -1;
   document.getElementById("reviewed-count").textContent = progress.value;
 }
