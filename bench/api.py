@@ -58,8 +58,7 @@ ROUNDS = 9
 REQUESTS_PER_CONNECTION = 50
 CONNECTIONS = 8
 GOAL = 1.5
-"""Besides sending the bytes, each request reads the token and the plan's row from the database,
-because both can change at any time."""
+"""For a repeated request, which needs no query (ADR 21). A first request is slower."""
 
 _CLOCK, _IDS = SystemClock(), RandomIds()
 _BEFORE, _AFTER = "image: v1\nreplicas: 2\n", "image: v2\nreplicas: 2\n"

@@ -2,6 +2,7 @@
 
 import asyncio
 from collections import OrderedDict
+from collections.abc import Hashable
 from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import datetime
@@ -20,7 +21,6 @@ from foretell.engine.submit import Submission, submit
 from foretell.formats.document import DiffMode, encode_report
 from foretell.inventory.identity import parse_uuid
 from foretell.kit.sandbox import ThreadIsolation
-from foretell.kit.shared_reads import SharedReads
 from foretell.ports import (
     Agents,
     Clock,
@@ -43,16 +43,18 @@ class DocumentCache:
     def __init__(self, max_bytes: int = MAX_CACHE_BYTES) -> None:
         self._max_bytes = max_bytes
         self._size = 0
-        self._documents: OrderedDict[str, tuple[ETaggedDocument, datetime]] = OrderedDict()
+        self._documents: OrderedDict[Hashable, tuple[ETaggedDocument, datetime]] = OrderedDict()
 
-    def get(self, key: str) -> ETaggedDocument | None:
+    def get(self, key: Hashable) -> ETaggedDocument | None:
         """Return the document, or None if it isn't cached."""
         if key not in self._documents:
             return None
         self._documents.move_to_end(key)
         return self._documents[key][0]
 
-    def add(self, key: str, document: ETaggedDocument, now: datetime, expires_at: datetime) -> None:
+    def add(
+        self, key: Hashable, document: ETaggedDocument, now: datetime, expires_at: datetime
+    ) -> None:
         """Add a document. Expired and the least recently used ones are removed to make room."""
         for expired in [key for key, (_, expiry) in self._documents.items() if expiry <= now]:
             self._remove(expired)
@@ -63,7 +65,7 @@ class DocumentCache:
         while self._size > self._max_bytes:
             self._remove(next(iter(self._documents)))
 
-    def _remove(self, key: str) -> None:
+    def _remove(self, key: Hashable) -> None:
         document, _ = self._documents.pop(key)
         self._size -= len(document.body)
 
@@ -89,7 +91,6 @@ class Services:
     webhook_secret: bytes | None = field(default=None, repr=False)
     isolation: Isolation = field(default_factory=ThreadIsolation)
     documents: DocumentCache = field(default_factory=DocumentCache)
-    reads: SharedReads = field(default_factory=SharedReads)
 
     async def submit(self, submission: Submission) -> Plan:
         """Save and return a new plan; see `engine/submit.py`."""
@@ -136,7 +137,7 @@ def require_plan(services: Services, access: Access) -> Plan:
 async def read_plan_document(services: Services, plan: Plan, mode: DiffMode) -> ETaggedDocument:
     """Return the plan as JSON. A completed plan's full JSON is stored, and cached in memory."""
     is_stored = mode is DiffMode.FULL and plan.status is PlanStatus.COMPLETED
-    key = f"{plan.id} {plan.overrides}"  # only an override changes a completed plan
+    key = plan.id, plan.overrides  # only an override changes a completed plan
     if is_stored and (cached := services.documents.get(key)):
         return cached
     async with services.store.begin() as tx:

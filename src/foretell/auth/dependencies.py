@@ -1,6 +1,6 @@
 """FastAPI dependencies that authenticate the caller and check its role."""
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Annotated, NamedTuple
 
 import structlog
@@ -12,7 +12,6 @@ from fastapi.security.utils import get_authorization_scheme_param
 from foretell.auth.oidc import InvalidToken, Oidc, OidcCaller, is_jwt
 from foretell.auth.tokens import Caller, check_role, check_workspace, find_caller, hash_token
 from foretell.domain.plan import Plan
-from foretell.kit.shared_reads import SharedReads
 from foretell.ports import Clock, RequestContext, Role, Store, Token, Workspace
 
 _bearer = HTTPBearer(
@@ -30,13 +29,11 @@ class Authentication:
     store: Store
     clock: Clock
     oidc: Oidc | None = None
-    _reads: SharedReads = field(default_factory=SharedReads)
 
     async def read_context(self, *refs: str, is_session: bool = False) -> RequestContext:
         """Look up a request's token, workspace and plan. See `Tx.get_request_context`."""
-        return await self._reads.run(
-            self.store,
-            (refs, is_session),
+        return await self.store.read_cached(
+            ("request context", refs, is_session),
             lambda tx: tx.get_request_context(*refs, is_session=is_session),
         )
 

@@ -1,9 +1,17 @@
 """The store: rows and jobs in one transaction."""
 
-from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
+from collections.abc import (
+    AsyncIterator,
+    Awaitable,
+    Callable,
+    Hashable,
+    Iterable,
+    Mapping,
+    Sequence,
+)
 from contextlib import AbstractAsyncContextManager
 from datetime import datetime
-from typing import Protocol
+from typing import Protocol, TypeVar
 
 from foretell.domain.context import Deployed, DispatchContext
 from foretell.domain.inventory import AgentSpec, Deployment, Inventory, Policy
@@ -45,6 +53,8 @@ from foretell.ports.rows import (
     Workspace,
 )
 from foretell.ports.services import Clock, RateLimiter
+
+T = TypeVar("T")
 
 
 class PlanTx(Protocol):
@@ -348,6 +358,14 @@ class Store(Protocol):
 
     def begin(self) -> AbstractAsyncContextManager[Tx]:
         """Begin a transaction. It commits at the end of the block, if that raises nothing."""
+
+    async def read_cached(self, key: Hashable, read: Callable[[Tx], Awaitable[T]]) -> T:
+        """Return the result of `read`, or an earlier result for `key` if nothing changed since.
+
+        The result must be immutable, and may only depend on tokens, sessions, workspaces,
+        deployments, reviewed edits and the `Plan` objects themselves. Changes by another process
+        are visible when the database has reported them, after 2 seconds at the latest.
+        """
 
     def watch(self, plan_id: PlanId) -> AbstractAsyncContextManager[AsyncIterator[None]]:
         """Yield an iterator that wakes at once, and whenever the plan or an invocation settles."""

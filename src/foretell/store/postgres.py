@@ -3,10 +3,10 @@
 import asyncio
 import os
 from collections import defaultdict
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Hashable
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager, suppress
 from datetime import timedelta
-from typing import Any
+from typing import Any, TypeVar
 
 import psycopg
 from psycopg_pool import AsyncConnectionPool
@@ -25,7 +25,10 @@ from foretell.store.migrate import migrate_async
 from foretell.store.pages import Pages
 from foretell.store.plans import Plans
 from foretell.store.pull_requests import PullRequests, Reports
+from foretell.store.read_cache import ReadCache
 from foretell.store.session import Connection, Pool, Session, make_adapters, translate_errors
+
+T = TypeVar("T")
 
 
 class PostgresRateLimiter:
@@ -62,19 +65,26 @@ POLL_INTERVAL = timedelta(seconds=2)
 RECONNECT_SECONDS = 0.5
 
 
-class Watchers:
-    """Wakes the tasks that wait for plans in this process, with one LISTEN connection."""
+class Listener:
+    """Receives notifications on one connection. It wakes watchers, and calls `on_change`."""
 
-    def __init__(self, connect: Callable[[], Awaitable[Connection]]) -> None:
+    def __init__(
+        self, connect: Callable[[], Awaitable[Connection]], on_change: Callable[[], None]
+    ) -> None:
         self._connect = connect
+        self._on_change = on_change
         self._waiters: defaultdict[str, set[asyncio.Event]] = defaultdict(set)
         self._listen_task: asyncio.Task[None] | None = None
+
+    def start(self) -> None:
+        """Start listening. Idempotent."""
+        if self._listen_task is None:
+            self._listen_task = asyncio.create_task(self._listen())
 
     @asynccontextmanager
     async def watch(self, plan_id: str) -> AsyncIterator[AsyncIterator[None]]:
         """Yield an iterator that wakes at once, and then whenever the plan changes."""
-        if self._listen_task is None:
-            self._listen_task = asyncio.create_task(self._listen())
+        self.start()
         event = asyncio.Event()
         event.set()
         self._waiters[plan_id].add(event)
@@ -107,19 +117,17 @@ class Watchers:
             with suppress(psycopg.Error):
                 async with await self._connect() as connection:
                     await connection.execute(f"LISTEN {CHANNEL}".encode())
-                    # Plans may have changed while there was no connection.
-                    self._wake_all()
+                    # Anything may have changed while there was no connection.
+                    self._notify(*self._waiters)
                     async for notification in connection.notifies():
-                        self._wake(notification.payload)
+                        self._notify(notification.payload)
             await asyncio.sleep(RECONNECT_SECONDS)
 
-    def _wake(self, plan_id: str) -> None:
-        for event in self._waiters.get(plan_id, ()):
-            event.set()
-
-    def _wake_all(self) -> None:
-        for plan_id in self._waiters:
-            self._wake(plan_id)
+    def _notify(self, *plan_ids: str) -> None:
+        self._on_change()
+        for plan_id in plan_ids:
+            for event in self._waiters.get(plan_id, ()):
+                event.set()
 
 
 CONNECT_TIMEOUT = timedelta(seconds=30)
@@ -143,9 +151,12 @@ class PostgresTx(
 class PostgresStore:
     """The Store port on PostgreSQL 15 or later. `close` closes the open `pool`."""
 
-    def __init__(self, pool: Pool, watchers: Watchers, clock: DatabaseClock) -> None:
+    def __init__(self, pool: Pool, dsn: str, clock: DatabaseClock) -> None:
         self._pool = pool
-        self._watchers = watchers
+        self._cache = ReadCache()
+        self._listener = Listener(
+            lambda: psycopg.AsyncConnection.connect(dsn, **OPTIONS), self._cache.clear
+        )
         self.clock = clock
         self._health_check: asyncio.Future[None] | None = None
         self.rate_limiter = PostgresRateLimiter(pool)
@@ -157,11 +168,21 @@ class PostgresStore:
                 tx = PostgresTx(connection)
                 yield tx
                 await tx.commit()
+                if tx.in_transaction:
+                    self._cache.clear()  # the notification may arrive after the caller's next read
                 if tx.has_large_buffers:
                     await connection.close()
         except Unavailable:
             self._check_connections()
             raise
+
+    async def read_cached(self, key: Hashable, read: Callable[[Tx], Awaitable[T]]) -> T:
+        async def read_from_database() -> T:
+            async with self.begin() as tx:
+                return await read(tx)
+
+        self._listener.start()
+        return await self._cache.get(key, read_from_database)
 
     def _check_connections(self) -> None:
         """Check all connections: after an outage, all of them are dead."""
@@ -169,14 +190,14 @@ class PostgresStore:
             self._health_check = asyncio.ensure_future(self._pool.check())
 
     def watch(self, plan_id: PlanId) -> AbstractAsyncContextManager[AsyncIterator[None]]:
-        return self._watchers.watch(plan_id)
+        return self._listener.watch(plan_id)
 
     async def close(self) -> None:
         """Close all connections and roll back the open transactions."""
         if self._health_check is not None:
             # Don't cancel the health check: the pool would open new connections.
             await asyncio.wait({self._health_check}, timeout=CHECK_TIMEOUT.total_seconds())
-        await self._watchers.close()
+        await self._listener.close()
         await self._pool.close()
 
 
@@ -217,8 +238,7 @@ async def open_store(
     except psycopg.OperationalError as error:
         await pool.close()
         raise Unavailable(f"the database does not respond: {error}") from error
-    watchers = Watchers(lambda: psycopg.AsyncConnection.connect(dsn, **OPTIONS))
-    return PostgresStore(pool, watchers, clock)
+    return PostgresStore(pool, dsn, clock)
 
 
 @asynccontextmanager

@@ -125,7 +125,7 @@ class Session:
 
     def __init__(self, connection: Connection) -> None:
         self._connection = connection
-        self._in_transaction = False
+        self.in_transaction = False
         self.jobs: list[Job] = []
         self.has_large_buffers = False
         """Whether the connection should be closed: libpq's buffers grow, and never shrink."""
@@ -139,9 +139,9 @@ class Session:
 
     async def begin_transaction(self) -> Connection:
         """Begin the transaction if necessary and return the connection."""
-        if not self._in_transaction:
+        if not self.in_transaction:
             await self._connection.execute(b"BEGIN")
-            self._in_transaction = True
+            self.in_transaction = True
         return self._connection
 
     async def flush_jobs(self) -> None:
@@ -159,7 +159,7 @@ class Session:
 
         Raises OutcomeUnknown if the connection breaks before the database has responded.
         """
-        if not self.jobs and not self._in_transaction:
+        if not self.jobs and not self.in_transaction:
             return
         connection = await self.begin_transaction()
         try:

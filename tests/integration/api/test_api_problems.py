@@ -177,12 +177,12 @@ async def test_invalid_parameters_are_named(idle_api: ApiHarness) -> None:
 
 
 class FailingStore:
-    """A store whose every transaction raises."""
+    """A store whose every read raises."""
 
     def __init__(self, error: Exception) -> None:
         self._error = error
 
-    def begin(self) -> Any:
+    async def read_cached(self, key: object, read: object) -> Any:
         raise self._error
 
 

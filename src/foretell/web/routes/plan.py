@@ -2,6 +2,7 @@
 
 import asyncio
 from dataclasses import replace
+from typing import NamedTuple
 
 from fastapi import Request, Response
 from fastapi.responses import HTMLResponse
@@ -70,12 +71,12 @@ async def load_view(request: Request, plan: Plan) -> PlanView:
 
 async def show_plan(request: Request) -> Response:
     """Show the page, with an open dialog if the query names an edit."""
-    return await _render_plan_template(request, "plan.html")
+    return await _respond_with_template(request, "plan.html")
 
 
 async def show_dialog(request: Request) -> Response:
     """Send only the content of the dialog."""
-    return await _render_plan_template(request, "plan/dialog.html")
+    return await _respond_with_template(request, "plan/dialog.html")
 
 
 async def save_review(request: Request) -> Response:
@@ -120,37 +121,54 @@ async def retry_plan(request: Request) -> Response:
     return redirect(_make_path(access, created))
 
 
-async def _render_plan_template(request: Request, template: str) -> Response:
+class _ReviewState(NamedTuple):
+    """The digests of the edits that a person has reviewed, and the plan that replaces this one."""
+
+    reviewed: frozenset[str]
+    newer_plan: PlanId | None
+
+
+async def _respond_with_template(request: Request, template: str) -> Response:
     services = get_services(request)
     access, plan = await authorize_plan(request)
-    caller, path = access.caller, _make_path(access, plan)
-    query = Query.parse(request.query_params)
-    reviewer = normalize_token_name(caller.name)
-    reviewed, newer_plan = await _read_review_state(services, plan, reviewer)
-    cache_key = repr(
-        (template, path, query, caller.token_id, plan.overrides, newer_plan, hash(reviewed))
+    state = await _read_review_state(services, plan, normalize_token_name(access.caller.name))
+    cache_key = (
+        (template, request.scope["query_string"]),
+        (access.caller, access.workspace.slug, access.deployment_slug),
+        (plan.id, plan.overrides, state),
     )
     if cached := services.documents.get(cache_key):
         return HTMLResponse(cached.body)
+    body, is_cacheable = await _render_template(request, template, access, plan, state)
+    if is_cacheable:
+        services.documents.add(cache_key, add_etag(body), services.clock.now(), plan.expires_at)
+    return HTMLResponse(body)
+
+
+async def _render_template(
+    request: Request, template: str, access: Access, plan: Plan, state: _ReviewState
+) -> tuple[bytes, bool]:
+    """Return the HTML, and whether it can be cached."""
+    query = Query.parse(request.query_params)
     view, approvals = await load_view(request, plan), get_approvals(request)
     workspace = access.workspace.slug
     hashes = list_plan_hashes(view.report) if workspace in approvals.namespaces else set()
     has_approvals = template == "plan.html" and bool(hashes)
     pending = await approvals.find_matching(workspace, hashes) if has_approvals else []
     is_empty = view.report.status is PlanStatus.COMPLETED and not view.targets
-    empty_reason = await _explain_empty_plan(services, plan) if is_empty else ""
+    empty_reason = await _explain_empty_plan(get_services(request), plan) if is_empty else ""
 
     def render_page() -> str:
         return render(
             template,
-            user=caller,
-            has_role=require_person(caller).has_role,
+            user=access.caller,
+            has_role=require_person(access.caller).has_role,
             plan=view,
-            path=path,
+            path=_make_path(access, plan),
             query=query,
             link=query.link,
-            reviewed=reviewed & view.reviewable_digests,
-            newer_plan=newer_plan,
+            reviewed=state.reviewed & view.reviewable_digests,
+            newer_plan=state.newer_plan,
             approvals=pending,
             empty_reason=empty_reason,
             retry_of=plan.request.retry_of,
@@ -158,21 +176,15 @@ async def _render_plan_template(request: Request, template: str) -> Response:
         )
 
     body = (await asyncio.to_thread(render_page)).encode()
-    if plan.status is PlanStatus.COMPLETED and not (query.q or has_approvals or is_empty):
-        services.documents.add(cache_key, add_etag(body), services.clock.now(), plan.expires_at)
-    return HTMLResponse(body)
+    return body, plan.status is PlanStatus.COMPLETED and not (query.q or has_approvals or is_empty)
 
 
-async def _read_review_state(
-    services: Services, plan: Plan, person: str
-) -> tuple[frozenset[str], PlanId | None]:
-    """Return the edits that the person has reviewed, and the plan that replaces this one."""
-
-    async def read(tx: Tx) -> tuple[frozenset[str], PlanId | None]:
+async def _read_review_state(services: Services, plan: Plan, person: str) -> _ReviewState:
+    async def read(tx: Tx) -> _ReviewState:
         reviewed = await tx.list_reviewed_edits(plan.deployment_id, person)
-        return reviewed, await tx.find_newer_plan(plan)
+        return _ReviewState(reviewed, await tx.find_newer_plan(plan))
 
-    return await services.reads.run(services.store, ("review state", plan.id, person), read)
+    return await services.store.read_cached(("review state", plan.id, person), read)
 
 
 async def _explain_empty_plan(services: Services, plan: Plan) -> str:
