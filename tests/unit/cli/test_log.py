@@ -62,4 +62,4 @@ def test_a_value_cannot_forge_a_line_or_a_field(capsys: pytest.CaptureFixture[st
     configure_logging(Settings())
     structlog.get_logger().info("request", path="/a\nb status=200", method="GET", status=404)
     (line,) = capsys.readouterr().err.splitlines()
-    assert line.endswith(" method=GET path='/a\\nb status=200' status=404")
+    assert line.endswith(" method='GET' path='/a\\nb status=200' status=404")
