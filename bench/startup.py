@@ -63,7 +63,7 @@ def _compare(name: str, ours: Command, baselines: Sequence[Command], goal: float
     best, baseline = (
         min(_measure_seconds(run) for _ in range(ROUNDS)) for run in ([ours], baselines)
     )
-    command = " ".join(map(str, baselines[0][:2]))
+    command = f"{Path(baselines[0][0]).name} {baselines[0][1]}"
     note = f"{best:.2f} s; {command}, {len(baselines)} times: {baseline:.3f} s"
     return Line(name, best / baseline, goal, note)
 
