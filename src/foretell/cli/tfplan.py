@@ -290,7 +290,7 @@ def _color_line(line: Line) -> str:
 
 
 def _choose_exit_code(verdict: PlanVerdict, *, detailed: bool) -> int:
-    if verdict.category in (PlanCategory.ERRORED, PlanCategory.CANCELED):
+    if verdict.category is PlanCategory.ERRORED:
         return EXIT_ERROR
     return EXIT_CHANGES if detailed and verdict.has_changes is not False else 0
 

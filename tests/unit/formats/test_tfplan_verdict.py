@@ -5,7 +5,7 @@ from foretell.formats.tfplan.plan import Plan
 from foretell.formats.tfplan.redaction import redact
 from foretell.formats.tfplan.report import make_summary
 from foretell.formats.tfplan.result import make_plan_result
-from foretell.formats.tfplan.verdict import PlanCategory, RunOutcome, classify_plan, count_changes
+from foretell.formats.tfplan.verdict import PlanCategory, classify_plan, count_changes
 from tests.unit.formats.plan_samples import change, load_real_plan, output, plan
 
 SAME = ({"v": 1}, {"v": 1})
@@ -84,15 +84,8 @@ def test_terraforms_sum_counts_a_replacement_twice() -> None:
 def test_verdict_is_the_first_that_applies() -> None:
     deletion = change("a.b", "delete", {"v": 1})
     unknown = change("a.c", "zap")
-    assert (
-        classify_plan(plan(deletion, unknown, errored=True), RunOutcome(canceled=True)).category
-        is PlanCategory.ERRORED
-    )
-    assert classify_plan(plan(deletion), RunOutcome(exit_code=1)).category is PlanCategory.ERRORED
-    assert (
-        classify_plan(plan(deletion, unknown, complete=False), RunOutcome(canceled=True)).category
-        is PlanCategory.CANCELED
-    )
+    assert classify_plan(plan(deletion, unknown, errored=True)).category is PlanCategory.ERRORED
+    assert classify_plan(plan(deletion), exit_code=1).category is PlanCategory.ERRORED
     assert (
         classify_plan(plan(deletion, unknown, complete=False)).category is PlanCategory.INCOMPLETE
     )
@@ -119,7 +112,6 @@ def test_an_incomplete_plan_has_reasons() -> None:
     assert classify_plan(plan(deferred_changes=deferred, complete=False)).incomplete_because == (
         "deferred",
     )
-    assert classify_plan(plan(), RunOutcome(truncated=True)).incomplete_because == ("truncated",)
     assert classify_plan(plan(complete=False, errored=True)).incomplete_because == ()
 
 
@@ -195,7 +187,7 @@ def test_no_changes_needs_proof() -> None:
     assert classify_plan(plan(data_read, applyable=True)).category is PlanCategory.NO_CHANGES
     for unproven in (
         classify_plan(plan(no_op, applyable=True)),
-        classify_plan(plan(no_op), RunOutcome(exit_code=2)),
+        classify_plan(plan(no_op), exit_code=2),
         classify_plan(parse('{"format_version": "1.2"}')),
     ):
         assert unproven.category is PlanCategory.NEEDS_ATTENTION

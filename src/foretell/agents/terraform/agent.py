@@ -25,7 +25,6 @@ from foretell.formats.tfplan.hash import choose_plan_key
 from foretell.formats.tfplan.parse import parse
 from foretell.formats.tfplan.redaction import MaskingRules
 from foretell.formats.tfplan.result import PlanResult, make_plan_result
-from foretell.formats.tfplan.verdict import RunOutcome
 from foretell.inventory.ignore import get_name_patterns
 from foretell.inventory.validation import FieldError
 from foretell.kit.agent_errors import mask_errors
@@ -232,9 +231,10 @@ class TerraformAgent(Agent):
 
 def _read_plan(output: PlanOutput, key: Key, rules: MaskingRules) -> PlanResult:
     """Return the result. Raises AgentRejected if the plan can't be read or has failed."""
-    run = RunOutcome(exit_code=output.exit_code)
     try:
-        result = make_plan_result(parse(output.document), key=key, rules=rules, run=run)
+        result = make_plan_result(
+            parse(output.document), key=key, rules=rules, exit_code=output.exit_code
+        )
     except InvalidRequest as error:
         raise AgentRejected(f"the plan can't be read: {error}") from error
     if result.errored:

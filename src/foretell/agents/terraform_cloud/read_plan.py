@@ -33,7 +33,6 @@ from foretell.formats.secrets.names import SecretNames
 from foretell.formats.tfplan.parse import parse
 from foretell.formats.tfplan.redaction import MaskingRules, collect_secrets
 from foretell.formats.tfplan.result import PLAN_KIND, PlanResult, make_plan_result
-from foretell.formats.tfplan.verdict import UNKNOWN_RUN, RunOutcome
 from foretell.inventory.ignore import get_name_patterns
 from foretell.kit.http import Response
 from foretell.kit.output import tail
@@ -403,16 +402,20 @@ async def _read_result(invocation: Invocation, output: PlanOutput, plan: RunPlan
         plan = await invocation.client.get_plan(plan.id)
     if not output.document:
         return make_log_result(await _read_log(invocation, plan), plan, invocation.secrets)
-    run = UNKNOWN_RUN
+    exit_code = None
     if not output.is_full and plan.has_changes is not None:
-        run = RunOutcome(exit_code=EXIT_CODE_CHANGES if plan.has_changes else 0)
+        exit_code = EXIT_CODE_CHANGES if plan.has_changes else 0
     secrets = invocation.secrets
     rules = MaskingRules(get_name_patterns(invocation.context.compare), secrets.values)
-    return await invocation.isolation.run(_make_result, output.document, secrets.key, rules, run)
+    return await invocation.isolation.run(
+        _make_result, output.document, secrets.key, rules, exit_code
+    )
 
 
-def _make_result(document: bytes, key: Key, rules: MaskingRules, run: RunOutcome) -> PlanResult:
-    return make_plan_result(parse(document), key=key, rules=rules, run=run)
+def _make_result(
+    document: bytes, key: Key, rules: MaskingRules, exit_code: int | None
+) -> PlanResult:
+    return make_plan_result(parse(document), key=key, rules=rules, exit_code=exit_code)
 
 
 async def _read_log(invocation: Invocation, plan: RunPlan | None) -> PlanLog:

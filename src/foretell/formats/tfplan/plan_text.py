@@ -103,7 +103,6 @@ _ACTION_PHRASES: Final = {
 }
 _BANNERS: Final = {
     PlanCategory.ERRORED: "The plan FAILED, so this is incomplete.",
-    PlanCategory.CANCELED: "The plan was CANCELED, so this is incomplete.",
     PlanCategory.INCOMPLETE: "PARTIAL plan",
     PlanCategory.NEEDS_ATTENTION: (
         "This plan NEEDS ATTENTION: Foretell does not understand all of it."

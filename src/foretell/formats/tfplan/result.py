@@ -25,10 +25,8 @@ from foretell.formats.tfplan.plan_text import (
 from foretell.formats.tfplan.redaction import DEFAULT_RULES, MaskingRules, redact_and_list_secrets
 from foretell.formats.tfplan.values import escape_text
 from foretell.formats.tfplan.verdict import (
-    UNKNOWN_RUN,
     PlanCategory,
     PlanVerdict,
-    RunOutcome,
     classify_plan,
 )
 
@@ -59,15 +57,15 @@ def make_plan_result(
     *,
     key: Key | None = None,
     rules: MaskingRules = DEFAULT_RULES,
-    run: RunOutcome = UNKNOWN_RUN,
+    exit_code: int | None = None,
 ) -> PlanResult:
     """Redact a plan and return its result.
 
     `content_hash` is the `p2:` hash, or "" without a key and for redacted plans. `diff` is the text
     of the plan, `current` and `proposed` are the changed objects, and `policy` is the JSON for
-    rules. Raises InvalidRequest for a key under 32 bytes.
+    rules. For `exit_code`, see `classify_plan`. Raises InvalidRequest for a key under 32 bytes.
     """
-    verdict = classify_plan(plan, run)
+    verdict = classify_plan(plan, exit_code)
     hashable = key is not None and not plan.is_hcp_redacted and not plan.redacted
     redacted, secrets = redact_and_list_secrets(plan, rules)
     resources = tuple(_make_resource_changes(redacted))

@@ -151,28 +151,12 @@ class PlanCategory(StrEnum):
     """The verdict. The first one that applies wins."""
 
     ERRORED = "errored"
-    CANCELED = "cancelled"
     INCOMPLETE = "incomplete"
     NEEDS_ATTENTION = "needs-attention"
     DESTRUCTIVE = "destructive"
     CHANGES = "changes"
     DRIFT_ONLY = "drift-only"
     NO_CHANGES = "no-changes"
-
-
-@dataclass(frozen=True, slots=True)
-class RunOutcome:
-    """What is known about the run that made the plan, apart from its JSON.
-
-    `exit_code` is that of `plan -detailed-exitcode`: 0 no changes, 1 failed, 2 changes.
-    """
-
-    exit_code: int | None = None
-    canceled: bool = False
-    truncated: bool = False
-
-
-UNKNOWN_RUN = RunOutcome()
 
 
 @dataclass(frozen=True, slots=True)
@@ -196,12 +180,15 @@ class PlanVerdict:
         return None
 
 
-def classify_plan(plan: Plan, run: RunOutcome = UNKNOWN_RUN) -> PlanVerdict:
-    """Return the plan's category and counts. `run` is how the `terraform plan` process ended."""
+def classify_plan(plan: Plan, exit_code: int | None = None) -> PlanVerdict:
+    """Return the plan's category and counts.
+
+    `exit_code` is that of `plan -detailed-exitcode`, if known: 0 no changes, 1 failed, 2 changes.
+    """
     counts = count_changes(plan)
-    reasons = _list_incomplete_reasons(plan, run)
+    reasons = _list_incomplete_reasons(plan)
     drift = sum(change.has_effect for change in plan.drift)
-    category = _choose_category(plan, run, counts, reasons, drift)
+    category = _choose_category(plan, exit_code, counts, reasons, drift)
     return PlanVerdict(
         category=category,
         counts=counts,
@@ -214,15 +201,13 @@ def classify_plan(plan: Plan, run: RunOutcome = UNKNOWN_RUN) -> PlanVerdict:
 
 def _choose_category(
     plan: Plan,
-    run: RunOutcome,
+    exit_code: int | None,
     counts: Counts,
     incomplete_reasons: tuple[str, ...],
     drift_count: int,
 ) -> PlanCategory:
-    if run.exit_code == 1 or plan.errored is True:
+    if exit_code == 1 or plan.errored is True:
         return PlanCategory.ERRORED
-    if run.canceled:
-        return PlanCategory.CANCELED
     if incomplete_reasons:
         return PlanCategory.INCOMPLETE
     if counts.unknown:
@@ -231,19 +216,19 @@ def _choose_category(
         return PlanCategory.DESTRUCTIVE
     if counts.changes:
         return PlanCategory.CHANGES
-    if not _proves_no_changes(plan, run, drift_count):
+    if not _proves_no_changes(plan, exit_code, drift_count):
         return PlanCategory.NEEDS_ATTENTION
     return PlanCategory.DRIFT_ONLY if drift_count else PlanCategory.NO_CHANGES
 
 
-def _proves_no_changes(plan: Plan, run: RunOutcome, drift_count: int) -> bool:
+def _proves_no_changes(plan: Plan, exit_code: int | None, drift_count: int) -> bool:
     """Return whether a plan without counted changes can be trusted to change nothing.
 
     With `-detailed-exitcode`, Terraform exits with 0 for an empty plan, and 2 if it needs an apply.
     """
-    if plan.applyable is True or run.exit_code == 2:
+    if plan.applyable is True or exit_code == 2:
         return _has_state_only_changes(plan, drift_count)
-    is_reported_empty = plan.applyable is False or run.exit_code == 0
+    is_reported_empty = plan.applyable is False or exit_code == 0
     return is_reported_empty or (_has_resource_sections(plan) and not plan.is_hcp_redacted)
 
 
@@ -260,10 +245,10 @@ def _has_resource_sections(plan: Plan) -> bool:
     return "resource_changes" in plan.document or "planned_values" in plan.document
 
 
-def _list_incomplete_reasons(plan: Plan, run: RunOutcome) -> tuple[str, ...]:
+def _list_incomplete_reasons(plan: Plan) -> tuple[str, ...]:
     deferred = bool(plan.deferred or plan.deferred_action_invocations)
     targeted = not deferred and not plan.errored and is_partial(plan)
-    reasons = {"targeted": targeted, "deferred": deferred, "truncated": run.truncated}
+    reasons = {"targeted": targeted, "deferred": deferred}
     return tuple(reason for reason, applies in reasons.items() if applies)
 
 
