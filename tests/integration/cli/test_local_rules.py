@@ -1,8 +1,6 @@
 """`foretell plan --local` evaluates the rules of the revision that it compares with."""
 
 import subprocess
-import tempfile
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -37,23 +35,14 @@ def commit(folder: Path, text: str) -> None:
         subprocess.run(["git", *arguments], cwd=folder, check=True)
 
 
-@pytest.fixture
-def data_folder() -> Iterator[str]:
-    """Return a data folder outside of pytest's, which the database's user can't enter."""
-    with tempfile.TemporaryDirectory(prefix="foretell-test-") as folder:
-        Path(folder).chmod(0o755)
-        yield folder
-
-
 def test_a_local_plan_uses_the_rules_of_both_revisions(
     tmp_path: Path,
     cache_with_opa: Path,
-    data_folder: str,
     monkeypatch: pytest.MonkeyPatch,
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     structlog.reset_defaults()
-    monkeypatch.setenv("FORETELL_DATA_DIR", data_folder)
+    monkeypatch.setenv("FORETELL_DATA_DIR", str(tmp_path / "data"))
     monkeypatch.setenv("FORETELL_CACHE_DIR", str(cache_with_opa))
     repository = tmp_path / "shop"
     repository.mkdir()
@@ -77,12 +66,11 @@ def test_a_local_plan_uses_the_rules_of_both_revisions(
 
 def test_the_number_of_context_lines_can_be_set(
     tmp_path: Path,
-    data_folder: str,
     monkeypatch: pytest.MonkeyPatch,
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     structlog.reset_defaults()
-    monkeypatch.setenv("FORETELL_DATA_DIR", data_folder)
+    monkeypatch.setenv("FORETELL_DATA_DIR", str(tmp_path / "data"))
     monkeypatch.setenv("FORETELL_CACHE_DIR", str(tmp_path / "cache"))
     repository = tmp_path / "shop"
     repository.mkdir()
@@ -116,12 +104,11 @@ policies:
 def test_a_local_plan_saves_the_input_of_rules_and_warns_about_missing_fields(
     tmp_path: Path,
     cache_with_opa: Path,
-    data_folder: str,
     monkeypatch: pytest.MonkeyPatch,
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     structlog.reset_defaults()
-    monkeypatch.setenv("FORETELL_DATA_DIR", data_folder)
+    monkeypatch.setenv("FORETELL_DATA_DIR", str(tmp_path / "data"))
     monkeypatch.setenv("FORETELL_CACHE_DIR", str(cache_with_opa))
     repository, rules = tmp_path / "shop", tmp_path / "rules"
     repository.mkdir()
