@@ -2,6 +2,7 @@
 
 import subprocess
 import sys
+from pathlib import Path
 
 import pytest
 from typer.main import get_command
@@ -29,6 +30,25 @@ def test_a_command_without_a_server_does_not_import_one() -> None:
     modules = list_imported_modules("agents")
     assert "foretell.wiring.local" in modules
     assert modules.isdisjoint({"fastapi", "uvicorn", "psycopg", "pgqueuer"})
+
+
+def test_a_local_plan_imports_no_database(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("FORETELL_DATA_DIR", str(tmp_path / "data"))
+    monkeypatch.setenv("FORETELL_CACHE_DIR", str(tmp_path / "cache"))
+    (tmp_path / "shop").mkdir()
+    monkeypatch.chdir(tmp_path / "shop")
+    Path("inventory.yaml").write_text(
+        "jobAgents: [{name: agent, type: test-runner}]\n"
+        "environments: [{name: production}]\n"
+        "resources: [{identifier: eu-1}]\n"
+        "deployments: [{name: Web}]\n"
+    )
+    author = ("-c", "user.name=Tester", "-c", "user.email=tester@example.com")
+    for arguments in (["init", "-q"], ["add", "."], [*author, "commit", "-qm", "inventory"]):
+        subprocess.run(["git", *arguments], check=True)
+    modules = list_imported_modules("plan", "--local")
+    assert "foretell.agents.test_runner" in modules
+    assert modules.isdisjoint({"foretell.store", "psycopg", "pgqueuer", "fastapi"})
 
 
 def test_a_misspelled_command_gets_a_suggestion(capsys: pytest.CaptureFixture[str]) -> None:
