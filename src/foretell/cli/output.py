@@ -110,7 +110,9 @@ def _print_reports(console: Console, reports: Sequence[PlanReport]) -> None:
             if finding.severity == "note":
                 deployments[finding].append(report.deployment_name)
     shared = {note: tuple(names) for note, names in deployments.items() if len(names) > 1}
-    for report, report_sections in zip(reports, sections, strict=True):
+    for index, (report, report_sections) in enumerate(zip(reports, sections, strict=True)):
+        if index:
+            console.print()
         _print_report(console, report, report_sections, shared)
     _print_section(console, Section("Notes for several deployments", "*", shared))
 

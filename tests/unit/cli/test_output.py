@@ -99,3 +99,10 @@ def test_a_configmap_with_a_new_hash_is_not_listed_as_deleted(
     old, new = (config_map(name, a=name) | {"kind": kind} for name in ("web-hkmtbcdfgh", new_name))
     write_reports([make_report("web", "", *diff([old], [new]).changes)], Output.TABLE)
     assert ("Deleted or replaced" in capsys.readouterr().out) == is_listed
+
+
+def test_a_blank_line_separates_reports(capsys: pytest.CaptureFixture[str]) -> None:
+    write_reports([make_report("Web", ""), make_report("Shop", "")], Output.TABLE)
+    out = capsys.readouterr().out
+    assert out.startswith("Web  ")
+    assert "\n\nShop  " in out
