@@ -1,6 +1,7 @@
 """Errors of commands."""
 
 from importlib.metadata import version
+from pathlib import Path
 
 import pytest
 
@@ -56,3 +57,12 @@ def test_a_bug_is_reported_in_one_line_without_its_message(
     assert message.startswith("foretell: internal error: RuntimeError in cli/service.py:")
     assert message.count("\n") == 1
     assert "hunter2" not in message
+
+
+def test_init_outside_a_repository_says_what_to_do(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    assert app.run(["init", "--file", str(tmp_path / "inventory.yaml")]) == 1
+    error = capsys.readouterr().err
+    assert f"{tmp_path} is not in a git repository" in error
+    assert "`git init`" in error

@@ -50,7 +50,7 @@ def init(
     """
     if os.path.lexists(file) and not force:
         raise InvalidRequest(f"{file} already exists: replace it with --force, or use --file")
-    root = find_work_tree(file.resolve())
+    root = _find_repository(file.resolve().parent)
     deployments = asyncio.run(_find_deployments(root))
     file.parent.mkdir(parents=True, exist_ok=True)
     file.write_text(format_inventory(deployments), "utf-8")
@@ -68,6 +68,15 @@ def init(
     typer.echo(f"\nCheck {file} and commit it. Then change a file, and run:\n")
     typer.echo(f"    {get_command_name()} plan --local{option}")
     raise CommandExit(exit_code)
+
+
+def _find_repository(folder: Path) -> Path:
+    try:
+        return find_work_tree(folder)
+    except InvalidRequest:
+        raise InvalidRequest(
+            f"{folder} is not in a git repository: change to your repository, or run `git init`"
+        ) from None
 
 
 async def _find_deployments(root: Path) -> Deployments:
