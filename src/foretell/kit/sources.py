@@ -108,7 +108,7 @@ class Sources:
             return SourceTree(root, path, revision)
         if source is not None:
             root = await self.check_out_source(source)
-            return SourceTree(root, path, source.revision[:12] or "the work tree")
+            return SourceTree(root, path, source.revision[:12])
         if revision is not None:
             raise AgentRejected(
                 f"revision {revision!r} needs a repository: set repoURL, or remove revision"
