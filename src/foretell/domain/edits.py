@@ -31,10 +31,11 @@ from foretell.domain.summary import (
     iter_keyed_changes,
 )
 from foretell.domain.verdict import VerdictStatus
-from foretell.domain.wording import pluralize
+from foretell.domain.wording import join_names, pluralize
 
 MANY_TARGETS = 20
 """With more targets, reports have a row for each edit instead of each target."""
+_MAX_NAME_LIST_LENGTH = 40
 
 _PLACEHOLDERS = ("(sensitive", "***", "(known after apply)")
 _HELM_VALUES_KIND = "values"
@@ -202,16 +203,24 @@ class _Difference(NamedTuple):
 def _describe_differences(differences: Sequence[_Difference]) -> str:
     """Describe the first change and count the rest: `web: replicas 2 → 3; 2 more objects`."""
     (change, is_missing), *others = differences
-    same_summary_count = sum(
-        other.change.summary == change.summary and other.is_missing == is_missing
+    names_with_same_change = [
+        other.change.name
         for other in others
-    )
+        if other.change.summary == change.summary and other.is_missing == is_missing
+    ]
     remaining = len(others)
-    if same_summary_count and change.summary and not change.hook_phases:
-        change = replace(change, name=f"{change.name} and {same_summary_count} more")
-        remaining -= same_summary_count
+    if change.summary and not change.hook_phases:
+        change = replace(change, name=_join_object_names([change.name, *names_with_same_change]))
+        remaining -= len(names_with_same_change)
     text = f"without {describe_change(change)}" if is_missing else describe_change(change)
     return f"{text}; {pluralize(remaining, 'more object')}" if remaining else text
+
+
+def _join_object_names(names: Sequence[str]) -> str:
+    """List all names if they're short and distinct. Otherwise, return `web and 8 more`."""
+    text = ", ".join(names)
+    is_readable = len(text) <= _MAX_NAME_LIST_LENGTH and len(set(names)) == len(names)
+    return text if is_readable else join_names(names, limit=1)
 
 
 class _TargetGroup(NamedTuple):

@@ -209,11 +209,13 @@ def test_the_description_distinguishes_one_other_edit_from_several() -> None:
     assert describe_edits(group_targets(*targets)).endswith("3 get other edits")
 
 
-def test_a_title_counts_the_objects_with_the_same_change() -> None:
-    (edit,) = group_targets(
-        make_cluster("eu", *(make_update(name, IMAGE) for name in "abc"), make_update("d", MEMORY))
-    )
-    assert edit.title == "a and 2 more: image web:1 → web:2; 1 more object"
+@pytest.mark.parametrize(
+    ("names", "subject"), [("abc", "a, b, c"), ("abcdefghijklmnop", "a and 15 more")]
+)
+def test_a_title_lists_or_counts_the_objects_with_the_same_change(names: str, subject: str) -> None:
+    updates = (make_update(name, IMAGE) for name in names)
+    (edit,) = group_targets(make_cluster("eu", *updates, make_update("z", MEMORY)))
+    assert edit.title == f"{subject}: image web:1 → web:2; 1 more object"
 
 
 def test_a_variant_names_both_its_own_field_and_the_missing_one() -> None:
