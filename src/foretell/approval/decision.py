@@ -74,6 +74,7 @@ class Decision:
     plan: str = ""
     expect_plan: str = ""
     allow_deletes_hash: str = ""
+    """The hash of the inputs for which deletions were approved."""
     removes_finalizer: bool = False
     inputs_compared: bool = True
     """Whether the inputs were compared with the state. If not, no plan is superseded or pruned."""
@@ -147,7 +148,7 @@ def _decide_manual_apply(snapshot: Snapshot, reason: str) -> Decision:
     if snapshot.history.empty_plan == snapshot.next_inputs_hash:
         return Decision(reason, Operation.APPLY, expect_plan=EMPTY_HASH)
     if plan and plan.reason is Reason.MANUAL and plan.inputs_hash == snapshot.next_inputs_hash:
-        return _apply_if_approved(plan, reason, "PlanAwaitingApproval")
+        return _decide_apply_or_wait(plan, reason, "PlanAwaitingApproval")
     return Decision(reason, Operation.PLAN)
 
 
@@ -159,7 +160,7 @@ def _decide_automatic_apply(snapshot: Snapshot, reason: str) -> Decision:
     else:
         plan_reason, inputs_hash = Reason.DESTRUCTIVE, snapshot.next_inputs_hash
     if plan and plan.reason is plan_reason and plan.inputs_hash == inputs_hash:
-        return _apply_if_approved(plan, reason, "DestructivePlanBlocked")
+        return _decide_apply_or_wait(plan, reason, "DestructivePlanBlocked")
     run = snapshot.history.stopped_apply
     if run and is_blocked_without_plan(snapshot):
         remaining = run.finished_at + MAX_DELAY - snapshot.now
@@ -178,11 +179,12 @@ def is_blocked_without_plan(snapshot: Snapshot) -> bool:
     return run.job.inputs_hash == snapshot.next_inputs_hash
 
 
-def _apply_if_approved(plan: Plan, reason: str, wait_reason: str) -> Decision:
+def _decide_apply_or_wait(plan: Plan, reason: str, wait_reason: str) -> Decision:
     if not plan.approved_by:
         return Decision(wait_reason, requeue_after=MAX_DELAY, plan=plan.name)
     apply = Decision(reason, Operation.APPLY, plan=plan.name)
     if plan.reason is Reason.EXPORTS_CHANGE:
+        # A pool's plan hash changes with its bootstrap data, so the approval covers its inputs.
         return replace(apply, allow_deletes_hash=plan.inputs_hash)
     return replace(apply, expect_plan=plan.plan_hash)
 

@@ -100,7 +100,10 @@ KeyEnv = Annotated[
 
 
 def read_key(file: Path | None, variable: str) -> bytes:
-    """Return the plan key of `--key-file` or `--key-env`. Raises InvalidRequest without one."""
+    """Return the plan key of `--key-file` or `--key-env`.
+
+    Raises InvalidRequest unless exactly one of them is set.
+    """
     if bool(file) == bool(variable):
         raise InvalidRequest("pass the plan key with either --key-file or --key-env")
     if file is not None:

@@ -47,7 +47,7 @@ class IgnoreRules:
     def __init__(self, *, limits: Limits = LIMITS) -> None:
         self._limits = limits
         self._sandbox = Sandbox(_ENTRY_POINT, limits)
-        self._unmatched_objects: dict[str, list[str]] = {}
+        self._failed_objects: dict[str, list[str]] = {}
 
     async def __aenter__(self) -> Self:
         return self
@@ -61,7 +61,7 @@ class IgnoreRules:
         return [
             f"{location}: this jq expression selects nothing in {len(titles)} of its objects, "
             f"such as {titles[0]}"
-            for location, titles in self._unmatched_objects.items()
+            for location, titles in self._failed_objects.items()
         ]
 
     async def read(self, name: str, text: str) -> tuple[IgnoreRule, ...]:
@@ -151,15 +151,15 @@ class IgnoreRules:
                 {"expression": expression, "value": value}
             )
         except FunctionFailed:
-            titles = self._unmatched_objects.setdefault(location, [])
+            titles = self._failed_objects.setdefault(location, [])
             if _make_object_title(value) not in titles:
                 titles.append(_make_object_title(value))
             return []
         except ProcessError as error:
             timeout = self._limits.timeout.total_seconds()
             raise InvalidRequest(
-                f"{location}: this jq expression took more than {timeout:g} s or "
-                f"{self._limits.memory_bytes:,} bytes of memory on {_make_object_title(value)}. "
+                f"{location}: this jq expression didn't finish on {_make_object_title(value)}. "
+                f"It may take {timeout:g} s and {self._limits.memory_bytes:,} bytes of memory. "
                 "Check it for an endless loop"
             ) from error
         return paths

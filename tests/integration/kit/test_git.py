@@ -110,7 +110,9 @@ async def test_a_commit_of_a_fork_is_on_no_branch(
     repository.git("reset", "--quiet", "--hard", old)
     tip = repository.commit({"a": "3"})
     assert await checkouts.resolve(address, fork) == fork
-    on_branch = [await checkouts.is_on_a_branch(address, sha) for sha in (tip, old, tagged, fork)]
+    on_branch = [
+        await checkouts.is_on_branch_or_tag(address, sha) for sha in (tip, old, tagged, fork)
+    ]
     assert on_branch == [True, True, True, False]
 
 

@@ -29,7 +29,7 @@ def test_a_temporary_name_is_valid_and_has_at_most_53_characters(name: str) -> N
     assert not stem.endswith(("-", "."))
 
 
-def test_a_temporary_name_depends_on_invocation_original_and_purpose() -> None:
+def test_a_temporary_name_depends_on_invocation_original_and_render() -> None:
     long = "a" * 60
     names = {
         make_temporary_name(original, InvocationId(invocation), side)

@@ -157,7 +157,7 @@ class RecordingCheckouts(Checkouts):
         self.addresses.append(repository)
         return "a" * 40
 
-    async def is_on_a_branch(self, repository: UrlOrPath, sha: str) -> bool:
+    async def is_on_branch_or_tag(self, repository: UrlOrPath, sha: str) -> bool:
         return True
 
 

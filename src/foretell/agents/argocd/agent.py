@@ -11,7 +11,7 @@ from foretell.agents.argocd.connection import translate_errors
 from foretell.agents.argocd.plan import Planner
 from foretell.agents.argocd.render import Renderer
 from foretell.agents.argocd.temporary_application import (
-    PURPOSES,
+    RENDER_NAMES,
     delete_temporary,
     make_temporary_name,
     sweep_server,
@@ -77,8 +77,8 @@ class ArgoCdAgent(Agent):
         with translate_errors(side.secrets):
             server, application = self._servers.get_or_create(side.config), side.application
             project = side.config.get_temporary_project(application.project)
-            for purpose in PURPOSES:
-                name = make_temporary_name(application.name, context.invocation_id, purpose)
+            for render_name in RENDER_NAMES:
+                name = make_temporary_name(application.name, context.invocation_id, render_name)
                 await delete_temporary(server.client, name, project, application.namespace)
 
     async def sweep(

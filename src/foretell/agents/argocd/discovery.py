@@ -240,9 +240,10 @@ class _ApplicationFinder:
 
     @contextmanager
     def _record_errors(self, kind: str, key: NamespacedName, document: object) -> Iterator[None]:
-        """Clear the results of an app of apps or ApplicationSet, and record the block's error.
+        """Clear the results of an app of apps or ApplicationSet before it's rendered again.
 
-        Secrets in `document` are masked in the error.
+        An error in the `with` block is recorded instead of raised. Secrets in `document` are masked
+        in its message.
         """
         self._errors.pop((kind, key), None)
         for definitions in self._definitions.values():

@@ -249,13 +249,13 @@ def _make_query(
     types: Sequence[str],
     *,
     live_ref: LiveApplicationRef | None,
-    purpose: str,
+    render_name: str,
 ) -> ManifestQuery:
     """Return the query that renders `application` with `sources` in place of its own.
 
     `types` has each source's type, such as Helm, or "" if unknown. Without `live_ref`, the query
-    uses a temporary Application, whose name is derived from `purpose`. Queries of different plans
-    never share a render, because a branch may move between them.
+    uses a temporary Application, whose name is derived from `render_name`. Queries of different
+    plans never share a render, because a branch may move between them.
     """
     sources = use_original_name(target.live_app, application, sources, types)
     temporary_project = target.side.config.get_temporary_project(application.project)
@@ -264,7 +264,7 @@ def _make_query(
     inputs = (target.server.url, target.context.plan_id, project, destination, sources)
     return ManifestQuery(
         digest("argocd-render", *inputs),
-        live_ref or _make_temporary_application(target, application, sources, purpose),
+        live_ref or _make_temporary_application(target, application, sources, render_name),
         # For several sources, the server reports no commit or only one.
         commit=str(sources[0].get("targetRevision") or "") if len(sources) == 1 else "",
         # A repository may have overrides for one name in `.argocd-source-<name>.yaml`.
@@ -296,11 +296,11 @@ def use_original_name(
 
 
 def _make_temporary_application(
-    target: Target, application: DesiredApplication, sources: Sequence[JsonMap], purpose: str
+    target: Target, application: DesiredApplication, sources: Sequence[JsonMap], render_name: str
 ) -> TemporaryApplication:
     invocation_id = target.context.invocation_id
     return make_temporary_application(
-        make_temporary_name(target.desired.name, invocation_id, purpose),
+        make_temporary_name(target.desired.name, invocation_id, render_name),
         application,
         sources=sources,
         project=target.side.config.get_temporary_project(application.project),
@@ -325,7 +325,7 @@ def make_current_query(target: Target) -> ManifestQuery | None:
         sources,
         [find_known_type(source, index, live_app) for index, source in enumerate(sources)],
         live_ref=_make_live_ref(target, revision),
-        purpose=CURRENT,
+        render_name=CURRENT,
     )
 
 
@@ -401,7 +401,7 @@ def _make_desired_query(
     """Return the query for the proposed side. Without `live_ref`, it uses a temporary copy."""
     application = target.desired
     return _make_query(
-        target, application, application.sources, types, live_ref=live_ref, purpose=PROPOSED
+        target, application, application.sources, types, live_ref=live_ref, render_name=PROPOSED
     )
 
 

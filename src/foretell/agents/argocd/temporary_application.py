@@ -30,8 +30,8 @@ INVOCATION_ANNOTATION = "ctrlplane.dev/plan-invocation"
 SKIP_RECONCILE = "argocd.argoproj.io/skip-reconcile"
 """Since Argo CD 2.7: the controller doesn't compare the Application with live objects, so it warns
 nobody about resources that two Applications share. The server still renders it."""
-CURRENT, PROPOSED, REPEATED = PURPOSES = "current", "proposed", "again"
-"""The purposes for which a target may need a temporary Application."""
+CURRENT, PROPOSED, REPEATED = RENDER_NAMES = "current", "proposed", "again"
+"""The renders of a target. Each may need its own temporary Application."""
 _RENDERED_FIELDS = ("destination", "ignoreDifferences", "project", "source", "sources")
 
 MAX_NAME_LENGTH = 53
@@ -70,9 +70,9 @@ class TemporaryApplication:
         return replace(self, name=name, document={**self.document, "metadata": metadata})
 
 
-def make_temporary_name(original_name: str, invocation_id: InvocationId, purpose: str) -> str:
+def make_temporary_name(original_name: str, invocation_id: InvocationId, render_name: str) -> str:
     """Return `<original>-plan-<8 hex digits>`, within MAX_NAME_LENGTH. Stable across retries."""
-    parts = f"{invocation_id}\0{original_name}\0{purpose}".encode()
+    parts = f"{invocation_id}\0{original_name}\0{render_name}".encode()
     suffix = f"-plan-{hashlib.sha256(parts).hexdigest()[:_HASH_DIGITS]}"
     return original_name[: MAX_NAME_LENGTH - len(suffix)].rstrip("-.") + suffix
 

@@ -1,4 +1,4 @@
-"""Find the targets from which Flux or Argo CD deploy the others."""
+"""Find the GitOps roots: folders whose Flux or Argo CD objects deploy other folders."""
 
 import os
 import re

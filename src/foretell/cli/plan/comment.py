@@ -47,7 +47,10 @@ async def select_pull_request(options: LocalPlanOptions, base: str, head: str) -
 
 
 async def comment_on_pull_request(reports: Sequence[PlanReport], *, passed: bool) -> None:
-    """Write the comments and checks. Raises ForetellError if that fails, except for a fork."""
+    """Write the comments and checks. Raises ForetellError if that fails.
+
+    For a pull request from a fork, whose token is read-only, it prints a warning instead.
+    """
     async with open_pull_request(read_settings(), os.environ) as client:
         try:
             if await publish_reports(client, reports, passed=passed):

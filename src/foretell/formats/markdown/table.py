@@ -137,9 +137,9 @@ def _rank_urgency(rollup: TargetRollup) -> tuple[bool, int]:
 
 
 def format_finding_lists(sections: Sequence[Section], budget: int) -> Iterator[str]:
-    """Yield each section with as many of its lines as fit in `budget`, and a count of the others.
+    """Yield each section with as many of its lines as fit, and a count of the others.
 
-    All sections get their share of the budget, so that no long one displaces the others.
+    The sections share `budget` characters, so that no long one displaces the others.
     """
     lists = {
         f"**{section.title}**\n": [_format_finding_line(*item) for item in section.findings.items()]

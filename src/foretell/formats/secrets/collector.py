@@ -1,4 +1,4 @@
-"""Collect the values whose copies are masked everywhere."""
+"""Collect secret values, so that they can be masked wherever else they appear."""
 
 import re
 from collections.abc import Iterable, Iterator

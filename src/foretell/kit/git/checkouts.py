@@ -116,7 +116,7 @@ class Checkouts:
             await self._extract_once(repository, sha, folder)
         return folder
 
-    async def is_on_a_branch(self, repository: UrlOrPath, sha: str) -> bool:
+    async def is_on_branch_or_tag(self, repository: UrlOrPath, sha: str) -> bool:
         """Return whether a branch or tag contains the commit. False for commits from forks."""
         if isinstance(repository, Path):
             return await self._is_on_branch_or_tag(("-C", str(repository)), sha)

@@ -121,7 +121,9 @@ class Repositories:
 
     async def _check_commit(self, repository: UrlOrPath, sha: str) -> None:
         """Reject commits of forks, which a forge also serves under the parent repository."""
-        if self.allowed.entries is None or await self.checkouts.is_on_a_branch(repository, sha):
+        if self.allowed.entries is None or await self.checkouts.is_on_branch_or_tag(
+            repository, sha
+        ):
             return
         raise AgentRejected(
             f"commit {sha[:12]} is not on a branch or tag of {repository}, so it may come "
