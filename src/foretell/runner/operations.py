@@ -165,7 +165,7 @@ class Runner:
         if plan.action_invocations:
             message = (
                 "the plan invokes provider actions, which a plan hash doesn't cover. Nothing was "
-                "applied. Remove the action_trigger blocks, or apply without an approved hash"
+                "applied. Remove the action_trigger blocks, or run terraform apply yourself"
             )
             raise RunFailed(ErrorKind.STEP, message, "plan")
         if self._request.guard_provisioners:
