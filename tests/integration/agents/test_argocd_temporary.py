@@ -1,6 +1,7 @@
 """The temporary Application: its content, and that it is always deleted."""
 
 import asyncio
+import re
 from collections.abc import AsyncIterator
 from dataclasses import replace
 from datetime import timedelta
@@ -383,7 +384,7 @@ async def test_a_leftover_with_a_finalizer_is_reported_and_retried(
     leftovers = await harness.agent.sweep(config, timedelta(minutes=10), frozenset())
     assert (leftovers.removed, leftovers.stuck) == (0, (application,))
     assert read_leftover_metric() == 1
-    assert f"application={application}" in "".join(capsys.readouterr())
+    assert re.search(f"argocd.leftover .*{application}", "".join(capsys.readouterr()))
     harness.argocd.applications[application]["metadata"]["finalizers"] = []
     leftovers = await harness.agent.sweep(config, timedelta(minutes=10), frozenset())
     assert (leftovers.removed, leftovers.stuck) == (1, ())

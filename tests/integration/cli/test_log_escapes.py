@@ -16,4 +16,4 @@ structlog.get_logger().info("request", path="/\x1b[2J\u202e")
 def test_control_characters_are_escaped() -> None:
     """Runs in a child process, because the configuration of the log is global."""
     result = subprocess.run([sys.executable, "-c", PROGRAM], capture_output=True, check=True)
-    assert rb"path=/\u001b[2J\u202e" in result.stderr
+    assert rb"path='/\\u001b[2J\\u202e'" in result.stderr
