@@ -2,11 +2,13 @@
 
 import logging
 import sys
+import textwrap
+import traceback
 from functools import lru_cache
 
 import structlog
 from structlog.dev import Column, ConsoleRenderer, plain_traceback
-from structlog.typing import EventDict, Processor
+from structlog.typing import EventDict, ExcInfo, Processor
 
 from foretell.formats.invisible import escape_invisible
 from foretell.formats.secrets.masking import Secrets
@@ -38,7 +40,7 @@ def configure_logging(settings: Settings) -> None:
     structlog.configure(
         processors=[
             structlog.contextvars.merge_contextvars,
-            structlog.processors.format_exc_info,
+            structlog.processors.ExceptionRenderer(_format_traceback),
             sanitize_event,
             structlog.processors.add_log_level,
             structlog.processors.TimeStamper(fmt="iso", utc=True),
@@ -48,6 +50,11 @@ def configure_logging(settings: Settings) -> None:
         # Looked up for each line, because a calling program may replace `sys.stderr`.
         logger_factory=lambda *_: structlog.WriteLogger(sys.stderr),
     )
+
+
+def _format_traceback(exc_info: ExcInfo) -> str:
+    """Return the traceback indented, so that an error's message can't forge a log line."""
+    return textwrap.indent("".join(traceback.format_exception(*exc_info)).rstrip(), "  ")
 
 
 def _choose_renderer(settings: Settings) -> Processor:

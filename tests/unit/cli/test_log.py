@@ -63,3 +63,9 @@ def test_a_value_cannot_forge_a_line_or_a_field(capsys: pytest.CaptureFixture[st
     structlog.get_logger().info("request", path="/a\nb status=200", method="GET", status=404)
     (line,) = capsys.readouterr().err.splitlines()
     assert line.endswith(" method='GET' path='/a\\nb status=200' status=404")
+
+
+def test_an_error_message_cannot_forge_a_line(capsys: pytest.CaptureFixture[str]) -> None:
+    configure_logging(Settings())
+    structlog.get_logger().warning("job.failed", exc_info=ValueError("a\nforged line"))
+    assert capsys.readouterr().err.splitlines()[1:] == ["  ValueError: a", "  forged line"]
