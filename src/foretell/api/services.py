@@ -35,6 +35,8 @@ from foretell.ports import (
 
 MAX_CACHE_BYTES = 16 * 1024 * 1024
 """About 12 plans of 1,000 targets."""
+MAX_CACHE_ENTRIES = 256
+"""Limits the memory of the keys: a page's key contains its query string, of up to 64 KiB."""
 
 
 class DocumentCache:
@@ -62,7 +64,7 @@ class DocumentCache:
             return
         self._documents[key] = document, expires_at
         self._size += len(document.body)
-        while self._size > self._max_bytes:
+        while self._size > self._max_bytes or len(self._documents) > MAX_CACHE_ENTRIES:
             self._remove(next(iter(self._documents)))
 
     def _remove(self, key: Hashable) -> None:

@@ -3,7 +3,7 @@
 from datetime import UTC, datetime, timedelta
 
 from foretell.api.responses import add_etag
-from foretell.api.services import DocumentCache
+from foretell.api.services import MAX_CACHE_ENTRIES, DocumentCache
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 LATER = NOW + timedelta(hours=1)
@@ -25,6 +25,14 @@ def test_a_document_that_is_larger_than_the_cache_is_not_added() -> None:
     cache.add("b", add_etag(b"b" * 26), NOW, LATER)
     assert cache.get("b") is None
     assert cache.get("a") is not None
+
+
+def test_the_number_of_documents_is_limited_even_if_they_are_empty() -> None:
+    cache = DocumentCache()
+    for key in range(MAX_CACHE_ENTRIES + 1):
+        cache.add(key, add_etag(b""), NOW, LATER)
+    assert cache.get(0) is None
+    assert cache.get(1) is not None
 
 
 def test_documents_of_expired_plans_are_removed() -> None:
