@@ -80,13 +80,15 @@ async def test_a_change_by_this_process_is_visible_at_once(store: Store, databas
         await execute(database, "ALTER TABLE token ENABLE TRIGGER notify_read_caches")
 
 
-@pytest.mark.parametrize("table", CACHED_TABLES)
+@pytest.mark.parametrize(
+    "statement", [*(f"DELETE FROM {table}" for table in CACHED_TABLES), "TRUNCATE browser_session"]
+)
 async def test_a_change_by_another_process_clears_the_cache(
-    store: Store, database: str, table: str
+    store: Store, database: str, statement: str
 ) -> None:
     read = NumberedRead()
     await store.read_cached("a", read)
-    await execute(database, f"DELETE FROM {table}")
+    await execute(database, statement)
     await wait_for_second_read(store, read)
 
 

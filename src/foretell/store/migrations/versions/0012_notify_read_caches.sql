@@ -6,15 +6,15 @@ BEGIN
 END
 $$;
 
-CREATE TRIGGER notify_read_caches AFTER INSERT OR UPDATE OR DELETE ON token
+CREATE TRIGGER notify_read_caches AFTER INSERT OR UPDATE OR DELETE OR TRUNCATE ON token
     EXECUTE FUNCTION notify_read_caches();
-CREATE TRIGGER notify_read_caches AFTER INSERT OR UPDATE OR DELETE ON browser_session
+CREATE TRIGGER notify_read_caches AFTER INSERT OR UPDATE OR DELETE OR TRUNCATE ON browser_session
     EXECUTE FUNCTION notify_read_caches();
-CREATE TRIGGER notify_read_caches AFTER INSERT OR UPDATE OR DELETE ON workspace
+CREATE TRIGGER notify_read_caches AFTER INSERT OR UPDATE OR DELETE OR TRUNCATE ON workspace
     EXECUTE FUNCTION notify_read_caches();
-CREATE TRIGGER notify_read_caches AFTER INSERT OR UPDATE OR DELETE ON deployment
+CREATE TRIGGER notify_read_caches AFTER INSERT OR UPDATE OR DELETE OR TRUNCATE ON deployment
     EXECUTE FUNCTION notify_read_caches();
-CREATE TRIGGER notify_read_caches AFTER INSERT OR UPDATE OR DELETE ON deployment_plan
+CREATE TRIGGER notify_read_caches AFTER INSERT OR UPDATE OR DELETE OR TRUNCATE ON deployment_plan
     EXECUTE FUNCTION notify_read_caches();
-CREATE TRIGGER notify_read_caches AFTER INSERT OR UPDATE OR DELETE ON reviewed_edit
+CREATE TRIGGER notify_read_caches AFTER INSERT OR UPDATE OR DELETE OR TRUNCATE ON reviewed_edit
     EXECUTE FUNCTION notify_read_caches();
