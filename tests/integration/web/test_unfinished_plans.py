@@ -10,7 +10,7 @@ from foretell.cli.options import Output
 from foretell.cli.output import write_reports
 from foretell.domain.edits import group_edits
 from foretell.domain.result import Done
-from foretell.engine.plan_secrets import WITHHELD, withhold_details
+from foretell.engine.plan_secrets import WITHHELD, check_results_are_masked, withhold_details
 from foretell.engine.submit import cancel
 from foretell.formats.document import DiffMode
 from foretell.formats.markdown.check import make_plan_check
@@ -42,6 +42,13 @@ async def test_the_api_and_the_pages_show_results_without_their_texts(fleet: Fle
     for response in responses:
         assert WITHHELD in response.text, response.url
         assert TOKEN not in response.text, response.url
+
+
+async def test_results_are_shown_if_the_plan_completed_after_it_was_cached(fleet: Fleet) -> None:
+    computing = await fleet.submit()
+    await fleet.advance(computing)
+    async with fleet.api.store.begin() as tx:
+        await check_results_are_masked(tx, computing)
 
 
 async def test_withheld_diffs_are_grouped_like_the_real_ones(fleet: Fleet) -> None:
