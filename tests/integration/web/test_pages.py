@@ -160,6 +160,24 @@ async def test_a_rule_that_passes_on_some_targets_does_not_split_an_edit(fleet: 
     assert "passed" not in excluded
 
 
+async def test_a_page_links_to_the_new_slugs_after_a_rename(fleet: Fleet) -> None:
+    client, path, workspace = (
+        await fleet.sign_in(),
+        await fleet.plan(),
+        fleet.api.workspaces["shop"],
+    )
+    await read_page(client, path)
+    async with fleet.api.store.begin() as tx:
+        deployment = await tx.find_deployment(workspace.id, "storefront")
+    assert deployment
+    await fleet.put_items([replace(deployment, slug="front")])
+    path = path.replace("storefront", "front")
+    assert 'href="/w/shop/front"' in (await client.get(path)).text
+    async with fleet.api.store.begin() as tx:
+        await tx.put_workspace(replace(workspace, slug="store"))
+    assert 'href="/w/store/front"' in (await client.get(path.replace("shop", "store"))).text
+
+
 async def test_a_browser_gets_an_error_page_for_an_unknown_url(fleet: Fleet) -> None:
     client = await fleet.sign_in()
     for path in ("/w/shop/", "/w/shop/storefront/plans", "/shop", "/v1/shop"):

@@ -76,11 +76,11 @@ async def _stream_events(request: Request, plan_id: PlanId, page: _Page) -> Asyn
             async for _ in updates:
                 started = time.monotonic()
                 events = _HEARTBEAT
-                _access, current = await plan.authorize_plan(request)
+                access, current = await plan.authorize_plan(request)
                 async with store.begin() as tx:
                     state = current, await tx.count_unsettled_invocations(plan_id)
                 if state != last_state:
-                    view = await plan.load_view(request, current)
+                    view = await plan.load_view(request, access, current)
                     async with store.begin() as tx:
                         newer_plan = await tx.find_newer_plan(current)
                     events = await asyncio.to_thread(page.render_update, view, newer_plan)

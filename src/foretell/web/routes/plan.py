@@ -1,6 +1,7 @@
 """The page of a plan, its dialog, and its forms: review, override and plan again."""
 
 import asyncio
+from collections.abc import Hashable
 from dataclasses import replace
 from typing import NamedTuple
 
@@ -37,11 +38,12 @@ class PlanViewCache:
 
     def __init__(self, store: Store) -> None:
         self._store = store
-        self._views: dict[tuple[PlanId, int], PlanView] = {}
+        self._views: dict[Hashable, PlanView] = {}
 
-    async def load(self, plan: Plan) -> PlanView:
+    async def load(self, access: Access, plan: Plan) -> PlanView:
         """Return the plan in its current state. Raises NotFound."""
-        key = plan.id, plan.overrides  # only an override changes a completed plan
+        # Only an override changes a completed plan. Its links contain the slugs.
+        key = plan.id, plan.overrides, access.workspace.slug, access.deployment_slug
         if key in self._views:
             return self._views[key]
         async with self._store.begin() as tx:
@@ -63,10 +65,10 @@ async def authorize_plan(request: Request, role: Role = Role.VIEWER) -> tuple[Ac
     return access, require_plan(get_services(request), access)
 
 
-async def load_view(request: Request, plan: Plan) -> PlanView:
+async def load_view(request: Request, access: Access, plan: Plan) -> PlanView:
     """Return the view model of a plan."""
     views: PlanViewCache = request.app.state.plan_views
-    return await views.load(plan)
+    return await views.load(access, plan)
 
 
 async def show_plan(request: Request) -> Response:
@@ -83,7 +85,7 @@ async def save_review(request: Request) -> Response:
     """Mark the edit with this `digest` as `reviewed` by the user, or remove the mark."""
     access, plan = await authorize_plan(request)
     form = await read_form(request)
-    if form.get("digest") not in (await load_view(request, plan)).reviewable_digests:
+    if form.get("digest") not in (await load_view(request, access, plan)).reviewable_digests:
         raise NotFound("this plan has no such edit. Reload the page")
     person = normalize_token_name(access.caller.name)
     is_reviewed = form.get("reviewed") == "true"
@@ -107,7 +109,7 @@ async def retry_plan(request: Request) -> Response:
     """Plan the errored targets again: those of the form's `edit`, or all of them."""
     services = get_services(request)
     access, plan = await authorize_plan(request, Role.PLANNER)
-    view = await load_view(request, plan)
+    view = await load_view(request, access, plan)
     form = await read_form(request)
     target = _find_target(view, form["edit"]) if "edit" in form else None
     has_errors = DisplayStatus.ERRORED in (target.filters if target else view.filters)
@@ -150,7 +152,7 @@ async def _render_template(
 ) -> tuple[bytes, bool]:
     """Return the HTML, and whether it can be cached."""
     query = Query.parse(request.query_params)
-    view, approvals = await load_view(request, plan), get_approvals(request)
+    view, approvals = await load_view(request, access, plan), get_approvals(request)
     workspace = access.workspace.slug
     hashes = list_plan_hashes(view.report) if workspace in approvals.namespaces else set()
     has_approvals = template == "plan.html" and bool(hashes)
