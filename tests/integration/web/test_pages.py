@@ -13,6 +13,8 @@ from httpx import AsyncClient
 from foretell.domain.result import Done, Kind, KindResult, Outcome, Unsupported
 from foretell.engine.submit import cancel
 from foretell.formats.markdown.comment import format_comment
+from foretell.inventory.identity import make_workspace_id
+from foretell.ports import Workspace
 from foretell.web.render import render
 from foretell.web.routes import lists
 from tests.canary import assert_absent
@@ -190,6 +192,12 @@ async def test_a_browser_gets_an_error_page_for_an_unknown_url(fleet: Fleet) -> 
 def test_setup_commands_have_the_options_that_they_need() -> None:
     assert "--workspace" in render("login.html", user=None, next="/", problem="")
     assert "--create-workspace" in render("workspaces.html", user=None, workspaces=[])
+
+
+async def test_an_empty_workspace_shows_how_to_add_an_inventory(fleet: Fleet) -> None:
+    async with fleet.api.store.begin() as tx:
+        await tx.put_workspace(Workspace(make_workspace_id("new"), "new", "New"))
+    assert "foretell inventory apply" in await read_page(await fleet.sign_in("root"), "/w/new")
 
 
 def test_a_workspace_tile_shows_the_slug_only_if_it_differs_from_the_name() -> None:
