@@ -79,7 +79,8 @@ class Side:
     inventory. URLs may only use variables of the inventory, so that a deployment record can't
     change where the server connects.
 
-    `request_config` is merged over `agent_config`. Templates and references in it aren't resolved.
+    `request_config` is merged over `agent_config`. Templates and secret references in
+    `request_config` aren't resolved.
     """
 
     version: Version
@@ -125,8 +126,8 @@ class DispatchContext:
     `attempt` counts the calls of `plan`, including this one. It's saved before the call, so an
     agent can detect that the last call was interrupted. 0 means unknown.
 
-    A target can be divided into `parts`, such as applications. Each has its own row and the sides
-    of the divided target. `part` is the one to compare, or "" for everything outside of them.
+    `parts` names the applications of a cluster that have their own row in reports. All of them get
+    the cluster's two sides. `part` is the one to compare, or "" for the objects outside all parts.
     """
 
     invocation_id: InvocationId

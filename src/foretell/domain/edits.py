@@ -40,7 +40,7 @@ _MAX_NAME_LIST_LENGTH = 40
 _PLACEHOLDERS = ("(sensitive", "***", "(known after apply)")
 _HELM_VALUES_KIND = "values"
 _MAX_COMPARED_LENGTH = 32_000
-"""Longer diffs keep the summary of the whole change: parsing them for each edit is slow."""
+"""In characters. Longer diffs aren't compared field by field, because parsing them is slow."""
 
 
 @dataclass(eq=False)
@@ -82,9 +82,9 @@ class SharedChange:
 
     @cached_property
     def difference(self) -> ResourceChange:
-        """Return the part of this change that differs from the one that most targets get.
+        """Return the part of this change that differs from `baseline`, the common edit's change.
 
-        Its summary also names the fields that only they change: `without replicas 2 → 3`.
+        The summary also names fields that only `baseline` changes: `without replicas 2 → 3`.
         """
         if self.baseline is None:
             return self.change
@@ -124,8 +124,9 @@ class Edit:
 
     The common edit is the one that changes the most targets.
     `specific` are the changes that the common edit lacks, and `common` those that it has too.
-    `missing` are its changes of objects that this edit doesn't update. Each is sorted, most
-    dangerous first. In the common edit itself, all changes are `specific`.
+    `missing` are the common edit's changes for which this edit has no change with the same object
+    and action. Each is sorted, most dangerous first. In the common edit itself, all changes are
+    `specific`.
     """
 
     targets: tuple[TargetRollup, ...]
@@ -151,10 +152,11 @@ class Edit:
 
     @cached_property
     def review_digest(self) -> str:
-        """Return the digest for "Reviewed" marks. It stays equal if targets join or leave.
+        """Return the digest for "Reviewed" marks. A mark is valid while the digest is the same.
 
-        A deletion is reviewed for its exact targets. If the diffs hide content, such as a secret,
-        the digest covers the distinct contents of each environment.
+        Normally it covers only the changes and failed rules, so targets can join or leave the edit.
+        If an object is deleted or replaced, it also covers each target and its content hashes. If
+        the diffs hide content, such as a secret, it covers each environment's content hashes.
         """
         changes, first = (*self.specific, *self.common), self.targets[0]
         content_keys = set(map(_make_content_key, self.targets))
@@ -201,19 +203,22 @@ class _Difference(NamedTuple):
 
 
 def _describe_differences(differences: Sequence[_Difference]) -> str:
-    """Describe the first change and count the rest: `web: replicas 2 → 3; 2 more objects`."""
+    """Describe the first change and count the rest: `web: replicas 2 → 3; 2 more objects`.
+
+    Objects with the same summary as the first are listed with it: `web, api: replicas 2 → 3`.
+    """
     (change, is_missing), *others = differences
     names_with_same_change = [
         other.change.name
         for other in others
         if other.change.summary == change.summary and other.is_missing == is_missing
     ]
-    remaining = len(others)
+    more_count = len(others)
     if change.summary and not change.hook_phases:
         change = replace(change, name=_join_object_names([change.name, *names_with_same_change]))
-        remaining -= len(names_with_same_change)
+        more_count -= len(names_with_same_change)
     text = f"without {describe_change(change)}" if is_missing else describe_change(change)
-    return f"{text}; {pluralize(remaining, 'more object')}" if remaining else text
+    return f"{text}; {pluralize(more_count, 'more object')}" if more_count else text
 
 
 def _join_object_names(names: Sequence[str]) -> str:

@@ -301,6 +301,7 @@ def _summarize_fields(change: ResourceChange, fields: Sequence[FieldChange]) -> 
     worst = fields[ranks.index(min(ranks))]
     count = sum(rank < RANKS[Impact.METADATA] for rank in ranks) or len(fields)
     suffix = f" and {count - 1} more" if count > 1 else ""
+    # Omit the image's name if it only repeats the object's name.
     return _describe_field_change(worst).replace(f"image {change.name} ", "image ") + suffix
 
 
@@ -334,7 +335,7 @@ def _shorten_path(path: str) -> str:
 
 
 def _shorten_value(value: str | None) -> str | None:
-    """Return the value for a summary, or None if it's masked, escaped or too long."""
+    """Format a value for a summary: "none" if absent, None if it's masked, escaped or too long."""
     if value is None:
         return "none"
     text = value.replace('", "', ", ").strip('"') or '""'

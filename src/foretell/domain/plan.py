@@ -61,9 +61,9 @@ class WebhookContext:
     `other_deployment_count` is the number of other deployments that use the repository. It's None
     if the repository wasn't verified to belong to the workspace, and then nothing is reported.
 
-    If `is_silent`, a new comment is only created for noteworthy results. That is the case if
-    several deployments are planned and this one wasn't requested by name. If `is_untouched`, none
-    of the deployment's files changed.
+    `is_silent` is set if several deployments are planned and this one wasn't requested by name.
+    Then a new comment is only created for changes, possible changes and failures. If
+    `is_untouched`, none of the deployment's files changed.
     """
 
     other_deployment_count: int | None = None

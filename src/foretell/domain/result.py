@@ -152,10 +152,10 @@ class PolicySides:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class KindChanges:
-    """The changes of one kind.
+    """The changes in one kind of result, such as `manifest` or `values`.
 
-    `diff` is None if the agent can't show a diff. `suppressed` counts the objects whose
-    changes all match ignore rules.
+    `plan_key_id` identifies the key of `content_hash`. `diff` is None if the agent can't show a
+    diff. `suppressed` counts the objects whose changes all match ignore rules.
     """
 
     content_hash: str = ""
@@ -171,7 +171,9 @@ class KindChanges:
 class KindResult(KindChanges):
     """The result of one kind. `current` and `proposed` are stored and shown, so mask them first.
 
-    `has_changes` None means unknown. If `policy` is None, rules get both sides parsed.
+    `has_changes` None means unknown. `policy` is the input for rules. If it's None, they get
+    the parsed `current` and `proposed`.
+
     `secrets` are the values that the agent masked. The engine masks them on the plan's other
     targets too, and never stores them.
     """
@@ -208,7 +210,10 @@ class Done:
 
 @dataclass(frozen=True, slots=True)
 class Pending:
-    """An unfinished plan. After a delay, `plan` is called with `state`, or an earlier state."""
+    """An unfinished plan. The agent's `plan` is called again with `state` after the delay `after`.
+
+    If a crash loses `state`, the agent gets an earlier state instead.
+    """
 
     state: JsonObject
     after: timedelta
@@ -261,7 +266,7 @@ class Invocation:
     has_policies: bool = False
 
     def compute_deadline(self, now: datetime) -> datetime:
-        """Return when the invocation or its plan times out. `now` is the default start time."""
+        """Return when the invocation or its plan times out. If not started yet, it starts `now`."""
         deadline = (self.started_at or now) + self.timeout
         return min(deadline, self.plan_deadline_at) if self.plan_deadline_at else deadline
 

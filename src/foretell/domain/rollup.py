@@ -98,7 +98,7 @@ class InvocationState:
 
 @dataclass(frozen=True, slots=True)
 class TargetState:
-    """One target. `change` is "new" or "removed", else ""."""
+    """One target. `change` is "new" or "removed" if the inventory adds or drops it, else ""."""
 
     id: TargetId
     environment_id: EnvironmentId

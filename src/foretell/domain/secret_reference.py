@@ -1,6 +1,6 @@
 """Secret references: `{env: NAME}` and `{file: PATH}`. `inventory/secrets.py` resolves them.
 
-A reference can also have a `placeholder`: the form of the text that charts get instead.
+Charts get a generated text instead of the secret. A reference's `placeholder` sets its format.
 """
 
 from collections.abc import Iterator, Mapping

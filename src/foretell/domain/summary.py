@@ -112,7 +112,8 @@ class PlannedCommit:
 class PushChanges:
     """How a plan differs from the plan of `commit`, the previous head of the pull request.
 
-    `new`, `gone` and `altered` are names of targets. `same` counts the unchanged ones.
+    `new`, `gone` and `altered` are names of targets. `same` counts the targets whose result is the
+    same in both plans.
     """
 
     commit: str
@@ -127,8 +128,8 @@ class PlanReport:
     """A plan as every output shows it. `summary` is None until the targets are known.
 
     An empty selector selects all targets. `push` is set if an earlier commit of the pull request
-    was planned. `url` is its page, if the server has a public URL. `message`
-    says why the plan failed. For other plans, it's a warning.
+    was planned. `url` is this plan's page, if the server has a public URL. `message` is the error
+    of a failed plan, or a warning for any other plan.
     """
 
     id: PlanId
@@ -268,7 +269,7 @@ def count_distinct_changes(targets: Sequence[TargetRollup]) -> ResourceCounts:
 
 
 ChangeKey = tuple[str, str, Action, tuple[str, ...], str, int]
-"""Kind, name, action, tags and changed lines, and a number if a target has the change twice."""
+"""Kind, name, action, tags, changed lines, and which occurrence on its target this is: 1, 2, …"""
 
 
 def iter_keyed_changes(
@@ -346,8 +347,9 @@ def choose_conclusion(
 ) -> Conclusion:
     """Return the conclusion of the check of a completed or failed plan.
 
-    It's a failure for errors and blocking denials, a success if no target has changes, else
-    neutral.
+    It's a failure for errors and blocking denials, and canceled for a superseded or canceled plan.
+    Otherwise, it's a success if all targets are unchanged, skipped if all are unsupported, and
+    neutral in any other case.
     """
     if status is PlanStatus.FAILED:
         stopped = reason in (PlanReason.SUPERSEDED, PlanReason.CANCELED)
@@ -466,6 +468,7 @@ def format_summary_line(targets: Sequence[TargetRollup], summary: Summary) -> st
     line = f"{summary.changed} of {pluralize(summary.total, 'target')} affected"
     resources = _describe_resource_counts(count_distinct_changes(targets))
     has_several_errors = summary.validation_errors > 1
+    objects = "objects" if summary.suppressed > 1 else "object"
     problems = [
         f"{count} {label}"
         for count, label in (
@@ -476,7 +479,7 @@ def format_summary_line(targets: Sequence[TargetRollup], summary: Summary) -> st
             (summary.violations, "violations" if summary.violations > 1 else "violation"),
             (summary.overridden, "overridden"),
             (summary.validation_errors, "rules errored" if has_several_errors else "rule errored"),
-            (summary.suppressed, "with only suppressed changes"),
+            (summary.suppressed, f"{objects} with only suppressed changes"),
         )
         if count
     ]
@@ -544,7 +547,7 @@ def update_commit_history(
 
 
 def compare_commits(commits: Sequence[PlannedCommit]) -> PushChanges | None:
-    """Compare the plan of the newest commit with the one before. Returns None if there is none."""
+    """Compare the plans of the last two commits, given newest first. None if there are fewer."""
     if len(commits) < 2:
         return None
     latest, before = commits[0].digests, commits[1].digests

@@ -26,8 +26,9 @@ class VersionBump(NamedTuple):
 class CollapsedDiff(NamedTuple):
     """A diff without the hunks that only bump versions.
 
-    `collapsed_lines` counts the lines of the removed hunks, `shown_lines` those of such hunks that
-    stay. If `has_only_bumps`, nothing else changes, and `diff` has the images or the first hunk.
+    Some of these hunks stay: those that change an image, or the first one if the diff would
+    otherwise be empty. `shown_lines` counts their bumped lines, and `collapsed_lines` those of the
+    removed hunks. `has_only_bumps` says that the original diff changes nothing but versions.
     """
 
     diff: str
@@ -77,7 +78,7 @@ def _changes_image(hunk: str) -> bool:
 
 
 def _count_bumped_lines(hunk: str, bumps: Set[VersionBump]) -> Counter[VersionBump]:
-    """Count the lines of each bump. The result is empty if the hunk changes anything else."""
+    """Count the lines of each bump. Empty if the hunk changes a selector or anything else."""
     counts = Counter[VersionBump]()
     for block in _CHANGED_LINES.finditer(hunk):
         lines = block[0].split("\n")

@@ -208,7 +208,8 @@ def test_a_target_with_only_suppressed_changes_shows_their_number() -> None:
     hidden = replace(agent, results=(replace(agent.results[0], suppressed=2),))
     (row,) = aggregate_targets([replace(target, invocations=(hidden,))])
     assert describe_changes(row) == "No changes (2 suppressed)"
-    assert "2 with only suppressed changes" in format_summary_line([row], summarize([row]))
+    line = format_summary_line([row], summarize([row]))
+    assert "2 objects with only suppressed changes" in line
 
 
 def test_a_plan_without_targets_is_neutral() -> None:

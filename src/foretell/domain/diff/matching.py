@@ -195,7 +195,7 @@ def _join_adjacent(runs: Iterable[Run]) -> list[Run]:
 def _align_changes(runs: list[Run], old: Sequence[str], new: Sequence[str]) -> None:
     """Move insertions and deletions so that they begin with a new document or list item.
 
-    If the surrounding lines repeat, several positions give an equally valid diff.
+    If the surrounding lines repeat, several positions give an equally valid diff. Modifies `runs`.
     """
     for index in range(1, len(runs)):
         (i, j, length), (next_i, next_j, next_length) = runs[index - 1], runs[index]

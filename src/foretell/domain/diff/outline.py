@@ -29,7 +29,7 @@ class FieldChange(NamedTuple):
     """A field with its value before and after, None on a side that doesn't have it.
 
     Elements of lists are in brackets: `spec.containers[web].image`. If `is_partial`, the values are
-    only the changed lines of a list or a string. They're equal if these lines move.
+    only the changed lines of a list or a string. If lines only move, `before` equals `after`.
     """
 
     path: str

@@ -78,7 +78,8 @@ def diff_texts(
 def split_lines(text: str) -> list[str]:
     """Return the lines without their "\\n".
 
-    A last line without "\\n" ends with a note, so that it differs from the same line with one.
+    If the text doesn't end with "\\n", the marker `No newline at end of file` is appended to its
+    last line, so that adding or removing the final "\\n" shows as a change.
     """
     lines = text.split("\n")
     if last := lines.pop():
