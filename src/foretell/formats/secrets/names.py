@@ -112,7 +112,10 @@ _ANY_SPELLING: Final = PatternSet(
 
 @dataclass(frozen=True)
 class SecretNames:
-    """The secret names. `mask` and `show` are case-insensitive globs that override the list."""
+    """Decides which names indicate a secret.
+
+    `mask` and `show` are case-insensitive globs that override the built-in list of names.
+    """
 
     mask: tuple[str, ...] = ()
     show: tuple[str, ...] = ()

@@ -119,7 +119,11 @@ _WORD_ENDING: Final = re.compile(
 
 
 def is_common_value(text: str, *, has_secret_name: bool = False) -> bool:
-    """Return whether the text is too common to search for: short, a number or a plain word."""
+    """Return whether the text is too common to search for: short, a number or a plain word.
+
+    `has_secret_name` means that it's stored under a key such as `password`. Then a number or word
+    is common only if it has fewer than 12 characters.
+    """
     if len(text) < MIN_SECRET_LENGTH or is_reference(text):
         return True
     if has_secret_name and len(text) >= _LONG_VALUE_LENGTH:

@@ -30,7 +30,10 @@ _MAX_PREFIX_LENGTH: Final = 12
 _COMPARISON_OVERHEAD: Final = 64
 _MIN_BUDGET: Final = 6_400_000
 _BUDGET_PER_CHARACTER: Final = 640
-"""Limits the compared characters for a text that was made to resemble many long secrets."""
+"""A search may compare `_MIN_BUDGET` characters, plus this many for each character of the text.
+
+This limits the time for a text that was made to resemble many long secrets.
+"""
 
 
 class PatternSet:

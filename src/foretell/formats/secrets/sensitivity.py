@@ -96,7 +96,7 @@ def get_child_flags(flags: SensitiveFlags, step: str | int) -> SensitiveFlags:
 
 
 def get_field_flags(flags: SensitiveFlags, keys: Iterable[str]) -> Mapping[str, SensitiveFlags]:
-    """Return the flags of each field that has any."""
+    """Return the flags by field name. A field without flags may be missing."""
     if not flags:
         return {}
     if type(flags) is dict and WILDCARD not in flags:
@@ -147,7 +147,7 @@ def truncate_sensitive_path(path: Iterable[str | int], flags: SensitiveFlags) ->
 
 
 def remove_sensitive_keys(tree: Any, flags: SensitiveFlags) -> Any:
-    """Return a tree such as `after_unknown` without the keys of sensitive values."""
+    """Return a tree such as `after_unknown` without the keys inside sensitive values."""
     if not flags or not isinstance(tree, dict | list):
         return tree
     if flags is True:

@@ -130,8 +130,8 @@ class Walker(ABC):
     def _walk_object(
         self, fields: dict[str, Any], flags: SensitiveFlags, parent_key: str, has_secret_name: bool
     ) -> dict[str, Any]:
-        if "kind" in fields and (secret_fields := make_manifest_flags(fields)):
-            flags, has_secret_name = merge_flags(flags, secret_fields), False
+        if "kind" in fields and (manifest_flags := make_manifest_flags(fields)):
+            flags, has_secret_name = merge_flags(flags, manifest_flags), False
         keys, field_flags = tuple(fields), get_field_flags(flags, fields)
         secret_keys = self._find_secret_keys(fields, parent_key, has_secret_name)
         replacements = {}
@@ -174,6 +174,7 @@ class Walker(ABC):
         """Return the keys of the fields that are secret by their own name or their parent's."""
         if has_secret_name:
             if "value" not in fields and fields.get("type") in _JSON_SCHEMA_TYPES:
+                # A JSON schema only describes a secret, but its default may be a real one.
                 return {"default"} if _looks_like_token(fields.get("default")) else set()
             return {key for key in fields if self._is_secret_field(key, fields, parent_key)}
         keys = tuple(fields)
@@ -184,6 +185,7 @@ class Walker(ABC):
         return {key for key in candidates if self._is_secret_field(key, fields, None)}
 
     def _may_be_secret(self, key: str) -> bool:
+        """Return whether a field with this key can be secret even if its parent isn't."""
         return bool(
             has_secret_word(key)
             or self.names.get_override(key)
@@ -214,7 +216,7 @@ class Walker(ABC):
         )
 
     def _is_secret_variable(self, fields: Mapping[str, Any]) -> bool:
-        """Return whether the object is a variable such as `{name: API_KEY, value: …}`."""
+        """Return whether the object is a variable with a secret name: `{name: TOKEN, value: …}`."""
         names = (fields[key] for key in fields if _NAME_KEY.fullmatch(key))
         return fields.get("type") not in _SECRET_STORES and any(
             isinstance(name, str) and self.names.is_secret(name, is_variable=True) for name in names

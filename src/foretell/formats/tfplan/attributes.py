@@ -37,7 +37,7 @@ SENSITIVITY_NOTE: Final = "sensitivity changes"
 NO_DIFFERENCE_NOTE: Final = "the plan shows no difference for this update"
 
 _TAG_PARENTS: Final = frozenset((*TAG_ATTRIBUTES, "metadata", "annotations"))
-_MAX_LISTED: Final = 5
+_MAX_LISTED_UNKNOWNS: Final = 5
 _ALWAYS_SHOWN: Final = ("id", "name")
 """Unchanged attributes that are shown, because they identify the object."""
 
@@ -68,7 +68,7 @@ class Attribute:
 
 
 def list_attributes(change: Change) -> list[Attribute]:
-    """Return the attributes of a change by name, without those that neither side has.
+    """Return the attributes of a change, sorted by name, without those that neither side has.
 
     A value that isn't an object is one attribute with the name "".
     """
@@ -235,7 +235,7 @@ def format_body(attributes: list[Attribute], *, collapse_unknown: bool) -> Itera
 
 def summarize_unknowns(names: list[str]) -> str:
     """Count the attributes that are known only after apply, and name the first few."""
-    listed = join_names([format_key(name) for name in names], _MAX_LISTED)
+    listed = join_names([format_key(name) for name in names], _MAX_LISTED_UNKNOWNS)
     return f"{len(names)} known after apply: {listed}"
 
 

@@ -46,8 +46,8 @@ def compare(
 ) -> tuple[Difference, ...]:
     """Return all differences by address, or () if both plans do the same.
 
-    Covers everything in the plan hash, deferred changes, provider actions, and whether the plans
-    are complete. Raises InvalidRequest for redacted plans.
+    Besides what the plan hash covers, this compares deferred changes, provider actions, and whether
+    the plans are complete. Raises InvalidRequest for redacted plans.
     """
     if first.redacted or second.redacted or first.is_hcp_redacted or second.is_hcp_redacted:
         raise InvalidRequest("redacted plans cannot be compared, because their values are missing")
@@ -95,7 +95,7 @@ def _compare_changes_at_address(
 
 
 def _find_differing_paths(old: Change, new: Change) -> Iterator[str]:
-    """Yield the attribute paths where two changes differ, without keys of sensitive values."""
+    """Yield the attribute paths where two changes differ, without keys inside sensitive values."""
     if dump_canonical(old.importing) != dump_canonical(new.importing):
         yield "(import)"
     if old.previous_address != new.previous_address:

@@ -64,7 +64,7 @@ class Siblings:
 
 
 class Element(NamedTuple):
-    """An element of a list, with the others."""
+    """One element of a list: its position, and all elements of that list."""
 
     siblings: Siblings
     position: int

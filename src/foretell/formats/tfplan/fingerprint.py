@@ -22,7 +22,7 @@ from foretell.formats.tfplan.plan_text import format_actions, make_natural_sort_
 from foretell.formats.tfplan.redaction import DEFAULT_RULES, MaskingRules, collect_secrets
 
 _DIGEST_LENGTH: Final = 16
-"""Short digests are enough, because they only explain. The plan hash decides."""
+"""Short digests are enough: they only explain a difference that the plan hash has detected."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,7 +37,10 @@ class ChangeFingerprint:
 
 @dataclass(frozen=True, slots=True)
 class Fingerprint:
-    """The changes of a plan, by a digest of their address: masked addresses may look alike."""
+    """A plan's hash and its changes, with digests in place of values.
+
+    The keys of `changes` are digests of the addresses, because masked addresses may be equal.
+    """
 
     hash: str
     key_id: str

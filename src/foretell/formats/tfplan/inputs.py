@@ -17,7 +17,11 @@ _ROLES: Final = ("cluster", "machine", "machinepool")
 
 @dataclass(frozen=True, slots=True)
 class Inputs:
-    """`values` come from Cluster API, `variables` from the user. `sensitive` names variables."""
+    """The inputs of a Terraform module.
+
+    `values` come from Cluster API, and `variables` from the user. `sensitive` has the names of the
+    sensitive variables.
+    """
 
     role: str
     image: str
@@ -53,7 +57,7 @@ def hash_inputs(inputs: Inputs) -> str:
 
 
 def hash_for_approval(inputs: Inputs) -> str:
-    """Return the inputs hash, ignoring the bootstrap data of a machine pool."""
+    """Return the inputs hash, ignoring a machine pool's bootstrap data, which rotates."""
     is_pool = inputs.role == "machinepool"
     return hash_inputs(inputs.with_values(bootstrap_data="") if is_pool else inputs)
 

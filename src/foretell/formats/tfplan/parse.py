@@ -34,7 +34,10 @@ _OTHER_DOCUMENTS: Final = {
     "remote_plan_format": "a link to a plan in HCP Terraform",
     "encrypted_data": "an encrypted file",
 }
-"""Other JSON documents of Terraform, by a field that identifies them. "" is a plan."""
+"""Other JSON documents of Terraform, by a field that identifies them.
+
+The first match counts. The entries with "" identify a plan.
+"""
 _MAX_PREAMBLE_LENGTH: Final = 100_000
 """The JSON has to start within this many characters."""
 BINARY_PLAN: Final = b"PK\x03\x04"
@@ -44,8 +47,8 @@ BINARY_PLAN: Final = b"PK\x03\x04"
 def parse(text: str | bytes | dict[str, Any]) -> Plan:
     """Parse a plan of format 0.1 to 1.x, or the redacted form of HCP Terraform.
 
-    A dict is accepted too, but `json.loads` turns 1.10 into 1.1, which has another hash. Raises
-    InvalidRequest for any other input, including plans with an unknown major version.
+    A dict is accepted too, but its plan hash may differ: `json.loads` turns the number 1.10 into
+    1.1. Raises InvalidRequest for any other input, including plans with an unknown major version.
     """
     if isinstance(text, dict):
         text = dumps(text)
@@ -87,7 +90,7 @@ def _decode_latin1(text: str | bytes) -> str:
 
 
 def parse_document(document: dict[str, Any], *, redacted: bool = False) -> Plan:
-    """Parse JSON that `exact_json.loads` has read."""
+    """Parse JSON that `exact_json.loads` has read. Set `redacted` if its secrets are masked."""
     is_hcp_redacted = "plan_format_version" in document
     version = _check_version(document, is_hcp_redacted)
     return Plan(
@@ -244,16 +247,16 @@ def _read_check_messages(check: dict[str, Any], field_path: str) -> Iterator[str
 
 
 def _read_objects(
-    parent: dict[str, Any], key: str, field_path: str
+    parent: dict[str, Any], key: str, list_path: str
 ) -> Iterator[tuple[dict[str, Any], str]]:
     """Yield each object of the list under `key`, with its path for error messages."""
     entries = parent.get(key)
     if entries is None:
         return
     if not isinstance(entries, list):
-        raise InvalidRequest(f"{field_path} must be a list, not {describe_type(entries)}")
+        raise InvalidRequest(f"{list_path} must be a list, not {describe_type(entries)}")
     for index, entry in enumerate(entries):
-        inner_path = f"{field_path}[{index}]"
+        inner_path = f"{list_path}[{index}]"
         if not isinstance(entry, dict):
             raise InvalidRequest(f"{inner_path} must be an object, not {describe_type(entry)}")
         yield entry, inner_path

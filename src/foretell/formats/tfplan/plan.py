@@ -112,9 +112,9 @@ class Check:
 class Plan:
     """A plan.
 
-    `applyable`, `complete` and `errored` are None if the plan omits them: older Terraform and
-    OpenTofu. `is_hcp_redacted` means that the plan is HCP Terraform's redacted JSON, which
-    omits some sections and can't be hashed.
+    `applyable`, `complete` and `errored` are None if the Terraform or OpenTofu version doesn't
+    write them. `is_hcp_redacted` means that the plan is HCP Terraform's redacted JSON, which
+    omits some sections and can't be hashed. `redacted` means that Foretell has masked its secrets.
     """
 
     format_version: str

@@ -75,7 +75,7 @@ _ACTION_RANKS: Final = {
     ("no-op",): 7,
     ("read",): 8,
 }
-_UNKNOWN_RANK: Final = 2
+_UNKNOWN_ACTION_RANK: Final = 2
 _MAX_LISTED: Final = 20
 _GROUPING_THRESHOLD: Final = 3
 """Above this number, similar updates share one block. Equal updates of tags always share one."""
@@ -140,7 +140,10 @@ def select_resources(plan: Plan) -> list[Change]:
 
 
 def classify_resource(change: Change) -> Impact:
-    """Return the impact of a change by its action and the type of its resource."""
+    """Return the impact of a change by its action and the type of its resource.
+
+    Unknown actions and removals from the state (`forget`) count as a recreation.
+    """
     if not change.has_known_actions or "forget" in change.actions:
         return Impact.RECREATION
     if change.mode == "output" or change.is_no_op or change.actions == ("read",):
@@ -175,7 +178,10 @@ def group_resources(plan: Plan) -> list[list[Change]]:
 
 
 def _make_similarity_key(change: Change) -> Hashable:
-    """Return a key that is equal for resources that are updated in the same way."""
+    """Return a key that is equal for resources that are updated in the same way.
+
+    For an update that only changes tags, the tags' values and the resource's type don't matter.
+    """
     if change.actions != ("update",) or change.is_moved or change.is_imported:
         return id(change)
     return find_changed_tags(change) or (change.type, _list_changed_lines(change))
@@ -208,10 +214,11 @@ def select_outputs(plan: Plan) -> list[Change]:
 def _make_action_sort_key(change: Change) -> tuple[int, list[tuple[int, int, str]], str]:
     """Return a key that sorts by action, then by address.
 
-    The order is: delete, replace, unknown, update, create, forget, move, read.
+    The order is: delete, replace, unknown, create with forget, update, create, forget, move or
+    import, read.
     """
     return (
-        _ACTION_RANKS.get(change.actions, _UNKNOWN_RANK),
+        _ACTION_RANKS.get(change.actions, _UNKNOWN_ACTION_RANK),
         make_natural_sort_key(change.address),
         change.deposed,
     )
@@ -333,8 +340,8 @@ def is_move_only(change: Change) -> bool:
 
 def format_resource(change: Change) -> Iterator[Line]:
     """Yield one change: what happens and why, then its attributes."""
-    unknown = f"has unknown actions: {escape_text(', '.join(change.actions) or 'none')}"
-    yield from _format_heading(change, _ACTION_PHRASES.get(change.actions, unknown))
+    fallback_phrase = f"has unknown actions: {escape_text(', '.join(change.actions) or 'none')}"
+    yield from _format_heading(change, _ACTION_PHRASES.get(change.actions, fallback_phrase))
     if change.actions != ("forget",) and not change.is_no_op:
         yield from _format_resource_block(change, _SIGNS.get(change.actions, "?"))
 
@@ -496,7 +503,8 @@ def format_counts(verdict: PlanVerdict) -> str:
 def format_actions(change: Change, separator: str = ", ") -> str:
     """Return all actions of a change, such as `replace` or `update, import, move`.
 
-    `separator` joins the parts of an action that has no name, such as create and forget.
+    `separator` joins the entries of Terraform's `actions` list, as in `create, forget`. `import`
+    and `move` are always joined with ", ".
     """
     action = "replace" if change.is_replace else separator.join(map(escape_text, change.actions))
     actions = [] if change.is_no_op else [action]
@@ -508,12 +516,12 @@ def format_actions(change: Change, separator: str = ", ") -> str:
 
 
 def list_tags(change: Change) -> tuple[str, ...]:
-    """Return the labels to show next to a change, such as `deposed`. It must be redacted."""
+    """Return the labels to show next to a change of a redacted plan, such as `deposed`."""
     return (*_list_action_tags(change), *_list_value_tags(change))
 
 
 def _list_action_tags(change: Change) -> Iterator[str]:
-    """Yield tags for unusual actions, such as `create before destroy`, and for their causes."""
+    """Yield labels for unusual actions, such as `create before destroy`, and for their causes."""
     if not change.has_known_actions:
         yield f"unknown action: {escape_text('+'.join(change.actions) or 'none')}"
     if change.actions == ("create", "delete"):
@@ -524,7 +532,7 @@ def _list_action_tags(change: Change) -> Iterator[str]:
 
 
 def _list_reason_tags(change: Change) -> Iterator[str]:
-    """Yield tags that say where the object comes from and why it changes."""
+    """Yield labels that say where the object comes from and why it changes."""
     if change.is_moved:
         yield f"moved from {escape_text(change.previous_address)}"
     if change.is_imported:
@@ -539,7 +547,7 @@ def _list_reason_tags(change: Change) -> Iterator[str]:
 
 
 def _list_value_tags(change: Change) -> Iterator[str]:
-    """Yield tags for an update with little or no effect, such as `tags only`."""
+    """Yield labels for an update with little or no effect, such as `tags only`."""
     if change.actions != ("update",):
         return
     changed = [item for item in list_attributes(change) if item.differs]
@@ -583,7 +591,10 @@ def format_sides(change: Change) -> tuple[str, str]:
 
 
 def _annotate_invisible_changes(attribute: Attribute) -> Attribute:
-    """Describe changes of the encoding and of line endings in a note instead of the diff."""
+    """Add a note if only the encoding changes, or if line endings change along with other text.
+
+    In the second case, also convert those line endings to LF, so that not every line differs.
+    """
     if (
         isinstance(attribute.before, str)
         and isinstance(attribute.after, str)
@@ -624,7 +635,10 @@ def _format_unchanged_sides(change: Change) -> tuple[str, str]:
 def _format_before(
     change: Change, attributes: list[Attribute], *, collapse_unknown: bool
 ) -> Iterator[str]:
-    """Yield the resource's old lines. `collapse_unknown` omits those known only after apply."""
+    """Yield the resource's old lines.
+
+    `collapse_unknown` omits the attributes whose new value is known only after apply.
+    """
     yield f"# {escape_text(change.previous_address) if change.is_moved else format_title(change)}"
     yield _format_block_header(change)
     for attribute in attributes:

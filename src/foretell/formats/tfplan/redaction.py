@@ -60,7 +60,7 @@ _SECRET_ATTRIBUTES: Final = dict.fromkeys(
     ),
     True,
 )
-"""Their attributes with the secret."""
+"""The attributes in which resources of `_SECRET_RESOURCE_TYPE` store their secret."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -130,8 +130,8 @@ def _collect_from_documents(
     for document, flags in documents:
         secrets.add_object_names(_find_object_names(document, flags))
     for document, flags in documents:
-        for value, value_sensitivity in _list_change_sides(document, flags):
-            secrets.collect(value, value_sensitivity)
+        for value, value_flags in _list_change_sides(document, flags):
+            secrets.collect(value, value_flags)
         secrets.collect(_omit_resource_changes(document), flags)
     return secrets
 
@@ -141,19 +141,19 @@ def _list_change_sides(
 ) -> Iterator[tuple[Any, SensitiveFlags]]:
     """Yield (value, its sensitive flags) for `before` and `after` of each resource change."""
     entries = document.get("resource_changes") or ()
-    for entry, entry_sensitivity in zip(entries, flags["resource_changes"], strict=True):
+    for entry, entry_flags in zip(entries, flags["resource_changes"], strict=True):
         for side in ("before", "after"):
-            yield entry["change"].get(side), entry_sensitivity["change"][side]
+            yield entry["change"].get(side), entry_flags["change"][side]
 
 
 def _omit_resource_changes(document: Mapping[str, Any]) -> dict[str, Any]:
     """Return the plan without `resource_changes`, and without `planned_values` if redundant."""
-    changed = {
+    after_by_address = {
         str(entry.get("address")): entry["change"].get("after")
         for entry in document.get("resource_changes") or ()
     }
     are_duplicates = all(
-        resource.get("values") == changed.get(str(resource.get("address")))
+        resource.get("values") == after_by_address.get(str(resource.get("address")))
         for resource in list_resources(get_map(document, "planned_values", "root_module"))
     )
     omitted = {
@@ -171,17 +171,17 @@ def _find_object_names(document: Mapping[str, Any], flags: SensitiveFlags) -> It
         if isinstance(key := entry.get("index"), str):
             # The prefix ensures that a password equal to the `for_each` key is still masked.
             yield f"{entry.get('name')}.{key}"
-    for value, value_sensitivity in _list_change_sides(document, flags):
+    for value, value_flags in _list_change_sides(document, flags):
         # The ID of a `random_string` is its result, which may be used as a password.
         if isinstance(value, dict) and "result" not in value:
-            yield from _list_nonsensitive_names(value, value_sensitivity)
+            yield from _list_nonsensitive_names(value, value_flags)
 
 
 def _list_nonsensitive_names(attributes: Mapping[str, Any], flags: SensitiveFlags) -> Iterator[Any]:
     """Yield a resource's names: attributes such as `id`, its `Name` tag, its Kubernetes name.
 
-    A value equal to one of these may stay readable. The tag and the Kubernetes name get a
-    prefix, so that a password with the same value is still masked.
+    A value that equals one of these, or a part of one, may stay readable. The tag and the
+    Kubernetes name get a prefix, so they count only as parts: an equal password is still masked.
     """
     keys = filter(_NAMING_ATTRIBUTE.fullmatch, attributes)
     yield from (attributes[key] for key in keys if not get_child_flags(flags, key))
@@ -194,7 +194,10 @@ def _list_nonsensitive_names(attributes: Mapping[str, Any], flags: SensitiveFlag
 
 
 def _annotate_changes(secrets: Secrets, value: Any, masked: Any, flags: SensitiveFlags) -> Any:
-    """Return `masked`, the masked copy of `value`, with a note at each secret that changes."""
+    """Return `masked`, the masked copy of `value`, with a note at each secret that changes.
+
+    Also removes the keys inside sensitive values from `after_unknown` and `replace_paths`.
+    """
     if isinstance(value, list) and isinstance(masked, list):
         return [
             _annotate_changes(secrets, item, masked_item, get_child_flags(flags, index))
@@ -226,9 +229,9 @@ def _annotate_changes(secrets: Secrets, value: Any, masked: Any, flags: Sensitiv
 
 
 class _SensitiveFlagsBuilder:
-    """What a plan's JSON marks as sensitive, in the shape of the JSON.
+    """Builds the sensitive flags of a plan's JSON, from Terraform's marks and the masking rules.
 
-    Sections may have any content, because only those with changes are checked before.
+    The parser doesn't validate sections such as `prior_state`, so they may have any shape.
     """
 
     def __init__(self, document: Mapping[str, Any], rules: MaskingRules) -> None:

@@ -42,6 +42,7 @@ _MAX_TABLE_LENGTH: Final = 15_000
 _NOTE_LENGTH: Final = 100
 """Characters reserved for the note about omitted changes."""
 _HEADING: Final = re.compile(r"(?m)^#   [^(]")
+"""The first line of a change in the diff. Comment lines in parentheses are notes."""
 
 
 def make_summary(plan: Plan, verdict: PlanVerdict) -> dict[str, Any]:
@@ -80,7 +81,7 @@ def _describe_change(change: Change) -> dict[str, Any]:
 
 
 def format_markdown(plan: Plan, verdict: PlanVerdict, *, limit: int = _MAX_MARKDOWN_LENGTH) -> str:
-    """Return a heading, a table of changes and the text, cut to `limit` characters."""
+    """Return a heading, a table of changes and the diff, cut to `limit` characters."""
     head = f"### Terraform plan: {verdict.category.value}\n\n**{format_counts(verdict)}**\n\n"
     replaced = "".join(
         f"- {format_code(address) + ' ' if address else ''}{escape_inline(reason)}\n"
@@ -89,8 +90,8 @@ def format_markdown(plan: Plan, verdict: PlanVerdict, *, limit: int = _MAX_MARKD
     if 0 < len(replaced) < limit // 8:
         head += f"**Replaced**\n\n{replaced}\n"
     if rows := _group_by_table_row(plan):
-        budget = min(_MAX_TABLE_LENGTH, limit // 2)
-        head += format_change_table(map(_make_table_row, rows), len(rows), budget) + "\n\n"
+        table_limit = min(_MAX_TABLE_LENGTH, limit // 2)
+        head += format_change_table(map(_make_table_row, rows), len(rows), table_limit) + "\n\n"
     text = format_plan_text(plan, verdict, Line.format_diff)
     return head + _format_diff_block(text, limit - len(head)) + "\n"
 
