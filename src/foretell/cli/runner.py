@@ -72,7 +72,7 @@ class _RunnerCommand(TyperCommand):
         tokens = [token for argument in args for token in argument.split("=", 1)]
         flags = dict(pairwise(tokens))  # maps each flag to the token after it
         try:
-            remaining = super().parse_args(ctx, args)
+            remaining_args = super().parse_args(ctx, args)
             _check_safety_flags(ctx.params)
         except typer.TyperException as error:
             # Don't quote extra arguments: they may be passwords meant for --backend-config.
@@ -81,7 +81,7 @@ class _RunnerCommand(TyperCommand):
             op = flags["--op"] if flags.get("--op") in tuple(Operation) else ""
             _write_result(make_result(op, failure), Path(flags.get("--result", _TERMINATION_LOG)))
             raise CommandExit(USAGE_ERROR) from None
-        return remaining
+        return remaining_args
 
 
 def _check_safety_flags(flags: dict[str, Any]) -> None:

@@ -176,6 +176,7 @@ def _confirm_new_key(settings: Settings) -> None:
 
 
 async def _replace_secret_key(settings: Settings) -> None:
+    """Make the database accept this machine's installation key. A new key deletes all plans."""
     from foretell.kit.installation_key import make_installation_key_id, read_installation_key
     from foretell.store.postgres import open_database
 

@@ -45,7 +45,7 @@ _INHERITED_ENV_VARS: Final = (
     *("HOME", "TMPDIR", "TF_DATA_DIR", "TF_CLI_CONFIG_FILE", "TF_PLUGIN_CACHE_DIR"),
     *("TF_WORKSPACE", "TF_ENCRYPTION"),
 )
-_MESSAGE_CHARS: Final = 1000
+_MAX_STDERR_CHARS: Final = 1000
 
 
 _COLORS: Final = {
@@ -146,6 +146,7 @@ def read_file(path: Path, description: str) -> bytes:
 
 
 def _read_binary_plan(path: Path, executable: str) -> bytes:
+    """Return the plan as JSON, from `show -json` of `executable`, or else of terraform or tofu."""
     executables = (
         [executable] if executable else [name for name in EXECUTABLE_NAMES if shutil.which(name)]
     )
@@ -159,7 +160,7 @@ def _read_binary_plan(path: Path, executable: str) -> bytes:
         completed = asyncio.run(_run_show_json(path, name))
         if completed.returncode == 0:
             return completed.stdout
-        reason = tail(completed.stderr, _MESSAGE_CHARS)
+        reason = tail(completed.stderr, _MAX_STDERR_CHARS)
         failures.append(f"{name} show -json failed ({completed.returncode}): {reason}")
     raise InvalidRequest(f"{path} can't be read; " + "; ".join(failures))
 
@@ -315,6 +316,7 @@ def print_hash(
     from foretell.settings import read_settings  # slow to import
 
     fingerprint = make_fingerprint(read_plan(plan, executable), read_key(key_file, key_env))
+    # `foretell apply` reads the saved fingerprint to show how a later plan differs.
     save_fingerprint(read_settings().cache_dir, fingerprint)
     _write(fingerprint.hash + "\n")
 

@@ -100,6 +100,7 @@ async def _create_token(
 
 
 async def _find_workspace(tx: Tx, ref: str) -> Workspace | None:
+    """Return the workspace with this slug or id, or None for "". Raises NotFound."""
     if not ref:
         return None
     workspace = await tx.find_workspace(ref)
@@ -110,6 +111,7 @@ async def _find_workspace(tx: Tx, ref: str) -> Workspace | None:
 
 
 async def _fetch_tokens(store: Store, workspace_ref: str) -> tuple[list[Token], dict[str, str]]:
+    """Return the tokens of a workspace (all tokens for ""), and the workspace slugs by id."""
     async with store.begin() as tx:
         workspace = await _find_workspace(tx, workspace_ref)
         workspace_slugs = {

@@ -47,7 +47,10 @@ class Certificate:
                 _log.warning("certificate.not_refreshed", error=error.message)
 
     async def refresh(self) -> None:
-        """Renew the certificate if needed. Raises NotFound if the webhook isn't installed."""
+        """Renew the certificate if needed, and load it into `tls`.
+
+        Raises NotFound if the webhook isn't installed.
+        """
         try:
             data = await self._sync_webhook_certificate()
         except Conflict:  # another replica was faster
@@ -83,6 +86,7 @@ class Certificate:
             if host in hosts and now < current.not_valid_after_utc - _RENEW_BEFORE:
                 return data
         certificate, key = _issue_certificate(host, now)
+        # `ca.crt` keeps the previous certificate, because replicas serve it for a while longer.
         data = {"tls.crt": certificate, "tls.key": key, "ca.crt": certificate + previous}
         body = {
             "metadata": {"name": NAME, "namespace": self._namespace},
@@ -107,6 +111,7 @@ def _parse_webhook_host(client_config: Object) -> x509.GeneralName:
 
 
 def _issue_certificate(host: x509.GeneralName, now: datetime) -> tuple[bytes, bytes]:
+    """Return a new self-signed certificate and its private key, both as PEM."""
     key = ec.generate_private_key(ec.SECP256R1())
     name = x509.Name.from_rfc4514_string(f"CN={NAME}-{now:%Y%m%d%H%M%S}")
     certificate = (

@@ -44,8 +44,8 @@ def _find_rejection(admission: Object, manager: str) -> Object | None:
     if not (user := get_field(admission, "userInfo", "username")):
         return {"code": 500, "reason": "InternalError", "message": "the request has no user"}
     causes = [
-        {"field": field, "reason": f"FieldValue{kind}", "message": f"{kind}: {message}"}
-        for field, message, kind in validate_admission(
+        {"field": field, "reason": f"FieldValue{error_type}", "message": f"{error_type}: {message}"}
+        for field, message, error_type in validate_admission(
             admission.get("oldObject"), admission["object"], user, manager
         )
     ]

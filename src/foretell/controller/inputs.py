@@ -12,6 +12,7 @@ from foretell.formats.tfplan.inputs import CONTRACT, Inputs
 from foretell.kit.kubernetes.client import Object
 
 EXPORTS: Final = "captf_cluster_outputs"
+"""The Terraform variable that passes a cluster's exports to a machine pool."""
 _IDENTIFIER: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_-]*")
 _META_ARGUMENTS: Final = {"source", "version", "providers", "count", "for_each", "depends_on"}
 _TEMPLATE_ANNOTATION: Final = "cluster.x-k8s.io/cloned-from-name"
@@ -46,7 +47,8 @@ def render_root_module(inputs: Inputs) -> dict[str, bytes]:
         "module": {"role": {"source": "../../module", **arguments}},
     }
     if inputs.role == "cluster":
-        # Exports are copied to the status. Terraform refuses this output if it has a secret.
+        # Exports are copied to the status, where secrets must not appear. This output isn't
+        # marked as sensitive, so Terraform fails if it contains a sensitive value.
         root["output"] = {"exports": {"value": "${module.role.exports}"}}
     files = {"main.tf.json": root, "terraform.tfvars.json": values}
     return {name: json.dumps(content).encode() for name, content in files.items()}
@@ -54,13 +56,17 @@ def render_root_module(inputs: Inputs) -> dict[str, bytes]:
 
 def _make_target_variables(scope: Scope) -> dict[str, Any]:
     """Return the `captf_*` Terraform variables that identify the target and its cluster."""
-    identity = scope.target._asdict()
+    target_fields = scope.target._asdict()
     template = get_field(scope.document, "metadata", "annotations", _TEMPLATE_ANNOTATION) or ""
-    tags = identity | {"cluster": scope.cluster_name, "managed-by": "captf", "template": template}
+    tags = target_fields | {
+        "cluster": scope.cluster_name,
+        "managed-by": "captf",
+        "template": template,
+    }
     return {
         "captf_contract": CONTRACT,
         "captf_cluster": {"name": scope.cluster_name, "namespace": scope.target.namespace},
-        "captf_object": identity,
+        "captf_object": target_fields,
         "captf_tags": {f"captf.io/{name}": value for name, value in tags.items()},
     }
 
@@ -102,6 +108,7 @@ def _get_exports(scope: Scope) -> Any:
 
 
 async def _read_machine_pool(scope: Scope) -> dict[str, Any]:
+    """Return the Terraform variables that come from the MachinePool that owns the target."""
     owners = scope.document["metadata"].get("ownerReferences", ())
     name = next((owner["name"] for owner in owners if owner["kind"] == "MachinePool"), None)
     if name is None:

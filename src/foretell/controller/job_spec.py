@@ -13,8 +13,8 @@ INIT_CONTAINER: Final = "runner"
 ATTEMPT_LABEL: Final = f"{LABEL_PREFIX}attempt"
 OPERATION_LABEL: Final = f"{LABEL_PREFIX}op"
 GRACE_SECONDS: Final = 600
-_STOP_SECONDS: Final = 570  # leaves time to write the result
-_USER: Final = 65532
+_STOP_TIMEOUT_SECONDS: Final = 570  # below GRACE_SECONDS, to leave time to write the result
+_USER_ID: Final = 65532
 _MOUNTS: Final = {
     "runner": "/captf/bin",
     "work": "/captf/work",
@@ -24,7 +24,10 @@ _MOUNTS: Final = {
     "plan-key": "/captf/plan-key",
 }
 _RESERVED_PREFIXES: Final = ("TF_", "KUBE_", "KUBERNETES_")
-_RESOURCES: Final = {"requests": {"cpu": "250m", "memory": "2Gi"}, "limits": {"memory": "2Gi"}}
+_DEFAULT_RESOURCES: Final = {
+    "requests": {"cpu": "250m", "memory": "2Gi"},
+    "limits": {"memory": "2Gi"},
+}
 _SECURITY_CONTEXT: Final = {
     "allowPrivilegeEscalation": False,
     "readOnlyRootFilesystem": True,
@@ -76,7 +79,7 @@ def build_job(scope: Scope, job: Job, history: History, image: str, stale_lock_i
             {"name": name, "mountPath": _MOUNTS[name], "readOnly": name not in ("work", "tmp")}
             for name in volumes
         ],
-        "resources": scope.get_setting("jobs.resources", _RESOURCES),
+        "resources": scope.get_setting("jobs.resources", _DEFAULT_RESOURCES),
         "terminationMessagePolicy": "File",
         "securityContext": _SECURITY_CONTEXT,
     }
@@ -86,8 +89,8 @@ def build_job(scope: Scope, job: Job, history: History, image: str, stale_lock_i
         "serviceAccountName": "captf-runner",
         "securityContext": {
             "runAsNonRoot": True,
-            "runAsUser": _USER,
-            "fsGroup": _USER,
+            "runAsUser": _USER_ID,
+            "fsGroup": _USER_ID,
             "seccompProfile": {"type": "RuntimeDefault"},
         },
         "initContainers": [_build_init_container(scope)],
@@ -115,7 +118,7 @@ def _build_init_container(scope: Scope) -> Object:
         # Python uses its cached bytecode only if the sources keep their timestamps.
         "command": ["cp", "-RL", "--preserve=timestamps", *_RUNNER_FILES, _MOUNTS["runner"]],
         "volumeMounts": [{"name": "runner", "mountPath": _MOUNTS["runner"]}],
-        "resources": scope.get_setting("jobs.resources", _RESOURCES),
+        "resources": scope.get_setting("jobs.resources", _DEFAULT_RESOURCES),
         "terminationMessagePolicy": "FallbackToLogsOnError",
         "securityContext": _SECURITY_CONTEXT,
     }
@@ -152,7 +155,7 @@ def _list_runner_flags(scope: Scope, job: Job, image: str, stale_lock_id: str) -
         "job-name": job.name,
         "event-object": "/".join(scope.target),
         "lock-timeout": f"{get_lock_timeout_seconds(scope)}s",
-        "stop-timeout": f"{_STOP_SECONDS}s",
+        "stop-timeout": f"{_STOP_TIMEOUT_SECONDS}s",
         "force-unlock": stale_lock_id,
         "inputs-hash": (job.approval_hash or job.inputs_hash) if is_guarded else "",
         "expect-plan": job.expect_plan,
@@ -173,6 +176,7 @@ def _list_runner_flags(scope: Scope, job: Job, image: str, stale_lock_id: str) -
 
 
 def _list_environment_variables(scope: Scope) -> list[Object]:
+    """Return the runner's `env`. Entries of `jobs.env` with a reserved name are dropped."""
     fixed = {
         "TF_IN_AUTOMATION": "1",
         "TF_INPUT": "0",

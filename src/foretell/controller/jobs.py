@@ -137,6 +137,7 @@ def _is_complete(job: Object) -> bool:
 
 
 def _parse_job(document: Object) -> Job:
+    """Return a Job with only its name, operation and attempt. Its other fields stay empty."""
     name, labels = document["metadata"]["name"], document["metadata"]["labels"]
     return Job(name, Operation(labels[OPERATION_LABEL]), int(labels[ATTEMPT_LABEL]), inputs_hash="")
 
@@ -183,7 +184,8 @@ def _describe_init_failure(pod: Object | None) -> str:
 
 def _add_result(run: Run, result: RunResult) -> Run:
     """Add the runner's result to `run`. Raises InvalidRequest if its plan or drift is missing."""
-    # The runner may have dropped steps to fit its result into the termination message.
+    # `steps` can lack an apply that ran, because the runner drops steps from a result that is too
+    # large. Only an error in another step shows that nothing was applied.
     steps = {step.name for step in result.steps}
     failed_in_other_step = result.error and result.error.step not in (None, "apply")
     run = replace(run, may_have_applied="apply" in steps or not failed_in_other_step)

@@ -51,7 +51,7 @@ async def _find_holding_job(scope: Scope, lease: Object) -> str:
         return ""
     age = scope.now - datetime.fromisoformat(lease["spec"]["acquireTime"])
     job = await scope.get("Job", job_name)
-    # A lease is acquired before its Job is created.
+    # A lease is acquired before its Job is created, so a missing Job holds it for one minute.
     is_running = (find_final_condition(job) is None) if job else (age <= MINUTE)
     is_expired = age.total_seconds() > lease["spec"]["leaseDurationSeconds"]
     return str(job_name) if is_running and not is_expired else ""

@@ -74,7 +74,8 @@ class Manager:
                 failures = 0
             except (ForetellError, ValueError) as error:
                 resource_version, failures = "", failures + 1
-                # The first watch of a kind often gets a 429, and Cluster API is optional.
+                # Don't log a first failure, which is often HTTP 429, or a kind that is missing
+                # because Cluster API isn't installed.
                 if failures > 1 and not (isinstance(error, NotFound) and kind in _INPUT_KINDS):
                     _log.warning("watch.failed", kind=kind, error=str(error))
             await asyncio.sleep(_BACKOFF.compute_delay(failures))
@@ -82,11 +83,11 @@ class Manager:
     def _enqueue_affected_targets(self, kind: str, metadata: Object) -> None:
         """Enqueue the targets that are, own, or depend on the changed object."""
         namespace, name = metadata["namespace"], metadata["name"]
-        # Each reconcile subscribes again.
+        # The subscriptions can be removed, because each reconcile subscribes again.
         targets = self._subscribers.pop((kind, namespace, name), set())
         if kind in _TARGET_KINDS:
             targets.add(Target(kind, namespace, name))
-        if kind == CLUSTER:  # its pools read its exports
+        if kind == CLUSTER:  # its pools need its exports, and they subscribe to the Cluster
             cluster = metadata.get("labels", {}).get(CLUSTER_LABEL)
             targets |= self._subscribers.pop(("Cluster", namespace, cluster), set())
         if (

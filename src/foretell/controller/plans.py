@@ -75,7 +75,8 @@ class Plans:
         else:
             document = await self._create(plan)
         document = await self._scope.write_status(document, {"phase": plan.phase}, plan.conditions)
-        # An approval that arrived meanwhile gets its event in the next reconcile.
+        # `document` may have an approval that arrived meanwhile. Keep `plan`, which lacks it, so
+        # that the next reconcile handles the approval and emits its event.
         self._stored[plan.name] = replace(parse_plan(document), plan=plan)
 
     async def _create(self, plan: Plan) -> Object:
@@ -95,6 +96,7 @@ class Plans:
         return document
 
     async def _update_phase_label(self, stored: StoredPlan, plan: Plan, cause: str) -> Object:
+        """Emit the event for a transition, update the phase label, and return the document."""
         document, has_changed = stored.document, stored.plan.phase_label != plan.phase
         previous_reason = find_condition(document, "Approved").get("reason")
         reason = plan.conditions["Approved"].reason

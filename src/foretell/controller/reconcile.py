@@ -59,6 +59,7 @@ class _Reconciler:
     plans: Plans
     inputs: Inputs | None = None
     held_inputs: Inputs | None = None
+    """A pool's inputs with the exports of its last successful apply instead of the current ones."""
     blocker: Condition | None = None
     """Why no Job can start."""
 
@@ -149,7 +150,10 @@ class _Reconciler:
         )
 
     async def _add_inputs(self, snapshot: Snapshot) -> Snapshot:
-        """Add the Terraform inputs' hashes to `snapshot`. An error is saved in `blocker`."""
+        """Set `inputs` and `held_inputs`, and return `snapshot` with their hashes.
+
+        If the inputs are unavailable, `blocker` says why.
+        """
         record = self.store.record
         try:
             # When a target is deleted, the sources of its inputs are often gone already.
@@ -160,7 +164,7 @@ class _Reconciler:
             self.blocker = Condition(False, "InputsUnavailable", error.message)
             return snapshot
         self.inputs = inputs
-        if EXPORTS not in inputs.values:
+        if EXPORTS not in inputs.values:  # only pools get exports
             return snapshot
         exports = Exports(hash_exports(inputs.values[EXPORTS]), hash_for_approval(inputs))
         if record.applied_exports is not None:
@@ -215,6 +219,7 @@ class _Reconciler:
         return None
 
     async def _emit_start_event(self, job: Job, snapshot: Snapshot, decision: Decision) -> None:
+        """Emit an event if the Job corrects drift, or if changed inputs directly caused it."""
         scope, history = self.scope, snapshot.history
         if job.is_remediation:
             event = Event("DriftRemediationStarted", f"Job {job.name} corrects the drift")
@@ -240,6 +245,7 @@ class _Reconciler:
                 record, inputs=inputs, previous_inputs=record.inputs, identity=identity
             )
         elif job.operation is not Operation.PLAN:
+            # If the last successful apply used this tag, run the same digest: the tag may move.
             image = record.image_digests.get(image, image)
         last_run = record.history.last_run
         lock_was_released = last_run and last_run.outcome is Outcome.SUCCEEDED
@@ -269,7 +275,8 @@ class _Reconciler:
         """Set or remove the finalizer, and the annotation that blocks `clusterctl move`."""
         scope, metadata = self.scope, self.scope.document["metadata"]
         finalizers = current = metadata.get("finalizers")
-        if not snapshot.is_paused:  # `clusterctl move` removes the finalizer to delete the target
+        # Don't restore the finalizer while paused: `clusterctl move` removes it to delete a target.
+        if not snapshot.is_paused:
             finalizers = make_finalizers(scope.document, has_finalizer=has_finalizer)
         annotation = "true" if blocks_move else None
         if (finalizers, annotation) != (current, get_field(metadata, "annotations", BLOCK_MOVE)):

@@ -69,7 +69,7 @@ def _make_conditions(
     if snapshot.inputs_hash:
         apply_condition = blocker or apply_condition
     elif previous and not (has_new_run or snapshot.is_deleting):
-        # Without inputs, it's unknown whether an apply is due.
+        # Without inputs, it's unknown whether an apply is due, so keep the previous condition.
         status = {"True": True, "False": False}.get(previous["status"])
         apply_condition = Condition(status, previous["reason"], previous["message"])
     paused = Condition(snapshot.is_paused, "Paused" if snapshot.is_paused else "NotPaused")

@@ -49,8 +49,9 @@ class Record:
     inputs: Inputs | None = None
     """The inputs of the newest apply, which a destroy uses."""
     previous_inputs: Inputs | None = None
-    """Set while an apply runs. They replace `inputs` if it stops before it changes anything."""
+    """The `inputs` from before the running apply, to restore if it stops before any change."""
     applied_exports: dict[str, Any] | None = field(default=None, repr=False)
+    """The cluster's exports that a pool's newest successful apply used."""
     image_digests: dict[str, str] = field(default_factory=dict)
     """The image of the newest successful apply, and what the kubelet resolved it to."""
     identity: str = ""
@@ -59,7 +60,11 @@ class Record:
     """The settings that a pool's newest Job inherited from its cluster."""
 
     def add_run(self, run: Run) -> Self:
-        """Return the record with the result of the active Job."""
+        """Return the record with the result of the active Job.
+
+        If an apply stopped before any change, the previous inputs are restored. If it succeeded,
+        its exports and its image digest are recorded.
+        """
         plan_was_rejected = run.outcome in (Outcome.BLOCKED, Outcome.PLAN_CHANGED)
         failed_before_apply = run.outcome is not Outcome.SUCCEEDED and not run.may_have_applied
         inputs = self.inputs
@@ -128,7 +133,10 @@ class RecordStore:
         return cls(scope, await _read_secret(scope, scope.target.make_secret_name("inputs")))
 
     async def save(self, record: Record) -> None:
-        """Write the record. Raises Conflict if another process has written it meanwhile."""
+        """Write the record. Raises Conflict if another process has written it meanwhile.
+
+        If it's too large for a Secret, `previous_inputs` is dropped, then `applied_exports`.
+        """
         scope = self._scope
         if len(msgspec.json.encode(record)) > _MAX_RECORD_BYTES:
             record = replace(record, previous_inputs=None)
@@ -219,12 +227,16 @@ async def adopt_state(scope: Scope, inputs_hash: str = "") -> None:
     # it can't read the state until they are gone.
     used_count = _count_used_chunks(chunks) if any(map(is_terminating, chunks[1:])) else len(chunks)
     changes = {"annotations": {_INPUTS_HASH_ANNOTATION: inputs_hash}} if inputs_hash else {}
-    for index in reversed(range(len(chunks))):  # `is_adopted` checks only the first chunk
+    # Update the first chunk last, because `is_adopted` checks only that one.
+    for index in reversed(range(len(chunks))):
         await _adopt_secret(scope, chunks[index], has_finalizer=index < used_count, **changes)
 
 
 async def release_state(scope: Scope) -> None:
-    """Remove the state's owner and finalizer. A terminating Secret keeps its finalizer."""
+    """Remove the state's owner and finalizer, so that the state outlives the target.
+
+    A terminating Secret keeps its finalizer, because Kubernetes would otherwise delete it.
+    """
     for chunk in await _list_state_chunks(scope):
         finalizers = make_finalizers(chunk, has_finalizer=is_terminating(chunk))
         await _update_metadata(scope, chunk, ownerReferences=None, finalizers=finalizers)
@@ -304,6 +316,7 @@ async def _update_metadata(scope: Scope, secret: Object, **changes: Any) -> Obje
 
 
 async def _read_secret(scope: Scope, name: str) -> Object | None:
+    """Return a Secret, or None. Raises InvalidRequest if another object controls it."""
     secret = await scope.get("Secret", name)
     if secret and find_controller(secret["metadata"]) and not scope.owns(secret):
         raise InvalidRequest(

@@ -66,7 +66,8 @@ async def read_sides(
     """Return the inventories at the base and the head, in the order of `revisions`.
 
     If the base revision has no inventory, it gets the head revision's inventory, minus the
-    deployments whose files are new. Raises InvalidRequest if something can't be read.
+    deployments whose files are new. Prints warnings about the inventory and the revisions. Raises
+    InvalidRequest if something can't be read.
     """
     if revisions[1] == WORKTREE and not inventory.exists():
         raise InvalidRequest(
@@ -141,8 +142,9 @@ def _remove_new_deployments(loaded: LoadedInventory, head: Path, base: Path) -> 
     inventory = loaded.inventory
 
     def exists_at_base(deployment: Deployment) -> bool:
-        names = list_config_strings(inventory, deployment)
-        return all(os.path.exists(base / name) for name in names if os.path.exists(head / name))
+        strings = list_config_strings(inventory, deployment)
+        paths = (text for text in strings if os.path.exists(head / text))
+        return all(os.path.exists(base / path) for path in paths)
 
     deployments = tuple(filter(exists_at_base, inventory.deployments))
     return replace(loaded, inventory=replace(inventory, deployments=deployments))

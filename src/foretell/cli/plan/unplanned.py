@@ -59,7 +59,8 @@ def warn_about_unplanned_files(
 ) -> list[PlanReport]:
     """Add a warning to each report whose deployment has changed files that no target reads.
 
-    The first report also lists new folders that belong to no deployment.
+    The first report also lists new folders that belong to no deployment. A report that already has
+    a message keeps it, and gets no warning.
     """
     before, after = base.layout.contents, head.layout.contents
     changed = _with_parent_folders(
@@ -140,6 +141,7 @@ def _matches_glob(path: Path, pattern: str) -> bool:
 
 
 def _get_path_template(target: DetectedTarget) -> str:
+    """Return the chart or path in the target's config. It's the same for all environments."""
     config = target.config.get("repository", target.config)
     return str(config.get("chart") or config["path"])
 

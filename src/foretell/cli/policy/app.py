@@ -98,6 +98,7 @@ async def _check_rules(rules: Sequence[Rule]) -> Sequence[Problem]:
 
 
 def _describe_targets(policy: Policy, inventory: Inventory) -> str:
+    """Return a line that says which targets the policy selects. A target counts once per agent."""
     matches = CelSelectors().make_matcher(on_missing_key=True)
     request = PlanRequest(tag="")
     environments, resources = inventory.environments, inventory.resources
@@ -165,13 +166,14 @@ async def _record_examples(folder: Path, rule: str, server: Server, plan: PlanRe
         if is_rule(name) and rule in ("", name, name.removesuffix(RULE_SUFFIX))
     }
     if not rules:
-        raise InvalidRequest(f"{folder} has no rule {rule!r}")
+        missing = f"rule {rule!r}" if rule else "rules (.rego)"
+        raise InvalidRequest(f"{folder} has no {missing}")
     async with _open_opa() as opa:
         return await record_examples(opa, folder, rules, fetch_policy_inputs(server, plan))
 
 
 async def _run_tests(files: Mapping[str, str]) -> tuple[int, int]:
-    """Return the number of tests and of failures."""
+    """Print each test's result, and return the number of tests and of failures."""
     tests = failures = 0
     async with _open_opa() as opa:
         async for result in run_rule_tests(opa, files):
@@ -293,7 +295,7 @@ async def _send_override(
 
 
 def _read_standalone_policies(paths: Sequence[Path]) -> list[Policy]:
-    """Return one policy for all targets per folder of Rego files that has no inventory."""
+    """Group the Rego files outside inventories into one policy per folder, without a selector."""
     files = [file for path in paths for file in _find_standalone_rules(path)]
     rules_by_folder: dict[Path, list[PolicyRule]] = {file.parent: [] for file in sorted(files)}
     for file in files:

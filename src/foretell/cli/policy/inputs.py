@@ -40,7 +40,7 @@ class PlanRef:
 class PolicyInput:
     """The policy input of one agent on one target.
 
-    `target_name` is the target as reports show it, and `file_stem` is that name for use in files.
+    `target_name` is the target as reports show it, and `file_stem` identifies it in file names.
     `scope` has the variables for policy selectors. `error` explains why `document` is empty.
     """
 
