@@ -28,12 +28,12 @@ _MAX_ERROR_CHARS = 4000
 def main() -> None:
     """Set the limits, import the entry point, and handle calls."""
     entry_point = sys.argv[1]
-    memory_bytes, cpu_seconds, max_response_bytes, file_bytes = map(int, sys.argv[2:6])
+    memory_bytes, cpu_seconds, max_response_bytes, max_file_bytes = map(int, sys.argv[2:6])
     requests, responses = os.fdopen(os.dup(0), "rb"), os.fdopen(os.dup(1), "wb")
     _silence_standard_streams()
     for limit, value in (
         (resource.RLIMIT_AS, memory_bytes),
-        (resource.RLIMIT_FSIZE, file_bytes),
+        (resource.RLIMIT_FSIZE, max_file_bytes),
         (resource.RLIMIT_NOFILE, _MAX_OPEN_FILES),
         (resource.RLIMIT_CORE, 0),
     ):
@@ -82,7 +82,10 @@ def _handle_json_call(function: Callable[[Any], Any], request: bytes) -> bytes:
 
 
 def _handle_pickled_call(request: bytes) -> bytes:
-    """Call the function in `request` and return a pickle of its result, or of its ForetellError."""
+    """Call the function in `request` and return a pickle of its result, or of its ForetellError.
+
+    Any other exception is returned as a failure in JSON.
+    """
     try:
         return pickle.dumps(pickle.loads(request)())
     except ForetellError as error:

@@ -24,14 +24,20 @@ _PREFIX: Final = "foretell-process-"
 OWNER_LOCK_FILE: Final = "lock"
 """The file in a temporary folder that is locked for as long as its process lives."""
 _STAGING_PARENTS: Final = ("*", "checkouts/mirrors", "checkouts/trees/*", "terraform/*")
-"""Where the cache has staging folders. Deeper folders hold repository files with any name."""
+"""Patterns for the cache folders that can contain staging folders.
+
+The search isn't recursive, because a folder in a checkout could be named like a staging folder.
+"""
 _open_files: Final[list[int]] = []
 """The system closes these when this process ends, however it ends."""
 
 
 @cache
 def get_scratch_folder() -> Path:
-    """Return this process's private temporary folder. The first call creates it."""
+    """Return this process's private temporary folder, or the one inherited from its parent.
+
+    Without an inherited folder, the first call creates one and starts the cleanup process.
+    """
     if inherited := os.environ.get(OWNER_ENV_VAR):
         return Path(inherited)
     remove_leftovers()

@@ -60,7 +60,7 @@ class AllowList:
         return self.entries is None or any(_is_within(location, entry) for entry in self.entries)
 
     def make_checkouts(self, settings: AgentSettings) -> Checkouts:
-        """Return a git checkout cache that can use the listed folders and private hosts."""
+        """Return a checkout cache that may use the listed folders and hosts, even private ones."""
         hosts = [entry.host for entry in self.entries or () if isinstance(entry, Url)]
         folders = [entry for entry in self.entries or () if isinstance(entry, Path)]
         return Checkouts(
@@ -122,6 +122,7 @@ class Sources:
         return await self._check_out(Path(source.repository), source.revision, source)
 
     async def _check_out(self, repository: UrlOrPath, revision: str, source: Source | None) -> Path:
+        """Return a checkout of `revision`. Local paths must be allowed, except `source` itself."""
         checkouts = self._checkouts
         if isinstance(repository, Path):
             if is_planned_repository(repository, source):
@@ -137,7 +138,7 @@ class Sources:
         return await checkouts.check_out(repository, sha)
 
     def _find_local(self, path: str) -> SourceTree:
-        """Look for a relative path in each of the allowed folders."""
+        """Find `path` in the allowed folders. A relative path is tried in each one, in order."""
         candidates = [Path(path)] if Path(path).is_absolute() else [r / path for r in self._roots]
         existing = next((candidate for candidate in candidates if candidate.exists()), Path(path))
         resolved = self._resolve_allowed_path(existing)
@@ -145,6 +146,7 @@ class Sources:
         return SourceTree(root, str(resolved.relative_to(root)))
 
     def _resolve_allowed_path(self, path: Path) -> Path:
+        """Return the real path. Raises AgentRejected unless `path` is absolute and allowed."""
         if path.is_absolute() and self._allowed.allows(path):
             return path.resolve()
         raise AgentRejected(

@@ -15,7 +15,7 @@ WORKTREE = "WORKTREE"
 
 
 def find_work_tree(path: Path) -> Path:
-    """Return the git work tree that contains `path`, which may not exist.
+    """Return the git work tree that contains `path`. The path doesn't have to exist.
 
     Links are not followed. Raises InvalidRequest if no folder above is a work tree.
     """
@@ -92,7 +92,7 @@ def make_private(folder: Path) -> None:
 
 
 def publish_read_only(staging_dir: Path, folder: Path) -> Path:
-    """Move `staging_dir` to `folder`, and let only this user read its content.
+    """Move `staging_dir` to `folder` and return it, read-only and private to this user.
 
     If another process has created `folder` meanwhile, it isn't changed.
     """

@@ -62,6 +62,7 @@ def _explain_missing_top_level_key(reference: Reference) -> str:
     """Explain an unknown `input.KEY`. Returns "" if KEY may be the result kind of a plug-in."""
     example = _make_example_input()
     _, key, *subpath = reference.path
+    # Plug-ins can name their kinds freely, so accept any KEY that is used like `input.plan`.
     may_be_kind = not subpath or subpath[0] is None or subpath[0] in example[PLAN_KIND]
     # After `x := input.KEY.field`, report the assignment, and not each use of `x`.
     is_reported_at_definition = reference.variable_path_length > 2
@@ -87,11 +88,12 @@ def _select_children(value: Any, segment: Segment) -> Sequence[Any]:
 
 
 def _explain_missing_key(parent: RefPath, key: str, values: Sequence[Any]) -> str:
+    """Explain that `parent` has no `key`. `values` are what `parent` is in the example input."""
     segments = [f".{segment}" if isinstance(segment, str) else "[_]" for segment in parent[1:]]
     name = f"`input{''.join(segments)}`"
-    keys = {name for value in values if isinstance(value, dict) for name in value}
-    if keys:
-        return f"{name} has no `{key}`: {suggest(key, sorted(keys))}"
+    valid_keys = {field for value in values if isinstance(value, dict) for field in value}
+    if valid_keys:
+        return f"{name} has no `{key}`: {suggest(key, sorted(valid_keys))}"
     if any(isinstance(value, list) for value in values):
         return f"{name} is a list and has no `{key}`: iterate over it with `some … in`"
     return f"{name} is a single value and has no `{key}`"

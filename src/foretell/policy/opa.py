@@ -129,7 +129,10 @@ class Opa:
     async def _evaluate_sources(
         self, sources: Iterable[str], input_json: str
     ) -> dict[str, RuleResult]:
-        """Evaluate Rego sources, and return the results by source."""
+        """Evaluate Rego sources in one batch where possible, and return the results by source.
+
+        A source is evaluated alone if it has failed before, or if its package can't be renamed.
+        """
         results: dict[str, RuleResult] = {}
         batched: list[Module] = []
         unbatched: list[Module] = []

@@ -134,6 +134,7 @@ def _read_references(node: Any, bindings: Mapping[str, RefPath]) -> Iterator[Ref
 
 def _read_body(node: Mapping[str, Any], bindings: Mapping[str, RefPath]) -> Iterator[Reference]:
     """Yield the references in a rule, comprehension or `every`, which has its own variables."""
+    # `declared` pairs each declaration, such as `x` or `[key, value]`, with the path of its value.
     function_args = node.get("head", {}).get("args")
     declared: list[tuple[Any, RefPath]] = [(function_args, _UNKNOWN_PATH)]
     if "domain" in node:  # every key, value in domain { … }

@@ -65,7 +65,10 @@ def _read_denials(rules: Mapping[str, list[Any]]) -> list[Denial]:
 
 
 def _read_values(name: str, values: list[Any]) -> Iterator[Denial]:
-    """Yield the messages of the Rego rule `name`. Raises InvalidRuleValue unless it's a set."""
+    """Yield the messages of the Rego rule `name`. `values` is `[value]`, or `[]` if undefined.
+
+    Raises InvalidRuleValue unless the value is a set of at most `MAX_DENIALS` valid entries.
+    """
     for entries in values:
         if not isinstance(entries, list):
             raise InvalidRuleValue(

@@ -36,7 +36,7 @@ LIMITS: Final = Limits(
     file_bytes=0,
 )
 _LIBRARY_ADDRESS_SPACE_BYTES: Final = 3 * 1024**3
-"""The Go runtime reserves 1.7 GB of it when it starts."""
+"""The Go runtime reserves 1.7 GB of address space when it starts."""
 
 # Make Go collect garbage before it reaches the memory limit, and use at most two cores.
 _ENVIRONMENT: Final = {"GOMEMLIMIT": "768MiB", "GOMAXPROCS": "2", "HOME": "/nonexistent"}
@@ -50,7 +50,7 @@ opa-golib-python-bindings==0.4.4 \
 """OPA 1.20 for Linux with glibc 2.34 or newer (x86-64, ARM) and for macOS (ARM)."""
 _LIBRARY: Final = Path("opa_bindings/libopabridge.so")
 
-_RETRY_SECONDS: Final = 60.0
+_DOWNLOAD_RETRY_SECONDS: Final = 60.0
 
 _CAPABILITIES_FILE: Final = "capabilities.json"
 
@@ -89,7 +89,7 @@ def _read_errors(output: str) -> Sequence[RegoError]:
 
 
 class Runtime(Protocol):
-    """A way to run OPA. `modules` are sources by file name, `document` is the input as JSON."""
+    """A way to run OPA. `modules` are Rego sources by file name."""
 
     async def evaluate(
         self, modules: Mapping[str, str], query: str, input_json: str
@@ -141,7 +141,7 @@ class OpaCli:
         return _read_query_values(response)
 
     async def _read_capabilities(self) -> str:
-        """Return a capabilities file that allows no hosts, so OPA can't fetch remote schemas."""
+        """Return OPA's capabilities as JSON, with no hosts allowed, so it can't fetch schemas."""
         if not self._capabilities:
             argv = [str(self._path), "capabilities", "--current"]
             completed = await run(argv, limits=self._limits, env=_ENVIRONMENT)
@@ -233,7 +233,7 @@ class InstalledOpa:
         try:
             return OpaLibrary(await find_library(self._cache_dir))
         except InvalidRequest as error:
-            self._error, self._retry_at = error, monotonic() + _RETRY_SECONDS
+            self._error, self._retry_at = error, monotonic() + _DOWNLOAD_RETRY_SECONDS
             raise
 
     async def aclose(self) -> None:

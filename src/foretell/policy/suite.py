@@ -68,6 +68,7 @@ def _is_example_of(name: str, rule: str) -> bool:
 
 
 async def _test_rule(opa: Opa, files: Mapping[str, str], name: str) -> AsyncIterator[TestResult]:
+    """Check that the rule in the file `name` compiles, then run its tests and its examples."""
     inspection = await opa.inspect(files[name])
     failure = "; ".join(map(str, inspection.errors))
     yield TestResult(name, "compiles", failure)
@@ -86,6 +87,7 @@ async def _test_rule(opa: Opa, files: Mapping[str, str], name: str) -> AsyncIter
 async def _run_test_module(
     opa: Opa, test_file: str, test_source: str, rule_source: str
 ) -> AsyncIterator[TestResult]:
+    """Yield a result for each `test_` rule of a test file. A test passes if its value is true."""
     try:
         module = await opa.compile(test_source, rule_source)
     except (EvaluationFailed, ProcessError) as error:

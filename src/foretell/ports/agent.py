@@ -54,7 +54,10 @@ class Agent(ABC):
         """Start or continue planning. `state` is from the last `Pending` outcome, or None."""
 
     async def list_secrets(self, context: DispatchContext) -> frozenset[str]:
-        """Return the secrets to mask on other targets if this invocation ends without results."""
+        """Return the secret values that this invocation uses.
+
+        Called if it ends without results, so that they are still masked in other targets' results.
+        """
         return frozenset()
 
     async def abandon(  # noqa: B027 (most agents leave nothing to abandon)
@@ -87,7 +90,8 @@ class Agents(Protocol):
 class MaskedSecret:
     """A secret that is replaced with a placeholder before rendering.
 
-    `other_placeholder` is a second placeholder in the same format.
+    `other_placeholder` is a second placeholder in the same format. Rendering with both shows which
+    values are derived from the secret, such as checksums.
     """
 
     value: str = field(repr=False)

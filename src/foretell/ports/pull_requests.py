@@ -122,7 +122,10 @@ class PullRequestTx(Protocol):
     ) -> None: ...
 
     async def search_inventories(self, word: str) -> Mapping[WorkspaceId, frozenset[str]]:
-        """Return the ids of inventory items that contain the word, ignoring case."""
+        """Return the ids of the inventory items whose JSON contains `word`, by workspace.
+
+        Ignores case, and doesn't search policies.
+        """
 
     async def list_plans_of_pull_request(
         self, owner: str, repo: str, number: int, *, key_prefix: str = ""

@@ -35,12 +35,12 @@ class ReportLocation:
 
 @dataclass(frozen=True, slots=True)
 class Lease:
-    """The state of a location, for the reporter that holds its lease.
+    """The state of a `ReportLocation`, for the reporter that holds its lease.
 
-    `is_newest` is False if a newer plan owns the comment. `comment_digest` is that of the last
-    text, "" if there was none. If it's set without `comment_id`, a comment may exist whose creation
-    wasn't confirmed. `has_duplicate_name` says whether the workspace has another deployment with
-    the same name.
+    `is_newest` is False if a newer plan owns the comment. `comment_digest` is the digest of the
+    comment's last text, "" if there was none. If it's set without `comment_id`, a comment may exist
+    whose creation wasn't confirmed. `has_duplicate_name` says whether the workspace has another
+    deployment with the same name.
     """
 
     is_newest: bool

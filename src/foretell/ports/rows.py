@@ -46,8 +46,8 @@ class Step(StrEnum):
 class Job:
     """One entry of the queue: a step and the id that it works on, without a payload.
 
-    The same step and id are queued at most once, besides a running job. If a job is enqueued twice,
-    the earlier time applies.
+    `after` is the delay before it runs. At most one job with the same step and id waits, though
+    another may be running. If a waiting job is enqueued again, the earlier start time applies.
     """
 
     step: Step
@@ -105,7 +105,10 @@ class PlannedInvocation:
 
 @dataclass(frozen=True, slots=True)
 class PlannedTarget:
-    """A target to save, with its invocations. `change` is "", "new" or "removed"."""
+    """A target to save, with its invocations.
+
+    `change` is "new" or "removed" if only one of two compared inventories has the target, else "".
+    """
 
     id: TargetId
     target: Target
@@ -125,7 +128,11 @@ class PlanUsage:
 
 @dataclass(frozen=True, slots=True)
 class PlanLimits:
-    """Limits on the number of plans, their duration and their retention."""
+    """Limits on the number of plans, their duration and their retention.
+
+    `…_per_minute` limits new plans, and `…_computing` limits plans that run at the same time.
+    `github_retention` replaces `retention` for plans that are reported on GitHub.
+    """
 
     deployment_per_minute: int = 30
     deployment_computing: int = 10

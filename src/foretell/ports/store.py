@@ -68,7 +68,10 @@ class PlanTx(Protocol):
     async def count_plans(
         self, workspace_id: WorkspaceId, deployment_id: DeploymentId, since: datetime
     ) -> PlanUsage:
-        """Count recent and computing plans. Blocks the workspace's other callers until commit."""
+        """Count the plans created at or after `since`, and those that are still computing.
+
+        Other calls for this workspace wait until this transaction ends.
+        """
 
     async def find_plan_by_key(
         self, workspace_id: WorkspaceId, deployment_id: DeploymentId, idempotency_key: str
@@ -128,7 +131,10 @@ class PlanTx(Protocol):
     ) -> bool: ...
 
     async def get_invocation_to_validate(self, invocation_id: InvocationId) -> Invocation | None:
-        """Return an invocation that awaits its rules. None until secrets are masked plan-wide."""
+        """Return the invocation, with its results, if its policy rules are yet to be evaluated.
+
+        Returns None until secrets have been masked across the plan's targets.
+        """
 
     async def get_invocation_with_results(self, plan_id: PlanId, id: str) -> Invocation | None:
         """Return an invocation by its own or a result's id. None if it has no results yet."""
@@ -177,7 +183,7 @@ class PlanTx(Protocol):
         """Record that secrets have been masked across the plan's targets."""
 
     async def lock_results(self, plan_id: PlanId) -> None:
-        """Make other callers for this plan wait until this transaction ends."""
+        """Lock the plan's results: other calls of this method wait until this transaction ends."""
 
     async def has_unsettled_invocations(self, plan_id: PlanId) -> bool:
         """Return whether an invocation is still computing, without counting all of them."""
@@ -317,7 +323,7 @@ class TokenTx(Protocol):
         """
 
     async def list_tokens(self, workspace_id: WorkspaceId | None) -> Sequence[Token]:
-        """Return the tokens, newest first. None selects those of all workspaces."""
+        """Return the workspace's tokens, newest first. If `workspace_id` is None, all tokens."""
 
     async def revoke_token(self, token_id: str, at: datetime) -> bool: ...
 
@@ -329,7 +335,10 @@ class InstallationTx(Protocol):
         """Return the id of the secret key that all workers share. The first call sets it."""
 
     async def replace_installation_key_id(self, key_id: str) -> None:
-        """Save the server's secret key id. A new key deletes all plans: it can't read them."""
+        """Save the id of the installation key.
+
+        If the id changes, delete all plans, because the new key can't decrypt their results.
+        """
 
 
 class Tx(

@@ -37,7 +37,7 @@ def make_target_check_names(
 ) -> Sequence[tuple[str, TargetRollup]]:
     """Return a unique name such as `foretell / production / us-east-1` for each target.
 
-    `deployment` is "" if the repository has only one.
+    `deployment` is the deployment name to include, or "" if the repository has only one deployment.
     """
     prefixes = [prefix, deployment] if deployment else [prefix]
     names = format_target_names(report.targets)

@@ -63,6 +63,7 @@ async def find_terraform(executable: str) -> TerraformCli:
 
 
 async def _check_executable(path: Path) -> TerraformCli:
+    """Return the CLI with its version. Raises AgentRejected if it doesn't run or is too old."""
     limits = Limits(timedelta(seconds=30), memory_bytes=1024**3, output_bytes=65_536, network=True)
     try:
         completed = await run([str(path), "version", "-json"], limits=limits, env=AUTOMATION_ENV)
@@ -80,9 +81,10 @@ async def _check_executable(path: Path) -> TerraformCli:
 
 
 def read_version(output: bytes) -> str:
-    """Return the version in `version -json`, or "". `tofu` calls it `terraform_version` too."""
+    """Return the version in the output of `version -json`, or ""."""
     try:
         document = json.loads(output)
     except ValueError:
         return ""
+    # OpenTofu uses the same key as Terraform.
     return str(document.get("terraform_version", "")) if isinstance(document, dict) else ""

@@ -64,7 +64,7 @@ def make_error(
     """Return the error for a failed command: AgentUnavailable if a retry may help.
 
     `command` is a name such as "terraform init". `aliases` maps local paths to shorter names.
-    `mask` masks known secrets.
+    `mask` masks known secrets, and `names` recognizes the variables that hold secrets.
     """
     text = read_diagnostics(output, aliases, mask, names)
     message = f"{command} failed: {text or 'no reason given'}"
@@ -83,7 +83,10 @@ def read_diagnostics(
     mask: Callable[[str], str] = str,
     names: SecretNames = DEFAULT_NAMES,
 ) -> str:
-    """Return the errors in `output`, without box drawing, warnings, local paths and secrets."""
+    """Return the errors in `output`, without box drawing, warnings, local paths and secrets.
+
+    The text is cut at `MAX_CHARS`. See `make_error` for the parameters.
+    """
     text = _PREAMBLE.sub("", _RULER.sub("", _BOX.sub("", output)))
     for path, name in sorted(aliases.items(), key=lambda alias: -len(str(alias[0]))):
         text = text.replace(f"{path}/", f"{name}/" if name else "").replace(str(path), name or ".")

@@ -10,7 +10,8 @@ from foretell.domain.errors import InvalidRequest
 def read_key_file(path: Path) -> bytes:
     """Return the key in a file. Raises InvalidRequest if it's unreadable or under 32 bytes.
 
-    The line break after a text key is ignored, as in the secret reference `{file: …}`.
+    The line break after a text key is ignored, as in the secret reference `{file: …}`, unless the
+    key would be too short without it.
     """
     try:
         key = path.read_bytes()

@@ -91,6 +91,7 @@ class Repositories:
     async def _resolve_commit(
         self, location: RepositoryLocation, side: Side, head: CommitRef | None
     ) -> Commit:
+        """Find the commit for `find_commit`, without the cache. `?ref=` in the URL has priority."""
         url, _, revision = location.url.partition(_REF_SEPARATOR)
         source = _match_source(url, side.source)
         if source is None and url == LOCAL_REPOSITORY:
@@ -104,7 +105,7 @@ class Repositories:
             revision = (
                 source.revision if source else _choose_revision(repository, side.version, head)
             )
-        if not revision:
+        if not revision:  # a local plan of uncommitted files
             return Commit(repository, "")
         repository = _add_token(repository, location.token)
         sha = await self.checkouts.resolve(repository, revision)
@@ -148,7 +149,11 @@ def _match_source(url: str, source: Source | None) -> Source | None:
 
 
 def _choose_revision(repository: UrlOrPath, version: Version, head: CommitRef | None) -> str:
-    """Return the commit to plan. There is no fallback to a branch, which may be the wrong one."""
+    """Return the pull request's head, else the version's `git/sha`, else its tag if that's a SHA.
+
+    A pull request of another repository is ignored. Raises AgentRejected if there is no commit:
+    falling back to a branch could plan the wrong code.
+    """
     revision = _find_pull_request_sha(repository, head) or version.metadata.get(SHA_KEY)
     if isinstance(revision, str) and revision:
         return revision

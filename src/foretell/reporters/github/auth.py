@@ -97,7 +97,10 @@ class TokenAuth:
         return "token"
 
     async def get_author(self) -> Author:
-        """Return the token's owner. GitHub won't return that for a workflow's token."""
+        """Return the token's owner, or the Actions bot for a workflow's token.
+
+        GitHub rejects `GET /user` for a workflow's token.
+        """
         if self.can_create_check_runs:
             return Author("github-actions[bot]")
         if self._author is None:

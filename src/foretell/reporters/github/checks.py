@@ -123,7 +123,8 @@ class CommitStatusWriter:
     async def write(self, previous: PublishedCheck, name: str, check: Check) -> PublishedCheck:
         """Add a commit status. GitHub shows the newest status of each name (its `context`).
 
-        The name never changes, because a status with the old name would stay pending forever.
+        An existing status keeps its name, even if `name` differs: otherwise the status with the
+        old name would stay pending forever.
         """
         name = previous.name or name
         body = {
