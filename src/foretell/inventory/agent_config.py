@@ -90,11 +90,12 @@ class ConfigReader(Generic[M]):
     ) -> ResolvedValue:
         """Render a side's config. Only the keys for connecting to other systems get real secrets.
 
-        Raises AgentRejected, without quoting a secret, for an invalid template or reference.
+        Raises AgentRejected, without quoting a secret, for an invalid template or reference, a
+        plain-text secret, or (on a server) a protected field that depends on the request.
         """
 
-        async def render(other_side: Side) -> JsonObject:
-            return dict((await self._render(other_side, tools, workspace_id)).value)
+        async def render(baseline_side: Side) -> JsonObject:
+            return dict((await self._render(baseline_side, tools, workspace_id)).value)
 
         self.reject_plaintext_secrets(side.agent_config)
         resolved = await self._render(side, tools, workspace_id)
@@ -187,9 +188,10 @@ def _is_unresolved_at(config: Any, path: Sequence[str | int]) -> bool:
 class _ConfigRenderer:
     """Renders the templates of a side's config.
 
-    A request chooses `version`, and a deploy records `variables`. On a server only the templates
-    in `version_keys` can use both. The other keys hold URLs, paths and credentials: they get
-    `version.tag`, if it matches `_SAFE_TAG`, and the variables of the inventory.
+    API callers control `version` and the `variables` that are recorded for a deployed version. So
+    on a server, only the templates in `version_keys` get those. The other keys may hold URLs, paths
+    and credentials: they get `version.tag`, if it matches `_SAFE_TAG`, and the inventory's
+    variables.
     """
 
     def __init__(self, side: Side, tools: AgentTools, version_keys: Collection[str]) -> None:
@@ -264,7 +266,7 @@ class _ConfigRenderer:
             }
         )
         if side.version is UNKNOWN_VERSION:
-            version = None
+            version = None  # templates then see a random string in each of its fields
         release = {"version": version, "variables": inventory["variables"]}
         return {**inventory, "version": version, "release": release}
 

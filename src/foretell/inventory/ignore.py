@@ -15,6 +15,7 @@ from pydantic import ValidationError
 from foretell.domain.errors import AgentRejected, InvalidRequest, Problem
 from foretell.domain.inventory import CompareSettings, IgnoreEntry
 from foretell.domain.result import format_object_title
+from foretell.domain.wording import pluralize
 from foretell.formats.kubernetes import CompareOptions, IgnoreRule
 from foretell.formats.nested import MISSING, replace_at
 from foretell.formats.secrets.names import SecretNames
@@ -40,8 +41,8 @@ LIMITS: Final = Limits(
 class IgnoreRules:
     """Reads ignore rules, and runs their jq expressions in a child process.
 
-    Use it as a context manager, in one event loop. Compare objects in another thread: a rule with
-    jq waits for the child.
+    Use it as a context manager, in one event loop. Apply the rules in another thread: a rule with
+    jq blocks until that loop has the child's answer.
     """
 
     def __init__(self, *, limits: Limits = LIMITS) -> None:
@@ -57,10 +58,10 @@ class IgnoreRules:
 
     @property
     def warnings(self) -> list[str]:
-        """Return a line for each jq expression that selected nothing in an object."""
+        """Return a line for each jq expression that failed on an object."""
         return [
-            f"{location}: this jq expression selects nothing in {len(titles)} of its objects, "
-            f"such as {titles[0]}"
+            f"{location}: this jq expression fails on {pluralize(len(titles), 'object')}, "
+            f"such as {titles[0]}, and hides nothing there"
             for location, titles in self._failed_objects.items()
         ]
 
@@ -159,7 +160,7 @@ class IgnoreRules:
             timeout = self._limits.timeout.total_seconds()
             raise InvalidRequest(
                 f"{location}: this jq expression didn't finish on {_make_object_title(value)}. "
-                f"It may take {timeout:g} s and {self._limits.memory_bytes:,} bytes of memory. "
+                f"The limits are {timeout:g} s and {self._limits.memory_bytes:,} bytes of memory. "
                 "Check it for an endless loop"
             ) from error
         return paths

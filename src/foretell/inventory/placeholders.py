@@ -5,11 +5,11 @@ place of each secret, and nothing that they do with it can reveal the value.
 """
 
 import re
-import secrets as random
 import string
 from base64 import b64encode
 from collections.abc import Collection, Iterable, Mapping
 from itertools import cycle
+from secrets import token_bytes
 from typing import Any, Self
 from urllib.parse import quote
 
@@ -26,7 +26,7 @@ _MIN_WILDCARDS = 8
 _MIN_SECRET_LENGTH = 6
 _ROTATED_SECRET_PLACEHOLDER = b64encode(b"an older secret, unknown").decode()
 _NOT_A_WORD_OR_NUMBER = re.compile(r"(?=.*[^A-Za-z])(?=.*\D).{8,}", re.DOTALL)
-"""A secret that isn't an ordinary word or a number."""
+"""At least 8 characters that aren't all letters or all digits."""
 
 
 class Placeholders:
@@ -56,7 +56,7 @@ class Placeholders:
         They are random, so a request can't forge one. If a template URL-encodes a placeholder, the
         colon in its prefix becomes `%3A`, which tells `restore` to URL-encode the secret too.
         """
-        return cls(secrets, random.token_bytes(MIN_KEY_BYTES), "secret:")
+        return cls(secrets, token_bytes(MIN_KEY_BYTES), "secret:")
 
     def replace_references(self, value: Any) -> Any:
         """Return `value` with a placeholder for each secret reference.
@@ -65,13 +65,14 @@ class Placeholders:
         """
         if isinstance(value, Mapping):
             if reference := read_secret_reference(value):
+                # Placeholders with a prefix are for connections, and ignore a custom pattern.
                 pattern = "" if self._prefix else str(value.get(PLACEHOLDER, ""))
-                key = (*reference, pattern)
-                if key not in self._by_reference:
-                    self._by_reference[key] = self._register_secret(
+                cache_key = (*reference, pattern)
+                if cache_key not in self._by_reference:
+                    self._by_reference[cache_key] = self._register_secret(
                         self._secrets.resolve(value).value, pattern
                     )
-                return self._by_reference[key]
+                return self._by_reference[cache_key]
             return {key: self.replace_references(item) for key, item in value.items()}
         if isinstance(value, list | tuple):
             return [self.replace_references(item) for item in value]
@@ -96,11 +97,11 @@ class Placeholders:
 
     def _register_secret(self, secret: str, pattern: str) -> str:
         """Return the secret's placeholder, and record in `used` which secret it stands for."""
-        placeholder, alternate = (
+        placeholder, other_placeholder = (
             self._prefix + _format_placeholder(digest_with_key(scheme, self._key, secret), pattern)
             for scheme in ("placeholder", "other-placeholder")
         )
-        self.used[placeholder] = MaskedSecret(secret, alternate)
+        self.used[placeholder] = MaskedSecret(secret, other_placeholder)
         return placeholder
 
 
@@ -196,7 +197,10 @@ def _find_first_placeholder(line: str, placeholders: Iterable[str]) -> int:
 
 
 def _mask_after_prefix(line: str, prefixes: Collection[str], lengths: Iterable[int]) -> str:
-    """Mask the rest of a line that starts with one of `prefixes`, given their sorted `lengths`."""
+    """Mask what follows the shortest of `prefixes` that the line starts with, if any.
+
+    `lengths` are the lengths of the prefixes, in ascending order.
+    """
     candidates = (line[:length] for length in lengths if line[:length] in prefixes)
     prefix = next(candidates, None)
     return line if prefix is None else prefix + _ROTATED_SECRET_PLACEHOLDER

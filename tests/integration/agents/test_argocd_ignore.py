@@ -52,14 +52,11 @@ async def test_changes_to_the_application_without_a_rule_show(harness: ArgoCdHar
     assert "-  syncPolicy:" in change.diff
 
 
-async def test_a_jq_expression_that_matches_nothing_in_the_application_is_a_warning(
+async def test_a_jq_expression_that_fails_on_the_application_is_a_warning(
     harness: ArgoCdHarness,
 ) -> None:
     template = await deploy(harness, Directory([config_map("web")]))
     entry = IgnoreEntry(kind="Application", jq=(".spec.source.helm.parameters[]",))
     context = replace(harness.make_context(template), compare=CompareSettings(ignore=(entry,)))
     outcome, _ = await plan_until_done(harness.agent, context)
-    assert (
-        "this jq expression selects nothing in 1 of its objects, such as Application/"
-        in outcome.message
-    )
+    assert "this jq expression fails on 1 object, such as Application/" in outcome.message

@@ -631,15 +631,13 @@ def test_a_folder_instead_of_a_rule_file_is_an_error(command: DiffCommand, write
     assert "rules is a folder" in command.expect_error(path, path, "--ignore", "rules")
 
 
-def test_an_expression_that_matches_nothing_has_a_warning(
-    command: DiffCommand, write: Write
-) -> None:
+def test_an_expression_that_fails_has_a_warning(command: DiffCommand, write: Write) -> None:
     sides = write("a.yaml", CONFIG % 1), write("b.yaml", CONFIG % 2)
     rules = write("ignore.yaml", "- jq: ['.data.k[].image']\n")
     document = command.json(*sides, "--ignore", rules)
     assert list_changes(document) == [("modify", "ConfigMap/c")]
     assert any(
-        "selects nothing" in warning and "ConfigMap/ns/c" in warning
+        "fails on 1 object" in warning and "ConfigMap/ns/c" in warning
         for warning in document["warnings"]
     )
 

@@ -72,7 +72,7 @@ async def test_an_invalid_jq_expression_is_an_error_that_names_it(tools: AgentTo
         await compare(tools, Manifests(BEFORE), Manifests(AFTER), settings)
 
 
-async def test_a_jq_expression_that_matches_nothing_is_a_warning(tools: AgentTools) -> None:
+async def test_a_jq_expression_that_fails_is_a_warning(tools: AgentTools) -> None:
     entry = IgnoreEntry(jq=(".spec.containers[]",), kind="Deployment")
     sides = Manifests(BEFORE, namespace="shop"), Manifests(AFTER, namespace="shop")
     (_, warning) = (await compare(tools, *sides, CompareSettings((entry,)))).warnings

@@ -359,7 +359,7 @@ def test_global_ignore_rules_come_before_those_of_deployments() -> None:
             "deployments:\n  - name: Web\n    plan:\n      ignore:\n        - {pointers: ['/']}\n",
             "shop.yaml:5: deployments[0].plan.ignore[0].pointers[0]: expected a JSON pointer",
         ),
-        ("maskNames: ['*']", "shop.yaml:1: maskNames[0]: expected a name"),
+        ("maskNames: ['*']", "shop.yaml:1: maskNames[0]: expected a pattern"),
     ],
 )
 def test_an_invalid_ignore_rule_is_reported_with_its_location(text: str, expected: str) -> None:

@@ -31,8 +31,8 @@ from foretell.formats.tfplan.verdict import (
 )
 
 PLAN_KIND: Final = Kind("plan")
-_MAX_CHECKS: Final = 5
-_ACTIONS: Final = {
+_MAX_CHECKS_IN_NOTES: Final = 5
+_RESULT_ACTIONS: Final = {
     ("create",): Action.ADD,
     ("update",): Action.MODIFY,
     ("delete",): Action.DELETE,
@@ -61,9 +61,10 @@ def make_plan_result(
 ) -> PlanResult:
     """Redact a plan and return its result.
 
-    `content_hash` is the `p2:` hash, or "" without a key and for redacted plans. `diff` is the text
-    of the plan, `current` and `proposed` are the changed objects, and `policy` is the JSON for
-    rules. For `exit_code`, see `classify_plan`. Raises InvalidRequest for a key under 32 bytes.
+    In the result, `content_hash` is the plan hash, or "" if there is no key or `plan` is already
+    redacted. `diff` is the text of the plan, `current` and `proposed` are the changed objects, and
+    `policy` is the JSON for rules. For `exit_code`, see `classify_plan`. Raises InvalidRequest for
+    a key under 32 bytes.
     """
     verdict = classify_plan(plan, exit_code)
     hashable = key is not None and not plan.is_hcp_redacted and not plan.redacted
@@ -101,7 +102,7 @@ def _list_notes(verdict: PlanVerdict) -> Iterator[str]:
 
 def _describe_failed_checks(checks: Sequence[Check]) -> Iterator[str]:
     """Yield the first failed checks, with one message each."""
-    for check in checks[:_MAX_CHECKS]:
+    for check in checks[:_MAX_CHECKS_IN_NOTES]:
         message = next(iter(check.messages), check.status)
         yield f"{check.address}: {' '.join(message.split())}"
 
@@ -148,7 +149,7 @@ def make_resource_change(change: Change, tags: tuple[str, ...], context: int = 3
     resource = ResourceChange(
         kind="output" if is_output else change.type,
         name=change.name if is_output else format_title(change),
-        action=Action.NO_OP if is_output else _ACTIONS.get(change.actions, Action.NO_OP),
+        action=Action.NO_OP if is_output else _RESULT_ACTIONS.get(change.actions, Action.NO_OP),
         before=before,
         after=after,
         diff=diff.text,

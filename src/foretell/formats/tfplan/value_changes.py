@@ -93,8 +93,8 @@ def diff_values(
 ) -> list[Line]:
     """Return the diff lines of two values, or [] if they're equal.
 
-    `prefix` starts the first line, as in `name = `. `replace_paths` has the paths that force a
-    replacement. `element` is set if the value is in a list.
+    `prefix` starts the first line, as in `name = `. `replace_paths` has the paths inside the value
+    that force a replacement of the resource. `element` is set if the value is in a list.
     """
     if is_unset(before):
         return [] if is_unset(after) else [*format_lines(after, prefix, "+")]
@@ -207,7 +207,8 @@ def _diff_objects(
 ) -> list[Line]:
     """Return the diff lines of two objects.
 
-    If they're an `element` of a list, start with the fields or the index that identify it.
+    If they're an `element` of a list, start with the fields or the index that identify it. That
+    isn't needed if a field such as `name` changes, because the diff then shows that field.
     """
     lines: list[Line] = []
     unchanged: list[str] = []

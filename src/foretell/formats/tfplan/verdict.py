@@ -28,7 +28,11 @@ _FIRST_VERSION_WITH_ALL_OUTPUTS: Final = (1, 6)
 
 @dataclass(frozen=True, slots=True)
 class Counts:
-    """The counts of a plan. `unknown` counts changes with actions that Foretell doesn't know."""
+    """The number of changes of each type in a plan.
+
+    `actions` counts the provider actions to invoke. `unknown` counts changes with an action that
+    Foretell doesn't recognize.
+    """
 
     create: int = 0
     update: int = 0
@@ -67,8 +71,8 @@ def count_changes(plan: Plan) -> Counts:
     """Count the changes of a plan."""
     counts: Counter[str] = Counter()
     for change in plan.changes:
-        if counter := _choose_counter(change):
-            counts[counter] += 1
+        if field_name := _choose_count_field(change):
+            counts[field_name] += 1
         counts["move"] += change.is_moved
         counts["import_"] += change.is_imported
         counts["forget"] += "forget" in change.actions
@@ -83,7 +87,7 @@ def count_changes(plan: Plan) -> Counts:
     )
 
 
-def _choose_counter(change: Change) -> str | None:
+def _choose_count_field(change: Change) -> str | None:
     """Return the field of `Counts` for the change's main action, or None if it isn't counted."""
     if not change.has_known_actions:
         return "unknown"
@@ -139,11 +143,11 @@ def _lacks_outputs(plan: Plan) -> bool:
 
 
 def _list_expected_outputs(plan: Plan) -> object:
-    """Return the outputs of the configuration. A destroy plan lists only those in the state."""
-    before = get_map(plan.document, "prior_state", "values")
-    destroys = all("delete" in change.actions for change in plan.changes)
-    if destroys and (plan.changes or not before):
-        return before.get("outputs")
+    """Return the configuration's outputs, or the prior state's if it looks like a destroy plan."""
+    prior_state = get_map(plan.document, "prior_state", "values")
+    only_deletes = all("delete" in change.actions for change in plan.changes)
+    if only_deletes and (plan.changes or not prior_state):
+        return prior_state.get("outputs")
     return get_map(plan.document, "configuration", "root_module", "outputs")
 
 
@@ -173,7 +177,7 @@ class PlanVerdict:
     @property
     def has_changes(self) -> bool | None:
         """Whether an apply would change anything, or None if the plan doesn't prove either."""
-        if self.counts.changes > self.counts.unknown:
+        if self.counts.changes > self.counts.unknown:  # at least one change is recognized
             return True
         if self.category in (PlanCategory.NO_CHANGES, PlanCategory.DRIFT_ONLY):
             return False

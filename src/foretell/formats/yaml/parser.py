@@ -21,9 +21,8 @@ from foretell.formats.yaml.scalar import Scalar, format_json_key, resolve_scalar
 class Limits:
     """Limits on the size of the input.
 
-    `alias_nodes` counts the values that aliases expand to. The API server refuses objects over 3 MB
-    and etcd over 1.5 MB, so there is room for a few thousand of the largest. Known CRDs are nested
-    up to 60 levels deep.
+    `alias_nodes` counts the values that aliases expand to. For comparison: the API server refuses
+    objects over 3 MB, etcd over 1.5 MB, and known CRDs are nested up to 60 levels deep.
     """
 
     characters: int = 32 * 1024 * 1024
@@ -74,7 +73,7 @@ def parse_yaml(
 ) -> Iterator[ParsedDocument]:
     """Parse each document. The value of an empty one is None. Raises ParseError.
 
-    If `with_positions` is set, each scalar is a `PositionedScalar`.
+    If `with_positions` is set, each scalar stays a string, as a `PositionedScalar`.
     """
     parser: Any = CParser(text)
     try:
@@ -122,18 +121,23 @@ _CHARACTERS_PER_VALUE = 64
 """A long text counts as several values when an alias repeats it."""
 _NO_KEY: Any = object()
 _MERGE_KEY: Any = object()
+_NOT_CACHED: Any = object()
 
 
 @dataclass(slots=True)
 class _Collection:
-    """A mapping or list that is still being parsed. `key` is the key of the next value."""
+    """A mapping or list that is still being parsed.
+
+    `size` is how much an alias of it counts toward `Limits.alias_nodes`. In a mapping, `key` is the
+    key of the next value, or `_NO_KEY` if a key comes next.
+    """
 
     value: Any
     line: int
     anchor: str | None
     size: int = 1
     key: Any = None
-    keys: set[str] = field(default_factory=set)
+    seen_keys: set[str] = field(default_factory=set)
 
 
 class _DocumentBuilder:
@@ -225,8 +229,8 @@ class _DocumentBuilder:
             return _convert_tagged(tag, text, event.start_mark.line)
         if not event.implicit[0]:  # a quoted or block scalar
             return str(text)
-        value: Scalar = self._scalar_cache.get(text, _NO_KEY)
-        if value is _NO_KEY:
+        value: Scalar = self._scalar_cache.get(text, _NOT_CACHED)
+        if value is _NOT_CACHED:
             value = self._scalar_cache[text] = resolve_scalar(text)
         return value
 
@@ -245,9 +249,9 @@ class _DocumentBuilder:
         if text is None:
             raise ParseError(line, "a key must be text, not null or a number beyond 64 bits")
         mapping.key = text
-        if text in mapping.keys and len(self.duplicate_keys) < MAX_DUPLICATE_KEYS:
+        if text in mapping.seen_keys and len(self.duplicate_keys) < MAX_DUPLICATE_KEYS:
             self.duplicate_keys.append(DuplicateKey(self._get_path(), line))
-        mapping.keys.add(text)
+        mapping.seen_keys.add(text)
 
     def _get_path(self) -> str:
         """Return the path of the current key, such as `data.mode`."""

@@ -37,7 +37,7 @@ _BYTE_ORDER_MARKS = (
 _SEPARATOR = re.compile(r"^---(?=[ \t\n]|\Z)", re.MULTILINE)
 _DIRECTIVE = re.compile(r"^%", re.MULTILINE)
 # Possessive quantifiers, because otherwise the match takes 300 bytes of memory for each line.
-_EMPTY_LINES = re.compile(
+_ONLY_COMMENTS_OR_BLANK = re.compile(
     r"(?:[ \t\ufeff]*+(?:#[^\n\x85\u2028\u2029]*+)?+\n)*+"
     r"[ \t\ufeff]*+(?:#[^\n\x85\u2028\u2029]*+)?+\Z"
 )
@@ -49,8 +49,8 @@ class Document:
     """One document.
 
     `number` is its position in the stream, starting at 1. `line` is the first line. Never change
-    `value` in place: documents with the same text share it. `text` is "" if several documents are
-    in one part of the stream, which is possible in JSON.
+    `value` in place: documents with the same text share it. `text` is the source text, or "" if
+    the document was parsed together with others, such as JSON objects without `---` between them.
     """
 
     value: Any
@@ -136,7 +136,7 @@ def _split_stream(text: str) -> Iterator[_Chunk]:
         [] if _DIRECTIVE.search(text) else [match.start() for match in _SEPARATOR.finditer(text)]
     )
     head = text[: starts[0]] if starts else text
-    if not _EMPTY_LINES.match(head):
+    if not _ONLY_COMMENTS_OR_BLANK.match(head):
         yield _Chunk(head, 1)
     line = 1 + head.count("\n")
     for start, end in pairwise([*starts, len(text)]):
@@ -245,7 +245,10 @@ def _reject_constant(name: str) -> None:
 
 
 def _sanitize_json(value: Any, depth_left: int, line: int, limits: Limits) -> Any:
-    """Check depth and numbers, and replace lone surrogates as Go does."""
+    """Return `value` with U+FFFD in place of lone surrogates, as in Go.
+
+    Raises ParseError if it's nested too deeply or has an infinite number.
+    """
     if depth_left < 0:
         raise ParseError(line, f"nested deeper than {limits.depth} levels")
     if isinstance(value, dict):

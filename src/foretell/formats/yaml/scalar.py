@@ -29,7 +29,7 @@ _INTEGER = re.compile(
 _BASES = (16, 2, 8, 8, 10)
 """The bases of the groups in `_INTEGER` after the sign."""
 _FLOAT = re.compile(r"[-+]?(?:\.[0-9]+|[0-9]+(?:\.[0-9]*)?)(?:[eE][-+]?[0-9]+)?")
-_FLOAT_WITHOUT_ZERO = re.compile(r"\.[0-9]+(?:_[0-9]+)*(?:[eE][-+]?[0-9]+(?:_[0-9]+)*)?")
+_FLOAT_WITH_LEADING_DOT = re.compile(r"\.[0-9]+(?:_[0-9]+)*(?:[eE][-+]?[0-9]+(?:_[0-9]+)*)?")
 _INT64 = range(-(2**63), 2**63)
 _UINT64 = range(2**64)
 
@@ -40,7 +40,7 @@ def resolve_scalar(text: str) -> Scalar:
         return _KEYWORDS[text]
     first = text[0]
     if first == ".":
-        return _parse_float(text, text) if _FLOAT_WITHOUT_ZERO.fullmatch(text) else text
+        return _parse_float(text, text) if _FLOAT_WITH_LEADING_DOT.fullmatch(text) else text
     if first not in "+-0123456789":
         return text
     digits = text.replace("_", "")

@@ -84,6 +84,7 @@ class Writer:
                 lines.append(line + self._format_scalar(item, indent))
 
     def _format_key(self, key: str, indent: str) -> str:
+        """Return `key:`, or YAML's explicit form `? key` with `:` on the next line if it's long."""
         if len(key) > _MAX_SIMPLE_KEY_LENGTH:
             return f"? {self._quote(key)}\n{indent}:"
         return self._quote(key) + ":"

@@ -99,6 +99,7 @@ def _find_invalid_parents(parsed: ParsedInventory) -> Iterator[Problem]:
 
 
 def _find_duplicate_names(parsed: ParsedInventory) -> Iterator[Problem]:
+    """Yield a problem for each duplicate name, and for each deployment with an empty slug."""
     yield from _find_duplicates("job agent", parsed.agents, "name")
     yield from _find_duplicates("environment", parsed.environments, "name")
     yield from _find_duplicates("resource", parsed.resources, "identifier")
@@ -212,7 +213,8 @@ def _find_items_without_targets(parsed: ParsedInventory, targets: Targets) -> It
     used_environments = {
         target.environment.name for selection in targets.values() for target in selection.targets
     }
-    if len(targets) == len(parsed.deployments) and used_environments:
+    has_selector_errors = len(targets) != len(parsed.deployments)
+    if used_environments and not has_selector_errors:
         for source, item_path, environment in parsed.environments:
             if environment.name not in used_environments:
                 yield source.make_problem(

@@ -73,7 +73,7 @@ def find_inventory_files(paths: Sequence[Path]) -> list[Path]:
 
 def has_inventory(folder: Path) -> bool:
     """Return whether the folder contains a file that `load_inventory` would read."""
-    return any(_find_files(folder))
+    return any(_walk_inventory_folder(folder))
 
 
 def parse_inventory(
@@ -135,7 +135,7 @@ def _parse_files(
 def _add_targets(
     loaded: LoadedInventory, parsed: ParsedInventory
 ) -> tuple[LoadedInventory, AgentConfigs]:
-    """Evaluate the selectors, and add the warnings that need no agents."""
+    """Add the targets and the warnings that need no agents. Also return the configs to check."""
     targets = find_targets(loaded.inventory)
     warnings = tuple(find_warnings(parsed, loaded.inventory, targets))
     configs = collect_configs(parsed, loaded.inventory, targets)
@@ -176,10 +176,10 @@ def _validate_schema(sources: Sequence[SourceFile]) -> tuple[ParsedInventory, st
         parsed.add(source, model)
         if model.workspace is not None:
             file_by_workspace.setdefault(model.workspace, source.name)
-            first, first_file = next(iter(file_by_workspace.items()))
-            if model.workspace != first:
+            first_workspace, first_file = next(iter(file_by_workspace.items()))
+            if model.workspace != first_workspace:
                 message = (
-                    f"{model.workspace!r} differs from {first!r} in {first_file}; "
+                    f"{model.workspace!r} differs from {first_workspace!r} in {first_file}; "
                     "an inventory has one workspace"
                 )
                 problems.append(source.make_problem(("workspace",), message))
@@ -239,13 +239,13 @@ def _find_yaml_files(path: Path) -> list[Path]:
         return [path]
     if not path.is_dir():
         raise InvalidRequest(f"{path} not found: expected the YAML file or folder of an inventory")
-    files = sorted(_find_files(path))
+    files = sorted(_walk_inventory_folder(path))
     if not files:
         raise InvalidRequest(f"the folder {path} contains no .yaml or .yml file of an inventory")
     return files
 
 
-def _find_files(folder: Path) -> Iterator[Path]:
+def _walk_inventory_folder(folder: Path) -> Iterator[Path]:
     for file in folder.rglob("*"):
         if file.suffix in _EXTENSIONS and file.is_file() and not _is_excluded(file, folder):
             yield file

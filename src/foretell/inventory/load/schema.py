@@ -35,7 +35,7 @@ def _check_name(value: str) -> str:
 def _check_glob(value: str) -> str:
     if not value.strip("*? \t"):
         raise PydanticCustomError(
-            "glob", "expected a name with * as a wildcard, such as *password*"
+            "glob", "expected a pattern such as *password*, with more than wildcards"
         )
     return value
 
