@@ -149,7 +149,7 @@ class PostgresTx(
 
 
 class PostgresStore:
-    """The Store port on PostgreSQL 15 or later. `close` closes the open `pool`."""
+    """The Store port on PostgreSQL 15 or later. `pool` must be open; `close` closes it."""
 
     def __init__(self, pool: Pool, dsn: str, clock: DatabaseClock) -> None:
         self._pool = pool
@@ -169,7 +169,8 @@ class PostgresStore:
                 yield tx
                 await tx.commit()
                 if tx.in_transaction:
-                    self._cache.clear()  # the notification may arrive after the caller's next read
+                    # It may have written, and the caller may read before the notification arrives.
+                    self._cache.clear()
                 if tx.has_large_buffers:
                     await connection.close()
         except Unavailable:
@@ -185,7 +186,7 @@ class PostgresStore:
         return await self._cache.get(key, read_from_database)
 
     def _check_connections(self) -> None:
-        """Check all connections: after an outage, all of them are dead."""
+        """Start to replace broken connections in the background. An outage breaks all of them."""
         if self._health_check is None or self._health_check.done():
             self._health_check = asyncio.ensure_future(self._pool.check())
 
@@ -202,7 +203,7 @@ class PostgresStore:
 
 
 class _ShieldedPool(AsyncConnectionPool[Connection]):
-    """psycopg loses a connection if a task is canceled while it hands it to a waiting task."""
+    """Works around psycopg, which loses a connection if the task that returns it is canceled."""
 
     async def putconn(self, conn: Connection) -> None:
         """Return a connection to the pool, even if the caller is canceled meanwhile."""
@@ -216,7 +217,7 @@ async def open_store(
     size: int = 10,
     timeout: timedelta = CONNECT_TIMEOUT,
 ) -> PostgresStore:
-    """Return a store with `size` connections to the migrated database at `dsn`.
+    """Return a store with up to `size` connections to the migrated database at `dsn`.
 
     `installation_key` encrypts results. The default is random, so no other store can read them.
     Waits for a server that is starting. Raises Unavailable if it doesn't respond in time.

@@ -1,4 +1,4 @@
-"""Cache the reads that every request repeats, such as that of its token (ADR 21)."""
+"""Cache the reads that every request repeats, such as the lookup of its token (ADR 21)."""
 
 import asyncio
 from collections.abc import Callable, Coroutine, Hashable

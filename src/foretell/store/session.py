@@ -21,7 +21,7 @@ from foretell.store.encryption import Cipher, Encrypted
 from foretell.store.queue import enqueue
 
 LARGE_JOB_BATCH = 2000
-"""A connection is replaced after it has sent more jobs, about 100 KB, in one statement."""
+"""A connection that has sent a larger batch (about 100 KB) is closed, to free its buffers."""
 _NAME = re.compile(r"^-- name: (\w+)( autocommit)?\n", re.MULTILINE)
 _COLUMNS = re.compile(r"^-- columns: (\w+)\n(.+?)\n\n", re.MULTILINE | re.DOTALL)
 _WRITE_KEYWORDS = re.compile(r"\b(INSERT|UPDATE|DELETE|COPY|pg_advisory_xact_lock)\b")
@@ -32,7 +32,7 @@ class Statement:
     """A statement and whether it needs a transaction."""
 
     text: bytes
-    in_transaction: bool
+    needs_transaction: bool
 
 
 @cache
@@ -91,7 +91,10 @@ class _TextDumper(Dumper):
 
 
 def make_adapters(cipher: Cipher) -> AdaptersMap:
-    """Return adapters that escape and encrypt parameters, and load ids and JSON as strings."""
+    """Return adapters that escape and encrypt parameters, and reverse that in results.
+
+    Ids and JSON are loaded as strings.
+    """
 
     class EncryptingDumper(Dumper):
         def dump(self, obj: Encrypted) -> Buffer:
@@ -133,7 +136,7 @@ class Session:
     async def execute(self, statement_name: str, params: Mapping[str, Any]) -> AsyncCursor[Row]:
         """Run a statement."""
         statement = load_queries()[statement_name]
-        if statement.in_transaction:
+        if statement.needs_transaction:
             await self.begin_transaction()
         return await self._connection.execute(statement.text, params)
 

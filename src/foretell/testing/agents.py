@@ -42,7 +42,7 @@ MAX_CALLS = 100
 
 
 class FakeRateLimiter:
-    """A rate limit that never waits. `calls` counts the calls, `pauses` has the last pauses."""
+    """A rate limit that never waits. For each key, it counts calls and records the last pause."""
 
     def __init__(self) -> None:
         self.calls: Counter[str] = Counter()

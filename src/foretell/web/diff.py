@@ -17,7 +17,10 @@ from foretell.formats.diff_lines import (
 from foretell.formats.invisible import escape_invisible
 
 _BLOCK_LINES = 200
-"""Browsers only lay out the blocks that are on the screen. page.css has their height."""
+"""A diff is split into blocks, so that browsers lay out only those that are on the screen.
+
+page.css has the height of a full block.
+"""
 _HUNK_HEADER = re.compile(r"@@ (?:-(?P<old>\d{1,9})\S* \+(?P<new>\d{1,9})\S* )?(?P<path>.*)")
 _EMPTY_CELL = '<div class="gap"></div>'
 _HTML_TAGS = {"+": ("<ins", "</ins>"), "-": ("<del", "</del>"), "!": ('<div class="mod"', "</div>")}

@@ -40,7 +40,10 @@ class KindSummary(NamedTuple):
 
 @dataclass
 class ObjectDiff:
-    """A change as one target gets it. `is_specific`: it isn't part of the common edit."""
+    """A change as one target gets it. `is_specific`: it isn't part of the common edit.
+
+    Unless it `is_preloaded`, the dialog shows a link in place of the diff.
+    """
 
     shared: SharedChange
     change: ResourceChange
@@ -48,7 +51,7 @@ class ObjectDiff:
     is_specific: bool
     version_bumps: Set[VersionBump]
     is_selected: bool = False
-    is_loaded: bool = True
+    is_preloaded: bool = True
 
     @cached_property
     def hunks(self) -> Hunks:
@@ -111,12 +114,12 @@ class EditView:
         )
         self.kind = next(iter(preferred_kinds), "")
         self.diffs = [item for item in self.objects if item.kind == self.kind]
-        remaining = MAX_PRELOADED_LINES
+        lines_left = MAX_PRELOADED_LINES
         for item in self.diffs[1:]:
-            lines = item.change.diff.count("\n")
-            item.is_loaded = item.is_selected or lines <= remaining
-            if lines <= remaining:
-                remaining -= lines
+            line_count = item.change.diff.count("\n")
+            item.is_preloaded = item.is_selected or line_count <= lines_left
+            if line_count <= lines_left:
+                lines_left -= line_count
 
 
 def _summarize_result_kind(target: TargetRow, kind: str) -> KindSummary:
@@ -130,7 +133,8 @@ def _summarize_result_kind(target: TargetRow, kind: str) -> KindSummary:
 def list_objects(plan: PlanView, target: TargetRow, *, is_specific: bool) -> list[ObjectDiff]:
     """Return a target's diffs, minor ones last.
 
-    `is_specific` selects those that differ from most other targets, else the remaining ones.
+    With `is_specific`, these are the changes that the common edit lacks, otherwise those that it
+    has too. For a target that gets the common edit, all changes count as specific.
     """
     edit, rollup = target.edit_row.edit, target.rollup
     # An agent doesn't have to set `result_kind`.

@@ -27,7 +27,10 @@ class _PlanSection:
         self.first_edits = {shared: row for row in reversed(rows) for shared in row.edit.specific}
 
     def link(self, edit: str = "", show: str = "", **_: str) -> str:
-        """Return the anchor for the target id `edit`, or for the first with the status `show`."""
+        """Return a link to the edit of the target with the id `edit`.
+
+        Without `edit`, link to the first edit that matches the filter `show`.
+        """
         rows = [self.plan.targets[edit]] if edit else self.plan.select_edits(Query(show=show))
         return f"#{self.anchors[rows[0].edit_row]}" if rows else "#"
 

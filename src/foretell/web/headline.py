@@ -109,7 +109,10 @@ def _describe_denials(summary: Summary, targets: Sequence[TargetRollup]) -> str:
 
 
 def _describe_deletions(summary: Summary, targets: Sequence[TargetRollup]) -> str:
-    """Name the kind of the most dangerous deletion, and count the targets that get it."""
+    """Describe the most dangerous deletion: `2 targets delete a Service (+3 more)`.
+
+    Without `targets`, only count the objects. Returns "" if no change of `targets` is destructive.
+    """
     deletions = [
         (target.target.id, change)
         for target in targets
@@ -119,13 +122,13 @@ def _describe_deletions(summary: Summary, targets: Sequence[TargetRollup]) -> st
         objects = format_count(summary.resource_changes.delete, "object is", "objects are")
         return "" if targets else f"{objects} deleted or replaced"
     worst = min((change for _, change in deletions), key=rank_by_risk)
-    ids = {
+    target_ids = {
         id for id, other in deletions if (other.kind, other.action) == (worst.kind, worst.action)
     }
     verb = "replace" if worst.action is Action.REPLACE else "delete"
-    subject = format_count(len(ids), f"target {verb}s", f"targets {verb}")
+    subject = format_count(len(target_ids), f"target {verb}s", f"targets {verb}")
     article = "an" if worst.kind.lower().startswith(tuple("aeio")) else "a"
-    other_count = len(deletions) - len(ids)
+    other_count = len(deletions) - len(target_ids)
     suffix = f" (+{other_count:,} more)" if other_count else ""
     return f"{subject} {article} {worst.kind}{suffix}"
 

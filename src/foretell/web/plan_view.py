@@ -179,6 +179,7 @@ class TargetRow:
             dict.fromkeys(get_kind_label(result.kind) for result in self.rollup.results)
         )
         self.filters = [*self.edit_row.statuses, *([NEW] if self.is_new else [])]
+        """The values of `Query.show` that match this target."""
 
     @property
     def seconds(self) -> float:
@@ -244,6 +245,7 @@ class PlanView:
         self.edit_count = sum(edit.category is TargetCategory.CHANGED for edit in edits)
         self.targets = _make_target_rows(report, self.edits)
         self.filters = Counter(name for row in self.targets.values() for name in row.filters)
+        """The number of targets that match each value of `Query.show`."""
         self.environments = Counter(row.environment for row in self.targets.values())
 
     @cached_property
@@ -266,7 +268,10 @@ class PlanView:
 
     @property
     def header_denials(self) -> list[str]:
-        """The first denials of a small plan. Its default view shows only the names of rules."""
+        """The first denial messages, for the page's header. Empty for a plan with many targets.
+
+        A small plan opens in the Targets view, which shows only the names of the rules.
+        """
         rows = self.edits if len(self.targets) <= MANY_TARGETS else []
         notices = (
             notice

@@ -88,7 +88,7 @@ async def open_backend(settings: Settings) -> AsyncIterator[Backend]:
                 installation_key=key,
                 forge=GithubForge(github) if github else None,
                 limits=settings.make_plan_limits(),
-                pull_requests=settings.make_pull_request_filters(),
+                pull_request_filters=settings.make_pull_request_filters(),
                 plan_ttl=settings.plan_ttl,
                 templates=templates,
                 isolation=isolation,

@@ -51,9 +51,9 @@ class QueueOptions:
     grace_period: timedelta = timedelta(seconds=10)
     clock_check_interval: timedelta = timedelta(seconds=15)
 
-    def retry_delay(self, attempts: int) -> timedelta:
-        """Return the delay before the next attempt, after `attempts` failures."""
-        factor: int = 2 ** min(attempts, 20)
+    def retry_delay(self, earlier_failures: int) -> timedelta:
+        """Return the delay before a job that has just failed is retried."""
+        factor: int = 2 ** min(earlier_failures, 20)
         return min(self.retry_after * factor, self.max_retry_delay)
 
 
@@ -126,6 +126,7 @@ class Queue:
                 _log_clock_skew(skew)
                 await self._wait_for_stop(self._options.clock_check_interval)
                 return
+            # Requeue the jobs that were running when the previous connection was lost.
             await driver.requeue(self._worker_id, after=NO_DELAY, failures=0)
             session = _Session(driver, self._handlers, self._options, self._worker_id)
             session.start()
@@ -144,7 +145,7 @@ class Queue:
                 await session.close()
 
     async def _wait_for_clock_skew(self, driver: QueueDriver) -> None:
-        # After an error, the worker reconnects and checks again.
+        """Return once the skew is too large or can't be measured. The worker then reconnects."""
         with suppress(Exception):
             while abs(await driver.measure_clock_skew()) <= MAX_CLOCK_SKEW:
                 await asyncio.sleep(self._options.clock_check_interval.total_seconds())
@@ -187,7 +188,7 @@ class _Session:
         self._manager = QueueManager(queries, channel=queries.qbe.settings.channel)
         self._manager.queue_manager_id = QueueManagerId(worker_id)
         for step, handler in handlers.items():
-            # By default, pgqueuer deletes a failed job. `_run_job` requeues it before that.
+            # `_run_job` requeues a failed job. If it can't, "hold" keeps pgqueuer from deleting it.
             register = self._manager.entrypoint(
                 step,
                 concurrency_limit=options.limits.get(step, 0),  # 0 is unlimited

@@ -57,7 +57,7 @@ class Tasks:
     installation_key: bytes = field(repr=False)
     forge: Forge | None = None
     limits: PlanLimits = field(default_factory=PlanLimits)
-    pull_requests: PullRequestFilters = field(default_factory=PullRequestFilters)
+    pull_request_filters: PullRequestFilters = field(default_factory=PullRequestFilters)
     plan_ttl: timedelta = DEFAULT_PLAN_TTL
     templates: Templates | None = None
     isolation: Isolation = field(default_factory=ThreadIsolation)
@@ -108,7 +108,10 @@ class Tasks:
         await report(self.store, self.reporters, PlanId(id))
 
     async def sweep(self) -> None:
-        """Clean up overdue and expired plans. Called regularly, not by the queue."""
+        """Stop overdue plans, requeue lost jobs, and delete expired data and agents' leftovers.
+
+        Called regularly, not by the queue.
+        """
         await sweep(self.store, self.agents, self.secrets, self.clock, self.plan_ttl)
 
     async def pull_request(self, id: str) -> None:
@@ -119,7 +122,7 @@ class Tasks:
             repositories=self.repositories,
             clock=self.clock,
             submit_plan=self._submit_plan,
-            filters=self.pull_requests,
+            filters=self.pull_request_filters,
             retention=self.limits.retention,
         )
         await pull_request(services, id)

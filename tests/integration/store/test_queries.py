@@ -29,7 +29,7 @@ def test_the_server_can_plan_every_statement(database: str) -> None:
 
 def test_only_reads_without_locks_run_outside_of_a_transaction(database: str) -> None:
     standalone = {
-        name for name, statement in load_queries().items() if not statement.in_transaction
+        name for name, statement in load_queries().items() if not statement.needs_transaction
     }
     with psycopg.connect(database, autocommit=True) as connection:
         connection.execute("SET default_transaction_read_only = on")

@@ -30,7 +30,7 @@ from foretell.store.queue import make_queue_settings, read_statement
 
 _REQUEUE = read_statement("requeue")
 _TABLE_CHANGED_EVENT = '"table_changed_event"'
-# Notices a server that disappeared within 30 s, after which other workers take over the jobs.
+# Detect a dead connection within 30 s, which is when other workers take over this worker's jobs.
 KEEPALIVE: dict[str, Any] = {
     "keepalives_idle": 10,
     "keepalives_interval": 5,

@@ -22,6 +22,8 @@ PAGE_SIZE = 50
 
 
 class _Row(NamedTuple):
+    """A row of a list of plans. `has_page`: the plan exists and hasn't expired."""
+
     deployment: DeploymentPlan
     headline: list[Clause]
     summary: Summary | None = None

@@ -27,7 +27,10 @@ _PAUSE_FACTOR = 4
 
 
 async def follow_plan(request: Request) -> Response:
-    """Stream updates. A page that `is_empty` is reloaded as soon as the targets are known."""
+    """Stream the updates of a plan's page.
+
+    A page without targets sends the parameter `is_empty`, and is reloaded once they are known.
+    """
     _, stored_plan = await plan.authorize_plan(request)
     page = _Page(Query.parse(request.query_params), "is_empty" in request.query_params)
     events = _stream_events(request, stored_plan.id, page)
@@ -69,22 +72,22 @@ class _Page:
 
 async def _stream_events(request: Request, plan_id: PlanId, page: _Page) -> AsyncIterator[str]:
     store = get_services(request).store
-    last_state = None
-    # After these errors, the browser connects again and gets the reason as a status.
+    last_progress = None
+    # After these errors, the browser connects again and gets the error as an HTTP status.
     with suppress(SignInRequired, NotFound, Unavailable):
         async with store.watch(plan_id) as updates:
             async for _ in updates:
                 started = time.monotonic()
                 events = _HEARTBEAT
-                access, current = await plan.authorize_plan(request)
+                access, stored_plan = await plan.authorize_plan(request)
                 async with store.begin() as tx:
-                    state = current, await tx.count_unsettled_invocations(plan_id)
-                if state != last_state:
-                    view = await plan.load_view(request, access, current)
+                    progress = stored_plan, await tx.count_unsettled_invocations(plan_id)
+                if progress != last_progress:
+                    view = await plan.load_view(request, access, stored_plan)
                     async with store.begin() as tx:
-                        newer_plan = await tx.find_newer_plan(current)
+                        newer_plan = await tx.find_newer_plan(stored_plan)
                     events = await asyncio.to_thread(page.render_update, view, newer_plan)
-                    last_state = state
+                    last_progress = progress
                 seconds = time.monotonic() - started
                 yield events
                 if events.endswith(_END):

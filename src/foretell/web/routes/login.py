@@ -23,7 +23,7 @@ from foretell.web.routes.base import (
 )
 
 _LOCAL_PATH = re.compile(r"/[a-z][!-~]*")
-"""Browsers read `//host` and `/\\host` as another site."""
+"""Safe to redirect to. Excludes `//host` and `/\\host`, which browsers read as another site."""
 
 
 async def show_login(request: Request) -> Response:
@@ -63,7 +63,7 @@ async def _start_session(
     except Forbidden as error:
         return _render_form(request, 403, error.message)
     response = redirect(_read_next_path(request))
-    # With `strict`, each link from a pull request would lead to the sign-in page.
+    # With SameSite=Strict, each link from a pull request would lead to the sign-in page.
     response.set_cookie(
         choose_cookie_name(request),
         secret,

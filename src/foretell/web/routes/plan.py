@@ -42,7 +42,7 @@ class PlanViewCache:
 
     async def load(self, access: Access, plan: Plan) -> PlanView:
         """Return the plan in its current state. Raises NotFound."""
-        # Only an override changes a completed plan. Its links contain the slugs.
+        # Only an override changes a completed plan, and a new slug changes the links in its report.
         key = plan.id, plan.overrides, access.workspace.slug, access.deployment_slug
         if key in self._views:
             return self._views[key]
@@ -106,7 +106,10 @@ async def override_rule(request: Request) -> Response:
 
 
 async def retry_plan(request: Request) -> Response:
-    """Plan the errored targets again: those of the form's `edit`, or all of them."""
+    """Plan the errored targets again.
+
+    If the form has a target id in `edit`, plan only those with the same error as that target.
+    """
     services = get_services(request)
     access, plan = await authorize_plan(request, Role.PLANNER)
     view = await load_view(request, access, plan)
@@ -155,8 +158,8 @@ async def _render_template(
     view, approvals = await load_view(request, access, plan), get_approvals(request)
     workspace = access.workspace.slug
     hashes = list_plan_hashes(view.report) if workspace in approvals.namespaces else set()
-    has_approvals = template == "plan.html" and bool(hashes)
-    pending = await approvals.find_matching(workspace, hashes) if has_approvals else []
+    shows_approvals = template == "plan.html" and bool(hashes)
+    terraform_plans = await approvals.find_matching(workspace, hashes) if shows_approvals else []
     is_empty = view.report.status is PlanStatus.COMPLETED and not view.targets
     empty_reason = await _explain_empty_plan(get_services(request), plan) if is_empty else ""
 
@@ -171,14 +174,16 @@ async def _render_template(
             link=query.link,
             reviewed=state.reviewed & view.reviewable_digests,
             newer_plan=state.newer_plan,
-            approvals=pending,
+            approvals=terraform_plans,
             empty_reason=empty_reason,
             retry_of=plan.request.retry_of,
             dialog=EditView(view, _find_target(view, query.edit), query) if query.edit else None,
         )
 
     body = (await asyncio.to_thread(render_page)).encode()
-    return body, plan.status is PlanStatus.COMPLETED and not (query.q or has_approvals or is_empty)
+    # Approvals and `empty_reason` can change while the plan stays the same.
+    can_go_stale = plan.status is not PlanStatus.COMPLETED or shows_approvals or is_empty
+    return body, not (can_go_stale or query.q)
 
 
 async def _read_review_state(services: Services, plan: Plan, person: str) -> _ReviewState:
