@@ -62,7 +62,10 @@ class OidcCaller:
     grants: tuple[OidcGrant, ...]
 
     def in_workspace(self, workspace: Workspace | None, ref: str) -> Caller:
-        """Return the caller with its highest role in the workspace. Raises NotFound without one."""
+        """Return the caller with its highest role in the workspace. Raises NotFound without a role.
+
+        `ref` is the requested slug or id, for the error message.
+        """
         names = (workspace.slug, workspace.id) if workspace else ()
         roles = [grant.role for grant in self.grants if grant.workspace in names]
         if workspace is None or not roles:
@@ -76,7 +79,7 @@ class OidcCaller:
 
     @property
     def id(self) -> str:
-        """Return the caller's name for logs."""
+        """Return the id that logs and overrides use in place of a token id."""
         return f"oidc:{self.name}"
 
 
@@ -109,8 +112,8 @@ class Oidc:
     async def authenticate(self, token: str) -> OidcCaller:
         """Return the owner of the token.
 
-        Raises InvalidToken, Forbidden if no grant matches (both name the claim), and Unavailable
-        if the issuer's keys can't be fetched.
+        Raises InvalidToken if the token isn't valid, Forbidden if it's valid but matches no grant,
+        and Unavailable if the issuer's keys can't be fetched.
         """
         key_id, issuer = _read_unverified(token)
         if issuer not in self._keys:
@@ -254,7 +257,7 @@ class IssuerKeys:
     async def find(self, key_id: str) -> RSAPublicKey | None:
         """Return the key, or None if the issuer has no such key.
 
-        Raises Unavailable if there are no keys at all.
+        Raises Unavailable if the keys can't be fetched and the cached ones are missing or too old.
         """
         if key := self._find_cached_key(key_id):
             return key
@@ -272,6 +275,7 @@ class IssuerKeys:
         return self._fetched.keys
 
     async def _refresh(self) -> Mapping[str, RSAPublicKey]:
+        """Fetch and return the keys. If that fails or was just tried, return the cached ones."""
         now = self._clock.now()
         if self._last_attempt_at is None or now - self._last_attempt_at >= MIN_FETCH_INTERVAL:
             self._last_attempt_at = now
@@ -312,7 +316,7 @@ class IssuerKeys:
 
 
 def select_usable_keys(jwks: list[Any]) -> Mapping[str, RSAPublicKey]:
-    """Return the keys that can sign tokens, by id. Others are ignored."""
+    """Return the RSA signature keys of at least `MIN_KEY_BITS`, by id. Others are ignored."""
     keys: dict[str, RSAPublicKey] = {}
     for jwk in jwks:
         if isinstance(jwk, dict) and isinstance(jwk.get("kid"), str) and (key := _parse_jwk(jwk)):

@@ -12,9 +12,9 @@ SESSION_TTL = timedelta(hours=12)
 LOGIN_CODE_TTL = timedelta(minutes=30)
 
 
-async def exchange_token(tx: Tx, secret: str, now: datetime) -> str:
-    """Start a session and return its secret. Raises Forbidden with the reason."""
-    token = await tx.find_token(hash_token(secret))
+async def exchange_token(tx: Tx, plaintext: str, now: datetime) -> str:
+    """Start a session for an API token, and return the session's secret. Raises Forbidden."""
+    token = await tx.find_token(hash_token(plaintext))
     if token is None:
         raise Forbidden("This token is unknown. Check that you copied all of it.")
     if token.revoked_at:
@@ -29,9 +29,9 @@ async def create_login_code(tx: Tx, token_id: str, now: datetime) -> str:
     return await _create_session(tx, token_id, now + LOGIN_CODE_TTL, is_code=True)
 
 
-async def exchange_login_code(tx: Tx, secret: str, now: datetime) -> str:
+async def exchange_login_code(tx: Tx, plaintext: str, now: datetime) -> str:
     """Redeem a code, start a session and return its secret. Raises Forbidden."""
-    code = await tx.delete_session(hash_token(secret), is_code=True)
+    code = await tx.delete_session(hash_token(plaintext), is_code=True)
     if code is None or code.expires_at <= now:
         raise Forbidden("This link was already used, or has expired. Sign in with a token.")
     return await _create_session(tx, code.token_id, now + SESSION_TTL, is_code=False)

@@ -49,7 +49,10 @@ def check_role(caller: Caller, required: Role) -> None:
 
 
 def check_workspace(caller: Caller, workspace: Workspace | None, ref: str) -> Workspace:
-    """Return the workspace. Raises NotFound if it doesn't exist or the caller may not see it."""
+    """Return the workspace. Raises NotFound if it doesn't exist or the caller may not see it.
+
+    `ref` is the requested slug or id, for the error message.
+    """
     sees_all_workspaces = caller.workspace_id is None
     if workspace is None or not (sees_all_workspaces or workspace.id == caller.workspace_id):
         raise NotFound(f"workspace {ref!r} not found, or not visible to this token")

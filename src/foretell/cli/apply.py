@@ -166,9 +166,12 @@ def _describe_success(changes: Changes | None) -> str:
 
 
 def _print_plan_mismatch(
-    expected: str, plan: Plan, plan_key: bytes, rules: MaskingRules, cache_dir: Path
+    approved_hash: str, plan: Plan, plan_key: bytes, rules: MaskingRules, cache_dir: Path
 ) -> None:
-    """Print the new plan, how it differs from the approved one, and its hash."""
+    """Print the new plan, how it differs from the approved one, and its hash.
+
+    Also saves the new plan's fingerprint in the cache, for later comparisons.
+    """
     current = make_fingerprint(plan, plan_key, rules)
     save_fingerprint(cache_dir, current)
     typer.echo(
@@ -176,7 +179,7 @@ def _print_plan_mismatch(
         + format_plan(redact(plan, rules, for_policies=False), classify_plan(plan), Output.TEXT)
     )
     typer.echo("Nothing was applied, because this plan differs from the approved one:")
-    for line in _list_differences(load_fingerprint(cache_dir, expected), current):
+    for line in _list_differences(load_fingerprint(cache_dir, approved_hash), current):
         typer.echo(f"  {escape_invisible(line)}")
     typer.echo(f"To approve this plan instead, use --expect-plan {current.hash}")
 

@@ -61,7 +61,8 @@ def select_by_source(
 ) -> list[Application]:
     """Return the Applications with a source in `repository`, sorted by name.
 
-    Raises NotFound if there are none.
+    `applications` must come from `convert_applications` for the same repository. Raises NotFound if
+    none has such a source.
     """
     selected = [application for application in applications if application.local_sources]
     if not selected:

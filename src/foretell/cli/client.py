@@ -30,9 +30,9 @@ from foretell.formats.document import DiffMode, read_changes, read_report
 from foretell.kit.http import HttpClient, HttpOptions, Response
 
 STREAM_IDLE_TIMEOUT = timedelta(seconds=45)
-"""Three heartbeats of the stream. After that the connection is considered dead."""
+"""An event stream that is silent for this long has missed three heartbeats, and counts as dead."""
 MAX_RECONNECTS = 30
-"""The maximum number of consecutive reconnects, at most 30 s apart. This outlasts a restart."""
+"""The maximum number of consecutive reconnects, at most 30 s apart: enough for a server restart."""
 
 
 @dataclass(frozen=True, slots=True)

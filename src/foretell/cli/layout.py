@@ -150,9 +150,9 @@ class RepositoryLayout:
         if file.suffix not in _YAML or re.search(r"(?m)^apiVersion:", self.contents[file]):
             return False
         if chart in file.parents:
-            name = file.relative_to(chart)
-            is_candidate = file.parent == chart or "values" in str(name) or _get_environment(name)
-            return bool(is_candidate) and not _STANDARD_CHART_FILE.fullmatch(name.parts[0])
+            path = file.relative_to(chart)
+            is_candidate = file.parent == chart or "values" in str(path) or _get_environment(path)
+            return bool(is_candidate) and not _STANDARD_CHART_FILE.fullmatch(path.parts[0])
         if any(folder in self._charts or folder in self._kustomizations for folder in file.parents):
             return False
         if chart.name in (*file.parts, file.stem):
@@ -255,8 +255,10 @@ def _split_by_environment(
 ) -> list[DetectedTarget]:
     """Return one copy of `target` per environment file, such as `values-prod.yaml`.
 
-    Only files with the most common naming pattern count. `config[key]` lists the shared files of
-    their folder, such as `values-common.yaml`, and then the pattern, all relative to `base`.
+    Only files with the most common naming pattern count. In each copy, `config[key]` lists the
+    shared files next to them, such as `values-common.yaml`, and then the pattern, such as
+    `values-{{ environment.name }}.yaml`. These paths are relative to `base`. Without environment
+    files, there is one copy, with all `files` as its `unused_files`.
     """
     patterns: dict[str, dict[str, Path]] = defaultdict(dict)
     candidates = list(files)

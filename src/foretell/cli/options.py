@@ -71,7 +71,7 @@ class Server:
 
 
 def require_options(*, hint: str = "", **options: str) -> None:
-    """Raise InvalidRequest if an option is empty. `hint` is appended to the message."""
+    """Raise InvalidRequest if an option needed for a server is empty. `hint` ends the message."""
     missing = [f"--{name}" for name, value in options.items() if not value]
     if missing:
         raise InvalidRequest(f"to use a server, pass {', '.join(missing)}{hint}")

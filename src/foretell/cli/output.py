@@ -35,7 +35,7 @@ R = TypeVar("R")
 MAX_DIFF_LINES = 500
 """The maximum number of lines per diff that `--output table` prints."""
 MAX_LISTED_TARGETS = 10
-"""The maximum number of targets listed for a diff or finding. The table lists all."""
+"""The maximum number of targets listed for a diff or finding. The others are only counted."""
 PIPE_WIDTH = 160
 """Width of tables outside a terminal. Rich's default, 80, would wrap names."""
 
@@ -103,18 +103,20 @@ def make_console(*, stderr: bool = False) -> Console:
 
 def _print_reports(console: Console, reports: Sequence[PlanReport]) -> None:
     """Print the reports. Notes that several of them share are printed once, at the end."""
-    sections = [collect_findings(report.targets) for report in reports]
-    deployments = defaultdict[Finding, list[str]](list)
-    for report, report_sections in zip(reports, sections, strict=True):
-        for finding in (finding for section in report_sections for finding in section.findings):
+    sections_per_report = [collect_findings(report.targets) for report in reports]
+    deployments_by_note = defaultdict[Finding, list[str]](list)
+    for report, sections in zip(reports, sections_per_report, strict=True):
+        for finding in (finding for section in sections for finding in section.findings):
             if finding.severity == "note":
-                deployments[finding].append(report.deployment_name)
-    shared = {note: tuple(names) for note, names in deployments.items() if len(names) > 1}
-    for index, (report, report_sections) in enumerate(zip(reports, sections, strict=True)):
+                deployments_by_note[finding].append(report.deployment_name)
+    shared_notes = {
+        note: tuple(names) for note, names in deployments_by_note.items() if len(names) > 1
+    }
+    for index, (report, sections) in enumerate(zip(reports, sections_per_report, strict=True)):
         if index:
             console.print()
-        _print_report(console, report, report_sections, shared)
-    _print_section(console, Section("Notes for several deployments", "*", shared))
+        _print_report(console, report, sections, shared_notes)
+    _print_section(console, Section("Notes for several deployments", "*", shared_notes))
 
 
 def _print_section(
@@ -186,7 +188,10 @@ def _format_cell(cell: Cell) -> Text:
 
 
 def print_diffs(console: Console, groups: Sequence[DiffGroup], untruncated_format: str) -> None:
-    """Print each diff. Truncated diffs end with a hint to use `--output <untruncated_format>`."""
+    """Print the diffs. Changes of Helm values are only mentioned in one line at the end.
+
+    Wherever lines are left out, a hint suggests `--output <untruncated_format>`.
+    """
     for group in groups:
         if group.is_helm_values:
             continue
@@ -214,6 +219,7 @@ def print_diffs(console: Console, groups: Sequence[DiffGroup], untruncated_forma
 
 def _format_line(line: DiffLine) -> Text:
     text = Text(escape_invisible(line.text), style=_LINE_STYLES.get(line.text[:1], ""))
+    # Escaping shifts the positions, so highlight only lines in which nothing was escaped.
     if line.changed and text.plain == line.text:
         text.stylize("reverse", line.changed.start, line.changed.stop)
     return text

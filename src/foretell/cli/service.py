@@ -8,9 +8,9 @@ import structlog
 import typer
 
 from foretell.cli.demo.server import (
-    allow_demo_repository,
     create_example,
     format_next_steps,
+    prepare_demo_settings,
     start_demo_plan,
 )
 from foretell.cli.log import configure_logging
@@ -95,7 +95,7 @@ async def _serve(settings: Settings, *, demo: bool, first_token: bool) -> None:
 
     configure_logging(settings)
     if demo:
-        settings = await allow_demo_repository(settings)
+        settings = await prepare_demo_settings(settings)
     # Listen first: if the port is in use, no token is created and the demo isn't reset.
     async with open_backend(settings) as backend, serve_api(backend) as url:
         token = await ensure_first_token(backend.store, backend.clock) if first_token else None

@@ -24,8 +24,11 @@ _SLUG_LINE: Final = "    slug: storefront\n"
 _CHART_LINE: Final = "      chart: charts/storefront\n"
 
 
-async def allow_demo_repository(settings: Settings) -> Settings:
-    """Return settings that allow a server to read the demo repository."""
+async def prepare_demo_settings(settings: Settings) -> Settings:
+    """Return settings with the path of helm, and with permission to read the demo repository.
+
+    Downloads helm if it's neither configured nor installed.
+    """
     overrides = {
         "helm": await find_or_download_helm(settings.cache_dir, find_configured_helm(settings)),
         "chart_roots": (*settings.chart_roots, _get_repository_folder(settings)),
@@ -34,7 +37,10 @@ async def allow_demo_repository(settings: Settings) -> Settings:
 
 
 async def create_example(backend: "Backend") -> Path:
-    """Create the demo repository and workspace, and return the inventory file."""
+    """Create the demo repository and workspace, and return the inventory file.
+
+    Deletes the repository of an earlier start, including any edits to it.
+    """
     folder = _get_repository_folder(backend.settings)
     shutil.rmtree(folder, ignore_errors=True)
     await make_repository(folder)
@@ -47,7 +53,10 @@ async def create_example(backend: "Backend") -> Path:
 
 
 async def start_demo_plan(backend: "Backend") -> str:
-    """Submit the demo plan. Return a URL path that signs the user in and opens the plan."""
+    """Submit the demo plan. Return a URL path that signs the user in and opens the plan.
+
+    For the sign-in, it creates a temporary admin token for the demo workspace.
+    """
     from foretell.auth.sessions import SESSION_TTL, create_login_code
     from foretell.auth.tokens import Grant, create_token
     from foretell.engine.submit import Submission, submit

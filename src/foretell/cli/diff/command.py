@@ -63,7 +63,11 @@ class DiffOutput(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class DisplayOptions:
-    """How to show a comparison; `full` is for JSON, `numbered` for side by side."""
+    """How to show a comparison.
+
+    `full` adds the objects before and after to JSON output. `numbered` adds line numbers to
+    side-by-side output.
+    """
 
     output: DiffOutput
     context: int = 3
@@ -131,11 +135,11 @@ def _print_side_by_side(console: Console, change: ResourceChange, display: Displ
 
 
 def _format_row(row: Row) -> Text:
-    left, right = _SIDE_STYLES[row.mark]
+    left_style, right_style = _SIDE_STYLES[row.mark]
     text = (
-        _format_cell(row.left, left)
+        _format_cell(row.left, left_style)
         + Text(f" {row.mark} ", style="bold")
-        + _format_cell(row.right, right)
+        + _format_cell(row.right, right_style)
     )
     text.rstrip()
     return text
@@ -155,7 +159,7 @@ class Request:
     base: str = ""
     head: str = ""
     second_render_paths: tuple[str, str] = ("", "")
-    ignore: str = ""
+    ignore_file: str = ""
 
 
 def diff(  # noqa: PLR0913 - a command's options are its parameters
@@ -243,7 +247,7 @@ def _check_arguments(request: Request) -> None:
             else f"expected BEFORE and AFTER, found {len(request.paths)}. To compare one path "
             "with an earlier revision, pass --base REVISION"
         )
-    if [*request.paths, *request.second_render_paths, request.ignore].count(STDIN) > 1:
+    if [*request.paths, *request.second_render_paths, request.ignore_file].count(STDIN) > 1:
         raise InvalidRequest("standard input (-) can only be used once. Use files for the others")
     if request.base and STDIN in request.paths:
         raise InvalidRequest("--base needs a file or a folder, not standard input (-)")
@@ -252,10 +256,11 @@ def _check_arguments(request: Request) -> None:
 async def _read_and_compare(
     request: Request, options: CompareOptions
 ) -> tuple[Comparison, tuple[str, str]]:
+    """Return the comparison, and the names of its two sides."""
     before, after = await _read_sides(request)
     async with IgnoreRules() as rules:
-        if request.ignore:
-            ignore = await rules.read(request.ignore, _read_ignore_file(request.ignore))
+        if request.ignore_file:
+            ignore = await rules.read(request.ignore_file, _read_ignore_file(request.ignore_file))
             options = replace(options, ignore=ignore)
         # Compare in a thread: ignore rules that use jq wait for this event loop.
         comparison = await asyncio.to_thread(

@@ -92,10 +92,10 @@ def _read_file_or_folder(path: Path, name: str, checkout: _Checkout | None = Non
     side_name = name + name_suffix
     if not path.is_dir():
         return Side(side_name, [(_read_manifest_file(path, side_name, MAX_BYTES), side_name)])
-    names, warnings = _list_manifests(path, name)
+    relative_paths, warnings = _list_manifests(path, name)
     remaining_bytes = MAX_BYTES
     files = []
-    for relative in names:
+    for relative in relative_paths:
         file = checkout.safe_join(path / relative) if checkout else path / relative
         file_name = f"{name}/{relative}{name_suffix}"
         content = _read_manifest_file(file, file_name, remaining_bytes)
@@ -105,7 +105,7 @@ def _read_file_or_folder(path: Path, name: str, checkout: _Checkout | None = Non
 
 
 def _list_manifests(folder: Path, name: str) -> tuple[list[str], list[str]]:
-    """Return the sorted manifests below a folder, and warnings about skipped files."""
+    """Return the relative paths of a folder's manifests, sorted, and any warnings."""
     if not any(folder.iterdir()):
         return [], [f"{name} is an empty folder"]
     files, warnings = [], []
@@ -119,7 +119,7 @@ def _list_manifests(folder: Path, name: str) -> tuple[list[str], list[str]]:
             )
         elif path.suffix in EXTENSIONS:
             files.append(relative)
-            _check_file(path, f"{name}/{relative}")
+            _reject_chart_or_special_file(path, f"{name}/{relative}")
     if not files:
         raise InvalidRequest(f"{name} contains no manifests: no file ends in .yaml, .yml or .json")
     if len(files) > MAX_FILES:
@@ -130,7 +130,7 @@ def _list_manifests(folder: Path, name: str) -> tuple[list[str], list[str]]:
     return sorted(files), sorted(warnings)
 
 
-def _check_file(path: Path, name: str) -> None:
+def _reject_chart_or_special_file(path: Path, name: str) -> None:
     if path.name == "Chart.yaml":
         raise InvalidRequest(
             f"{name} belongs to a Helm chart. Compare the output of `helm template` instead"

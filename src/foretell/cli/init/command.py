@@ -100,6 +100,7 @@ async def _find_deployments(root: Path) -> Deployments:
 
 
 def _show_first_plan(root: Path, file: Path, deployments: Deployments) -> int:
+    """Plan the new inventory, print the reports, and return the exit code."""
     base, description = asyncio.run(_choose_base(root, deployments))
     if not base:
         typer.echo("\nThe repository has no commit to compare with yet.")
@@ -112,7 +113,10 @@ def _show_first_plan(root: Path, file: Path, deployments: Deployments) -> int:
 
 
 async def _choose_base(root: Path, deployments: Deployments) -> tuple[str, str]:
-    """Return the base revision for the first plan, and a description of the planned change."""
+    """Return the base revision for the first plan, and a description of the planned change.
+
+    The revision is "" if the repository has no commit.
+    """
 
     async def git(*arguments: str) -> str:
         completed = await run_git("-C", str(root), *arguments, env={})

@@ -93,6 +93,7 @@ def format_inventory(deployments: Deployments) -> str:
 
 def _list_applications(target: DetectedTarget) -> list[str]:
     """Return the names of the target's Applications and Flux Kustomizations, if it has several."""
+    # Skip names that would clash with the cluster's own resource, or that contain a placeholder.
     names = [
         name for name in target.applications if name != _CLUSTER_RESOURCE_NAME and "{" not in name
     ]
@@ -100,6 +101,11 @@ def _list_applications(target: DetectedTarget) -> list[str]:
 
 
 def _format_resource(identifier: str, name: str, environment: str) -> str:
+    """Return a resource as a YAML list item.
+
+    A cluster or account has the name of its environment as its identifier. Any other resource
+    becomes a part of that cluster.
+    """
     fields = f"environment: {_quote(environment)}"
     if identifier != environment:
         fields += f", {PART_OF}: {_quote(environment)}"

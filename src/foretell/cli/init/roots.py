@@ -42,8 +42,8 @@ _PATH = re.compile(r"\bpath: *[\"']?(?:\./)?(\w[\w./-]*)")
 def find_repo_aliases(layout: RepositoryLayout, root: Path, origin: str) -> list[str]:
     """Return the URLs that Flux and Argo CD objects may use for this repository.
 
-    The list has `origin`. If no file mentions `origin`, as in a fork, it also has the URL that
-    appears most often next to a path of this repository.
+    The list has `origin`, the URL of the git remote. If no such object mentions it, as in a fork,
+    the list also has the URL that appears most often in files that name a path of this repository.
     """
     mention_counts = Counter[Url]()
     for file in _list_gitops_files(layout):
@@ -165,7 +165,7 @@ def _make_source(target: DetectedTarget) -> SourceSpec:
 
 
 def _is_deployed_by_others(target: DetectedTarget, paths: set[Path]) -> bool:
-    """Return whether the target's files are among `paths`, which other targets deploy."""
+    """Return whether the target is among `paths`, the files and folders that others deploy."""
     if target.agent == "manifests" and target.files and "helm" not in target.config:
         return paths.issuperset(target.files)
     return target.agent != "terraform" and target.path in paths

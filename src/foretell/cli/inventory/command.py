@@ -95,17 +95,19 @@ def apply(
 
     Example:  foretell inventory apply inventory.yaml --create-workspace
     """
-    _send_inventory(files, Server(server, token), dry_run=False, create=create_workspace)
+    _send_inventory(files, Server(server, token), dry_run=False, create_workspace=create_workspace)
 
 
 def _send_inventory(
-    files: list[Path], server: Server, *, dry_run: bool, create: bool = False
+    files: list[Path], server: Server, *, dry_run: bool, create_workspace: bool = False
 ) -> None:
     """Validate the files, send them to the server, and print the changes and warnings."""
     loaded = _load_and_check(files)
     text = merge_files(files, loaded.inventory)
     response = asyncio.run(
-        _put_inventory(server, loaded.workspace, text, dry_run=dry_run, create=create)
+        _put_inventory(
+            server, loaded.workspace, text, dry_run=dry_run, create_workspace=create_workspace
+        )
     )
     for change in response["changes"]:
         fields = f" ({', '.join(change['fields'])})" if change["fields"] else ""
@@ -120,13 +122,13 @@ def _send_inventory(
 
 
 async def _put_inventory(
-    server: Server, workspace: str, text: str, *, dry_run: bool, create: bool
+    server: Server, workspace: str, text: str, *, dry_run: bool, create_workspace: bool
 ) -> Mapping[str, Any]:
     async with open_client(server.url, server.token) as client:
         try:
             return await client.put_inventory(workspace, text, dry_run=dry_run)
         except NotFound as error:
-            if not create:
+            if not create_workspace:
                 hint = "To create it, run `foretell inventory apply --create-workspace`"
                 raise NotFound(f"{error}. {hint}") from None
         await client.put_workspace(workspace)
@@ -134,6 +136,7 @@ async def _put_inventory(
 
 
 def _load_and_check(files: list[Path]) -> LoadedInventory:
+    """Load and validate the inventory, and print its warnings."""
     from foretell.wiring.local import find_installed_agents
 
     loaded = load_inventory(files, agents=find_installed_agents(read_settings()))

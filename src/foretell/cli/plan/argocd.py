@@ -206,7 +206,10 @@ def _make_inventory(
 
 
 async def _read_change(options: ArgoPlanOptions) -> Change:
-    """Read the changed files from the clone in the current folder, if there is a base."""
+    """Read the changed files from the clone in the current folder.
+
+    Without a base, or if git fails, the files are unknown, so all Applications are planned.
+    """
     if not options.base:
         return Change(branch=options.branch)
     try:
@@ -231,7 +234,7 @@ def _print_affected(all_affected: Sequence[AffectedApplication], total: int) -> 
 
 
 def _select_deployments(inventories: Inventories, slug: str) -> list[Deployment]:
-    """Return the deployments of both sides: a removed one is only in the current inventory."""
+    """Return the deployment `slug`, or all if `slug` is "". Includes removed deployments."""
     current, proposed = inventories.current.inventory, inventories.proposed.inventory
     all_deployments = (*current.deployments, *proposed.deployments)
     deployments = {deployment.slug: deployment for deployment in all_deployments}
