@@ -249,7 +249,7 @@ async def test_the_revert_of_a_partly_applied_change_is_guarded(held, is_destruc
     assert (held.action, held.network) == (GUARDED, "old")
     if is_destructive:
         await held.run_blocked_job()
-        assert "not for a change" in held.message
+        assert "The exports are unchanged" in held.message
         assert "pending-cluster-outputs" not in held.record_annotations
         await held.approve()
         assert (held.action, held.list_phases()) == (ALLOWED, ["Approved", "Superseded"])

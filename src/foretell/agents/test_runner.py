@@ -25,7 +25,7 @@ _PADDING_LINE = "line {:08d}: unchanged\n"
 class TestRunnerConfig(BaseModel):
     """`delay` is in seconds, `size` in bytes for each side.
 
-    A template leaves text in place of a number or a flag, so text is converted.
+    Templates render to strings, so strings are converted to numbers and booleans.
     """
 
     __test__ = False  # pytest collects classes whose name begins with Test
@@ -55,7 +55,10 @@ class TestRunner(Agent):
         return CONFIG.find_errors(config, partial=partial)
 
     async def plan(self, context: DispatchContext, state: JsonObject | None) -> Outcome:
-        """Wait for `delay`, return Pending `pendingRounds` times, then succeed or fail."""
+        """Return Pending `pendingRounds` times, then succeed or fail.
+
+        Each round takes `delay` seconds. Without rounds, the call itself sleeps that long.
+        """
         config = CONFIG.read(await self._render_config(context.side))
         rounds = int((state or {}).get("round", 0))
         if rounds < config.pending_rounds:
@@ -68,7 +71,7 @@ class TestRunner(Agent):
         return Done((_make_result(context, config.size),))
 
     async def _render_config(self, side: Side) -> Any:
-        """Render the config's templates. Avoid starting the child process if it has none."""
+        """Return the config with its templates rendered."""
         config = dict(side.agent_config)
         if not any(map(is_unresolved, config.values())):
             return config

@@ -28,7 +28,7 @@ _log = structlog.get_logger()
 
 @dataclass(frozen=True, slots=True)
 class Approvals:
-    """`namespaces` has the Kubernetes namespaces of each workspace, by its slug."""
+    """Reads TerraformPlans. `namespaces` maps a workspace's slug to its Kubernetes namespaces."""
 
     client: Client | None = None
     namespaces: Mapping[str, Sequence[str]] = field(default_factory=dict)

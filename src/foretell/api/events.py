@@ -27,6 +27,7 @@ RECONNECT_MILLISECONDS = 1000
 _MAX_ID_LENGTH = 100_000
 _HEX = re.compile(r"[0-9a-f]+\Z")
 _PAUSE_FACTOR = 4
+"""After reading a plan, pause this many times as long as the read took."""
 _MAX_PAUSE_SECONDS = 1.0
 _HEARTBEAT = b": still computing\n\n"
 
@@ -86,7 +87,10 @@ class _Stream:
         return events, has_ended
 
     async def _read_report(self) -> tuple[PlanReport | None, bool]:
-        """Return the report, or None if nothing has changed, and whether the plan has ended."""
+        """Return the report and whether the plan has ended. A deleted plan counts as ended.
+
+        The report is None if the plan is deleted, or hasn't progressed since the last call.
+        """
         async with self.services.store.begin() as tx:
             plan = await tx.get_plan(self.plan_id)
             if plan is None:
@@ -99,7 +103,7 @@ class _Stream:
         return report, report is None or report.status is not PlanStatus.COMPUTING
 
     def _make_new_events(self, report: PlanReport, *, has_ended: bool) -> list[bytes]:
-        """Return the unsent events. Bit N of `sent_bitmap` is set once target N was sent."""
+        """Return the unsent events, and mark their targets as sent in `sent_bitmap`."""
         events = []
         report = withhold_details(report)
         for index, target in enumerate(report.targets):

@@ -44,6 +44,13 @@ MODELS: Mapping[InventoryKind, type[BaseModel]] = {
     InventoryKind.AGENT: AgentModel,
     InventoryKind.POLICY: PolicyModel,
 }
+SINGULAR_NAMES: Mapping[InventoryKind, str] = {
+    InventoryKind.DEPLOYMENT: "deployment",
+    InventoryKind.ENVIRONMENT: "environment",
+    InventoryKind.RESOURCE: "resource",
+    InventoryKind.AGENT: "job agent",
+    InventoryKind.POLICY: "policy",
+}
 _FILE_KEYS = {
     InventoryKind.DEPLOYMENT: "deployments",
     InventoryKind.ENVIRONMENT: "environments",
@@ -76,7 +83,7 @@ class ItemLookup:
         """Return the item. Raises NotFound."""
         item = self.find(inventory)
         if item is None:
-            raise NotFound(f"{self.ref!r} not found in {self.kind}")
+            raise NotFound(f"{SINGULAR_NAMES[self.kind]} {self.ref!r} not found")
         return item
 
     @property

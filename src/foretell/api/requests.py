@@ -24,6 +24,7 @@ MAX_BYTES = 5_000_000
 MAX_DEPTH = 60
 """The same as in inventory files."""
 MAX_VALUES = 20_000
+"""The limit for the entries of all objects and arrays in a JSON body, taken together."""
 MAX_PATH_LENGTH = 2_000
 """The limit for a key together with its parent keys. Error messages repeat this path."""
 DEFAULT_WAIT_SECONDS = 5

@@ -36,7 +36,7 @@ from foretell.ports import (
 MAX_CACHE_BYTES = 16 * 1024 * 1024
 """About 12 plans of 1,000 targets."""
 MAX_CACHE_ENTRIES = 256
-"""Limits the memory of the keys: a page's key contains its query string, of up to 64 KiB."""
+"""Limits the memory of the keys: a web page's key contains its query string, of up to 64 KiB."""
 
 
 class DocumentCache:

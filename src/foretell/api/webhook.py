@@ -31,13 +31,13 @@ from foretell.ports import Delivery, Job, Step
 
 MAX_BYTES = 25_000_000
 _MAX_BYTES_IN_MEMORY = 1_000_000
-SIGNATURE = "X-Hub-Signature-256"
+SIGNATURE_HEADER = "X-Hub-Signature-256"
 _SIGNATURE_VALUE = re.compile(r"sha256=[0-9a-f]{64}\Z")
 _HEADER_VALUE = re.compile(r"[!-~]{1,200}\Z")
 
 router = APIRouter(prefix="/v1/github", tags=["github"])
 _signature = APIKeyHeader(
-    name=SIGNATURE,
+    name=SIGNATURE_HEADER,
     scheme_name="GithubSignature",
     description="`sha256=` and the HMAC-SHA-256 of the body in hex.",
     auto_error=False,
@@ -77,7 +77,9 @@ async def receive_event(
     if services.webhook_secret is None:
         raise HTTPException(404)
     if signature is None or not _SIGNATURE_VALUE.match(signature):
-        raise HTTPException(401, f"expected the header {SIGNATURE}: sha256=…, as GitHub sends it")
+        raise HTTPException(
+            401, f"expected the header {SIGNATURE_HEADER}: sha256=…, as GitHub sends it"
+        )
     body = await _read_signed_body(
         read_chunks(request, MAX_BYTES), services.webhook_secret, signature
     )
@@ -111,17 +113,17 @@ async def _read_signed_body(chunks: AsyncIterator[bytes], secret: bytes, signatu
         return file.read()
 
 
-def _read_delivery(id: str, name: str, body: bytes, now: datetime) -> Delivery | None:
+def _read_delivery(id: str, event_name: str, body: bytes, now: datetime) -> Delivery | None:
     """Parse a webhook delivery. Return None if it needs no action.
 
-    An event older than the stored deliveries is ignored, because it could be an undetected replay.
+    An event older than `DELIVERY_RETENTION` is ignored: a replay of it can no longer be detected.
     Raises InvalidRequest that names the field or the header.
     """
-    for header, value in (("X-GitHub-Delivery", id), ("X-GitHub-Event", name)):
+    for header, value in (("X-GitHub-Delivery", id), ("X-GitHub-Event", event_name)):
         if not _HEADER_VALUE.match(value):
             message = f"expected the header {header}, as GitHub sends it"
             raise InvalidRequest(message, [Problem("header", header, message)])
-    event = parse_event(name, parse_json_object(body, max_values=MAX_BYTES))
+    event = parse_event(event_name, parse_json_object(body, max_values=MAX_BYTES))
     if event is None or _read_event_time(event, now) < now - DELIVERY_RETENTION:
         return None
     return Delivery(id, hashlib.sha256(body).hexdigest(), get_pr_or_commit_key(event), event, now)

@@ -11,6 +11,7 @@ from foretell.approval.plan import EMPTY_HASH, Plan, Reason
 MINUTE: Final = timedelta(minutes=1)
 MAX_DELAY: Final = 10 * MINUTE
 REMEDIATION: Final = "DriftRemediation"
+"""The reason for an apply that corrects drift."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,6 +29,7 @@ class Snapshot:
     exports: Exports | None = None
     """Set for a pool."""
     is_manual: bool = False
+    """Whether `applyPolicy` is Manual, so that every change needs an approval."""
     is_paused: bool = False
     is_deleting: bool = False
     should_retain: bool = False
@@ -73,6 +75,7 @@ class Decision:
     requeue_after: timedelta = MINUTE
     plan: str = ""
     expect_plan: str = ""
+    """If set, the Job applies only a plan with this hash."""
     allow_deletes_hash: str = ""
     """The hash of the inputs for which deletions were approved."""
     removes_finalizer: bool = False
@@ -145,7 +148,7 @@ def _decide_manual_apply(snapshot: Snapshot, reason: str) -> Decision:
     """Decide whether to plan, wait or apply when every change needs an approval."""
     plan = snapshot.plan
     # If the plan of these inputs had no changes, there is nothing to approve.
-    if snapshot.history.empty_plan == snapshot.next_inputs_hash:
+    if snapshot.history.empty_plan_inputs_hash == snapshot.next_inputs_hash:
         return Decision(reason, Operation.APPLY, expect_plan=EMPTY_HASH)
     if plan and plan.reason is Reason.MANUAL and plan.inputs_hash == snapshot.next_inputs_hash:
         return _decide_apply_or_wait(plan, reason, "PlanAwaitingApproval")
@@ -163,9 +166,9 @@ def _decide_automatic_apply(snapshot: Snapshot, reason: str) -> Decision:
         return _decide_apply_or_wait(plan, reason, "DestructivePlanBlocked")
     run = snapshot.history.stopped_apply
     if run and is_blocked_without_plan(snapshot):
-        remaining = run.finished_at + MAX_DELAY - snapshot.now
-        if remaining > timedelta(0):
-            return Decision("DestructivePlanBlocked", requeue_after=remaining)
+        retry_in = run.finished_at + MAX_DELAY - snapshot.now
+        if retry_in > timedelta(0):
+            return Decision("DestructivePlanBlocked", requeue_after=retry_in)
     return Decision(reason, Operation.APPLY)
 
 
@@ -190,7 +193,10 @@ def _decide_apply_or_wait(plan: Plan, reason: str, wait_reason: str) -> Decision
 
 
 def _schedule_drift_check_or_refresh(snapshot: Snapshot, fallback: Decision) -> Decision:
-    """Decide to run a due drift check or refresh. Otherwise, requeue by the time one is due."""
+    """Return the decision to run a drift check or refresh, if one is due.
+
+    Otherwise return `fallback` or a backoff, which waits at most until one can run.
+    """
     history, decisions = snapshot.history, []
     for reason, operation, interval, last_at in (
         ("DriftCheckDue", Operation.DRIFT, snapshot.drift_interval, history.drift_checked_at),
@@ -198,8 +204,8 @@ def _schedule_drift_check_or_refresh(snapshot: Snapshot, fallback: Decision) -> 
     ):
         if not interval:
             continue
-        if last_at and (remaining := last_at + interval - snapshot.now) > timedelta(0):
-            decision = replace(fallback, requeue_after=min(fallback.requeue_after, remaining))
+        if last_at and (due_in := last_at + interval - snapshot.now) > timedelta(0):
+            decision = replace(fallback, requeue_after=min(fallback.requeue_after, due_in))
         else:
             decision = _back_off(snapshot, Decision(reason, operation, plan=fallback.plan))
         if decision.operation:

@@ -40,8 +40,7 @@ def choose_exports_mode(
 ) -> ExportsMode:
     """Decide which exports a machine pool's next apply uses, and whether that apply is guarded.
 
-    A guarded apply stops before unapproved deletions. `NO_FALLBACK` means that the pool can't keep
-    using the previous exports meanwhile. `plan` is the pool's pending or approved plan.
+    A guarded apply stops before unapproved deletions. `plan` is the pending or approved plan.
     """
     if history.partial_apply:
         return ExportsMode.GUARDED_NO_FALLBACK

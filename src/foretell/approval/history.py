@@ -27,7 +27,7 @@ class Operation(StrEnum):
 
 
 class Outcome(StrEnum):
-    """How a Job ended. Only FAILED delays the next Job."""
+    """How a Job ended. Only FAILED counts as a failure for the backoff."""
 
     SUCCEEDED = "succeeded"
     FAILED = "failed"
@@ -49,6 +49,7 @@ class Job:
     plan: str = ""
     """The name of the approved plan that the Job applies."""
     expect_plan: str = ""
+    """If set, the Job applies only a plan with this hash."""
     allow_deletes_hash: str = ""
     is_remediation: bool = False
     exports_hash: str = ""
@@ -94,7 +95,7 @@ class History(msgspec.Struct, frozen=True):
     active: Job | None = None
     last_run: Run | None = None
     failures: Mapping[Operation, Failures] = msgspec.field(default_factory=dict)
-    empty_plan: str = ""
+    empty_plan_inputs_hash: str = msgspec.field(default="", name="empty_plan")
     """The inputs hash of the newest plan, if that plan changes nothing."""
 
     applied: Job | None = None
@@ -137,7 +138,7 @@ def record_run(history: History, run: Run) -> History:
         # An apply reports its plan if that differs from the approved one.
         plan_outcome = Outcome.SUCCEEDED if operation is Operation.PLAN else Outcome.PLAN_CHANGED
         is_empty = run.outcome is plan_outcome and run.plan_hash == EMPTY_HASH
-        history = replace(history, empty_plan=run.job.inputs_hash if is_empty else "")
+        history = replace(history, empty_plan_inputs_hash=run.job.inputs_hash if is_empty else "")
     return _record_apply(history, run) if operation is Operation.APPLY else history
 
 

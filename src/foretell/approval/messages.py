@@ -73,13 +73,13 @@ def describe_apply(target: Target, snapshot: Snapshot, job_names: Container[str]
     last_run, stopped = history.last_run, history.stopped_apply
     held_apply_failed = snapshot.exports_mode is ExportsMode.HELD and last_run == history.failed
     if plan and plan.phase is Phase.PENDING:
-        run = None
+        run_of_plan = None
         if stopped and stopped.job.name in job_names and _is_plan_of_run(target, stopped, plan):
-            run = stopped
+            run_of_plan = stopped
         if plan.reason is not Reason.MANUAL and not held_apply_failed:
-            return _describe_blocked_apply(target, snapshot, plan, run)
+            return _describe_blocked_apply(target, snapshot, plan, run_of_plan)
         if snapshot.is_manual and not snapshot.is_deleting:
-            return _describe_pending_approval(target, plan, run)
+            return _describe_pending_approval(target, plan, run_of_plan)
     if not find_apply_reason(snapshot):
         return _describe_last_apply(history, needs_apply=False)
     if stopped and is_blocked_without_plan(snapshot):
@@ -125,22 +125,23 @@ def _describe_failure(run: Run) -> str:
     return f"Job {run.job.name}: {summary}"
 
 
-def _describe_pending_approval(target: Target, plan: Plan, run: Run | None) -> Condition:
+def _describe_pending_approval(target: Target, plan: Plan, stopped_apply: Run | None) -> Condition:
     instructions = _format_approval_instructions(target, plan, f", for inputs {plan.inputs_hash}")
-    if run:
-        return Condition(None, "PlanChanged", f"{_describe_failure(run)}. {instructions}")
+    if stopped_apply:
+        return Condition(None, "PlanChanged", f"{_describe_failure(stopped_apply)}. {instructions}")
     return Condition(None, "PlanAwaitingApproval", instructions)
 
 
 def _describe_blocked_apply(
-    target: Target, snapshot: Snapshot, plan: Plan, run: Run | None
+    target: Target, snapshot: Snapshot, plan: Plan, stopped_apply: Run | None
 ) -> Condition:
     if snapshot.is_deleting:
         advice = "No apply runs, because the object is being deleted"
     else:
         detail = f". {_explain_exports_mode(snapshot)}" if snapshot.exports else ""
         advice = _format_approval_instructions(target, plan, detail)
-    return Condition(False, _BLOCKED, f"{_describe_failure(run)}. {advice}" if run else advice)
+    message = f"{_describe_failure(stopped_apply)}. {advice}" if stopped_apply else advice
+    return Condition(False, _BLOCKED, message)
 
 
 def _explain_exports_mode(snapshot: Snapshot) -> str:
@@ -153,7 +154,7 @@ def _explain_exports_mode(snapshot: Snapshot) -> str:
         return "The pool can't fall back to the previous exports: only a hash of them is recorded"
     cause = f"Job {unfinished.name} may have applied some of its changes"
     if exports and history.applied and exports.hash == history.applied.exports_hash:
-        return f"The approval is not for a change of the exports: {cause}"
+        return f"The exports are unchanged, but an approval is needed: {cause}"
     return f"The pool can't fall back to the previous exports: {cause}"
 
 

@@ -19,7 +19,7 @@ _bearer = HTTPBearer(
     description="A token from `foretell token create`, or from GitHub Actions if that is set up.",
 )
 
-_INVALID_TOKEN = 'Bearer realm="foretell", error="invalid_token"'
+_INVALID_TOKEN_CHALLENGE = 'Bearer realm="foretell", error="invalid_token"'
 
 
 @dataclass(frozen=True, slots=True)
@@ -124,7 +124,7 @@ async def _find_oidc_caller(authentication: Authentication, bearer_token: str) -
     try:
         caller = await oidc.authenticate(bearer_token)
     except InvalidToken as error:
-        raise _make_unauthorized(f"invalid token: {error}", _INVALID_TOKEN) from None
+        raise _make_unauthorized(f"invalid token: {error}", _INVALID_TOKEN_CHALLENGE) from None
     structlog.contextvars.bind_contextvars(token=caller.id)
     return caller
 
@@ -132,15 +132,18 @@ async def _find_oidc_caller(authentication: Authentication, bearer_token: str) -
 def _check_token(
     authentication: Authentication,
     bearer_token: str,
-    token: Token | None,
+    stored_token: Token | None,
 ) -> Caller:
+    """Return the token's caller. Raises 401 for a missing, unknown, revoked or expired token."""
     if not bearer_token:
         raise _make_unauthorized(
             "a token is required: Authorization: Bearer ft_…", 'Bearer realm="foretell"'
         )
-    caller = find_caller(token, authentication.clock.now())
+    caller = find_caller(stored_token, authentication.clock.now())
     if caller is None:
-        raise _make_unauthorized("the token is unknown, revoked or expired", _INVALID_TOKEN)
+        raise _make_unauthorized(
+            "the token is unknown, revoked or expired", _INVALID_TOKEN_CHALLENGE
+        )
     structlog.contextvars.bind_contextvars(token=caller.token_id)
     return caller
 

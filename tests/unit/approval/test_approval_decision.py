@@ -65,8 +65,11 @@ DECISIONS = {
     "manual, destructive plan": (update(MANUAL, plan=approved_plan("Destructive")), PLANS),
     "manual, pending": (update(MANUAL, plan=pending_plan("Manual")), AWAITS),
     "manual, approved": (update(MANUAL, plan=approved_plan("Manual")), EXPECTS),
-    "empty plan": (update(MANUAL, empty_plan="new"), replace(APPLIES, expect_plan=EMPTY_HASH)),
-    "empty plan of other inputs": (update(MANUAL, empty_plan="other"), PLANS),
+    "empty plan": (
+        update(MANUAL, empty_plan_inputs_hash="new"),
+        replace(APPLIES, expect_plan=EMPTY_HASH),
+    ),
+    "empty plan of other inputs": (update(MANUAL, empty_plan_inputs_hash="other"), PLANS),
     "first apply": (update(MANUAL, state_hash=None), Decision("NoState", APPLY)),
     "state without hash": (update(MANUAL, state_hash=""), Decision("StateWithoutInputsHash", PLAN)),
     "approved after block": (
@@ -207,8 +210,10 @@ def test_an_empty_plan_lasts_until_the_next_plan_or_apply(
     operation, outcome, plan_hash, inputs_hash
 ):
     job = replace(JOB, operation=operation)
-    history = History(active=job, empty_plan="earlier")
-    assert record_run(history, Run(job, outcome, NOW, plan_hash)).empty_plan == inputs_hash
+    history = History(active=job, empty_plan_inputs_hash="earlier")
+    assert (
+        record_run(history, Run(job, outcome, NOW, plan_hash)).empty_plan_inputs_hash == inputs_hash
+    )
 
 
 @pytest.mark.parametrize("outcome", Outcome)

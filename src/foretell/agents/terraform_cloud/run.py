@@ -70,7 +70,10 @@ ACTIVE_STATUSES: Final = tuple(sorted(set(_STAGE_BY_STATUS) - TERMINAL_STATUSES)
 
 @dataclass(frozen=True, slots=True)
 class RunPlan:
-    """The plan of a run. `status` is "" if only the id is known. `counts` has only known counts."""
+    """The plan of a run. `status` is "" if only the id is known.
+
+    `counts` has the number of resources per action, such as ("create", 2), if the API reported it.
+    """
 
     id: str
     status: str = ""

@@ -5,7 +5,14 @@ from typing import Annotated, Any
 from fastapi import APIRouter, HTTPException, Path, Query, Request, Response
 
 from foretell.api.approvals import get_approvals
-from foretell.api.items import MODELS, ItemLookup, make_item_document, save_inventory, save_item
+from foretell.api.items import (
+    MODELS,
+    SINGULAR_NAMES,
+    ItemLookup,
+    make_item_document,
+    save_inventory,
+    save_item,
+)
 from foretell.api.requests import (
     DeployedVersionBody,
     WorkspaceBody,
@@ -40,7 +47,7 @@ from foretell.ports import InventoryKind, Tx, Workspace
 router = APIRouter(prefix="/v1/workspaces")
 
 MAX_DEPLOYED_VERSIONS_BYTES = 128 * 1024**2
-"""The total for all targets of a deployment, because each plan loads all their records."""
+"""The limit for all recorded versions of a deployment together, because each plan loads them."""
 _MIN_BYTES_PER_TARGET = 16 * 1024
 _YAML_TYPES = ("application/yaml", "application/x-yaml", "text/yaml", "text/x-yaml")
 _INVENTORY_MEDIA_TYPES = {
@@ -104,9 +111,12 @@ def _check_new_slug(request: Request, caller: Caller, slug: str) -> None:
 def _build_workspace(old: Workspace | None, ref: str, body: WorkspaceBody) -> Workspace:
     if old is not None:
         return Workspace(old.id, body.slug or old.slug, body.name or old.name)
-    slug = body.slug or ref
-    if slug != ref or not SLUG.match(ref) or parse_uuid(ref):
+    if not SLUG.match(ref) or parse_uuid(ref):
         message = "expected a slug: at most 63 lowercase letters, digits and hyphens, not a UUID"
+        raise InvalidRequest(message, [Problem("path", "workspaceId", message)])
+    slug = body.slug or ref
+    if slug != ref:
+        message = f"workspace {ref!r} doesn't exist; to create it, omit `slug` from the body"
         raise InvalidRequest(message, [Problem("path", "workspaceId", message)])
     return Workspace(WorkspaceId(make_workspace_id(slug)), slug, body.name or slug)
 
@@ -200,6 +210,7 @@ async def put_recorded_version(
 
 
 def _check_deployed_version_size(body: DeployedVersionBody, possible_targets: int) -> None:
+    """Raise 413 if the version exceeds one target's share of `MAX_DEPLOYED_VERSIONS_BYTES`."""
     limit = max(MAX_DEPLOYED_VERSIONS_BYTES // possible_targets, _MIN_BYTES_PER_TARGET)
     if len(body.model_dump_json().encode()) > limit:
         raise HTTPException(
@@ -214,9 +225,7 @@ def _add_item_routes(kind: InventoryKind) -> None:
     # Names and identifiers can contain slashes, unlike slugs.
     parameter = "{itemId}" if kind is InventoryKind.DEPLOYMENT else "{itemId:path}"
     path = f"/{{workspaceId}}/{kind}/{parameter}"
-    name = {InventoryKind.AGENT: "job agent", InventoryKind.POLICY: "policy"}.get(
-        kind, kind.removesuffix("s")
-    )
+    name = SINGULAR_NAMES[kind]
     operation = name.title().replace(" ", "")
     article = "an" if name[0] in "aeiou" else "a"
     # Only admins can read job agents, because their config says where secrets are stored.

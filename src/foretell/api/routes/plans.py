@@ -125,9 +125,9 @@ async def create_plan(request: Request, access: Planner, key: IdempotencyKey = N
     created = await services.submit(
         Submission(access.workspace.id, deployment.id, plan_request, key)
     )
-    seconds = read_wait_seconds(request.headers.getlist("prefer"))
+    wait_seconds = read_wait_seconds(request.headers.getlist("prefer"))
     try:
-        plan, document = await _wait_for_document(services, created, seconds)
+        plan, document = await _wait_for_document(services, created, wait_seconds)
     except Unavailable as error:
         if created.status is not PlanStatus.COMPUTING:
             raise
@@ -137,11 +137,12 @@ async def create_plan(request: Request, access: Planner, key: IdempotencyKey = N
     if plan.status is not PlanStatus.COMPUTING:
         document = await link_terraform_plans(request, access.workspace.slug, document)
         return _add_page_link(services, access, plan, make_etag_response(request, document))
-    workspace, slug = quote(access.refs.workspace, safe=""), quote(access.refs.deployment, safe="")
+    workspace_ref = quote(access.refs.workspace, safe="")
+    deployment_ref = quote(access.refs.deployment, safe="")
     headers = {
-        "Location": f"/v1/workspaces/{workspace}/deployments/{slug}/plan/{plan.id}",
+        "Location": f"/v1/workspaces/{workspace_ref}/deployments/{deployment_ref}/plan/{plan.id}",
         "Retry-After": str(POLL_INTERVAL_SECONDS),
-        "Preference-Applied": f"wait={seconds}",
+        "Preference-Applied": f"wait={wait_seconds}",
     }
     return _add_page_link(services, access, plan, make_json_response(document.body, 202, headers))
 
@@ -164,7 +165,7 @@ def _make_fallback_document(access: Access, deployment: Deployment, plan: Plan) 
 async def _wait_for_document(
     services: Services, plan: Plan, seconds: int
 ) -> tuple[Plan, ETaggedDocument]:
-    """Return the plan when it has ended, or after `seconds`. Raises Unavailable."""
+    """Return the plan and its JSON when it has ended, or after `seconds`. Raises Unavailable."""
     try:
         async with asyncio.timeout(seconds + READ_TIMEOUT_SECONDS):
             plan = await wait_for_plan(services, plan, seconds)
@@ -187,7 +188,7 @@ async def _check_config(
         inventory = await tx.get_inventory(access.workspace.id)
     try:
         agents = await services.selectors.select(find_agents, deployment, inventory, request)
-    except InvalidRequest:
+    except InvalidRequest:  # a selector can't be evaluated, so check against every agent
         agents = list(inventory.agents)
     for spec in agents:
         check_request_config(request.job_agent_config, spec, services.agents)
@@ -282,7 +283,7 @@ async def list_plans(
 
 
 async def _check_cursor(tx: Tx, deployment: Deployment, cursor: str) -> None:
-    """Raise InvalidRequest if the cursor's plan is gone, so the list doesn't seem to end there."""
+    """Raise InvalidRequest if the cursor's plan is gone. An empty page would look like the end."""
     id = parse_uuid(cursor)
     plan = await tx.get_plan(PlanId(id)) if id else None
     if plan is None or plan.deployment_id != deployment.id:
