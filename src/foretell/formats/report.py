@@ -163,7 +163,8 @@ class ChangeRow(NamedTuple):
     """A change with a name that is unique in the report.
 
     `other_count` is the number of other objects with a similar change that share this table row.
-    `action` replaces the usual phrase, such as `update, import`. `anchor` links to its diff.
+    `action`, such as `update, import`, is shown instead of the phrase from `describe_action`.
+    `anchor` links to the change's diff.
     """
 
     name: str
@@ -327,9 +328,10 @@ def _limit_parts(parts: list[CellPart], limit: int) -> list[CellPart]:
 
 
 class Finding(NamedTuple):
-    """A message about some targets, from a rule, an object or (`subject` "") an agent.
+    """A message about some targets.
 
-    `severity` is `denied`, `errored`, `warning` or `note`.
+    `subject` names a rule or an object, and is "" for an agent's message. `severity` is `denied`,
+    `errored`, `warning` or `note`. It only affects the display: a deletion is `denied` too.
     """
 
     subject: str

@@ -14,6 +14,7 @@ VERSION: Final = 1
 MAX_BYTES: Final = 4096
 """The kubelet truncates a longer termination message."""
 MAX_TAIL_BYTES: Final = 512
+"""The maximum size of an error's message, `RunError.tail`."""
 _MIN_TAIL_BYTES: Final = 16
 
 

@@ -38,10 +38,11 @@ _MAYBE_RANDOM = re.compile(
 """Words that may be part of a timestamp, or equal by chance."""
 _PEM_BLOCK = re.compile(r"-----BEGIN [^-]+-----[^-]+-----END [^-]+-----")
 _RANDOM_MARKER = "\0"
+"""Stands for a random word until adjacent ones are merged into one `_RANDOM_PLACEHOLDER`."""
 _ADJACENT_RANDOM_MARKERS = re.compile(r"(?<![,;&\"'])[,;&\"']*\0(?:[\s,;&\"']*\0)*[,;&\"']*")
-"""A random text may also begin and end with a separator."""
+"""A run of markers, with the punctuation around it, which may be part of the random text."""
 _NAME_PATH = ("metadata", "name")
-_WITH_POD_TEMPLATE: frozenset[GroupKind] = frozenset(
+_KINDS_WITH_POD_TEMPLATE: frozenset[GroupKind] = frozenset(
     {("apps", "Deployment"), ("apps", "StatefulSet"), ("apps", "DaemonSet")}
 )
 
@@ -66,7 +67,7 @@ def read_sides(
 ) -> Sides:
     """Parse and normalize the current and proposed manifests. Add their secrets to `secrets`.
 
-    Raises InvalidRequest with the document, source and line.
+    For an invalid manifest, raises InvalidRequest with its document, source and line.
     """
     before, after, *second_renders = parse_renders(
         list(_list_raw_renders(current, proposed, options))
@@ -222,7 +223,7 @@ class UnstableValues:
         restarting = sorted(
             identity.title
             for identity, paths in self.fields.items()
-            if identity.group_kind in _WITH_POD_TEMPLATE
+            if identity.group_kind in _KINDS_WITH_POD_TEMPLATE
             and any(path[:2] == ("spec", "template") for path in paths)
         )
         fields = pluralize(count, "field differs", "fields differ")
@@ -265,16 +266,16 @@ def _merge_random_keys(value: dict[str, Any], paths: Iterable[FieldPath]) -> dic
 
 
 def _replace_random_value(
-    value: dict[str, Any], path: FieldPath, others: Sequence[Any], secrets: Secrets
+    manifest: dict[str, Any], path: FieldPath, others: Sequence[Any], secrets: Secrets
 ) -> str:
     """Return the value at `path` with a placeholder for the parts that vary between renders.
 
     `others` are the values at the same path in the other renders.
     """
-    text = get_at(value, path)
+    text = get_at(manifest, path)
     if not isinstance(text, str):
         return _RANDOM_PLACEHOLDER
-    if is_secret_manifest(value):
+    if is_secret_manifest(manifest):
         return _replace_random_words_in_base64(text, others)
     return _replace_random_words(text, others, secrets)
 
@@ -294,7 +295,8 @@ def _replace_random_words(text: str, others: Sequence[Any], secrets: Secrets | N
     """Return `text` with a placeholder for each word that varies between renders.
 
     `others` are the same field's values in the other renders. Numbers and names of days or months
-    on an affected line are replaced too: they may be part of a timestamp.
+    on an affected line are replaced too: they may be part of a timestamp. If `secrets` is given,
+    every secret in the text is replaced, even one that doesn't vary.
     """
     for start, end in reversed(secrets.find_spans(text) if secrets else []):
         text = text[:start] + _RANDOM_MARKER + text[end:]

@@ -1,7 +1,7 @@
 """Format checks, commit statuses and annotations for GitHub.
 
 The check of a target has a section for each agent, and in it a block for each kind. The check of a
-plan has the same sections, each once with its targets.
+plan has the same sections, but targets with identical results share them.
 
 Annotations point to files in the repository. A rule can return `file` and `line` next to its `msg`,
 and an agent can report the file that an object comes from.
@@ -65,8 +65,8 @@ ANNOTATIONS_LIMIT = 500
 """The maximum number of annotations per check. GitHub accepts 50 per request."""
 MESSAGE_LIMIT = 8_000
 """The maximum length of an annotation's message. GitHub accepts 64 KB."""
-
 PATH_LIMIT = 1_000
+"""The maximum length of an annotation's path. A file with a longer one gets no annotation."""
 
 
 class Level(StrEnum):
@@ -153,7 +153,7 @@ def _format_target_title(rollup: TargetRollup, summary: Summary) -> str:
     if summary.violations:
         parts.append(pluralize(summary.violations, "violation"))
     if summary.validation_errors:
-        parts.append(f"{summary.validation_errors} rule errored")
+        parts.append(f"{pluralize(summary.validation_errors, 'rule')} errored")
     return truncate_with_hash(", ".join(parts), NAME_LIMIT)
 
 
@@ -199,9 +199,11 @@ def _format_summary(
     line = format_summary_line(targets, summarize(targets)) if report.summary else report.status
     highlights = format_highlights(edits, limit // 8)
     paragraphs = [title, f"**Summary:** {line}", *filter(None, [highlights, *extra_paragraphs])]
-    remaining = limit - len("\n\n".join(paragraphs)) - len("\n\n")
+    findings_budget = limit - len("\n\n".join(paragraphs)) - len("\n\n")
     return truncate_lines(
-        "\n\n".join([*paragraphs, *format_finding_lists(collect_findings(targets), remaining)]),
+        "\n\n".join(
+            [*paragraphs, *format_finding_lists(collect_findings(targets), findings_budget)]
+        ),
         limit,
     )
 
@@ -212,19 +214,19 @@ def _list_sections(edits: Sequence[Edit]) -> Iterator["_AgentSection"]:
     With many targets, only the common edit is shown in full. The others show how they differ.
     With few targets, the most dangerous edit comes first.
     """
-    total = sum(len(edit.targets) for edit in edits)
-    for edit in edits if total > MANY_TARGETS else sorted(edits, key=lambda edit: edit.rank):
+    target_count = sum(len(edit.targets) for edit in edits)
+    for edit in edits if target_count > MANY_TARGETS else sorted(edits, key=lambda edit: edit.rank):
         groups: dict[tuple[object, ...], list[TargetRollup]] = {}
         for rollup in edit.targets:
             groups.setdefault(tuple(map(_make_agent_key, rollup.agents)), []).append(rollup)
         overlaps_common = edit.common or any(shared.baseline for shared in edit.specific)
-        omit_common = total > MANY_TARGETS and overlaps_common
+        omit_common = target_count > MANY_TARGETS and overlaps_common
         note = ""
         if omit_common and (edit.specific or edit.missing):
             note = f"Differences from the common edit: {edit.title}"
         for rollups in groups.values():
             for index, agent in enumerate(rollups[0].agents):
-                heading_targets = tuple(rollups) if index == 0 and total > 1 else ()
+                heading_targets = tuple(rollups) if index == 0 and target_count > 1 else ()
                 content = _remove_common_changes(agent, edit) if omit_common else agent
                 yield _AgentSection(heading_targets, content, note)
 
@@ -318,7 +320,7 @@ class _AgentSection:
 
 
 def _take_fitting(parts: Sequence[str], budget: int) -> Iterator[str]:
-    """Yield the first paragraphs that fit in `budget` characters, including empty lines."""
+    """Yield the first paragraphs that fit in `budget` characters, each with a blank line."""
     for part in parts:
         budget -= len(part) + len("\n\n")
         if budget < 0:
@@ -343,16 +345,17 @@ def _measure_result(result: ResultState) -> int:
 def _format_result(result: ResultState, budget: int) -> str:
     """Return a result's heading and diff in `budget` characters, or "" if they don't fit."""
     heading = _format_result_heading(result)
-    remaining = budget - len(heading) - len("\n\n")
-    diff = _join_object_diffs(result, remaining)
-    body = format_truncated_diff(diff, remaining) if diff else _explain_missing_diff(result)
-    return f"{heading}\n\n{body}" if body and len(body) <= remaining else ""
+    body_budget = budget - len(heading) - len("\n\n")
+    diff = _join_object_diffs(result, body_budget)
+    body = format_truncated_diff(diff, body_budget) if diff else _explain_missing_diff(result)
+    return f"{heading}\n\n{body}" if body and len(body) <= body_budget else ""
 
 
 def _join_object_diffs(result: ResultState, budget: int) -> str | None:
     """Return the diffs of a result's objects, the most dangerous first, shortened to `budget`.
 
-    A result without unified diffs, such as a Terraform plan, keeps its text.
+    The text can still exceed `budget`: it isn't shortened if no hunk fits, or if the result has no
+    unified diffs, as with a Terraform plan.
     """
     if not _has_object_diffs(result):
         return result.diff
@@ -397,7 +400,7 @@ def _explain_missing_diff(result: ResultState) -> str:
 def make_annotations(targets: Sequence[TargetRollup]) -> tuple[Annotation, ...]:
     """Return a GitHub annotation for each denial and changed object whose file is known.
 
-    The message names the targets.
+    The message names the first affected target and counts the others.
     """
     target_names: dict[Annotation, list[str]] = {}
     for rollup in targets:

@@ -42,6 +42,7 @@ RESERVED_DIFF_COUNT = 20
 """The number of diffs to reserve space for if the table has to be truncated anyway."""
 MAX_ALERT_TARGETS = 3
 MAX_SCOPE_LENGTH = 500
+"""The maximum number of characters shown of the plan's environment and resource selectors."""
 MAX_PUSH_TARGETS = 10
 """The maximum number of targets listed as new, gone or altered since the last push."""
 MAX_NOTES = 20
@@ -60,7 +61,8 @@ def format_comment(
 ) -> str:
     """Return the comment in at most `limit` characters.
 
-    `footer` is Markdown that says where to find the full plan. The default refers to the server.
+    `footer` is Markdown that says where to find the full plan. It's shown only if not everything
+    fits. The default is a `foretell show` command.
     """
     opening = list(_format_opening(report))
     footer = footer or _format_show_command(report)
@@ -71,18 +73,18 @@ def format_comment(
     # The alert can be dropped if it doesn't fit, because the summary line has the same counts.
     if alert and len("\n\n".join([*opening, alert, *closing, longest_footer])) < limit:
         opening.append(alert)
-    remaining = limit - len("\n\n".join([*opening, *closing, longest_footer])) - 1
+    free_length = limit - len("\n\n".join([*opening, *closing, longest_footer])) - 1
     edits = group_edits(report.targets)
-    if highlights := format_highlights(edits, remaining // 4):
+    if highlights := format_highlights(edits, free_length // 4):
         opening.append(highlights)
-        remaining -= len(highlights) + len("\n\n")
-    findings = list(format_finding_lists(sections, remaining // 2))
-    remaining -= sum(len(text) + len("\n\n") for text in findings)
+        free_length -= len(highlights) + len("\n\n")
+    findings = list(format_finding_lists(sections, free_length // 2))
+    free_length -= sum(len(text) + len("\n\n") for text in findings)
     diffs = [_make_collapsible(group) for group in group_diffs(edits)]
     # If the table must be truncated anyway, leave room for the most important diffs.
-    reserved = min(sum(diff.measure() for diff in diffs[:RESERVED_DIFF_COUNT]), remaining // 4)
+    reserved = min(sum(diff.measure() for diff in diffs[:RESERVED_DIFF_COUNT]), free_length // 4)
     table = (
-        format_target_table(report.targets, edits, remaining - len("\n\n"), reserved)
+        format_target_table(report.targets, edits, free_length - len("\n\n"), reserved)
         if edits
         else ""
     )
@@ -223,7 +225,7 @@ def format_comparison_comment(report: TargetReport, limit: int = COMMENT_LIMIT) 
         format_highlights(report.edits, limit // 8),
     ]
     if rows := report.list_rows():
-        remaining = limit - len("\n\n".join(paragraphs))
-        paragraphs.append(format_change_table(rows, len(rows), remaining - remaining // 4))
+        free_length = limit - len("\n\n".join(paragraphs))
+        paragraphs.append(format_change_table(rows, len(rows), free_length - free_length // 4))
     diffs = [_make_collapsible(group) for group in report.list_diffs()]
     return append_diffs_within_limit("\n\n".join(filter(None, paragraphs)), diffs, limit)

@@ -48,7 +48,7 @@ def format_code(text: str) -> str:
 
 
 def escape_inline(text: str) -> str:
-    """Return `text` escaped for Markdown, on one line."""
+    """Return `text` on one line, cut to `TEXT_LIMIT` characters and escaped for Markdown."""
     return _MARKUP.sub(_escape_match, escape_html(text))
 
 
@@ -58,7 +58,7 @@ def _escape_match(match: re.Match[str]) -> str:
 
 
 def escape_html(text: str) -> str:
-    """Return `text` escaped for HTML within Markdown, where a backslash would be visible."""
+    """Like `escape_inline`, but for HTML within Markdown, where a backslash would be visible."""
     safe = to_single_line(text).replace("&", "&amp;").replace("<", "&lt;").replace(">", "&gt;")
     return _AUTOLINK.sub("\\1\u200b", safe)  # a zero-width space prevents automatic links
 

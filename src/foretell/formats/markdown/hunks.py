@@ -18,7 +18,7 @@ _ELLIPSIS = "# …\n"
 class RankedDiff(NamedTuple):
     """A diff, the ranks of its hunks, and the length of the markup around it.
 
-    The ranks ascend. The last one applies to all further hunks.
+    A lower rank is more dangerous. The ranks ascend, and the last one applies to all further hunks.
     """
 
     diff: str
@@ -55,7 +55,7 @@ class _Hunk(NamedTuple):
         return " -0,0 " in header or " +0,0 " in header
 
     def estimate_min_length(self) -> int:
-        """Return the minimum number of characters that the hunk needs, including its markup."""
+        """Return a low estimate of the characters that the hunk needs, including its markup."""
         if self.is_whole_object:
             return self.markup_length
         return self.markup_length + min(len(self.text), _TRUNCATION_THRESHOLD // 2)
@@ -83,8 +83,8 @@ def select_hunks(diffs: Iterable[RankedDiff], budget: int) -> list[Excerpt]:
             rank = ranks[index] if index < len(ranks) else ranks[-1]
             hunks.append(_Hunk(excerpt, rank, body))
     hunks.sort(key=lambda hunk: hunk.rank)
-    remaining = _add_hunks([hunk for hunk in hunks if hunk.rank < MINOR_RANK], budget)
-    _add_hunks([hunk for hunk in hunks if hunk.rank >= MINOR_RANK], remaining)
+    unused_budget = _add_hunks([hunk for hunk in hunks if hunk.rank < MINOR_RANK], budget)
+    _add_hunks([hunk for hunk in hunks if hunk.rank >= MINOR_RANK], unused_budget)
     return excerpts
 
 

@@ -33,6 +33,7 @@ MAX_EDIT_ROWS = 20
 MAX_LISTED_TARGETS = 20
 """The maximum number of targets listed for one finding. The table lists all of them."""
 MIN_ROW_LENGTH = 16
+"""No row of a target has fewer characters. This limits how many rows are worth formatting."""
 
 _DETAILS_START = "\n\n<details>\n<summary>All {:,} targets</summary>\n\n"
 _DETAILS_END = "\n\n</details>"
@@ -84,7 +85,7 @@ def format_highlights(edits: Sequence[Edit], budget: int) -> str:
 def format_target_table(
     targets: Sequence[TargetRollup], edits: Sequence[Edit], budget: int, reserved: int = 0
 ) -> str:
-    """Return the table of targets in at most `budget` characters, or "" if its header doesn't fit.
+    """Return the table of targets in at most `budget` characters, or "" if no row fits.
 
     With many targets, the table is collapsed below a table that has a row for each edit. If not all
     rows fit, the least urgent are left out and counted, and `reserved` characters are left for the

@@ -80,7 +80,10 @@ def format_truncated_diff(diff: str, budget: int) -> str:
 
 
 def _format_first_lines(diff: str, budget: int) -> str:
-    """Return a code block with the first hunks, or only the number of lines if none fits."""
+    """Return a code block with the first hunks, and the number of omitted lines.
+
+    If no line fits, returns only that number, or "" if `budget` is small.
+    """
     lines = diff.removesuffix("\n").split("\n")
     count = diff.count("\n", 0, max(budget - _NOTE_LENGTH - _FENCE_LENGTH, 0))
     while True:
@@ -153,7 +156,7 @@ def join_lines_within_limit(
     """Join `header` and as many of `total` lines as fit in `budget` characters.
 
     `lines` maps positions to lines, the most important first. If any are omitted,
-    `describe_omitted(count)` is the last line. Returns "" if not even `header` fits.
+    `describe_omitted(count)` is the last line. Returns "" if none of `lines` fits.
     """
     full_text = "\n".join([header, *(lines[position] for position in sorted(lines))])
     if len(lines) == total and len(full_text) <= budget:

@@ -117,7 +117,7 @@ class Command:
 
 
 def get_pr_or_commit_key(event: Event) -> str:
-    """Return the key of an event's pull request or commit. Events with one key run serially."""
+    """Return the key of an event's pull request or commit. Events with equal keys run serially."""
     match event:
         case PullRequestEvent(pull_request=pull):
             return make_pr_key(pull.host, pull.owner, pull.repo, pull.number)

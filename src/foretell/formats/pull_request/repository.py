@@ -85,8 +85,9 @@ def refers_to(config: Any, repository: Repository) -> bool:
 def find_url_templates(config: Any) -> list[dict[str, str]]:
     """Return the templates in a config that could render to a repository's URL.
 
-    For a multiline template, only the lines with a URL are returned, because other lines may use
-    unknown variables.
+    Each is in a map with its key, so that you can render it and pass it to `refers_to`. For a
+    multiline template, only the lines with a URL are returned, because other lines may use unknown
+    variables.
     """
     return [template for node in _find_maps(config) for template in _find_templates(node)]
 

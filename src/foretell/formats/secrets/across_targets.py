@@ -98,6 +98,7 @@ def _trim_to_values(line: str, spans: Iterable[Span]) -> Iterator[Span]:
             yield max(start, key.start(1)), min(end, key.end(1))
         value = line[max(start, value_start) : end].lstrip(_QUOTES)
         secret = value.rstrip(_QUOTES)
+        # After trimming, the rest of a span may be too common to mask, such as `true`.
         if secret == line[start:end] or not is_common_value(secret, has_secret_name=True):
             secret_start = end - len(value)
             secret_end = secret_start + len(secret)
@@ -113,7 +114,7 @@ def _move_before_escape(line: str, index: int) -> int:
 
 
 def _join_object_names(results: Sequence[KindResult]) -> str:
-    """Return the names and kinds of all objects, one per line."""
+    """Return the titles, names, namespaces and types of all objects, one per line."""
     names = {change.title for result in results for change in result.resources}
     for result in results:
         names.update(_OBJECT_NAME.findall(result.current), _OBJECT_NAME.findall(result.proposed))

@@ -23,12 +23,12 @@ def annotate_changes(
         return _describe_change(before, after) if masked_before == MASKED_VALUE else masked_after
     match before, after, masked_before, masked_after:
         case dict(), dict(), dict(), dict():
-            # Keys may be masked too, so fields are matched by position.
-            old_fields = dict(zip(before, masked_before.values(), strict=True))
+            # Keys may be masked too, so a field and its masked form are matched by position.
+            old_masked = dict(zip(before, masked_before.values(), strict=True))
             fields = dict(masked_after)
             for key, masked_key in zip(after, masked_after, strict=True):
                 fields[masked_key] = annotate_changes(
-                    secrets, before.get(key), after[key], old_fields.get(key), fields[masked_key]
+                    secrets, before.get(key), after[key], old_masked.get(key), fields[masked_key]
                 )
             return fields
         case list(), list(), list(), list():
@@ -53,6 +53,7 @@ def _annotate_list(
     items, pairs = list(masked_after), align(before, after)
     removed = [i for i, j in pairs if j is None]
     added = [j for i, j in pairs if i is None]
+    # Also compare each removed item with an added one: it may be the same item with a new secret.
     for i, j in (*pairs, *zip(removed, added, strict=False)):
         if i is not None and j is not None:
             items[j] = annotate_changes(

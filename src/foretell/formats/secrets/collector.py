@@ -46,7 +46,7 @@ class Collector(Walker):
         self._name_parts: set[str] | None = None
         self._seen_strings: set[str] = set()
         self._seen_values: set[tuple[str, str, bool]] = set()
-        self._depth = 0
+        self._document_depth = 0
 
     def add_object_names(self, names: Iterable[str]) -> None:
         """Register the names of the objects in the plan."""
@@ -124,6 +124,7 @@ class Collector(Walker):
                 self._collect_sensitive(text, key)
 
     def _collect_sensitive(self, text: str, key: str) -> None:
+        """Like `_collect_value`, but also add references and URLs that may be secret as a whole."""
         subdomain = _SUBDOMAIN.match(text)  # the URL of a webhook can have its token there
         if readable.is_ambiguous_reference(text) or (subdomain and find_tokens(subdomain[1])):
             self.secrets.add(text)
@@ -134,14 +135,18 @@ class Collector(Walker):
         if (text, key, has_secret_name) in self._seen_values:
             return
         self._seen_values.add((text, key, has_secret_name))
-        # A long word or number is probably no secret if only its parent's name indicates one.
+        # A long word or number counts as a secret under a key such as `password`, but not if only
+        # a parent has such a name.
         has_own_secret_name = has_secret_name and (key == "value" or self.names.is_secret(key))
         if readable.is_common_value(text, has_secret_name=has_own_secret_name):
             return
-        if self._depth < _MAX_NESTED_DOCUMENTS and (fields := parse_fields(text)) is not None:
-            self._depth += 1
+        if (
+            self._document_depth < _MAX_NESTED_DOCUMENTS
+            and (fields := parse_fields(text)) is not None
+        ):
+            self._document_depth += 1
             self.walk(fields, INSIDE_SECRET, key)
-            self._depth -= 1
+            self._document_depth -= 1
             if has_secret_name or _is_single_value(text):
                 self._add(text)
         elif has_secret_name or not self._is_public(text):
@@ -159,7 +164,8 @@ class Collector(Walker):
         if (encoded := decode_text(secret)) is not None:
             secret = encoded.text
         self._add_with_tokens(secret, has_secret_name=True)
-        if secret.count("\n") <= 1:  # the password after `user:`, `Bearer ` or `|`
+        if secret.count("\n") <= 1:
+            # Also add it without its prefix (`user:`, `Bearer ` or YAML's `|`) or its comment.
             self._add(_PREFIX_SEPARATOR.split(secret)[-1])
             self._add(_TRAILING_COMMENT.split(secret)[0].strip(" \"'"))
 
@@ -172,7 +178,7 @@ class Collector(Walker):
                 self._add(word)
 
     def _add(self, secret: str, *, has_secret_name: bool = False) -> None:
-        """Add a secret, unless it's a common value or the name of an object."""
+        """Add a secret and its URL-decoded form, unless it's a common value or an object's name."""
         if self._is_object_name(secret) or readable.is_common_value(
             secret, has_secret_name=has_secret_name
         ):

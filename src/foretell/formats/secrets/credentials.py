@@ -27,7 +27,7 @@ _MIN_TOKEN_LENGTH: Final = 16
 
 _URL_USER = re.compile(r"\b([A-Za-z][A-Za-z0-9+.-]{0,20})://([^\s/?#'\"<>]{1,2048})@")
 _UNESCAPED_PASSWORD = re.compile(r"://([^\s/:@]{0,256}:(?!\d{1,5}(?:[/\s]|$))[^\s@]{1,512})@")
-"""A password with a `/` that isn't escaped. What follows `:` then isn't a port."""
+"""`user:password` with an unescaped `/` in the password. Doesn't match `host:8080/a@b`."""
 _TOKEN_URL_SCHEME = re.compile(r"(?i:https?|(?:git|ssh)\+\w+|git)")
 """Schemes where the user may be a token."""
 _PASSWORD_REFERENCE = re.compile(r"\$[A-Z_][A-Z\d_]*|\$?\{+[^{}]*\}+|\$\([^()]*\)|\*+")
@@ -68,6 +68,7 @@ def _find_header_credentials(text: str) -> Iterator[Span]:
 
 
 def _find_url_passwords(text: str) -> Iterator[Span]:
+    """Yield the spans of passwords in URLs. They include the user if that may be a token."""
     matches = list(_URL_USER.finditer(text))
     for match in matches:
         scheme, (start, end) = match[1], match.span(2)

@@ -52,7 +52,10 @@ def _parse_url(text: str) -> Any:
 
 
 def _parse_settings(text: str, separator: str) -> dict[str, list[str]] | None:
-    """Return the settings of a connection string or an `.env` file. Keys can repeat."""
+    """Return the values of each key in a connection string or an `.env` file.
+
+    Returns None for other text, and for a single unquoted `a=b`, which may be a password with `=`.
+    """
     parts = [part for part in text.split(separator) if not _COMMENT.fullmatch(part)]
     settings = [match for part in parts if (match := _SETTING.fullmatch(part))]
     may_be_single_value = len(settings) == 1 and not settings[0][2].startswith(('"', "'"))

@@ -11,12 +11,15 @@ from foretell.formats.secrets.search import Span, list_single_line_forms
 _PREFIX_HASH_BYTES: Final = 3
 _HASH_BYTES: Final = 13
 _PACKED_ENTRY: Final = struct.Struct(f">{_PREFIX_HASH_BYTES}sI{_HASH_BYTES}s")
-"""A short hash of the first characters, the number of all characters, and their hash.
+"""The entry of one secret: a short hash of its first characters, its length, and its full hash.
 
-The first two say which parts of a text are worth hashing.
+The first two fields tell a search which substrings are worth hashing.
 """
 _MAX_HASHED_PER_CHARACTER: Final = 2_000
-"""Limits the time for a line that was made to resemble many long secrets."""
+"""How many characters a search may hash for each character of a line.
+
+This limits the time for a line that was made to resemble many long secrets.
+"""
 
 
 def hash_secrets(secrets: Iterable[str], hash_key: bytes) -> bytes:
@@ -53,7 +56,7 @@ class SecretHashes:
 
         If the search takes too long, the whole line counts as secret.
         """
-        hasher, budget = self._hasher, _MAX_HASHED_PER_CHARACTER * len(line)
+        hasher, characters_left = self._hasher, _MAX_HASHED_PER_CHARACTER * len(line)
         for start in range(len(line) - MIN_SECRET_LENGTH + 1):
             prefix = line[start : start + MIN_SECRET_LENGTH]
             prefix_hash = _hash(hasher, prefix)[:_PREFIX_HASH_BYTES]
@@ -61,8 +64,8 @@ class SecretHashes:
                 if start + length > len(line):
                     break
                 candidate = line[start : start + length]
-                budget -= len(candidate) + hasher.block_size
-                if budget < 0:
+                characters_left -= len(candidate) + hasher.block_size
+                if characters_left < 0:
                     yield 0, len(line)
                     return
                 if _hash(hasher, candidate) in self._hashes:

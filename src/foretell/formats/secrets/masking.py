@@ -23,7 +23,7 @@ from foretell.formats.secrets.sensitivity import SensitiveFlags
 from foretell.formats.secrets.walker import LAST_APPLIED_ANNOTATIONS, Walker
 
 MASK: Final = "***"
-"""Replaces a secret inside a longer string."""
+"""Replaces a secret inside a longer string, or in a key."""
 MASKED_VALUE: Final = "(sensitive value)"
 """Replaces a whole value."""
 MASKED_VALUE_PATTERN: Final = re.compile(r"\(sensitive value(?:[,:]? [a-z0-9 ]+)?\)")
@@ -89,7 +89,7 @@ class Secrets:
 
 
 class _Masker(Walker):
-    """Masks secret values in place, and copies of the collected secrets everywhere else."""
+    """Masks the values that are secret, and copies of the collected secrets in all others."""
 
     def __init__(self, collector: Collector, patterns: Sequence[re.Pattern[str]]) -> None:
         super().__init__(collector.names)
@@ -124,6 +124,11 @@ class _Masker(Walker):
         return number
 
     def visit_address(self, address: str) -> str:
+        """Mask a Terraform address.
+
+        Copies of secrets that look like part of a name stay readable, except in an instance key
+        such as `["eu"]`. If the address contains a token or the like, all copies are masked.
+        """
         masked = self._mask_string(address)
         if masked is address or self._has_recognizable_secret(address):
             return masked
@@ -162,6 +167,10 @@ class _Masker(Walker):
         return spans
 
     def _mask_key(self, key: str) -> str:
+        """Mask the secrets in an object's key, unless it looks like the field name of an API.
+
+        A key that is entirely secret becomes `***`, because `(sensitive value)` stands for a value.
+        """
         masked = key if is_field_name(key) else self._mask_string(key)
         return MASK if masked == MASKED_VALUE else masked
 
@@ -174,6 +183,7 @@ class _Masker(Walker):
         return text if masked == text else masked
 
     def _mask_uncached(self, text: str) -> str:
+        """Mask the secrets in a string, even inside JSON, base64 or gzip."""
         if (document := parse_json_container(text)) is not None:
             masked = self.walk(document)
             return text if masked is document else dumps(masked)
