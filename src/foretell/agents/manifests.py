@@ -40,9 +40,9 @@ from foretell.ports import Agent, AgentTools, MaskedSecret
 C = TypeVar("C", bound=BaseModel)
 
 MANIFEST = Kind("manifest")
-REMOVED = "the deployment no longer selects this target: everything is deleted"
-UNKNOWN_CURRENT = "the deployed version is unknown, so all objects show as added"
-_CURRENT_PREFIX = "the current side: "
+TARGET_REMOVED_NOTE = "the deployment no longer selects this target: everything is deleted"
+UNKNOWN_CURRENT_NOTE = "the deployed version is unknown, so all objects show as added"
+_CURRENT_ERROR_PREFIX = "the current side: "
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,7 +99,7 @@ class DiffConfig:
 
 @dataclass(frozen=True, slots=True)
 class ManifestDiff:
-    """The result of one kind, and notes for the report."""
+    """The result of comparing two renders, and notes for the report."""
 
     result: KindResult
     warnings: tuple[str, ...] = ()
@@ -111,7 +111,7 @@ async def compare_manifests(
     proposed: Manifests | None,
     diff_config: DiffConfig,
 ) -> ManifestDiff:
-    """Compare two renders object by object, once for all targets that render the same.
+    """Compare two renders object by object. Targets with the same renders share a cached result.
 
     If `current` is None, it is unknown what is deployed, so everything is an add with the tag `new
     target`. If `proposed` is None, the target is being removed, so everything is deleted.
@@ -153,7 +153,10 @@ def compare_renders(
     *,
     is_same_render: bool,
 ) -> ManifestDiff:
-    """Compare both sides. If they are the same render, redacted values count as equal too."""
+    """Compare both sides, and apply the `ignore` rules.
+
+    With `is_same_render`, the result is "no changes", even if redacted values can't be compared.
+    """
 
     async def compare_with_ignore_rules() -> ManifestDiff:
         async with open_compare_options(diff_config.settings) as (options, rules):
@@ -179,6 +182,7 @@ def _diff_manifests(
     options: CompareOptions,
     hmac_key: Key,
 ) -> ManifestDiff:
+    """Return the masked diff and its warnings. A side that is None counts as having no objects."""
     namespace = (proposed or current or Manifests("")).namespace
     before, after = (side or Manifests("", namespace=namespace) for side in (current, proposed))
     options = replace(
@@ -240,7 +244,7 @@ class ConfiguredSide(Generic[C]):
 
 @dataclass(frozen=True, slots=True)
 class TargetDiff:
-    """The results of all kinds for one target, with notes. A `failure` makes it errored."""
+    """One target's results, one per diff kind. With a `failure` message, the target is errored."""
 
     results: tuple[KindResult, ...]
     warnings: tuple[str, ...] = ()
@@ -309,16 +313,16 @@ class ManifestAgent(Agent, Generic[C]):
         diff = await compare_manifests(self.tools, current, proposed, diff_config)
         warnings = diff.warnings
         if proposed is None and any(map(deletes_from_cluster, diff.result.resources)):
-            warnings = (REMOVED, *warnings)
+            warnings = (TARGET_REMOVED_NOTE, *warnings)
         if current is None:
-            warnings = (*warnings, f"{UNKNOWN_CURRENT}: {self.unknown_current_hint}")
+            warnings = (*warnings, f"{UNKNOWN_CURRENT_NOTE}: {self.unknown_current_hint}")
         return TargetDiff((diff.result,), warnings)
 
     async def _plan(self, context: DispatchContext) -> Done:
         phases = PhaseTimer(self.tools.clock)
         phases.begin("config")
         proposed = await self._resolve_config(context.proposed, context, error_prefix="")
-        current = await self._resolve_config(context.current, context, _CURRENT_PREFIX)
+        current = await self._resolve_config(context.current, context, _CURRENT_ERROR_PREFIX)
         sides = [side for side in (current, proposed) if side]
         # Don't mask strings from the request: a mask would reveal that the sender guessed a secret.
         request_text = str([(side.raw.version, side.raw.request_config) for side in sides])
@@ -349,7 +353,7 @@ class ManifestAgent(Agent, Generic[C]):
     async def _render_current(
         self, current: ConfiguredSide[C] | None, proposed: ConfiguredSide[C] | None
     ) -> Manifests | None:
-        with mask_errors(prefix=_CURRENT_PREFIX):
+        with mask_errors(prefix=_CURRENT_ERROR_PREFIX):
             if current is not None:
                 return await self.render(current)
             return None if proposed is None else await self.read_deployed(proposed)

@@ -356,7 +356,7 @@ async def test_a_refused_upload_is_not_reported_as_a_token_error(
 ) -> None:
     harness.fake.faults.append(Fault("PUT", "/upload/", 403))
     message = (await get_plan_error(harness)).message
-    assert "Check that this machine can reach it" in message
+    assert "Check the server's object storage" in message
     assert "token" not in message
 
 

@@ -56,7 +56,7 @@ def test_missing_counts_are_unknown() -> None:
 def test_an_output_alone_is_a_change() -> None:
     outputs = {"a": {"action": "update"}, "b": {"action": "noop"}, "c": {}}
     log = parse_plan_log(make_log({"type": "outputs", "outputs": outputs}))
-    assert log.outputs == 1
+    assert log.changed_outputs == 1
     assert make_log_result(log, RunPlan("p"), SECRETS).result.has_changes is True
 
 
@@ -120,7 +120,7 @@ def test_diagnostics_are_shown_without_their_snippet() -> None:
 )
 def test_invalid_events_are_ignored(event: dict[str, Any]) -> None:
     log = parse_plan_log(make_log(event))
-    assert (log.changes, log.errors, log.outputs) == ((), (), 0)
+    assert (log.changes, log.errors, log.changed_outputs) == ((), (), 0)
 
 
 def test_configured_names_are_masked_in_a_failure() -> None:

@@ -16,8 +16,9 @@ from foretell.ports import MaskedSecret
 def mask_live_secrets(live: str, rendered: str, placeholders: Mapping[str, MaskedSecret]) -> str:
     """Return the objects of a live release with secrets replaced, to compare with `rendered`.
 
-    `placeholders` maps each placeholder in `rendered` to its secret. Raises InvalidRequest if
-    `live` isn't valid YAML.
+    `placeholders` maps each placeholder in `rendered` to its secret. Other text values of live
+    Secrets become `live-secret-N` if they differ from the render. Raises InvalidRequest if `live`
+    isn't valid YAML.
     """
     try:
         proposed = {_get_kind_and_name(value): value for value in _parse_objects(rendered)}
@@ -29,13 +30,15 @@ def mask_live_secrets(live: str, rendered: str, placeholders: Mapping[str, Maske
     ]
     # Replace differing Secret values on the live side only. If they were also masked in the render,
     # the chart's author could test guesses by checking what gets masked.
-    changed = dict.fromkeys(
+    differing_values = dict.fromkeys(
         text
         for value in objects
         for key, text in _get_string_data(value).items()
         if text != _get_string_data(proposed.get(_get_kind_and_name(value), {})).get(key)
     )
-    replacements = {text: f"live-secret-{number}" for number, text in enumerate(changed, 1)}
+    replacements = {
+        text: f"live-secret-{number}" for number, text in enumerate(differing_values, 1)
+    }
     live_secrets = {name: MaskedSecret(text, "") for text, name in replacements.items()}
 
     def mask(value: dict[str, Any]) -> Any:
@@ -85,7 +88,10 @@ def swap_placeholders(
 
 
 def restore_placeholders(rendered: str, placeholders: Mapping[str, MaskedSecret]) -> str:
-    """Undo `swap_placeholders` in a render, including the data of Secrets."""
+    """Undo `swap_placeholders` in a render, including the data of Secrets.
+
+    Also drops the objects of `crds/`, and moves the text values of Secrets to `stringData`.
+    """
     try:
         text = "\n---\n".join(map(dump, _parse_objects(remove_crds_folder(rendered))))
     except InvalidRequest:

@@ -58,9 +58,9 @@ def select_env_variables(
     allowed: Sequence[str] | None,
     secret_names: SecretNames = DEFAULT_NAMES,
 ) -> SelectedVariables:
-    """Return the environment variables for Terraform. If `allowed` is None, all are allowed.
+    """Read the environment variables `names` for Terraform, and note which values are secret.
 
-    Raises AgentRejected with the names of those that are unset or not allowed.
+    Raises AgentRejected if one is unset or isn't in `allowed`. If that is None, all are allowed.
     """
     forbidden = [] if allowed is None else [name for name in names if name not in allowed]
     if forbidden:
@@ -191,7 +191,10 @@ class TerraformAgent(Agent):
     async def _plan_in_folder(
         self, context: DispatchContext, prepared: _PreparedSide, cli: TerraformCli, tree: Path
     ) -> PlanResult:
-        """Plan in a private copy of the checkout `tree`, and return the masked result."""
+        """Plan in a private copy of the checkout `tree`, and return the masked result.
+
+        A local plan with changes and a `planKey` also saves its fingerprint for `foretell apply`.
+        """
         config = prepared.config
         path = config.repository.path
         async with self._plans.create_folder(context.invocation_id, tree, path) as folder:
@@ -230,7 +233,7 @@ class TerraformAgent(Agent):
 
 
 def _read_plan(output: PlanOutput, key: Key, rules: MaskingRules) -> PlanResult:
-    """Return the result. Raises AgentRejected if the plan can't be read or has failed."""
+    """Parse and mask the plan's JSON. Raises AgentRejected if it's invalid or the plan failed."""
     try:
         result = make_plan_result(
             parse(output.document), key=key, rules=rules, exit_code=output.exit_code
@@ -247,7 +250,7 @@ def _save_fingerprint(cache_dir: Path, output: PlanOutput, key: Key, rules: Mask
 
 
 def _check_var_file(folder: WorkingDirectory, name: str) -> str:
-    """Return the name of a variables file. It has to be in the repository."""
+    """Return `name`. Raises AgentRejected if that file is missing or outside the repository."""
     path = folder.module / name
     safe_join(folder.root / "tree", str(path.relative_to(folder.root / "tree")))
     if not path.is_file():

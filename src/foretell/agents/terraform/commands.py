@@ -54,7 +54,7 @@ _RESERVED_PREFIXES: Final = (
 
 
 def is_reserved_variable(variable: str) -> bool:
-    """Return whether Foretell sets this environment variable itself."""
+    """Return whether a config must not pass this variable, which controls how Terraform runs."""
     is_search_path = variable in ("PATH", "LD_PRELOAD", "LD_LIBRARY_PATH")
     return is_search_path or variable.startswith(_RESERVED_PREFIXES)
 
@@ -71,8 +71,8 @@ class PlanOutput:
 class Commands:
     """Run the commands of one plan in its folder.
 
-    `environment` has the only server variables that Terraform receives. `timeout` limits all
-    commands together. `mask` masks secrets in messages.
+    `environment` has the variables that the config's `env` passes to Terraform. `timeout` limits
+    all commands together. `mask` masks secrets in messages.
     """
 
     cli: TerraformCli
@@ -86,8 +86,8 @@ class Commands:
     async def init(self, backend: Mapping[str, Any], providers: Path | None) -> None:
         """Run `init`. Pass the backend's config in a file, because `ps` shows arguments.
 
-        Raises AgentRejected if there is no backend block for `backend`, or if the configuration
-        plans remotely.
+        `providers` is a shared plugin cache, or None for a private one. Raises AgentRejected if
+        there is no backend block for `backend`, or if the configuration plans remotely.
         """
         options = ["-input=false", "-no-color", "-lock=false", "-reconfigure"]
         if backend:
@@ -134,7 +134,7 @@ class Commands:
         return PlanOutput(completed.returncode, document.stdout)
 
     async def _make_plan_error(self, completed: CompletedProcess) -> AgentError:
-        """Return the error, with the sensitive values of the incomplete plan masked."""
+        """Return the error of a failed `plan`. If it left a plan file, mask that file's secrets."""
         error = self._make_exit_error("plan", completed)
         if not self.folder.plan_file.exists():
             return error
@@ -225,7 +225,7 @@ class Commands:
         return replace(limits, output_bytes=MAX_PLAN_JSON_BYTES) if subcommand == "show" else limits
 
     def _make_environment(self) -> dict[str, str]:
-        """Return the variables that separate this run from others. A HOME from `env` is kept."""
+        """Return the variables that separate this run from others. A configured HOME is kept."""
         root = self.folder.root
         git = {"GIT_TERMINAL_PROMPT": "0", "GIT_SSH_COMMAND": "ssh -o BatchMode=yes"}
         home = {"HOME": str(self.folder.home)} if "HOME" not in self.environment else {}

@@ -34,7 +34,8 @@ class ProviderCache:
     ) -> AsyncIterator[Path | None]:
         """Yield the shared providers' folder, or None if `init` has to download them.
 
-        If several plans need the same providers, one downloads them and the others wait.
+        If several plans need the same providers, one downloads them and the others wait. Run
+        `init` inside the block: on exit, the downloaded providers are added to the cache.
         """
         lock_file = folder.module / LOCK_FILE
         lock_text = await asyncio.to_thread(_read_text, lock_file)
@@ -56,7 +57,7 @@ class ProviderCache:
         yield cache_entry if is_cached else None
 
     def prune(self, older_than_s: float) -> int:
-        """Remove providers that weren't used for `older_than_s` seconds. Return how many."""
+        """Remove the cache entries that weren't used for `older_than_s` seconds, and count them."""
         now = time.time()
         expired = [
             path for path in self._cache.glob("*") if now - path.stat().st_mtime > older_than_s
@@ -81,9 +82,9 @@ def _touch_if_exists(cache_entry: Path) -> bool:
     return True
 
 
-def _cache_providers(data: Path, cache_entry: Path) -> bool:
+def _cache_providers(data_dir: Path, cache_entry: Path) -> bool:
     """Link the plan's providers into `cache_entry`. Return False if it has none."""
-    providers = data / "providers"
+    providers = data_dir / "providers"
     if not providers.is_dir():
         return False
     with make_staging_dir(cache_entry.parent) as staging_dir:

@@ -145,7 +145,7 @@ def create_working_directory(
 
     The root module (`module_path` below `tree`) is copied, and the rest of the repository is
     linked. That way, Terraform finds sibling modules, and no plan can change the files of another.
-    A file lock shows that the process is alive. Raises AgentRejected if there is no such folder.
+    A file lock shows that the process is alive. Raises AgentRejected if the module is missing.
     """
     source = safe_join(tree, module_path)
     if not source.is_dir():
@@ -192,9 +192,9 @@ def _link_tree(folder: str, destination: str, *, module: str) -> None:
 
 
 def remove_if_orphaned(root: Path, *, stop: bool = True) -> bool:
-    """Remove the folder if its process is dead, and kill child processes that still run in it.
+    """Remove a plan's folder if the process that owns it is dead, and kill its leftover children.
 
-    With `stop`, ask a running process to stop. Return whether the folder is gone.
+    With `stop`, ask a living owner to stop the plan. Return whether the folder is gone.
     """
     try:
         with open(root / OWNER_LOCK_FILE, "w") as lock_file:
@@ -213,7 +213,7 @@ def remove_if_orphaned(root: Path, *, stop: bool = True) -> bool:
 def list_plan_folders(
     base_dir: Path, older_than_s: float, now_s: float
 ) -> Iterator[tuple[str, Path]]:
-    """Yield (name, path) of the folders that are older than `older_than_s` seconds."""
+    """Yield (URL-quoted invocation id, path) of each plan folder older than `older_than_s`."""
     for root in base_dir.glob("*-*") if base_dir.is_dir() else ():
         try:
             is_old = now_s - root.stat().st_mtime >= older_than_s
@@ -231,7 +231,7 @@ class RunningPlans:
         self._tasks: dict[InvocationId, set[asyncio.Task[Any]]] = {}
 
     async def run(self, invocation_id: InvocationId, coroutine: Coroutine[Any, Any, T]) -> T:
-        """Run `coroutine` and return its result. Raises AgentRejected if the plan is stopped."""
+        """Run `coroutine` as a task that `stop` can cancel. Raises AgentRejected if it does."""
         task = asyncio.ensure_future(coroutine)
         tasks = self._tasks.setdefault(invocation_id, set())
         tasks.add(task)

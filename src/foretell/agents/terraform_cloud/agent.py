@@ -57,7 +57,10 @@ async def sweep_organization(
     created_before: datetime,
     live: frozenset[InvocationId],
 ) -> Leftovers:
-    """Cancel the active runs of this installation whose invocation isn't `live`."""
+    """Cancel the active runs of this installation whose invocation isn't `live`.
+
+    Runs that are newer than `created_before` are left alone.
+    """
     path = f"organizations/{org_config.organization}"
     orphans = [
         run
@@ -175,7 +178,10 @@ class TerraformCloudAgent(Agent):
             )
 
     def _try_start_sweep(self, org_config: OrganizationConfig) -> bool:
-        """Record a sweep, or return False if it is too soon. Listing runs is rate-limited."""
+        """Record that a sweep starts, or return False if one started within `SWEEP_INTERVAL`.
+
+        The API allows only 30 requests per minute to list runs.
+        """
         now = self._tools.clock.now()
         key = digest("tfc-sweep", org_config.address, org_config.organization, org_config.token)
         last_swept_at = self._swept_at.get(key)

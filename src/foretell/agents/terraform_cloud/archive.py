@@ -34,7 +34,7 @@ _ESCAPED: Final = re.compile(r"\\(.)")
 IGNORE_FILE: Final = ".terraformignore"
 MAX_BYTES: Final = 100 * 1024**2
 """Limit of the packed archive, which is kept in memory for all targets of a plan."""
-_MAX_IGNORE_BYTES: Final = 256 * 1024
+_MAX_IGNORE_FILE_BYTES: Final = 256 * 1024
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,15 +54,18 @@ class _Rule:
         return self._match_parts(parts)
 
     def _match_parts(self, parts: Sequence[str]) -> bool:
-        """Match the path in one pass, without backtracking."""
-        last = len(self.segments)
+        """Match the path in one pass, without backtracking.
+
+        `positions` has each index in `segments` that the path's parts so far can lead to.
+        """
+        end = len(self.segments)
         positions = self._skip_globstars({0})
         for depth, part in enumerate(parts, 1):
             advanced: set[int] = set()
             for position in positions:
                 advanced.update(self._advance(position, part))
             positions = self._skip_globstars(advanced)
-            if last in positions and (depth < len(parts) or not self.directory_only):
+            if end in positions and (depth < len(parts) or not self.directory_only):
                 return True
         return False
 
@@ -76,7 +79,7 @@ class _Rule:
         return (position + 1,) if segment.match(part) else ()
 
     def _skip_globstars(self, positions: set[int]) -> set[int]:
-        """Add the next pattern position for each one at a `**`, which can match zero folders."""
+        """Extend `positions` past each `**` that it points at: `**` can match zero folders."""
         for position in range(len(self.segments)):
             if position in positions and self.segments[position] is None:
                 positions.add(position + 1)
@@ -178,9 +181,9 @@ class ArchiveCache:
 def choose_archive_root(tree: Path, path: str, working_directory: str) -> str:
     """Return the folder of the repository that becomes the archive's root.
 
-    Without a working directory, that is the root module. A working directory is a path in the
-    archive, so then the whole repository is packed. Raises AgentRejected if `path` and
-    `working_directory` contradict each other.
+    That is `path`, unless it equals the workspace's working directory. Then the whole repository
+    ("") is packed, because HCP Terraform looks for the working directory inside the archive. Raises
+    AgentRejected if the archive wouldn't contain the working directory.
     """
     path, workdir = path.strip("/"), working_directory.strip("/")
     if not workdir:
@@ -236,14 +239,14 @@ def _read_ignore_lines(folder: Path) -> list[str]:
     if path.is_symlink() or not path.is_file():
         return []
     with path.open("rb") as file:
-        content = file.read(_MAX_IGNORE_BYTES + 1)
-    if len(content) > _MAX_IGNORE_BYTES:
-        raise AgentRejected(f"{IGNORE_FILE} is over {_MAX_IGNORE_BYTES:,} bytes")
+        content = file.read(_MAX_IGNORE_FILE_BYTES + 1)
+    if len(content) > _MAX_IGNORE_FILE_BYTES:
+        raise AgentRejected(f"{IGNORE_FILE} is over {_MAX_IGNORE_FILE_BYTES:,} bytes")
     return content.decode("utf-8", "replace").splitlines()
 
 
 def _list_files(folder: Path, ignore: IgnoreRules) -> Iterator[str]:
-    """Yield the paths of files and links. Folders need no entry."""
+    """Yield the relative paths of the files and symbolic links that `ignore` doesn't exclude."""
     for parent, folders, files in os.walk(folder):
         links = [name for name in folders if Path(parent, name).is_symlink()]
         if parent == str(folder) and ".git" in folders:
@@ -268,7 +271,7 @@ def _add_entry(tar: tarfile.TarFile, folder: Path, name: str) -> None:
 
 
 def _read_link(folder: Path, name: str) -> str:
-    """Return a symbolic link's target. Raises AgentRejected if it's absolute or outside."""
+    """Return a symlink's target. Raises AgentRejected if it's absolute or leaves `folder`."""
     target = os.readlink(folder / name)
     if os.path.isabs(target) or not _points_inside(folder, name):
         raise AgentRejected(

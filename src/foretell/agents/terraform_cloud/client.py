@@ -35,12 +35,12 @@ _RATE_LIMIT_SHARE: Final = 0.97
 """Stay below the limit, because the server's clock differs from ours."""
 _MAX_RATE: Final = 200.0
 """Requests per second if the server has no limit, which Terraform Enterprise allows."""
-_LISTS_PER_SECOND: Final = 0.5
-"""HCP Terraform allows 30 lists of runs per minute."""
+_LIST_RUNS_PER_SECOND: Final = 0.5
+"""HCP Terraform allows 30 requests per minute to list runs."""
 _MAX_WAIT: Final = timedelta(minutes=5)
 _MIN_WAIT: Final = timedelta(milliseconds=50)
 _MAX_BLOCKING_WAIT: Final = timedelta(seconds=30)
-"""A waiting call occupies one of the worker's few slots."""
+"""The longest pause of the rate limiter: a waiting call occupies one of the worker's few slots."""
 TOO_MANY_REQUESTS: Final = 429
 REDIRECTS: Final = frozenset({301, 302, 303, 307, 308})
 _MAX_REDIRECTS: Final = 3
@@ -72,15 +72,15 @@ class RateLimit:
         """Wait until the call may be made."""
         if method == "GET" and path.endswith("/runs"):
             await self._rate_limiter.acquire(
-                self._list_runs_key, per_second=_LISTS_PER_SECOND, burst=5
+                self._list_runs_key, per_second=_LIST_RUNS_PER_SECOND, burst=5
             )
         await self._rate_limiter.acquire(self.name, per_second=self.per_second)
 
     async def apply_headers(self, response: Response) -> timedelta:
-        """Apply the response's rate limit headers, and return the delay before the next call.
+        """Adjust the rate to the response's headers, and return the delay before the next call.
 
-        `X-RateLimit-Limit: 0` means no limit. `X-RateLimit-Reset` is in seconds, with a fraction.
-        `Retry-After` may be missing.
+        A delay also pauses all other calls with this token. `X-RateLimit-Limit: 0` means no limit.
+        `X-RateLimit-Reset` is in seconds, with a fraction. `Retry-After` may be missing.
         """
         limit = _read_numeric_header(response, "x-ratelimit-limit")
         if limit is not None:
@@ -141,7 +141,7 @@ class SignedUrlClient:
             if response.status not in REDIRECTS:
                 return response
             url = response.headers.get("location", "")
-        raise AgentRejected(f"{operation}: more than {_MAX_REDIRECTS} redirects")
+        raise AgentRejected(f"{operation}: stopped after {_MAX_REDIRECTS} redirects")
 
     async def put(
         self, url: str, content: bytes, operation: str, *, require_https: bool
@@ -177,7 +177,7 @@ def _split_url(url: str, operation: str, require_https: bool) -> tuple[str, str]
         if not parsed.user and (parsed.scheme == "https" or not require_https):
             return str(replace(parsed, path="")), parsed.path.lstrip("/")
     raise AgentRejected(
-        f"{operation}: the server redirected to a URL that is malformed, has a user name or "
+        f"{operation}: the server returned a URL that is malformed, has a user name or "
         "doesn't use https. Check the server's object storage and proxy settings"
     )
 

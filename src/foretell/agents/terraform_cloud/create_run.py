@@ -22,12 +22,12 @@ from foretell.inventory.validation import format_duration
 from foretell.kit.terraform.hcl import format_literal
 from foretell.kit.terraform.repositories import RepositoryLocation
 
-_NAME: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_-]{0,255}")
+_VARIABLE_NAME: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_-]{0,255}")
 
 
-_LOOKUP_DELAY: Final = timedelta(seconds=5)
-_SHORT_DELAY: Final = timedelta(seconds=1)
-_MAX_MESSAGE_LENGTH: Final = 200
+_RETRY_DELAY: Final = timedelta(seconds=5)
+_FIRST_POLL_DELAY: Final = timedelta(seconds=1)
+_MAX_TITLE_LENGTH: Final = 200
 
 
 def make_run_variables(values: Mapping[str, Any]) -> list[dict[str, str]]:
@@ -36,7 +36,7 @@ def make_run_variables(values: Mapping[str, Any]) -> list[dict[str, str]]:
     Raises AgentRejected for an invalid name or value.
     """
     for key in values:
-        if not _NAME.fullmatch(key):
+        if not _VARIABLE_NAME.fullmatch(key):
             raise AgentRejected(
                 f"variable {key[:80]!r} can't be a Terraform variable: expected letters, digits, _ "
                 "and -, starting with a letter or _"
@@ -91,7 +91,7 @@ async def is_uploaded(invocation: Invocation, configuration_version: str) -> boo
 
 
 async def create_run(invocation: Invocation, progress: Progress) -> Pending:
-    """Upload the configuration, and create the run in the next call.
+    """Reserve a queue slot and upload the configuration. In a later call, create the run.
 
     The id of the configuration version is saved between the two calls. If the response to creating
     the run is lost, that id identifies the run.
@@ -149,7 +149,7 @@ async def _create_run_from_upload(invocation: Invocation, progress: Progress) ->
     except AgentUnavailable as error:
         # The run may exist. The next call looks for it first.
         message = f"the request to create the run got no response ({error.message})"
-        return invocation.make_pending(replace(progress, is_run_lost=True), _LOOKUP_DELAY, message)
+        return invocation.make_pending(replace(progress, is_run_lost=True), _RETRY_DELAY, message)
     if not run.plan_only:
         await cancel_run(invocation.client, run.id)
         raise AgentRejected(
@@ -172,7 +172,7 @@ def _schedule_poll(invocation: Invocation, progress: Progress, reason: str) -> P
 
 def _retry_later(invocation: Invocation, progress: Progress, error: AgentUnavailable) -> Pending:
     """Return Pending, which saves the progress, so the retry knows that no run was created."""
-    return invocation.make_pending(progress, error.retry_after or _LOOKUP_DELAY, error.message)
+    return invocation.make_pending(progress, error.retry_after or _RETRY_DELAY, error.message)
 
 
 async def _find_run(
@@ -213,7 +213,7 @@ def _make_run_body(invocation: Invocation, progress: Progress) -> dict[str, Any]
 def _format_run_message(invocation: Invocation, commit: str) -> str:
     side = invocation.side
     text = f"{side.deployment.get('slug', '')} {side.version.tag}".replace("\n", " ")
-    title = invocation.secrets.mask(text)[:_MAX_MESSAGE_LENGTH]
+    title = invocation.secrets.mask(text)[:_MAX_TITLE_LENGTH]
     prefix = make_message_prefix(invocation.installation_id, invocation.id)
     return f"{prefix} {title} at {commit}"
 
@@ -231,4 +231,4 @@ def _record_run(invocation: Invocation, progress: Progress, run: Run) -> Pending
         commit=progress.commit or run.message.rpartition(" at ")[2],
         queued_at=progress.queued_at or invocation.clock.now().isoformat(),
     )
-    return invocation.make_pending(progress, _SHORT_DELAY, f"run {run.id} is {run.status}")
+    return invocation.make_pending(progress, _FIRST_POLL_DELAY, f"run {run.id} is {run.status}")

@@ -23,7 +23,7 @@ _MAX_CANCEL_ATTEMPTS: Final = 3
 
 
 DECISION_TIMEOUT: Final = timedelta(minutes=2)
-"""How long to wait for a decision. A plan-only run needs none, so its plan is then shown."""
+"""How long to wait for a person to resume a paused run, before it's canceled."""
 
 
 async def cancel_run(client: Client, run_id: str, *, force: bool = False) -> bool:
@@ -76,6 +76,7 @@ async def follow_run(invocation: Invocation, progress: Progress) -> Outcome:
 
 
 async def _read_run(invocation: Invocation, run_id: str) -> Run:
+    """Fetch the run, and release its queue slot if it has left the queue."""
     run = await invocation.client.get_run(run_id)
     if run is None:
         raise AgentRejected(

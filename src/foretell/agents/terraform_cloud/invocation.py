@@ -24,7 +24,7 @@ from foretell.ports import Clock, Isolation
 CAPACITY_TTL: Final = timedelta(seconds=5)
 _FULL_QUEUE_CAPACITY_TTL: Final = timedelta(seconds=1)
 MAX_PENDING: Final = 10
-"""The queue is full at this many pending runs, or at twice the active runs if that's more."""
+"""The queue is full at this many pending runs, or at twice the running ones if that's more."""
 MAX_STARTING: Final = 20
 """The limit on runs that this process is about to create, which the server can't count yet."""
 GUARANTEED_QUEUE_SLOTS: Final = 4
@@ -36,6 +36,7 @@ _SLOT_TTL: Final = timedelta(minutes=2)
 _UNKNOWN_RUN_ID: Final = ""
 _MAX_CREATED_RUNS: Final = 10_000
 POLLS_AT_MAX_DELAY: Final = 9
+"""A number of polls for which `choose_poll_delay` returns its longest delay."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,7 +71,7 @@ class RunQueue:
     async def reserve_slot(
         self, client: Client, organization: str, invocation_id: InvocationId
     ) -> int:
-        """Reserve a place in the run queue and return 0. If it's full, return the runs ahead."""
+        """Reserve a slot in the run queue and return 0. If it's full, return how many runs wait."""
         queue = f"{client.name}:{organization}"
         capacity = await self._read_capacity(client, organization, queue)
         slots = self._list_slots(queue)
@@ -91,6 +92,7 @@ class RunQueue:
         self._slots.pop(invocation_id, None)
 
     async def _read_capacity(self, client: Client, organization: str, queue: str) -> _Capacity:
+        """Return the organization's run counts, cached for 5 s, or 1 s if its queue is full."""
         last = self._last_capacity.get(queue, _Capacity())
         ttl = (_FULL_QUEUE_CAPACITY_TTL if last.is_full() else CAPACITY_TTL).total_seconds()
         time_bucket = self._clock.now().timestamp() // ttl

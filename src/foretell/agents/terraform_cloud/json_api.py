@@ -19,7 +19,7 @@ Identifier = tuple[str, str]
 """A resource identifier: type and id."""
 
 
-_MAX_CHARS: Final = 300
+_MAX_ERROR_CHARS: Final = 300
 _TRANSIENT_STATUSES: Final = (408, 425, 429)
 _HTML_TAG: Final = re.compile(r"<[^>]{0,500}>")
 BAD_TOKEN: Final = (
@@ -135,7 +135,7 @@ def read_error(response: Response) -> str:
         return _describe_html_response(response)
     errors = document.get("errors") if isinstance(document, dict) else None
     reasons = "; ".join(map(_format_error, errors)) if isinstance(errors, list) else ""
-    return mask_credentials(reasons)[:_MAX_CHARS] or f"status {response.status}"
+    return mask_credentials(reasons)[:_MAX_ERROR_CHARS] or f"status {response.status}"
 
 
 def _format_error(error: Any) -> str:
@@ -152,7 +152,8 @@ def _describe_html_response(response: Response) -> str:
     text = " ".join(_HTML_TAG.sub(" ", response.text()).split())
     if not text:
         return f"status {response.status}"
-    return f"got a web page instead of an API response, perhaps from a proxy: {text[:_MAX_CHARS]}"
+    excerpt = text[:_MAX_ERROR_CHARS]
+    return f"got a web page instead of an API response, perhaps from a proxy: {excerpt}"
 
 
 def make_upload_error(response: Response, operation: str) -> AgentError:
@@ -160,8 +161,8 @@ def make_upload_error(response: Response, operation: str) -> AgentError:
     if response.status >= 500 or response.status in _TRANSIENT_STATUSES:
         return AgentUnavailable(f"{operation}: {read_error(response)} ({response.status})")
     return AgentRejected(
-        f"{operation}: the upload URL responded with {response.status}. Check that this "
-        f"machine can reach it. {read_error(response)}"
+        f"{operation}: the upload URL responded with {response.status}. Check the server's "
+        f"object storage, and any proxy in between. {read_error(response)}"
     )
 
 

@@ -1,6 +1,6 @@
 """Read the results of a run's policies, run tasks and cost estimate.
 
-Only finished checks are read, because the output of a check that never ran never ends.
+Only finished checks are reported.
 """
 
 from collections.abc import Callable, Iterator, Mapping
@@ -12,7 +12,7 @@ from foretell.agents.terraform_cloud.json_api import Document, Fields, Resource,
 from foretell.agents.terraform_cloud.run import Run
 from foretell.domain.errors import AgentError, InvalidRequest
 
-_MAX_NAMES: Final = 10
+_MAX_POLICY_NAMES: Final = 10
 _MAX_MESSAGE_LENGTH: Final = 200
 _UNREADABLE: Final = "unreadable"
 _PASSED_STATUSES: Final = frozenset({"passed", "overridden"})
@@ -77,7 +77,7 @@ async def _add_policy_names(client: Client, evaluation: Evaluation) -> Evaluatio
     outcomes = await _fetch_evaluations(client, path, _read_outcomes, name="")
     names = [outcome.name for outcome in outcomes if outcome.name]
     return replace(
-        evaluation, detail=_join_details(evaluation.detail, ", ".join(names[:_MAX_NAMES]))
+        evaluation, detail=_join_details(evaluation.detail, ", ".join(names[:_MAX_POLICY_NAMES]))
     )
 
 
@@ -106,7 +106,7 @@ def _read_policy_checks(check: Resource, _: Document) -> Iterator[Evaluation]:
     """Read a Sentinel check: counts and the names of failed policies."""
     result = check.attributes.get_object("result")
     counts = _format_counts(result, ("hard-failed", "soft-failed", "advisory-failed"))
-    names = ", ".join(list(_find_failed_policies(result.get("sentinel")))[:_MAX_NAMES])
+    names = ", ".join(list(_find_failed_policies(result.get("sentinel")))[:_MAX_POLICY_NAMES])
     scope = check.attributes.get_string("scope") or "policy"
     yield Evaluation(
         f"{scope} policies", _get_status(check.attributes), _join_details(counts, names)

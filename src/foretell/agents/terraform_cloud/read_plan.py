@@ -45,7 +45,7 @@ _MAX_LOG_BYTES: Final = 4 * 1024**2
 _LOG_START_MARKER: Final = b"\x02"
 _LOG_END_MARKER: Final = b"\x03"
 _MAX_MESSAGE_LENGTH: Final = 2000
-_MAX_CHARS: Final = 65_536
+_MAX_EXCERPT_CHARS: Final = 65_536
 _MAX_DIAGNOSTICS: Final = 5
 _NO_CHANGE_ACTIONS: Final = frozenset({"noop", "read"})
 _ACTIONS: Final = {
@@ -71,15 +71,15 @@ _REDACTED_ENDPOINT = "json-output-redacted"
 _MAX_DOWNLOAD_ATTEMPTS = 3
 OUTPUT_TIMEOUT: Final = timedelta(seconds=60)
 """How long to wait for the JSON of a finished run."""
-_SHORT_DELAY: Final = timedelta(seconds=1)
-_ERRORED: Final = "the plan failed and is incomplete"
+_OUTPUT_POLL_DELAY: Final = timedelta(seconds=1)
+_PLAN_FAILED_MESSAGE: Final = "the plan failed and is incomplete"
 _HINT_BY_ERROR: Final = {
     "Unreadable module directory": (
         "set a working directory in the workspace, so that Foretell uploads the whole repository"
     ),
     "No value for required variable": "set it in template.variables, or in the workspace",
 }
-_SOFT_FAILED: Final = "an overridable policy failed"
+_SOFT_FAILED_NOTE: Final = "an overridable policy failed"
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,7 +96,7 @@ class PlanLog:
     """A parsed log. For a plain-text log, only `excerpt` is set."""
 
     changes: tuple[PlannedChange, ...] = ()
-    outputs: int = 0
+    changed_outputs: int = 0
     errors: tuple[str, ...] = ()
     excerpt: str = ""
 
@@ -107,7 +107,7 @@ class PlanLog:
 
 
 async def read_plan_log(client: SignedUrlClient, url: str, *, require_https: bool) -> PlanLog:
-    """Load and parse the log. If it can't be read, return an empty log."""
+    """Load and parse the log. If a download fails, parse what has arrived so far."""
     if not url:
         return PlanLog()
     content = b""
@@ -133,14 +133,14 @@ def parse_plan_log(content: bytes) -> PlanLog:
         return PlanLog(excerpt=_extract_error(text.decode("utf-8", "replace")))
     return PlanLog(
         changes=tuple(_read_changes(events)),
-        outputs=sum(map(_count_changed_outputs, events)),
+        changed_outputs=sum(map(_count_changed_outputs, events)),
         errors=tuple(_read_diagnostics(events)),
     )
 
 
 def _extract_error(text: str) -> str:
     """Return the text from the first error on, or the last lines."""
-    _, error, reason = text[-_MAX_CHARS:].partition("Error: ")
+    _, error, reason = text[-_MAX_EXCERPT_CHARS:].partition("Error: ")
     return error + reason if error else tail(text, _MAX_MESSAGE_LENGTH)
 
 
@@ -207,7 +207,7 @@ def make_log_result(log: PlanLog, plan: RunPlan, secrets: InvocationSecrets) -> 
 
 def _has_changes(log: PlanLog, plan: RunPlan) -> bool | None:
     """Return True if anything shows a change, False only if the server says so, else None."""
-    if log.changes or log.outputs or any(count for _, count in plan.counts):
+    if log.changes or log.changed_outputs or any(count for _, count in plan.counts):
         return True
     return plan.has_changes
 
@@ -229,7 +229,7 @@ def _make_resource_changes(log: PlanLog, secrets: InvocationSecrets) -> Iterator
 
 
 class DownloadFailure(Enum):
-    """Why a form of the plan can't be read."""
+    """Why the plan's full or redacted JSON can't be read."""
 
     NOT_READY = auto()
     FORBIDDEN = auto()
@@ -258,9 +258,9 @@ _FAILURE_BY_STATUS = {
 
 @dataclass(frozen=True, slots=True)
 class PlanOutput:
-    """The plan's JSON, empty if neither form is readable. `note` explains any missing details.
+    """The plan's JSON, empty if it's unreadable. `note` explains any missing details.
 
-    It can be large, so it's parsed only in isolation. `is_full` is false for the redacted form.
+    It can be large, so it's parsed only in a child process. `is_full` is false for redacted JSON.
     """
 
     document: bytes = field(default=b"", repr=False)
@@ -349,7 +349,11 @@ async def read_errored_run(invocation: Invocation, progress: Progress, run: Run)
 async def read_plan(
     invocation: Invocation, progress: Progress, run: Run, *, note: str = "", failure: str = ""
 ) -> Outcome:
-    """Return the result, or Pending while the server is writing the plan."""
+    """Return the result, or Pending while the server is writing the plan.
+
+    `note` is added to the result's message, and a `failure` makes it errored. After reading the
+    plan, archive the configuration version, so that the server can delete the upload.
+    """
     if run.plan is None:
         raise AgentRejected(f"run {run.id} is {run.status} and has no plan")
     now = invocation.clock.now()
@@ -358,7 +362,7 @@ async def read_plan(
     output = await read_plan_output(invocation, run.plan.id, wait=may_wait)
     if output is None:
         return invocation.make_pending(
-            progress, _SHORT_DELAY, f"run {run.id}: the server is writing its plan"
+            progress, _OUTPUT_POLL_DELAY, f"run {run.id}: the server is writing its plan"
         )
     evaluations = await read_evaluations(invocation.client, run)
     variables = invocation.config.template.variables
@@ -367,7 +371,7 @@ async def read_plan(
     )
     plan_result = await _read_result(invocation, output, run.plan)
     await invocation.client.archive_configuration_version(progress.configuration_version)
-    soft_failed = _SOFT_FAILED if run.stage is Stage.SOFT_FAILED else ""
+    soft_failed = _SOFT_FAILED_NOTE if run.stage is Stage.SOFT_FAILED else ""
     notes = (note, output.note, *plan_result.notes, soft_failed, *map(str, evaluations))
     parts = (*notes, _describe_run(invocation, progress, run), variables_note)
     message = "; ".join(part for part in parts if part)
@@ -375,7 +379,7 @@ async def read_plan(
         results=(plan_result.result,),
         message=invocation.secrets.mask(message),
         phases=_make_phases(invocation, progress),
-        failure=failure or (_ERRORED if plan_result.errored else ""),
+        failure=failure or (_PLAN_FAILED_MESSAGE if plan_result.errored else ""),
     )
 
 
@@ -397,7 +401,11 @@ def _mask_secrets(text: str, document: bytes, names: SecretNames) -> str:
 
 
 async def _read_result(invocation: Invocation, output: PlanOutput, plan: RunPlan) -> PlanResult:
-    """Return the result. Use the server's counts if the full plan isn't readable."""
+    """Build the result from the plan's JSON, or from its log if there is no JSON.
+
+    Redacted JSON alone can't prove "no changes", so the server's `has_changes` is passed on as
+    Terraform's exit code.
+    """
     if not output.is_full and not plan.status:
         plan = await invocation.client.get_plan(plan.id)
     if not output.document:
