@@ -39,7 +39,7 @@ class CiJob:
     url: str
     """The page with the job's log."""
     pipeline_sha: str = ""
-    """The commit that the job runs on, if it always contains the changes of the pull request."""
+    """The commit that a GitLab pipeline runs on: the head, or the result of merging it."""
     is_read_only: bool = False
     """Whether the forge usually gives such a job no write access, as for a fork."""
 
@@ -85,7 +85,8 @@ async def publish_reports(
     """Write a comment and a check for each deployment. Idempotent.
 
     Stops and returns False if the pull request has a newer head. If the forge rejects a write, the
-    others continue, and the first error is raised at the end.
+    others continue, and the first error is raised at the end. An outage or a rate limit that
+    outlasts the retries is raised at once.
     """
 
     async def write_if_current(write: Callable[[], Awaitable[object]]) -> bool:
@@ -112,7 +113,7 @@ def _list_writes(
     client: PullRequestClient, reports: Sequence[PlanReport], *, passed: bool
 ) -> Iterator[Callable[[], Awaitable[object]]]:
     """Yield a function for each comment and check to write, then one for the overall result."""
-    names = Counter(report.deployment_name for report in reports)
+    name_counts = Counter(report.deployment_name for report in reports)
     for report in reports:
         may_create = (
             len(reports) == 1
@@ -121,7 +122,7 @@ def _list_writes(
         )
         yield partial(_write_comment, client, report, may_create=may_create)
         deployment = choose_deployment_name(
-            report, has_duplicate_name=names[report.deployment_name] > 1
+            report, has_duplicate_name=name_counts[report.deployment_name] > 1
         )
         name = make_plan_check_name(client.check_prefix, deployment, PlanRequest(report.tag))
         yield partial(client.write_check, report.deployment_id, name, make_plan_check(report))

@@ -22,11 +22,11 @@ from foretell.runner.operations import Operation, Request, Runner
 from foretell.runner.provisioners import MODULE_SUFFIXES
 from foretell.runner.steps import RunControl, RunFailed, Terraform
 
-_ROOT_MODULE: Final = "main.tf.json"
-_VARIABLES: Final = "terraform.tfvars.json"
-_RESTRICTED_PREFIXES: Final = ("TF_", "KUBE_")
+_ROOT_MODULE_FILE: Final = "main.tf.json"
+_TFVARS_FILE: Final = "terraform.tfvars.json"
+_RESTRICTED_ENV_PREFIXES: Final = ("TF_", "KUBE_")
 """Such variables can add arguments, set inputs, log secrets, or select another state."""
-_ALLOWED_VARIABLES: Final = frozenset({*AUTOMATION_ENV, "KUBE_NAMESPACE"})
+_ALLOWED_ENV_VARS: Final = frozenset({*AUTOMATION_ENV, "KUBE_NAMESPACE"})
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,8 +71,8 @@ def _prepare(
         environment = _filter_environment(parent_env, control) | _configure_runtime(pod)
     except (InvalidRequest, OSError) as error:
         raise RunFailed(ErrorKind.STEP, str(error), "prepare") from error
-    if (root / _VARIABLES).exists():
-        request = replace(request, plan_options=(f"-var-file={_VARIABLES}",))
+    if (root / _TFVARS_FILE).exists():
+        request = replace(request, plan_options=(f"-var-file={_TFVARS_FILE}",))
     terraform = Terraform(command, root, environment, masker, control)
     return Runner(request, terraform, plan_key, pod.workdir)
 
@@ -92,19 +92,26 @@ def _find_runtime(name: str) -> str:
 
 
 def _copy_config(config: Path, root: Path) -> None:
-    """Copy the root module to a writable folder. The folders of a mounted Secret are skipped."""
+    """Copy the files of `config`, the root module, to `root`. Subfolders are skipped."""
     files = [file for file in config.iterdir() if file.is_file()]
     if not any(file.name.endswith(MODULE_SUFFIXES) for file in files):
-        raise InvalidRequest(f"{config} has no root module: add {_ROOT_MODULE}, or set --config")
+        raise InvalidRequest(
+            f"{config} has no root module: add {_ROOT_MODULE_FILE}, or set --config"
+        )
     root.mkdir(mode=0o700, parents=True, exist_ok=True)
     for file in files:
         shutil.copyfile(file, root / file.name)
 
 
 def _find_sensitive_inputs(root: Path) -> Iterator[str]:
-    """Yield the values of all variables, except those that are declared as not sensitive."""
-    declarations = dict(list_child_objects(_read_json_object(root / _ROOT_MODULE).get("variable")))
-    for name, value in _read_json_object(root / _VARIABLES).items():
+    """Yield the strings of the input variables that are sensitive or have no declaration.
+
+    `bootstrap_data` is always secret. It's yielded both base64-encoded and decoded.
+    """
+    declarations = dict(
+        list_child_objects(_read_json_object(root / _ROOT_MODULE_FILE).get("variable"))
+    )
+    for name, value in _read_json_object(root / _TFVARS_FILE).items():
         if name == "bootstrap_data" and isinstance(value, str):
             yield value
             with suppress(ValueError):
@@ -121,14 +128,17 @@ def _read_json_object(file: Path) -> Mapping[str, Any]:
 
 
 def _filter_environment(parent_env: Mapping[str, str], control: RunControl) -> dict[str, str]:
-    restricted = {name for name in parent_env if name.startswith(_RESTRICTED_PREFIXES)}
-    if dropped := restricted - _ALLOWED_VARIABLES:
+    restricted = {name for name in parent_env if name.startswith(_RESTRICTED_ENV_PREFIXES)}
+    if dropped := restricted - _ALLOWED_ENV_VARS:
         control.log(f"Ignoring environment variables: {', '.join(sorted(dropped))}")
     return {name: value for name, value in parent_env.items() if name not in dropped}
 
 
 def _configure_runtime(pod: Pod) -> dict[str, str]:
-    """Return Terraform's environment variables. Restrict it to the image's providers, if any."""
+    """Return the environment variables that make Terraform use the pod's working folder.
+
+    If the image has providers, also write a CLI configuration that allows only those.
+    """
     variables = {"HOME": str(pod.workdir), "TF_DATA_DIR": str(pod.workdir / ".terraform")}
     if pod.providers.is_dir():
         file = pod.workdir / "cli.tfrc"

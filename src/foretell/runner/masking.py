@@ -49,10 +49,10 @@ class Masker:
         environment = {
             name: os.fsencode(value).decode(errors="replace") for name, value in environment.items()
         }
-        variables = (
+        secret_values = (
             value for name, value in environment.items() if _is_secret(name, value, rules.names)
         )
-        self.rules = replace(rules, secrets=rules.secrets.union(variables))
+        self.rules = replace(rules, secrets=rules.secrets.union(secret_values))
         self._possible_secrets = self.rules.secrets | {
             value
             for name, value in environment.items()
@@ -70,7 +70,8 @@ class Masker:
     def add_input_file(self, text: str) -> None:
         """Remember all strings of a variables file or a backend configuration.
 
-        Any of them may be secret: plans omit ephemeral variables, and a run may fail before `plan`.
+        Each counts as a possible secret, because a plan doesn't always show which ones are secret:
+        it omits ephemeral variables, and a run may fail before it has a plan.
         """
         self._possible_secrets |= set(_find_strings(text))
 

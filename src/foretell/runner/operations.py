@@ -62,7 +62,10 @@ class Request:
     allow_deletes_hash: str = ""
     guard_provisioners: bool = False
     verify_empty_plan: bool = False
-    """Read the plan after exit code 0 too. The wrapper of `setup-terraform` turns 2 into 0."""
+    """Read the plan even after exit code 0 (no changes).
+
+    The wrapper that the action `setup-terraform` installs also exits with 0 if there are changes.
+    """
 
     @property
     def is_guarded_apply(self) -> bool:
@@ -83,7 +86,8 @@ class Request:
 class Runner:
     """One operation. Its plan file is in `plan_folder` until the run ends.
 
-    Only plans and guarded applies use `key`. After the run, `plan` is the unmasked plan, or None.
+    Only plans and guarded applies use `plan_key`. After such a run, `plan` is the unmasked plan,
+    or None if planning failed.
     """
 
     def __init__(
@@ -195,6 +199,7 @@ class Runner:
         return summary.hash
 
     async def _make_plan(self, *options: str) -> Plan:
+        """Run `plan` to write the plan file, and return the parsed plan. Raises RunFailed."""
         terraform = self._terraform
         options += (*self._options, "-detailed-exitcode", *self._request.plan_options)
         self._plan_file.unlink(missing_ok=True)
@@ -213,6 +218,7 @@ class Runner:
         return self._read_plan((await terraform.run_step("show-json", *show)).stdout)
 
     def _read_plan(self, document: bytes) -> Plan:
+        """Parse the output of `show -json`, and add the plan's secrets to the masker."""
         try:
             plan = parse(document)
         except InvalidRequest:
@@ -228,7 +234,10 @@ class Runner:
         self._result = replace(self._result, changes=read_changes(output))
 
     async def _run_mutating_step(self, step: str, command: str, *arguments: str) -> bytes:
-        """Run a step that writes the state, and return its standard output."""
+        """Run a step that writes the state, and return its standard output.
+
+        If it fails, try to push the state that it couldn't save, then raise RunFailed.
+        """
         completed = await self._terraform.try_step(step, command, *self._options, *arguments)
         if completed.returncode != 0:
             raise self._terraform.make_step_error(step, completed, await self._push_errored_state())

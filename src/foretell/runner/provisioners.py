@@ -23,6 +23,7 @@ def find_resources_with_provisioners(plan: Plan, root: Path, data_dir: Path) -> 
     on deletion. `root` is the root module, and `data_dir` its `.terraform`.
     """
     has_provisioner = dict(_list_resources(get_map(plan.document, "configuration", "root_module")))
+    # A resource that isn't in the configuration can only have a provisioner in a `removed` block.
     removed_has_provisioner = _has_provisioner_in_removed_block(root, data_dir)
     return [
         change.address
@@ -41,7 +42,10 @@ def _list_resources(module: Mapping[str, Any], prefix: str = "") -> Iterator[tup
 
 
 def _has_provisioner_in_removed_block(root: Path, data_dir: Path) -> bool:
-    """Search the modules' files, because a plan omits `removed` blocks. True if reading fails."""
+    """Return whether a `removed` block may have a provisioner. True if the files can't be read.
+
+    This searches the modules' files, because a plan omits `removed` blocks.
+    """
     try:
         return any(map(_REMOVED_WITH_PROVISIONER.match, _read_sources(root, data_dir)))
     except (OSError, ValueError, KeyError):

@@ -17,7 +17,7 @@ from foretell.runner.masking import Masker
 
 _ADDRESS: Final = r'[\w-]+(?:\.[\w-]+|\[\d+\]|\["(?:[^"\\\n]|\\.)*"\])+'
 _PROGRESS: Final = re.compile(rf"{_ADDRESS}: (?:(?:Still )?\w+ing\.\.\.|\w+ complete after \w+)")
-"""The start of a line such as `a.b: Creating...`. The rest has the id, which is a value."""
+"""The start of a line such as `a.b: Creating...`. The rest has an id, which may be secret."""
 _FAILED_RESOURCE: Final = re.compile(rf"(?m)^ +with ({_ADDRESS}),$")
 
 
@@ -77,7 +77,10 @@ class Terraform:
         return completed
 
     async def call(self, *arguments: str, stoppable: bool = True) -> CompletedProcess:
-        """Run a command without adding it to `steps`. If it can't run, the exit code is 1."""
+        """Run a command without adding it to `steps`. If it can't run, the exit code is 1.
+
+        If `stoppable`, it ends when `control.stopping` is set, and its progress lines are logged.
+        """
         # Killing an apply loses state, so time and memory are limited only by the pod or CI job.
         limits = Limits(
             timedelta.max,

@@ -163,9 +163,10 @@ class PlanSettings(_SettingsGroup):
     """How many steps one worker process runs at once."""
     sweep_every: Duration = timedelta(seconds=15)
     plan_ttl: Duration = timedelta(minutes=10)
-    """The age at which leftovers of a dead invocation are deleted."""
+    """The age at which temporary objects that a plan left on other systems are deleted."""
     plans_per_minute: int = Field(default=_DEFAULT_LIMITS.deployment_per_minute, ge=1)
     plans_computing: int = Field(default=_DEFAULT_LIMITS.deployment_computing, ge=1)
+    """How many plans of one deployment can run at once."""
     workspace_plans_per_minute: int = Field(default=_DEFAULT_LIMITS.workspace_per_minute, ge=1)
     workspace_plans_computing: int = Field(default=_DEFAULT_LIMITS.workspace_computing, ge=1)
     plan_deadline: Duration = _DEFAULT_LIMITS.deadline

@@ -20,6 +20,7 @@ class DatabaseClock:
 
     def __init__(self) -> None:
         self._booted_at: datetime | None = None
+        """When this machine started, according to the database's clock."""
 
     def now(self) -> datetime:
         """Return the current time in UTC. It only goes back if the database's clock does."""

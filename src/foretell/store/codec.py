@@ -45,7 +45,10 @@ _MAX_PLAIN_FLOAT = 1e16
 
 
 def dump(value: Any) -> bytes:
-    """Serialize a value for a JSON column. Unlike JSONB, it stores floats unchanged."""
+    """Serialize a value for a JSON column, which keeps large floats, unlike a JSONB column.
+
+    Falls back to the slower `dump_jsonb` if orjson fails or the value contains `ESCAPE_CHAR`.
+    """
     try:
         dumped = orjson.dumps(value, default=_json_default)
     except orjson.JSONEncodeError:
@@ -54,7 +57,7 @@ def dump(value: Any) -> bytes:
 
 
 def dump_jsonb(value: Any) -> bytes:
-    """Serialize for a JSONB column. Escape floats such as 1e22, which it makes integers."""
+    """Serialize for a JSONB column. Escape floats such as 1e22, which JSONB turns into integers."""
     return json.dumps(_escape(value), ensure_ascii=False, separators=(",", ":")).encode()
 
 

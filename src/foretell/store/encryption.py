@@ -20,7 +20,7 @@ _NONCE_BYTES = 12
 
 @dataclass(frozen=True, slots=True)
 class Encrypted:
-    """A query parameter, a string or encoded JSON, that is encrypted before it's sent."""
+    """A parameter of an SQL statement that is encrypted before it's sent: text or encoded JSON."""
 
     plaintext: str | bytes = field(repr=False)
 
@@ -38,7 +38,7 @@ class Cipher:
         if isinstance(plaintext, str):
             plaintext = escape_text(plaintext).encode()
         nonce = os.urandom(_NONCE_BYTES)
-        # PostgreSQL can't compress a ciphertext.
+        # Compress here, because PostgreSQL can't compress a ciphertext.
         ciphertext = self._aes.encrypt(nonce, zlib.compress(plaintext, level=1), None)
         return _PREFIX + b64encode(nonce + ciphertext) + b'"'
 

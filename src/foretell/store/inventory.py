@@ -33,7 +33,7 @@ from foretell.store.session import Json, Row, Session
 
 @dataclass(frozen=True, slots=True)
 class _Table:
-    """One table of the inventory."""
+    """One table of the inventory. Its statements are called `put_<name>` and `delete_<name>`."""
 
     kind: InventoryKind
     type: type[InventoryItem]
@@ -103,6 +103,7 @@ class Inventories(Session):
                 "bodies": [Json(dump(item)) for item in items],
             },
         )
+        # The statement skips an id that another workspace has, and returns the saved ids.
         conflicting_ids = {item.id for item in items} - {row[0] for row in rows}
         if conflicting_ids:
             raise Conflict(
@@ -137,7 +138,7 @@ class Inventories(Session):
 
 
 def decode_inventory(rows: Iterable[Row]) -> Inventory:
-    """Return the inventory of ordered rows (kind, body, …)."""
+    """Build an inventory from rows that start with an item's kind and JSON. Keeps their order."""
     bodies: dict[str, list[str]] = defaultdict(list)
     for kind, body, *_ in rows:
         bodies[kind].append(body)
@@ -155,7 +156,7 @@ def decode_inventory(rows: Iterable[Row]) -> Inventory:
 
 
 def decode_plan_inputs(rows: Sequence[Row], deployment_id: DeploymentId) -> PlanInputs:
-    """Return the stored inventory and the deployed versions. Raises NotFound."""
+    """Return the inventory and deployed versions. Raises NotFound if the deployment is gone."""
     inventory = decode_inventory(rows)
     deployments = {deployment.id: deployment for deployment in inventory.deployments}
     if deployment_id not in deployments:
@@ -204,9 +205,9 @@ class Tokens(Session):
             },
         )
         assert row is not None, "the statement always returns one row"
-        token, workspace_row, slug, plan_row = row[:8], row[8:11], row[11], row[12:]
+        token_row, workspace_row, slug, plan_row = row[:8], row[8:11], row[11], row[12:]
         return RequestContext(
-            token=decode_token(token) if token[0] else None,
+            token=decode_token(token_row) if token_row[0] else None,
             workspace=Workspace(*workspace_row) if workspace_row[0] else None,
             deployment_slug=slug,
             plan=decode_plan(plan_row) if plan_row[0] else None,

@@ -1,4 +1,4 @@
-"""Database operations on invocations. Each write is one statement, and never settles one twice."""
+"""Database operations on invocations. An invocation is never settled twice."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict
@@ -63,7 +63,10 @@ class Invocations(Session):
     async def save_done(
         self, invocation_id: InvocationId, done: Done, at: datetime, *, settled: bool
     ) -> bool:
-        """Save the results of a finished agent. There must be at least one."""
+        """Save the results of a finished agent. There must be at least one.
+
+        If not `settled`, the invocation stays computing until its policy rules are evaluated.
+        """
         first, *others = done.results
         final_status = FinalStatus.from_outcome(done)
         params = {
@@ -175,6 +178,7 @@ class Invocations(Session):
         return await self.returns_row("first_running_invocation", {"plan_id": plan_id})
 
     async def count_unsettled_invocations(self, plan_id: PlanId) -> tuple[int, int]:
+        """Return how many invocations wait for their agents, and how many for policy rules."""
         (counts,) = await self.fetch_rows("unsettled_invocations", {"plan_id": plan_id})
         return counts
 

@@ -30,6 +30,7 @@ class Pages(Session):
     async def save_review(
         self, deployment_id: DeploymentId, person: str, digest: str, *, is_reviewed: bool
     ) -> None:
+        """Mark an edit as reviewed or not. Also deletes the deployment's expired reviews."""
         params = {"deployment_id": deployment_id, "person": person, "digest": digest}
         await self.execute("delete_review", {**params, "retention": HISTORY_RETENTION})
         if is_reviewed:

@@ -193,8 +193,8 @@ def _describe_error(response: Response) -> str:
 def parse_retry_delay(response: Response, now: datetime) -> timedelta | None:
     """Return how long GitHub asks to wait, or None if the request wasn't rate-limited.
 
-    GitHub also returns 403 for missing permissions. The reset time refers to GitHub's clock.
-    `now` is used if the response has no date.
+    Status 403 can also mean a missing permission, so the headers and the text decide. The time
+    until the limit resets counts from the response's date, or from `now` if it has none.
     """
     if response.status not in (403, 429):
         return None

@@ -25,7 +25,7 @@ async def open_github(
 ) -> AsyncIterator[Github | None]:
     """Open a client for the configured GitHub, or yield None without credentials.
 
-    Raises InvalidRequest for wrong credentials.
+    Raises InvalidRequest if the credentials conflict or are incomplete, or a key is unusable.
     """
     _check_credentials(settings)
     token = settings.github_token.get_secret_value() if settings.github_token else ""
@@ -45,10 +45,10 @@ async def open_github(
 
 
 def find_github_host(settings: Settings) -> str | None:
-    """Return the host of the repositories, None without credentials, "" if it is unknown.
+    """Return the host in the repositories' URLs, such as github.com. None without credentials.
 
-    GitHub's API has a URL such as https://api.github.com, and that of GitHub Enterprise Server
-    https://HOST/api/v3.
+    The API's URL is https://api.HOST, or https://HOST/api/v3 for GitHub Enterprise Server. Returns
+    "" for any other form.
     """
     if not settings.github_token and not settings.github_app_id:
         return None

@@ -28,8 +28,9 @@ class GithubForge:
         return parse_pull_request(pull)
 
     async def list_changed_files(self, owner: str, repo: str, number: int) -> frozenset[str] | None:
-        pages = self._github.paginate(Repository(owner, repo), f"pulls/{number}/files")
-        files = [file async for file in pages]
+        """Return the changed paths, old and new. None if GitHub's list may be incomplete."""
+        path = f"pulls/{number}/files"
+        files = [file async for file in self._github.paginate(Repository(owner, repo), path)]
         if len(files) >= MAX_LISTED_FILES:
             return None
         names = {

@@ -37,7 +37,7 @@ from foretell.reporters.github.comment import GithubComments
 from foretell.reporters.github.forge import HeadCommit, find_head
 
 LEASE_TIMEOUT = timedelta(minutes=3)
-"""How long a plan can write before its lease ends. One call with its retries takes less."""
+"""A lease ends after this time unless it's renewed. One request with its retries takes less."""
 _LEASE_RETRY_DELAY = timedelta(seconds=5)
 _PLACEHOLDER_DIGEST = "begun"
 """The comment's digest while it's being created."""
@@ -56,8 +56,8 @@ class ReporterOptions:
     """Settings of comments and checks.
 
     `prefix` is the first word of each check's name. If a plan has more than `checks_limit` targets,
-    or its repository more deployments, all targets share one check. With a `public_url`,
-    comments and checks link to the plan's page.
+    or more than that many deployments use its repository, all targets share one check. With a
+    `public_url`, comments and checks link to the plan's page.
     """
 
     prefix: str = "foretell"
@@ -90,7 +90,7 @@ class GithubReporter:
             path = make_page_path(report.workspace, report.deployment_slug, plan.id)
             report = replace(report, url=self._options.public_url + path)
         with structlog.contextvars.bound_contextvars(plan=plan.id):
-            # The count is set only after the workspace's access to the repository is verified.
+            # None means that the repository wasn't verified to belong to the workspace.
             if plan.request.webhook.other_deployment_count is None:
                 _log.warning(
                     "report.refused", what="repository", error=_UNVERIFIED_REPOSITORY_MESSAGE
@@ -118,7 +118,7 @@ class GithubReporter:
             if superseded or head.is_outdated:
                 await writer.cancel_checks(is_superseded=True)
                 return
-            await writer.cancel_checks(is_superseded=False)
+            await writer.cancel_checks(is_superseded=False)  # the checks of older plans
             if head.pr_number is not None and lease.is_newest:
                 await writer.write_comment(report, lease, head.pr_number)
             await writer.write_checks(report, lease)
@@ -155,8 +155,8 @@ class _PlanWriter:
     async def write_comment(self, report: PlanReport, lease: Lease, pr_number: int) -> None:
         """Write the comment of this deployment and pull request.
 
-        If it's one of several deployments and wasn't requested by name (`is_silent`), a new
-        comment is only created for changes or failures.
+        If the deployment is one of several and wasn't requested by name (`is_silent`), a new
+        comment is only created for changes, possible changes or failures.
         """
         webhook = self.plan.request.webhook
         may_create = not webhook.is_silent or needs_comment(
@@ -199,7 +199,7 @@ class _PlanWriter:
                 if previous is not None and not previous.name:
                     # Record the attempt, so that later plans find the check if the reply is lost.
                     await tx.save_check(self.location, replace(previous, name=name))
-            if previous is not None:
+            if previous is not None:  # None if a newer plan has claimed the check
                 await self._write_check(previous, name, check)
         if report.status is PlanStatus.COMPLETED:
             await self._complete_removed_checks()
@@ -258,10 +258,10 @@ class _PlanWriter:
             return await tx.renew_lease(self.location, self.plan.id, self.writer_id, LEASE_TIMEOUT)
 
 
-async def _suppress_permanent_errors(request: Awaitable[T], name: str) -> T | None:
-    """Return the result, or log a permanent error and return None."""
+async def _suppress_permanent_errors(request: Awaitable[T], subject: str) -> T | None:
+    """Return the result. On a permanent error, log that `subject` was refused and return None."""
     try:
         return await request
     except _PERMANENT_ERRORS as error:
-        _log.warning("report.refused", what=name, error=error.message)
+        _log.warning("report.refused", what=subject, error=error.message)
         return None

@@ -62,12 +62,12 @@ class MergeRequest:
                 f" {', '.join(ids) or 'none'}). Add it under Settings > Merge requests, or change"
                 " FORETELL_GITLAB_STATUS_CHECK"
             )
-        response = {
+        body = {
             "external_status_check_id": ids[self._status_check],
             "sha": self.job.ref.sha,
             "status": "passed" if passed else "failed",
         }
-        await self._gitlab.send("POST", f"{self._path}/status_check_responses", response)
+        await self._gitlab.send("POST", f"{self._path}/status_check_responses", body)
 
 
 @asynccontextmanager
@@ -99,7 +99,7 @@ def _read_job(environ: Mapping[str, str]) -> CiJob:
     getenv = partial(require_env, environ)
     namespace, _, name = getenv("CI_MERGE_REQUEST_PROJECT_PATH").rpartition("/")
     commit = getenv("CI_COMMIT_SHA")
-    # The commits of both branches are only set in merged results pipelines.
+    # GitLab sets the next two variables only in merged results pipelines, which run on a merge.
     head = environ.get("CI_MERGE_REQUEST_SOURCE_BRANCH_SHA") or commit
     target_branch_sha = environ.get("CI_MERGE_REQUEST_TARGET_BRANCH_SHA")
     return CiJob(

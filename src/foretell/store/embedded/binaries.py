@@ -60,7 +60,7 @@ def copy_if_inaccessible(bin_dir: Path, postgres_dir: Path, account: Account | N
 
 
 def find_inaccessible_folder(path: Path, account: Account) -> Path | None:
-    """Return the topmost folder above `path` that `account` can't enter, or None."""
+    """Return the first folder from `/` down to `path` that `account` can't enter, or None."""
     for folder in (*reversed(path.resolve().parents), path.resolve()):
         status = folder.stat()
         if status.st_uid == account.uid:
@@ -105,7 +105,10 @@ def choose_server_account() -> Account | None:
 
 
 def choose_initdb_account() -> Account | None:
-    """Return the account for `initdb`. Raises Unavailable if /etc/passwd has none."""
+    """Return an unprivileged account for `initdb`, or None if we aren't root.
+
+    Raises Unavailable if /etc/passwd has no user that `initdb` can run as.
+    """
     if os.geteuid() != 0:
         _get_user_name(os.geteuid())  # raises if there is no entry
         return None
@@ -116,7 +119,7 @@ def choose_initdb_account() -> Account | None:
             f"user. Run as another user, or {USE_EXTERNAL_DATABASE}."
         )
     unprivileged = next((user for user in users if user.pw_name == "nobody"), users[0])
-    # The parent folders are accessible to the group of the server's own account.
+    # Use the group of the server's account, because that group can enter the parent folders.
     return Account(unprivileged.pw_uid, SERVER_ACCOUNT_ID)
 
 
@@ -141,7 +144,7 @@ def _get_user_name(uid: int) -> str:
         ) from None
 
 
-FIXES = {
+_FIXES_BY_ERROR_TEXT = {
     "No space left": "The disk is full: free some space and start again",
     "Disk quota": "The disk quota is used up: free some space and start again",
     "Read-only file system": "The disk is read-only: choose a data folder that can be written to",
@@ -153,6 +156,7 @@ FIXES = {
 def suggest_fix(output: str) -> str:
     """Return advice for an error message from the operating system or PostgreSQL."""
     hint = next(
-        (fix for error, fix in FIXES.items() if error in output), "Check the logs in that folder"
+        (fix for error, fix in _FIXES_BY_ERROR_TEXT.items() if error in output),
+        "Check the logs in that folder",
     )
     return f"{hint}; or {USE_EXTERNAL_DATABASE}."

@@ -65,7 +65,7 @@ class UsageLock:
         return cls(fd)
 
     def is_only_holder(self) -> bool:
-        """Return whether no other process uses the server."""
+        """Try to make the lock exclusive, and return whether no other process uses the server."""
         return _try_lock(self._fd, fcntl.LOCK_EX)
 
     def release(self) -> None:
@@ -213,6 +213,7 @@ class Cluster:
             os.close(fd)
 
     def _rotate_log(self) -> Path:
+        """Return the path of the server's log, after moving the file aside if it's too large."""
         log = self.postgres_dir / "server.log"
         if log.exists() and log.stat().st_size > LOG_LIMIT_BYTES:
             log.replace(self.postgres_dir / "server.log.old")
@@ -273,6 +274,7 @@ def _write_file(path: Path, text: str, flags: int) -> None:
 
 
 def _change_owner(path: Path, owner: Account | None) -> None:
+    """Give `path` and everything in it to `owner`, unless that is None."""
     if owner is None:
         return
     os.chown(path, owner.uid, owner.gid)

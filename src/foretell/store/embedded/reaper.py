@@ -23,11 +23,12 @@ def is_server_process(pid: int, data_dir: Path) -> bool:
     except PermissionError:
         return False
     except FileNotFoundError:
+        # Without /proc, as on macOS, we can only check that the process exists.
         return not Path("/proc/self").exists() and _is_alive(pid)
 
 
 def stop_when_unused(lock_fd: int, pid: int, data_dir: Path) -> None:
-    """Stop PostgreSQL when its last client releases the lock. Hold the lock until it exits."""
+    """Wait until no client holds the lock, take it, then stop PostgreSQL and wait for its exit."""
     fcntl.flock(lock_fd, fcntl.LOCK_EX)
     if is_server_process(pid, data_dir):
         os.kill(pid, signal.SIGINT)

@@ -105,7 +105,7 @@ class EmbeddedPostgres:
                 if not cluster.pgdata.exists():
                     await cluster.create()
                 _check_version(cluster)
-                await self._wait_until_ready(cluster)
+                await self._start_and_wait(cluster)
             except BaseException:
                 usage_lock.release()
                 raise
@@ -120,14 +120,17 @@ class EmbeddedPostgres:
             _log.warning("database.gone", folder=str(self._postgres_dir))
             try:
                 async with lock_server(self._postgres_dir):
-                    await self._wait_until_ready(self._cluster)
+                    await self._start_and_wait(self._cluster)
             except (Unavailable, OSError) as error:
                 _log.warning("database.not_restarted", error=str(error))
             else:
                 _log.info("database.restarted", folder=str(self._postgres_dir))
 
-    async def _wait_until_ready(self, cluster: Cluster) -> None:
-        """Wait until a connection can be opened. A killed server can still look alive."""
+    async def _start_and_wait(self, cluster: Cluster) -> None:
+        """Start the server unless it's running, and wait until a connection succeeds.
+
+        The pid file alone isn't proof, because a killed server can still look alive.
+        """
         async with asyncio.timeout(START_SECONDS):
             while True:
                 await cluster.ensure_running()
@@ -165,7 +168,10 @@ class EmbeddedPostgres:
 
 
 def _create_folders(data_dir: Path, postgres_dir: Path) -> None:
-    """Create the private folders. The server's account can pass through, but not list them."""
+    """Create the private folders. The server's account can pass through, but not list them.
+
+    Raises Unavailable if that account can't reach `postgres_dir`.
+    """
     account = choose_server_account()
     for folder in (data_dir, postgres_dir):
         folder.mkdir(mode=0o700, parents=True, exist_ok=True)
