@@ -63,7 +63,10 @@ class TargetReport:
         return [replace(group, target_names=()) for group in group_diffs(self.edits)]
 
     def list_notes(self, limit: int | None = None) -> list[str]:
-        """Return the first `limit` warnings, followed by counts of the omitted items."""
+        """Return the first `limit` warnings, followed by notes that count what isn't shown.
+
+        These count the other warnings, and the objects with only suppressed or unknown changes.
+        """
         notes = list(self.warnings[:limit])
         if count := len(self.warnings) - len(notes):
             notes.append(f"and {format_count(count, 'more warning')}")

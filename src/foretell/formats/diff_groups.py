@@ -34,7 +34,7 @@ _MAX_LISTED_NAMES = 10
 _MAX_SORTED_DIFFS = 200
 """The maximum number of diffs whose hunks are sorted.
 
-Sorting has to parse them, and a comment has no room for more.
+Sorting has to parse them, and a pull request comment has no room for more.
 """
 _VALUE = re.compile(r"(?:: | = ).*")
 
@@ -44,9 +44,9 @@ class DiffGroup:
     """One diff of a report, and the names of the targets that get it.
 
     `title` describes the change: `StatefulSet/payments/ledger replaced`. `note` summarizes the
-    omitted parts. `ranks` has the rank of each hunk; the last rank applies to all remaining hunks.
-    Collapsed diffs are shown only on request. `is_helm_values` marks values whose effect the other
-    diffs show.
+    omitted parts. `ranks` has the risk rank of each hunk (lower is more dangerous); the last rank
+    applies to all remaining hunks. Collapsed diffs are shown only on request. `is_helm_values`
+    marks a diff of Helm values, which is collapsed because the objects' diffs show its effect.
     """
 
     title: str

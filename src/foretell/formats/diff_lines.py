@@ -31,7 +31,7 @@ class DiffLine:
 def format_diff_lines(diff: str, limit: int | None = None) -> tuple[list[DiffLine], int]:
     """Return at most `limit` lines of a diff without its header, and the number of omitted lines.
 
-    The first character of each line is its diff marker, such as `+` or `-`.
+    The first character of each line is its sign, such as `+` or `-`. Long lines are shortened.
     """
     lines = _split_body(diff)
     visible_lines = lines if limit is None else truncate_diff_lines(lines, limit)
@@ -47,8 +47,8 @@ def list_diff_lines(diff: str) -> list[DiffLine]:
 def truncate_diff_lines(lines: list[str], limit: int) -> list[str]:
     """Return at most `limit` lines of a diff: the first hunks that fit completely.
 
-    If the first hunk is too long, it's cut, but removed lines never lose all the added lines that
-    replace them: that would look like a deletion.
+    If the first hunk is too long, it's cut. If the cut falls in a replacement, the result has some
+    of both its removed and its added lines, or neither. Removed lines alone look like a deletion.
     """
     if len(lines) <= limit:
         return lines
@@ -62,11 +62,11 @@ def truncate_diff_lines(lines: list[str], limit: int) -> list[str]:
     added = _take_lines_with_sign(lines, start + len(removed), "+")
     if not (removed and added):
         return lines[:limit]
-    remaining = limit - start
-    if remaining < 2:
+    lines_left = limit - start
+    if lines_left < 2:
         return lines[:start]
-    removed = removed[: max(remaining // 2, remaining - len(added))]
-    return [*lines[:start], *removed, *added[: remaining - len(removed)]]
+    removed = removed[: max(lines_left // 2, lines_left - len(added))]
+    return [*lines[:start], *removed, *added[: lines_left - len(removed)]]
 
 
 def _split_body(diff: str) -> list[str]:

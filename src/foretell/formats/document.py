@@ -633,7 +633,7 @@ def add_terraform_plans(body: bytes, plans: list[TerraformPlanDocument] | None) 
 
 
 def read_summary(body: Mapping[str, Any]) -> Summary:
-    """Return the summary of a plan's document. Raises InvalidRequest if it's invalid."""
+    """Parse the `summary` field of a plan's document. Raises InvalidRequest if it's invalid."""
     return msgspec.convert(_parse_response(body, SummaryDocument), Summary, from_attributes=True)
 
 

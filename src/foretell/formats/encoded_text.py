@@ -25,7 +25,10 @@ _GZIP_PREFIX: Final = "H4sI"
 """The start of gzip data in base64."""
 _MAX_DECOMPRESSED_BYTES: Final = 1024 * 1024
 _MAX_EXPANSION: Final = 20
-"""Data that grows by a larger factor isn't unpacked, so a small input can't flood a report."""
+"""The maximum length of decompressed text, as a multiple of the length of its base64 form.
+
+It keeps a small input from flooding a report.
+"""
 _URL_SAFE_CHARACTERS: Final = "/:=,;+"
 
 
@@ -45,7 +48,10 @@ class EncodedText:
 
 
 def gunzip_text(value: str) -> str:
-    """Decode up to 1 MiB of gzipped base64. Return "" for any other value."""
+    """Return the text in gzipped base64, or "" for any other value.
+
+    The decompressed data is silently truncated to 1 MiB. Invalid UTF-8 becomes U+FFFD.
+    """
     if not value.startswith(_GZIP_PREFIX):
         return ""
     try:
@@ -72,7 +78,10 @@ def decode_text(value: str) -> EncodedText | None:
 
 
 def find_encoded_texts(text: str) -> Iterator[tuple[tuple[int, int], str]]:
-    """Yield (span, decoded text) for each part that is text in base64, gzipped base64 or hex."""
+    """Yield (span, decoded text) for each part that is text in base64, gzipped base64 or hex.
+
+    Decompressed text is truncated to `_MAX_EXPANSION` times the part's length, and to 1 MiB.
+    """
     # A word is searched on its own too, because `/` and `-` also separate the parts of a path.
     candidates = {
         match.span(): match[0]
@@ -88,7 +97,10 @@ def find_encoded_texts(text: str) -> Iterator[tuple[tuple[int, int], str]]:
 def find_base64_blocks(text: str, *, gunzip: bool) -> Iterator[tuple[tuple[int, int], str]]:
     """Yield (span, decoded text) for each file in base64 within a text, as in a cloud-init config.
 
-    It may be wrapped and indented. With `gunzip`, it may be gzipped.
+    A file may be wrapped and indented. With `gunzip`, it may be gzipped; its text is then truncated
+    to `_MAX_EXPANSION` times the length of the base64, and to 1 MiB.
+
+    Yields nothing if `text` is a single word, without white space or a colon.
     """
     if not _SEPARATOR.search(text):
         return
@@ -111,8 +123,9 @@ def _decode_hex_or_base64(candidate: str) -> str:
 def decode_for_display(masked: str) -> str | None:
     """Decode and decompress a value whose secrets are masked. Return None if it isn't encoded.
 
-    Also returns None for gzipped data that contains JSON or base64. Masking doesn't decode that
-    inner layer, so it may still have secrets.
+    Also returns None for gzipped data that is binary or too large to show in full. The same goes
+    for gzipped JSON, base64 or a `data:` URL: masking doesn't decode that inner layer, so it may
+    still have secrets.
     """
     if encoded := decode_text(masked):
         return encoded.text

@@ -65,7 +65,7 @@ def loads(document: str | bytes, *, source: str = "the document") -> Any:
 
 
 def parse_json_container(text: str) -> Any:
-    """Return the object or list that a string contains as JSON, or None."""
+    """Parse a string that is a non-empty JSON object or list. Return None for any other string."""
     if text[:1] not in ("{", "[") or text.rstrip()[-1:] not in ("}", "]"):
         return None
     try:
@@ -126,7 +126,10 @@ def replace_surrogates(value: Any) -> Any:
 
 
 def dumps(value: Any, *, indent: int | None = None) -> str:
-    """Encode JSON with numbers in their original text, without sorting or escaping."""
+    """Encode JSON with numbers in their original text, unsorted keys and unescaped Unicode.
+
+    `indent` is ignored if the value contains an `ExactNumber`.
+    """
     separators = (",", ":") if indent is None else (",", ": ")
     try:
         return json.dumps(value, ensure_ascii=False, indent=indent, separators=separators)

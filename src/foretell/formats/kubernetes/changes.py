@@ -116,7 +116,10 @@ class Differ:
         )
 
     def _mask(self, before: KubeObject | None, after: KubeObject | None) -> _MaskedPair:
-        """Mask both versions, and record whether the new one has a secret outside of a Secret."""
+        """Mask both versions, and add a note at each changed secret in the new one.
+
+        `has_leak` is true if the new version contains a secret but isn't a Secret.
+        """
         old_value, new_value = self._secrets.mask_value(before), self._secrets.mask_value(after)
         has_leak = new_value is not after and not is_secret_manifest(after)
         return _MaskedPair(

@@ -66,7 +66,10 @@ def _apply_rule(
 
 
 def _remove_emptied(value: KubeObject, original: KubeObject, paths: list[FieldPath]) -> KubeObject:
-    """Remove maps and lists that an ignore rule has emptied, such as `annotations: {}`."""
+    """Remove maps and lists that an ignore rule has emptied, such as `annotations: {}`.
+
+    `original` is the object before the rules were applied. Only `paths` are checked.
+    """
     emptied: dict[FieldPath, Any] = {
         path: MISSING
         for path in paths

@@ -143,7 +143,10 @@ def _only_toggles_default(before: KubeObject, after: KubeObject, field: str) -> 
 
 
 def _is_elastic_job(after: KubeObject, field: str) -> bool:
-    """Return whether an indexed Job changes its completions together with its parallelism."""
+    """Return whether `field` is `spec.completions` and the Job is allowed to change it.
+
+    Kubernetes allows that for an indexed Job if the new value equals its parallelism.
+    """
     return (
         field == "spec.completions"
         and get_dotted(after, "spec.completionMode") == "Indexed"

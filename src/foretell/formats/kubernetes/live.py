@@ -28,7 +28,10 @@ def has_controller(live: KubeObject) -> bool:
 
 
 def records_applied_fields(live: KubeObject) -> bool:
-    """Return whether `live` records which fields were applied, and which ones the server added."""
+    """Return whether `live` records which fields were applied, and which ones the server added.
+
+    Always true for a ConfigMap or Secret, because the server adds no defaults to their data.
+    """
     has_last_applied = LAST_APPLIED in get_map(live, "metadata", "annotations")
     return has_last_applied or bool(_list_managed_fields(live)) or _is_config_map_or_secret(live)
 
@@ -38,7 +41,11 @@ def _is_config_map_or_secret(live: KubeObject) -> bool:
 
 
 def select_applied(live: KubeObject, desired: KubeObject | None) -> KubeObject:
-    """Return the fields of `live` that were applied, or that `desired` has."""
+    """Return the fields of `live` that were applied, or that the manifest `desired` has.
+
+    If there is no manifest and `live` doesn't record its applied fields, remove only the status,
+    the server's own metadata and empty metadata.
+    """
     metadata = {key: item for key, item in live["metadata"].items() if key not in _SERVER_METADATA}
     last_applied = None
     if annotations := dict(get_map(metadata, "annotations")):
@@ -152,7 +159,10 @@ def _is_applied(entry: dict[str, Any]) -> bool:
 
 
 def _select_fields(value: Any, fields: dict[str, Any]) -> Any:
-    """Return the parts of `value` that a `fieldsV1` tree of `managedFields` lists."""
+    """Return the parts of `value` that a `fieldsV1` tree of `managedFields` lists.
+
+    A map or list that is listed without subfields becomes `_ATOMIC`.
+    """
     if not fields:
         return _ATOMIC if isinstance(value, dict | list) else value
     if isinstance(value, dict):

@@ -227,7 +227,10 @@ class _ManifestParser:
         ]
 
     def _load(self, text: str | bytes, source: str, warnings: list[str]) -> list[Document]:
-        """Parse YAML documents, skipping the progress lines that Helm prints for a pulled chart."""
+        """Parse YAML documents, skipping the progress lines that Helm prints for a pulled chart.
+
+        Appends to `warnings` if it skips them.
+        """
         if isinstance(text, bytes) and text.lstrip().startswith(b"Pulled: ") and text.isascii():
             text = text.decode()
         if isinstance(text, str) and (progress := _PULL_PROGRESS.match(text)):
@@ -298,7 +301,7 @@ def _get_string(mapping: Mapping[str, Any], key: str, path: str, location: str) 
 
 
 def _restore_boolean_names(document: Document, location: str, warnings: list[str]) -> Any:
-    """Return the document's value with names such as `n` and `yes` as text.
+    """Return the document's value with names such as `n` as text, and add a warning for each.
 
     Kubernetes reads `namespace: n` as false and refuses the object. People write it nevertheless,
     mostly in examples and tests, and it's clear what they mean.

@@ -205,7 +205,10 @@ def _extract_content(manifest: Manifest) -> _ObjectContent:
 def _match_by_content(
     old: dict[int, _ObjectContent], new: dict[int, _ObjectContent]
 ) -> dict[int, int]:
-    """Return {old key: new key}, pairing identical objects first, then the most similar ones."""
+    """Return {old key: new key}, pairing identical objects first, then the most similar ones.
+
+    Even dissimilar objects are paired, until one side has none left.
+    """
     keys_by_text: dict[str, list[int]] = defaultdict(list)
     for key in reversed(new):
         keys_by_text[new[key].text].append(key)

@@ -46,7 +46,7 @@ class CompareOptions:
     - `default_namespace`: for objects that don't set a namespace.
     - `current_namespace`: the same for the current side, if that was deployed elsewhere.
     - `ignore`: differences that don't count.
-    - `names`: which names are secret.
+    - `names`: the field names whose values count as secrets.
     - `current_second_render`, `proposed_second_render`: a second render of the same input.
       Differences between the two renders aren't changes.
     - `live`: the current side was read from a cluster, so status, defaults and the server's own

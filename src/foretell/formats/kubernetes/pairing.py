@@ -162,7 +162,10 @@ def _match_by_key(
     new: dict[Identity, Lines],
     key: Callable[[Identity, Lines], Hashable],
 ) -> dict[Identity, Identity]:
-    """Match objects for which `key` returns the same value, except None, in order of name."""
+    """Return {old identity: new identity} for the objects for which `key` returns the same value.
+
+    None matches nothing. If several objects have the same value, they're paired in their order.
+    """
     candidates: dict[Hashable, list[Identity]] = defaultdict(list)
     for identity, lines in reversed(new.items()):
         candidates[key(identity, lines)].append(identity)
@@ -233,7 +236,11 @@ def _score_candidates(
     old: Mapping[K, Lines],
     min_similarity: float,
 ) -> Iterator[tuple[float, K, K]]:
-    """Yield (similarity, old key, new key) for old objects that share rare lines with `lines`."""
+    """Yield (similarity, old key, new key) for old objects that resemble one new object.
+
+    `lines` are the new object's lines, and `rare_lines` maps a line to the old objects that have
+    it. Only the few old objects that share the most rare lines with the new one are scored.
+    """
     shared_line_counts = Counter(old_key for line in lines for old_key in rare_lines.get(line, ()))
     ranked = sorted(shared_line_counts, key=lambda old_key: (-shared_line_counts[old_key], old_key))
     for old_key in ranked[:_MAX_OBJECTS_PER_LINE]:
