@@ -14,12 +14,14 @@ from typing import Any, Final
 from foretell.domain.errors import InvalidRequest
 
 MAX_TEXT_BYTES: Final = 4096
+# The limit on the length of each list or map that a selector with a comprehension uses.
 MAX_ITEMS: Final = 1000
 # The limit on scalar comparisons across all iterations. Ten million take about a second.
 MAX_COMPARISONS: Final = 10_000_000
-# `matches` may have to compile its pattern. Each `+` may copy all text before it.
-# `filter` and `map` copy their result for each item, and each `map` may double the result.
-_MAX_COUNTS: Final = {"comprehension": 8, "matches": 8, "+": 16, "map": 1}
+# How often a selector may use each expensive operation. `matches` may have to compile its pattern.
+# Each `+` may copy all text before it. `filter` and `map` copy their result for each item, and each
+# `map` may double the size of the result.
+_MAX_USES_BY_OPERATION: Final = {"comprehension": 8, "matches": 8, "+": 16, "map": 1}
 _MACROS: Final = frozenset(("all", "exists", "exists_one", "existsOne", "filter", "map"))
 _COSTLY_OPERATORS: Final = frozenset(("==", "!=", "<", "<=", ">", ">=", "in"))
 _TOKEN: Final = re.compile(
@@ -135,7 +137,7 @@ def _is_macro(tokens: Sequence[Token], index: int) -> bool:
 
 
 def _check_usage_limits(text: str, token: Token, counts: Mapping[str, int]) -> None:
-    for name, max_count in _MAX_COUNTS.items():
+    for name, max_count in _MAX_USES_BY_OPERATION.items():
         if counts[name] > max_count:
             _raise_too_expensive(text, token, f"using {name} more than {max_count} times")
 

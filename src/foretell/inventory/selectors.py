@@ -58,13 +58,13 @@ _TIME_FUNCTIONS: Final = {
     *("getHours", "getMilliseconds", "getMinutes", "getMonth", "getSeconds"),
 }
 _FUNCTIONS: Final = _CONVERSIONS | _STRING_FUNCTIONS | _EXTENSIONS | _TIME_FUNCTIONS
-_CEL_NAMES: Final = {"str": "string", "float": "double", "dict": "map", "NoneType": "null"}
+_CEL_TYPE_NAMES: Final = {"str": "string", "float": "double", "dict": "map", "NoneType": "null"}
 _RE2_MATCHES: Final = "matchesWithRe2"
 """Replaces `matches`: the built-in function can take seconds to compile a pattern on each call."""
 _BUDGET_SECONDS_PER_CALL: Final = 0.001
 _MAX_SECONDS_OVER_BUDGET: Final = 1.0
 """The CPU time by which all calls of a selector together may exceed their budget."""
-_POSITION: Final = re.compile(r"ERROR: <input>:(\d+):(\d+): (?:Syntax error: )?([^\n]*)")
+_SYNTAX_ERROR: Final = re.compile(r"ERROR: <input>:(\d+):(\d+): (?:Syntax error: )?([^\n]*)")
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -118,7 +118,10 @@ class CelSelectors:
         inventory: Inventory,
         request: PlanRequest,
     ) -> T:
-        """Call `function` with a selector matcher. A request's own selectors run in `isolation`."""
+        """Return `function(deployment, inventory, request, matcher)`, with a new selector matcher.
+
+        If the request has selectors of its own, the call runs in `isolation`, else in a thread.
+        """
         has_selector = request.environment_selector or request.resource_selector
         isolation = self._isolation if has_selector else ThreadIsolation()
         with reject_expensive_input("the selector"):
@@ -233,10 +236,10 @@ def _compile(text: str) -> "cel.Program":
     try:
         return cel.compile(text)
     except ValueError as error:
-        position = _POSITION.search(str(error))
-        if position is None:
+        match = _SYNTAX_ERROR.search(str(error))
+        if match is None:
             _raise_invalid_selector(text, "syntax error", error)
-        line, column, reason = position.groups()
+        line, column, reason = match.groups()
         reason = reason.split(" expecting {")[0]
         _raise_invalid_selector(
             text, f"syntax error in line {line}, column {column}: {reason}", error
@@ -263,7 +266,8 @@ def _evaluate(text: str, program: "cel.Program", variables: Mapping[str, Any]) -
     if not isinstance(result, bool):
         kind = type(result).__name__
         _raise_invalid_selector(
-            text, f"the result has the type {_CEL_NAMES.get(kind, kind)}, expected true or false"
+            text,
+            f"the result has the type {_CEL_TYPE_NAMES.get(kind, kind)}, expected true or false",
         )
     return result
 

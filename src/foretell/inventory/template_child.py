@@ -97,7 +97,7 @@ class _AnyValue(str):
 
 
 class _LeadingDotExtension(Extension):
-    """Reads `{{ .release.name }}` as `{{ release.name }}`."""
+    """Reads `{{ .version.tag }}` as `{{ version.tag }}`."""
 
     def filter_stream(self, stream: TokenStream) -> Iterator[Token]:
         """Turn Go-style `.a.b` into `a.b`. `stream.current` is the token after `token`."""

@@ -50,7 +50,7 @@ def format_duration(duration: timedelta) -> str:
     return "".join(f"{number}{unit}" for number, unit in parts if number)
 
 
-_EXPECTED: Mapping[str, str] = {
+_EXPECTED_TYPES: Mapping[str, str] = {
     "string_type": "a string",
     "int_type": "a whole number",
     "float_type": "a number",
@@ -60,9 +60,9 @@ _EXPECTED: Mapping[str, str] = {
     "model_type": "a map",
     "model_attributes_type": "a map",
 }
-_MIN_SIMILARITY = 70
-_MIN_WORD_SIMILARITY = 65
-"""The minimum similarity score. A three-letter word with two swapped letters scores 67."""
+_MIN_PARTIAL_SIMILARITY = 70
+_MIN_WHOLE_WORD_SIMILARITY = 65
+"""Scores range from 0 to 100. A three-letter word with two swapped letters scores 67."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,8 +108,10 @@ def _describe_error(detail: Any, path: Sequence[str | int], model: type[BaseMode
         return f"unknown key; {suggest(str(path[-1]), _list_keys(model, path[:-1]))}"
     if kind == "missing":
         return "missing, but required"
-    if kind in _EXPECTED:
-        return f"expected {_EXPECTED[kind]}, found {_describe_type(detail['input'])}"
+    if kind in _EXPECTED_TYPES:
+        needs_quotes = kind == "string_type" and isinstance(detail["input"], bool | int | float)
+        hint = " (quote it to make it a string)" if needs_quotes else ""
+        return f"expected {_EXPECTED_TYPES[kind]}, found {_describe_type(detail['input'])}{hint}"
     return str(detail["msg"]).replace("Input should be", "expected")
 
 
@@ -118,9 +120,9 @@ def _describe_type(value: Any) -> str:
         case None:
             return "null"
         case bool():
-            return f"{str(value).lower()} (quote it to make it a string)"
+            return str(value).lower()
         case int() | float():
-            return "a number (quote it to make it a string)"
+            return "a number"
         case str():
             return "a string"
         case list():
@@ -138,8 +140,8 @@ def suggest(word: str, choices: Sequence[str]) -> str:
     # Compare whole words first: `tga` should suggest `tag`, not a partial match in `metadata`.
     names = [name for name in choices if len(name) > 2]  # `id` partially matches too many words
     best = process.extractOne(
-        word, names, scorer=fuzz.ratio, score_cutoff=_MIN_WORD_SIMILARITY
-    ) or process.extractOne(word, names, score_cutoff=_MIN_SIMILARITY)
+        word, names, scorer=fuzz.ratio, score_cutoff=_MIN_WHOLE_WORD_SIMILARITY
+    ) or process.extractOne(word, names, score_cutoff=_MIN_PARTIAL_SIMILARITY)
     if best:
         return f"did you mean {best[0]!r}?"
     return f"expected one of {', '.join(sorted(choices))}"

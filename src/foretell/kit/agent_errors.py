@@ -32,7 +32,8 @@ _UNREACHABLE_HOST = re.compile(
 class RendererError(AgentRejected):
     """An error from a renderer, such as helm, that was given no secrets.
 
-    It isn't masked: that would confirm a guessed secret.
+    `mask_errors` doesn't mask its message. Otherwise, someone could make the renderer print a guess
+    at a secret, and learn from the mask that the guess is right.
     """
 
 
@@ -60,7 +61,10 @@ def mask_values(message: str, values: object, names: SecretNames) -> str:
 
 @contextmanager
 def mask_errors(secrets: Iterable[str] = (), prefix: str = "") -> Iterator[None]:
-    """Reraise the block's errors as AgentErrors, with `prefix` added and the secrets masked."""
+    """Reraise a ForetellError or OSError as an AgentError, with `prefix` added and secrets masked.
+
+    The message of a RendererError isn't masked.
+    """
     try:
         yield
     except AgentUnavailable as error:

@@ -1,7 +1,6 @@
 """HTTP client with limits, safe retries, and errors without secrets.
 
-Use one client per server. Every response is returned, whatever its status. Only a missing response
-raises an error.
+Use one client per server. An error status, such as 404 or 500, doesn't raise an exception.
 """
 
 import asyncio
@@ -157,8 +156,8 @@ class HttpClient:
 
         Retries if it can't connect. If the request is idempotent (by its method, or if `idempotent`
         is set), it also retries after a broken connection and after the statuses 502, 503 and 504.
-        Raises Unavailable if all attempts fail, and InvalidRequest if the server doesn't use TLS or
-        its certificate isn't trusted.
+        Raises Unavailable if the last attempt gets no response. Raises InvalidRequest if TLS is
+        misconfigured, or the response is too large or can't be decompressed.
         """
         headers = dict(headers or {})
         content = body if body is None or isinstance(body, bytes) else orjson.dumps(body)

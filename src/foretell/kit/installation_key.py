@@ -57,7 +57,8 @@ def _check_length(key: bytes, source: str) -> bytes:
 async def check_shared_key(settings: Settings, store: Store) -> bytes:
     """Return the installation's key if all workers of the database use the same one.
 
-    Workers compare digests that they make with the key. Raises Conflict if the keys differ.
+    The first caller saves the key's id in the database. Raises Conflict if this key has another id.
+    All workers need the same key, because they compare digests that they make with it.
     """
     key = read_installation_key(settings)
     key_id = make_installation_key_id(key)

@@ -5,7 +5,7 @@ from typing import Final
 from foretell.formats.secrets.masking import mask_credentials
 
 _MAX_LENGTH_TO_MASK: Final = 100_000
-"""How much of a program's output is masked. More would be slow, and messages show much less."""
+"""Masking is slow, so longer output is first cut to this length, keeping its end."""
 
 
 def tail(output: bytes | str, limit: int = 2000) -> str:

@@ -36,6 +36,8 @@ _DRAIN_SECONDS: Final = 2.0
 """How long to wait for the end of the output after the program has ended."""
 _MIN_ADDRESS_SPACE_BYTES: Final = 2 * 1024**3
 """`helm` needs that much to start: Go reserves far more than it uses."""
+# The system calls 444 to 446 are landlock_create_ruleset, landlock_add_rule and
+# landlock_restrict_self. Option 38 of prctl is PR_SET_NO_NEW_PRIVS.
 _SET_LIMITS_AND_EXEC: Final = """
 import os, resource, sys
 for limit in sys.argv[1].split(','):
@@ -85,7 +87,7 @@ class Limits:
     writes. With `network` false, the child has no network if the system supports that, see
     `describe_network_isolation`. With `allowed_port`, it can open TCP connections only to this
     port, if the system supports that. A child is stopped with the signal `stop_signal`, and with
-    SIGKILL after `grace_period`: Terraform releases its lock on SIGINT.
+    SIGKILL after `grace_period`. For example, Terraform gets SIGINT to release its state lock.
     """
 
     timeout: timedelta
@@ -247,7 +249,7 @@ class _Child:
         max_bytes = self.limits.output_bytes
         error = OutputTooLarge(
             f"{self.name} printed more than {max_bytes:,} bytes on {stream} and was stopped: "
-            "reduce its output, or raise the output limit"
+            "reduce its output"
         )
         read_end, write_end = os.pipe()
         transport, output = await asyncio.get_running_loop().connect_read_pipe(
@@ -310,7 +312,7 @@ class _Child:
                 process_tree.kill(leader_pid)
                 raise MemoryExceeded(
                     f"{self.name} used more than {self.limits.memory_bytes:,} bytes of memory and "
-                    "was killed: reduce its input, or raise the memory limit"
+                    "was killed: reduce its input"
                 )
 
     async def _stop(self) -> None:

@@ -93,9 +93,9 @@ def kill(leader_pid: int) -> None:
 
 
 def kill_by_env_var(variable: str, value: str) -> None:
-    """Send SIGKILL to all processes with this environment variable, and to their descendants.
+    """Send SIGKILL to all processes whose environment has `variable=value`, and their descendants.
 
-    They are left over from a worker that was killed.
+    Use it to end the processes that a killed worker left behind.
     """
     assignment = f"{variable}={value}".encode()
     for pid in _read_processes():

@@ -10,7 +10,7 @@ class InMemoryRateLimiter:
     """The RateLimiter port for one event loop, in memory.
 
     It uses the generic cell rate algorithm (ITU-T I.371, annex A): each call delays the next one by
-    an interval, and a pause allows up to `burst` calls at once.
+    an interval. After an idle period, up to `burst` calls are allowed at once.
     """
 
     def __init__(

@@ -91,8 +91,8 @@ class Sandbox:
     async def call(self, payload: Any, timeout: timedelta | None = None) -> Any:
         """Call the function in a child process. `timeout` can only shorten the time limit.
 
-        Raises FunctionFailed if the function raises. Raises TimedOut, MemoryExceeded,
-        OutputTooLarge or ChildDied if the child was stopped: the same payload will fail again.
+        Raises FunctionFailed if the function raises. Raises TimedOut, MemoryExceeded or
+        OutputTooLarge if the call exceeds a limit, and ChildDied if the child ends unexpectedly.
         """
         request = json.dumps(payload, default=_encode_mapping).encode()
         response = json.loads(await self._send_request(request, self._entry_point, timeout))
@@ -179,7 +179,10 @@ class ThreadIsolation:
 
 @contextmanager
 def reject_expensive_input(subject: str) -> Iterator[None]:
-    """Raise InvalidRequest if a sandbox process exceeds a limit, and Unavailable if it crashes."""
+    """Raise InvalidRequest if a sandbox process exceeds a limit, and Unavailable if it crashes.
+
+    `subject` names the input in the message, such as "the selector".
+    """
     try:
         yield
     except ChildDied as error:

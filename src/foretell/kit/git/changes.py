@@ -43,7 +43,10 @@ async def list_changed_files(repository: Path, base: str, head: str) -> tuple[st
 async def read_commit_files(
     repository: Path, revision: str, should_read: Callable[[str], bool]
 ) -> CommitFiles:
-    """Return all file names, and the contents of files for which `should_read` is true."""
+    """Return a commit's file names and symlinks, and the contents of the requested files.
+
+    A file is read if `should_read(path)` is true and it has at most `MAX_TEXT_BYTES`.
+    """
     options = ("-r", "-l", "-z", "--full-tree", "--end-of-options")
     output = await _run_git(repository, "ls-tree", *options, revision)
     entries = [_Entry.parse(line) for line in output.split(b"\0") if line]

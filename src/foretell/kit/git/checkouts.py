@@ -57,10 +57,11 @@ _NO_ATTRIBUTES: Final = "* -text !eol !filter !ident !working-tree-encoding\n"
 class Checkouts:
     """Resolves revisions, and checks out each commit of a repository once.
 
-    `env` has variables for git, such as SSH_AUTH_SOCK, or HOME for known_hosts. On a server,
-    `roots` are the folders that a local repository has to be in, with everything that it uses. Then
-    a revision must be a branch, a tag or a commit, not an expression such as `main~1`. Folders stay
-    in the cache until they have been unused for a week, or until `limit` needs their space.
+    `env` has variables for git, such as SSH_AUTH_SOCK, or HOME for known_hosts. Checkouts stay in
+    the cache until they have been unused for a week, or until the cache is too full.
+
+    A server sets `roots`: the git objects of a local repository must be in one of these folders.
+    With `roots`, a revision must be a branch, a tag or a commit, not an expression like `main~1`.
     """
 
     def __init__(
@@ -117,7 +118,10 @@ class Checkouts:
         return folder
 
     async def is_on_branch_or_tag(self, repository: UrlOrPath, sha: str) -> bool:
-        """Return whether a branch or tag contains the commit. False for commits from forks."""
+        """Return whether a branch or tag contains the commit. False for commits from forks.
+
+        Fetches a remote repository's whole history, unless a branch or tag points at the commit.
+        """
         if isinstance(repository, Path):
             return await self._is_on_branch_or_tag(("-C", str(repository)), sha)
         async with self._lock_mirror(repository) as mirror:
@@ -149,9 +153,10 @@ class Checkouts:
             )
 
     async def prune(self, older_than: timedelta, *, max_folders: int = _MAX_FOLDERS) -> int:
-        """Delete folders that were unused for `older_than`, and the oldest if there are too many.
+        """Delete checkouts and mirrors that were unused for `older_than`, and return how many.
 
-        Return how many were deleted.
+        Copies of work trees, and all but the `max_folders` most recently used folders, are already
+        deleted when they have been unused for `MIN_EVICTION_AGE`.
         """
         return await asyncio.to_thread(
             _prune, self._checkouts_dir, self._mirrors_dir, older_than, max_folders
@@ -198,7 +203,11 @@ class Checkouts:
     async def _run_remote_git(
         self, mirror: Path, repository: Url, *arguments: str
     ) -> CompletedProcess:
-        """Run a git command in the mirror that contacts the remote, within the size limits."""
+        """Run a git command that contacts the remote, such as `fetch`, in the mirror.
+
+        Makes room in the cache before a fetch. If the fetch is too large, deletes the mirror and
+        raises AgentRejected.
+        """
         if arguments[0] == "fetch":
             await self._cache_limit.evict_if_full()
         remote = Remote(repository, self._network)
@@ -232,7 +241,8 @@ class Checkouts:
     async def _lock_mirror(self, repository: Url) -> AsyncIterator[Path]:
         """Lock and yield the repository's bare clone in the cache, creating it if needed.
 
-        The lock makes other workers wait. Concurrent git commands would fail instead.
+        Other workers wait for the lock, because concurrent git commands in one clone can fail.
+        A clone that is too large, or was left by a killed fetch, is replaced with an empty one.
         """
         self._mirrors_dir.mkdir(parents=True, exist_ok=True)
         mirror = self._mirrors_dir / f"{_make_folder_name(repository)}.git"
@@ -383,7 +393,10 @@ def _make_folder_name(repository: UrlOrPath) -> str:
 
 
 async def _acquire_lock(file: IO[str]) -> None:
-    """Poll for the file lock. Waiting in threads could leave none for the task that holds it."""
+    """Wait for an exclusive lock on the file, by polling.
+
+    Blocking calls could occupy the whole thread pool, which the lock's holder needs to finish.
+    """
     while True:
         try:
             return fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)

@@ -147,7 +147,7 @@ def _make_config_variables(config: Mapping[str, str]) -> dict[str, str]:
 def make_remote_error(
     repository: Url, completed: CompletedProcess
 ) -> AgentRejected | AgentUnavailable:
-    """Return the error for a failed call to a remote."""
+    """Return the error for a failed call to a remote: AgentRejected if a retry can't help."""
     details = tail(completed.stderr)
     message = f"git could not read {repository}: {details or 'no reason given'}"
     if any(part in details.lower() for part in _PERMANENT_ERRORS):

@@ -39,7 +39,9 @@ _WATCH_SECONDS: Final = 300
 
 
 class Client:
-    """A connection to an API server. The namespace "" means all namespaces, or none.
+    """A connection to an API server.
+
+    Pass "" as the namespace to select from all namespaces, or for a cluster-scoped kind.
 
     Methods raise Forbidden, NotFound, Conflict, InvalidRequest or Unavailable, by the HTTP status.
     """
@@ -131,7 +133,7 @@ class Client:
     async def request(
         self, method: str, path: str, body: Any = None, media_subtype: str = "json", **query: str
     ) -> Object:
-        """Send a request. Waits after status 429, and fetches a new token once after 401."""
+        """Return the parsed response. Retries after status 429, and with a new token after 401."""
         for attempt in range(_RETRIES.attempts):
             headers = await self._make_auth_headers()
             headers["Content-Type"] = f"application/{media_subtype}"

@@ -11,7 +11,10 @@ _KIND: Final = "TerraformPlan"
 
 
 async def list_plans(client: Client, namespace: str, *, finished: bool = False) -> list[StoredPlan]:
-    """Return TerraformPlans, Pending and destructive first. `finished` includes finished plans."""
+    """Return TerraformPlans, Pending ones first, and destructive ones first within each phase.
+
+    Applied, Superseded and Failed plans are only included if `finished` is true.
+    """
     selector = "" if finished else f"{PHASE_LABEL} notin ({','.join(sorted(TERMINAL))})"
     try:
         documents = await client.select(_KIND, namespace, labels=selector)
