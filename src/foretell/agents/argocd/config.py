@@ -149,8 +149,8 @@ class DesiredApplication:
     def needs_hydration(self) -> bool:
         """Return whether Argo CD has to hydrate the proposed commit before it can render it.
 
-        Applies only with a `sourceHydrator`. A commit counts as already hydrated only if it's known
-        to target the hydrated branch.
+        False without a `sourceHydrator`, or if the commit is known to be proposed for the branch
+        that holds the hydrated manifests.
         """
         if not is_hydrated(self.spec):
             return False
@@ -170,7 +170,7 @@ class ConfiguredSide:
     """One side's validated config with its Application.
 
     `placeholders` maps each placeholder in the Application to its secret. `secrets` are the
-    placeholders and the secrets of the connection.
+    strings to mask in errors: the placeholders and the secrets of the connection.
     """
 
     config: ArgoCdConfig

@@ -26,7 +26,8 @@ from foretell.kit.output import tail
 MAX_ATTEMPTS = 8
 """The maximum number of attempts if the server is down or overloaded."""
 RETRY_POLICY = RetryPolicy(read_timeout=timedelta(seconds=90), attempts=1)
-"""Argo CD gives its renderer 60 s. `Connection` retries, because each attempt needs a slot."""
+"""The timeout is longer than Argo CD's own 60 s for a render. The HTTP client doesn't retry:
+`Connection` does, so that each attempt of a render waits for the rate and concurrency limits."""
 CACHED_ERROR_MARKER = "(cached)"
 """Part of an error that the repo-server returned from its cache."""
 
@@ -79,7 +80,10 @@ class Request:
 
 @dataclass(slots=True)
 class Slot:
-    """Permission for one render. Set `overloaded` if the server refused it."""
+    """Permission for one render. Set `overloaded` if the server was too busy for it.
+
+    `reduction_count` is how often the concurrency limit had been halved when the render started.
+    """
 
     reduction_count: int
     overloaded: bool = False
@@ -186,7 +190,11 @@ class Connection:
         return self._http.mask(text)
 
     async def request(self, request: Request) -> Response:
-        """Return the server's response. Raises Unavailable if the last attempt got none."""
+        """Send a request, and retry while the server is down or overloaded.
+
+        Returns the last response, whatever its status. Raises Unavailable if the last attempt got
+        no response.
+        """
         for attempt in range(MAX_ATTEMPTS - 1):
             response: Response | None = None
             with suppress(Unavailable):

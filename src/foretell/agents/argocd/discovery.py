@@ -75,8 +75,8 @@ async def discover_applications(
     """Return the Applications that a commit affects, following apps of apps and ApplicationSets.
 
     `live_apps` are all Applications of the server. If the token can't read ApplicationSets, the
-    result has an error for each one that owns a live Application. If there is none, raises
-    Forbidden.
+    result has an error for each unreadable one that owns a live Application. Raises Forbidden if
+    the token lacks that permission and no ApplicationSet is visible, not even as an owner.
     """
     return await _ApplicationFinder(client, live_apps, commit).run(change)
 
@@ -93,6 +93,7 @@ class _ApplicationFinder:
         self._existing = convert_applications(live_apps, commit.repository)
         self._render_semaphore = asyncio.Semaphore(_MAX_PARALLEL_RENDERS)
         self._rendered: dict[NamespacedName, Application] = {}
+        # The current and proposed manifest of each ApplicationSet when it was last previewed:
         self._generated: dict[NamespacedName, tuple[JsonObject | None, JsonObject | None]] = {}
         # By the kind and key of the parent:
         self._definitions: dict[str, dict[tuple[str, NamespacedName], ChildDefinitions]] = {
@@ -161,7 +162,7 @@ class _ApplicationFinder:
         self._rendered[key] = parent
         with self._record_errors(APPLICATION, key, parent.spec):
             if parent.is_removed and not has_cascade_finalizer(parent.finalizers):
-                return
+                return  # deleting the parent doesn't delete its children
             after = {} if parent.is_removed else await self._render_children(parent, self._commit)
             before = {kind: self._list_children(key, kind) for kind in _KINDS}
             if key in self._existing and any(after.values()):
@@ -185,7 +186,11 @@ class _ApplicationFinder:
         }
 
     async def _read_application_sets(self) -> Documents:
-        """Return the ApplicationSets. Argo CD silently omits those that the token may not read."""
+        """Return the ApplicationSets that the token may read. Argo CD silently omits the others.
+
+        Records an error for each unreadable one that owns a live Application. Raises Forbidden if
+        the token lacks the permission and no ApplicationSet is visible, not even as an owner.
+        """
         readable = index_documents(await self._client.list_application_sets())
         unreadable = {owner for owner, _ in self._list_generated()} - readable.keys()
         if (unreadable or not readable) and not await self._client.can_read_application_sets():

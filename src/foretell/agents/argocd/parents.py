@@ -42,6 +42,7 @@ async def generate_applications(client: ArgoCD, application_set: JsonObject) -> 
         applications: list[Any] = await client.generate(
             {**application_set, "metadata": {**metadata, "name": name}, "spec": spec}
         )
+    # Move the generated project from the annotation back to `spec.project`.
     for application in applications:
         project = (application["metadata"].get("annotations") or {}).pop(_PROJECT_ANNOTATION, None)
         if project and application["spec"]["project"] == "default":
@@ -96,8 +97,9 @@ async def _render_temporary(
     client: ArgoCD, desired: DesiredApplication, live_app: ServerApplication | None
 ) -> Sequence[str]:
     """Create a temporary copy of the Application, return its manifests, and delete it."""
-    owner, project, namespace = InvocationId(str(uuid4())), desired.project, desired.namespace
-    name = make_temporary_name(desired.name, owner, PROPOSED)
+    invocation_id = InvocationId(str(uuid4()))
+    project, namespace = desired.project, desired.namespace
+    name = make_temporary_name(desired.name, invocation_id, PROPOSED)
     types = [
         find_known_type(source, index, live_app)
         or await client.detect_source_type(source, name=name, project=project, index=index)
@@ -108,7 +110,7 @@ async def _render_temporary(
         desired,
         sources=use_original_name(live_app, desired, desired.sources, types),
         project=project,
-        invocation_id=owner,
+        invocation_id=invocation_id,
         created_at=SystemClock().now(),
     )
     try:

@@ -60,6 +60,7 @@ _RANDOM_VALUES_WARNING = (
 _ADDED_VALUE = re.compile(
     r"^\+(?!\+)(?:.*[^\w+/=\"'-])?[\"']?([\w+/=-]{8,}+)[\"']?$", re.ASCII | re.MULTILINE
 )
+"""Captures the last word of an added line in a diff, if it has at least 8 characters."""
 _PEM_HEADER = "-----BEGIN "
 _MAX_WORD_LENGTH = 19
 _SHORT_COMMIT_LENGTH = 7
@@ -104,7 +105,11 @@ class Planner:
     async def _render_current(
         self, target: Target, query: ManifestQuery | None
     ) -> RenderedApplication | None:
-        """Render the live Application, or return None if there is none."""
+        """Render the live Application, or return None if there is none.
+
+        If Argo CD can't render an Application that is being removed or has an error condition,
+        return an empty render with `error` set instead of raising.
+        """
         if target.live_app is None or query is None:
             return None
         with translate_errors(target.side.secrets, "the current side: "):
@@ -155,7 +160,7 @@ class Planner:
         )
         # Parameters end up in the objects, so both diffs must mask the same secrets.
         parameters = tuple(map(json.dumps, _list_parameters(target)))
-        manifest = await self._compare_manifests(
+        manifest_diff = await self._compare_manifests(
             target, before, after, query, replace(diff_config, related=parameters)
         )
         if parameters:
@@ -164,15 +169,15 @@ class Planner:
             )
         with translate_errors(target.side.secrets):
             document = None if target.is_removed else target.desired.document
-            application = await diff_applications(
+            application_diff = await diff_applications(
                 self._tools, target.live_app, document, diff_config
             )
         notes = [
-            *manifest.warnings,
+            *manifest_diff.warnings,
             *_warn_about_temporary_name(before, after),
-            *application.warnings,
+            *application_diff.warnings,
         ]
-        result, live_app = manifest.result, target.live_app
+        result, live_app = manifest_diff.result, target.live_app
         notes.extend(_describe_side_effects(target, before))
         if before is not None and before.error:
             # Without a current render, "no changes" becomes unknown (None).
@@ -184,7 +189,7 @@ class Planner:
         ):
             notes.append("deleting this Application leaves its objects in the cluster")
             result = _mark_kept(result)
-        return (result, application.result), notes
+        return (result, application_diff.result), notes
 
     async def _compare_manifests(
         self,

@@ -332,7 +332,8 @@ def make_current_query(target: Target) -> ManifestQuery | None:
 def describe_current(target: Target) -> str:
     """Describe which state of the live Application is compared.
 
-    The text omits the Application's name, so that reports can merge the messages of many targets.
+    The text names the Application only if it's new or renamed, so that reports can merge the
+    messages of many targets.
     """
     live_app, name = target.live_app, target.desired.name
     if live_app is None:

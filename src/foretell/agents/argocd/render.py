@@ -86,7 +86,11 @@ class Renderer:
             raise InvalidRequest(prefix_with_source(error.message, sources)) from error
 
     def cancel(self, invocation_id: InvocationId) -> None:
-        """Stop the renders that this invocation started. Other invocations may start them again."""
+        """Stop this invocation's temporary Applications from being rendered once they're created.
+
+        Requests for manifests that were already sent continue. Other invocations may start the
+        stopped renders again.
+        """
         if self._active_renders[invocation_id]:
             self._canceled.add(invocation_id)
 
@@ -133,7 +137,10 @@ class Renderer:
 
     @contextmanager
     def _track_task(self, invocation_id: InvocationId | None = None) -> Iterator[None]:
-        """Let `close` cancel the current task and wait for it."""
+        """Let `close` cancel the current task and wait for it.
+
+        With `invocation_id`, also count the block as an active render of it, for `cancel`.
+        """
         task = asyncio.current_task()
         assert task is not None, "called in a task"
         self._running.add(task)
@@ -156,13 +163,13 @@ class Renderer:
 
 def make_deleted_object_stubs(live_app: Application, proposed: RenderedApplication | None) -> str:
     """Return stub manifests for the objects in an Application's status that `proposed` lacks."""
-    remaining = set()
+    proposed_objects = set()
     if proposed is not None:
         for manifest in map(json.loads, filter(None, proposed.text.split(_SEPARATOR))):
             metadata = manifest.get("metadata") or {}
             # In the status, cluster-scoped objects have no namespace.
             for namespace in ("", metadata.get("namespace") or proposed.namespace):
-                remaining.add((manifest.get("kind"), namespace, metadata.get("name")))
+                proposed_objects.add((manifest.get("kind"), namespace, metadata.get("name")))
     manifests = (
         {
             "apiVersion": f"{resource.group}/{resource.version}".lstrip("/"),
@@ -170,7 +177,7 @@ def make_deleted_object_stubs(live_app: Application, proposed: RenderedApplicati
             "metadata": resource.model_dump(include={"name", "namespace"}, exclude_defaults=True),
         }
         for resource in live_app.status.resources
-        if (resource.kind, resource.namespace, resource.name) not in remaining
+        if (resource.kind, resource.namespace, resource.name) not in proposed_objects
     )
     return _SEPARATOR.join(map(json.dumps, manifests))
 
@@ -192,10 +199,10 @@ def _make_rendered_application(
 async def _get_checked_manifests(
     client: ArgoCD, application: LiveApplicationRef | TemporaryApplication, commit: str
 ) -> ManifestResponse:
-    """Return the manifests of `commit`, or of whatever the server renders if that is "".
+    """Render the Application, and check that the server rendered `commit`, if it's a commit id.
 
-    Retries once without the cache after a cached error or a wrong commit. Raises AgentRejected if
-    the commit is still wrong, or if the result is empty because of an error.
+    Retries without the server's cache after a cached error or a wrong commit. Raises AgentRejected
+    if the commit is still wrong, or if the result is empty because of an error.
     """
     try:
         response = await _get_manifests(client, application)
@@ -235,7 +242,7 @@ async def _get_manifests(
 
 
 def _is_wrong_commit(rendered: str, expected: str) -> bool:
-    """Return whether the wrong commit was rendered. False if either value isn't a commit id."""
+    """Return whether the commits differ. False if `rendered` is "" or `expected` isn't a SHA."""
     if not rendered or not _COMMIT.fullmatch(expected):
         return False
     return not (rendered.startswith(expected) or expected.startswith(rendered))

@@ -88,7 +88,8 @@ def _get_repository_and_path(source: Mapping[str, Any]) -> tuple[Any, ...]:
 def prefix_with_source(message: str, sources: Sequence[Mapping[str, Any]]) -> str:
     """Prefix an error with the source that caused it, because Argo CD doesn't name the source.
 
-    If several sources are equally likely, all of them are listed.
+    Guesses the source with the most field values, such as its path, in `message`. If there is a
+    tie, the prefix lists every source. With only one source, there is no prefix.
     """
     if len(sources) < 2:
         return message
@@ -165,10 +166,10 @@ def _transform_at(value: Any, path: Sequence[str], transform: Callable[[str], st
     """Apply `transform` to the string at `path`. `*` matches every item of a list or map."""
     if not path:
         return transform(value) if isinstance(value, str) else value
-    head, *remaining = path
+    head, *subpath = path
     if isinstance(value, list) and head == "*":
-        return [_transform_at(item, remaining, transform) for item in value]
+        return [_transform_at(item, subpath, transform) for item in value]
     if isinstance(value, dict):
         keys = [key for key in value if head in ("*", key)]
-        return {**value, **{key: _transform_at(value[key], remaining, transform) for key in keys}}
+        return {**value, **{key: _transform_at(value[key], subpath, transform) for key in keys}}
     return value

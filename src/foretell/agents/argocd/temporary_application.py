@@ -35,7 +35,8 @@ CURRENT, PROPOSED, REPEATED = RENDER_NAMES = "current", "proposed", "again"
 _RENDERED_FIELDS = ("destination", "ignoreDifferences", "project", "source", "sources")
 
 MAX_NAME_LENGTH = 53
-"""Helm's limit for a release name. A source without a known type gets the Application's name."""
+"""Helm's limit for a release name. If a source isn't known to be a chart, it gets no `releaseName`,
+so Argo CD may use the temporary Application's name as the release name."""
 _HASH_DIGITS = 8
 
 TRACKING_ID = "argocd.argoproj.io/tracking-id"
@@ -133,9 +134,10 @@ async def sweep_server(
     live: frozenset[InvocationId],
     now: datetime,
 ) -> Leftovers:
-    """Delete the temporary Applications of dead invocations that are older than `older_than`.
+    """Delete the temporary Applications that are older than `older_than`.
 
-    If a finalizer blocks a deletion, the next sweep tries again.
+    Keeps those of the invocations that are still running (`live`). If a finalizer blocks a
+    deletion, the next sweep tries again.
     """
     orphans = [
         application
@@ -145,8 +147,8 @@ async def sweep_server(
     for application in orphans:
         namespace = application.metadata.namespace
         await delete_temporary(client, application.name, application.project, namespace)
-    remaining = await client.list_applications(selector=_SELECTOR) if orphans else []
-    stuck = _get_names(remaining) & _get_names(orphans)
+    still_listed = await client.list_applications(selector=_SELECTOR) if orphans else []
+    stuck = _get_names(still_listed) & _get_names(orphans)
     LEFTOVERS.labels(server=url).set(len(stuck))
     if orphans:
         _log.info("argocd.swept", server=url, removed=len(orphans) - len(stuck))

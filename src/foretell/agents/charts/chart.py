@@ -103,8 +103,9 @@ class ChartInfo:
 
     `content_digest` covers all files. `vendored` has `NAME` and `NAME-VERSION` of everything
     in `charts/`. `has_low_entropy` means that two random renders may be equal by chance.
-    `uses_capabilities` ignores the APIs of Kubernetes itself. An external schema refers to a URL or
-    a file, which Helm would open.
+    `uses_capabilities` means that a template reads `.Capabilities.APIVersions`, other than to check
+    for a built-in API. `has_external_schema` means that a `values.schema.json` may refer to a URL
+    or a file, which Helm would open.
     """
 
     content_digest: str
@@ -211,7 +212,10 @@ def open_chart(tree: SourceTree, cache: Path, pulled: PulledCharts) -> Chart:
 
 
 def read_chart(path: Path, reader: "_ChartReader | None" = None) -> ChartInfo:
-    """Read a folder or a packed chart. Raises AgentRejected if it's invalid or too large."""
+    """Read a folder or a packed chart. Raises AgentRejected if it's invalid or too large.
+
+    Charts that are read with the same `reader` share its size limits.
+    """
     digest = hashlib.sha256()
     metadata: dict[str, bytes] = {}
     vendored: set[str] = set()
@@ -300,6 +304,7 @@ class _ChartReader:
             raise AgentRejected(f"{name} is not a packed chart: {error}") from error
 
     def _consume_quota(self, size: int, name: str) -> None:
+        """Count one file of `size` bytes. Raises AgentRejected if the chart exceeds a limit."""
         self._bytes_left -= size
         self._files_left -= 1
         if self._bytes_left < 0:
@@ -408,7 +413,8 @@ def add_dependencies(
 ) -> tuple[Path, ChartInfo]:
     """Return the chart with all dependencies in `charts/`, as after `helm dependency build`.
 
-    The repository isn't changed: if anything is missing, the result is a copy in `cache`.
+    The repository isn't changed: if anything is missing, the result is a copy in `cache`, and
+    cached charts that were unused for a week are deleted.
 
     Raises AgentRejected for a remote dependency that was not pulled.
     """
@@ -468,7 +474,9 @@ def _copy_with_dependencies(
 
 def _check_cycle(chart: Path, parents: Sequence[Path]) -> None:
     if chart in parents or len(parents) >= _MAX_DEPTH:
-        raise AgentRejected(f"chart {chart.name} depends on itself, or its dependencies do")
+        raise AgentRejected(
+            f"chart {chart.name} depends on itself, or is nested {_MAX_DEPTH} dependencies deep"
+        )
 
 
 def _find_local_chart(chart: Path, root: Path, dependency: Dependency) -> Path:

@@ -40,7 +40,7 @@ RENDER_TIMEOUT = timedelta(seconds=60)
 _PULL_TIMEOUT = timedelta(minutes=2)
 _MINIMUM_VERSION = (3, 17)
 _DEBUG_HINT = "Use --debug flag to render out invalid YAML"
-"""An option of helm's command line, which users of Foretell don't have."""
+"""Removed from helm's errors, because users of Foretell can't pass that option."""
 _VERSION = re.compile(r"v?(\d+)\.(\d+)\.(\d+\S*)")
 _REPOSITORY_ALIAS = "r"
 """The name of the one chart repository that helm knows while it pulls."""
@@ -87,8 +87,8 @@ async def find_helm(configured: Path | None, cache: Path) -> HelmBinary:
 
     Raises AgentRejected if there is none, or it is older than 3.17.
     """
-    unpacked = (path for path in cache.glob("helm-*/helm") if os.access(path, os.X_OK))
-    if path := configured or shutil.which("helm") or max(unpacked, default=None):
+    demo_binaries = (path for path in cache.glob("helm-*/helm") if os.access(path, os.X_OK))
+    if path := configured or shutil.which("helm") or max(demo_binaries, default=None):
         return await _check_version(Path(path))
     raise AgentRejected("helm not found: install helm 3.17 or newer on PATH, or set FORETELL_HELM")
 
@@ -111,7 +111,8 @@ async def _check_version(path: Path) -> HelmBinary:
 class HelmClient:
     """Runs helm commands. `folder` is a scratch directory, whose path errors omit.
 
-    `network` has the servers that it may connect to, None for no server.
+    `network` has the servers that it may connect to, None for no server. `credentials` are sent to
+    helm's standard input: see `with_credentials`.
     """
 
     binary: HelmBinary
@@ -125,14 +126,13 @@ class HelmClient:
 
         Raises AgentRejected for an exceeded limit, without helm's output, which may hold secrets.
         """
-        # Helm has nothing to clean up, so it can be killed at once.
         has_network = self.network is not None
         limits = Limits(
             self.timeout,
             MAX_MEMORY_BYTES,
             MAX_OUTPUT_BYTES,
             has_network,
-            stop_signal=signal.SIGKILL,
+            stop_signal=signal.SIGKILL,  # helm has nothing to clean up
         )
         argv = [str(self.binary.path), *arguments]
         run_process = run if self.network is None else self.network.run
@@ -207,7 +207,8 @@ async def pull_chart(
 ) -> Path:
     """Pull a chart and return the packed file, which `cache` keeps under the digest of its bytes.
 
-    Raises AgentUnavailable if a retry may help, else AgentRejected.
+    Also deletes the cached charts that were unused for a week. Raises AgentUnavailable if a retry
+    may help, else AgentRejected.
     """
     with tempfile.TemporaryDirectory(dir=get_scratch_folder()) as name:
         folder = Path(name)
@@ -231,6 +232,7 @@ async def pull_chart(
 
 
 async def _pull(helm: HelmClient, reference: ChartReference) -> None:
+    """Download the packed chart into `helm.folder`."""
     chart = str(reference.url)
     if reference.chart:
         helm = _add_repository(helm, reference.url)
