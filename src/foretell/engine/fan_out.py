@@ -56,6 +56,7 @@ from foretell.ports import (
 
 _log = structlog.get_logger()
 MAX_COPIED_BYTES = 256 * 1024**2
+"""Every invocation stores a copy of the request's values. This limits their total per plan."""
 NO_AGENT = AgentRef(AgentId(""), "", "")
 
 
@@ -67,7 +68,7 @@ async def fan_out(
     ids: IdGenerator,
     plan_id: PlanId,
 ) -> None:
-    """Save the plan's targets and enqueue the next jobs. Does nothing if it has targets.
+    """Save the plan's targets and enqueue the next jobs. Does nothing if it already has targets.
 
     An invalid selector fails the plan: trying again would give the same error.
     """
@@ -206,6 +207,7 @@ class _TargetBuilder:
                 _check_part(part, head.get(key), base.get(part.key))
             names = tuple(part.resource.name for part in parts)
             for target in (head[key], *parts):
+                # Build the parent again each time, so that every copy gets its own ids.
                 parent = self._build_target(head[key], base.get(key))
                 split_targets[target.key] = _restrict_to_part(parent, target, names)
         return split_targets

@@ -224,7 +224,7 @@ class _PlanRun:
             raise
 
     async def settle(self, planned: PlannedInvocation) -> InvocationState:
-        """Evaluate the rules, and return the final state of the invocation."""
+        """Evaluate the rules, record the invocation's results, and return its final state."""
         final_status = self._final_statuses[planned.id]
         state = InvocationState(
             planned.id,

@@ -104,7 +104,8 @@ def needs_validation(invocation: Invocation, done: Done) -> bool:
 async def run_attempt(agents: Agents, clock: Clock, invocation: Invocation) -> AgentResponse:
     """Call the invocation's agent once. Its exceptions become an error status or a retry.
 
-    If the plan was stopped or the deadline has passed, lets the agent clean up, and fails.
+    If the plan was stopped or the deadline has passed, lets the agent clean up, and returns an
+    error status.
     """
     agent = agents.find(invocation.context.agent.type)
     if agent is None:

@@ -41,8 +41,8 @@ class Person:
 class OverrideResult:
     """The result of an override.
 
-    The counts are the people who have overridden the denial, and those who must. `blocks` says
-    whether the rule still fails the check.
+    `override_count` people have overridden the denial, and the policy requires `required_count`.
+    `blocks` says whether the rule still fails the check.
     """
 
     record: OverrideRecord

@@ -47,7 +47,7 @@ async def mask_saved_results(tx: Tx, installation_key: bytes, plan_id: PlanId) -
 async def check_results_are_masked(tx: Tx, plan: Plan) -> None:
     """Raise Conflict if the plan's results may still have another target's secrets."""
     if plan.status is PlanStatus.COMPUTING:
-        # The status may be cached, and the client may have seen the completed plan already.
+        # Read it again: `plan` may be cached, while the client has already seen it completed.
         plan = await tx.get_plan(plan.id) or plan
     if plan.status is PlanStatus.COMPLETED:
         return

@@ -10,7 +10,7 @@ from foretell.domain.plan import Plan
 from foretell.ports import Job, Step
 
 FIRST_DELAY = timedelta(seconds=2)
-"""The delay after the targets are known. A faster plan is only reported when it's completed."""
+"""The time from the fan-out to the first progress report."""
 MIN_DELAY = timedelta(seconds=10)
 
 
@@ -23,6 +23,6 @@ def make_progress_job(plan: Plan, now: datetime) -> list[Job]:
     """Return a job that updates GitHub after a growing delay, or [] without a GitHub commit."""
     if plan.request.github is None:
         return []
-    if plan.fanned_out_at is None:
+    if plan.fanned_out_at is None:  # the plan is being fanned out right now
         return [Job(Step.REPORT, plan.id, after=FIRST_DELAY)]
     return [Job(Step.REPORT, plan.id, after=max(2 * (now - plan.created_at), MIN_DELAY))]

@@ -101,7 +101,8 @@ class RepositoryDeployments:
             message = (
                 f"this workspace can't write to the repository {owner}/{name}: it must be the only "
                 "workspace with a deployment that refers to it. If there are several, a server "
-                "admin can choose one with FORETELL_GITHUB_REPOSITORIES"
+                "admin can choose one with FORETELL_GITHUB_REPOSITORIES. Once that is set, it must "
+                "list every repository"
             )
             raise InvalidRequest(message, [Problem("body", "github", message)])
         if deployment not in {other.id for _, other in deployments}:
@@ -116,6 +117,10 @@ class RepositoryDeployments:
     async def _find_in_workspace(
         self, tx: Tx, workspace: WorkspaceId, candidate_ids: Container[str], repository: Repository
     ) -> Deployments:
+        """Return the workspace's deployments that refer to the repository.
+
+        `candidate_ids` identifies the inventory items that contain the repository's name.
+        """
         inventory = await tx.get_inventory(workspace)
         matches = self.selectors.make_matcher()
         direct_ids = {
@@ -138,7 +143,8 @@ def find_referring_deployments(
 ) -> Iterator[Deployment]:
     """Yield the deployments that refer to the repository, ignoring templated URLs.
 
-    `candidate_ids` identifies the items that contain the repository's name. No others can match.
+    Skips those whose plans are turned off. `candidate_ids` identifies the inventory items that
+    contain the repository's name. No others can match.
     """
     candidate_agents = [agent for agent in inventory.agents if agent.id in candidate_ids]
     for deployment in inventory.deployments:
@@ -163,7 +169,10 @@ def _refers_directly(deployment: Deployment, repository: Repository) -> bool:
 
 
 def _merge_shared_config(agent: AgentSpec, deployment: Deployment) -> dict[str, Any]:
-    """Merge the deployment's values into an agent's config, for keys that the agent has."""
+    """Merge the deployment's values into an agent's config, for keys that the agent has.
+
+    `owner` and `repo` are merged even if the agent lacks them.
+    """
     keys = {*agent.config, "owner", "repo"}
     overrides = {key: value for key, value in deployment.job_agent_config.items() if key in keys}
     return merge_config(agent.config, overrides)

@@ -43,9 +43,10 @@ def _explain_forbidden_key(key: str, is_supported: bool, spec: AgentSpec) -> str
 def find_agents(
     deployment: Deployment, inventory: Inventory, request: PlanRequest, matches: SelectorMatcher
 ) -> list[AgentSpec]:
-    """Return every job agent that plans a target of the request, sorted by name.
+    """Return every job agent that plans a target of the request.
 
-    Raises InvalidRequest for a selector that can't be evaluated.
+    If the deployment has no agent selector, returns all agents. Raises InvalidRequest for a
+    selector that can't be evaluated.
     """
     if not deployment.job_agent_selector:
         return list(inventory.agents)

@@ -38,7 +38,8 @@ async def reuse_results(
 ) -> Collection[InvocationId]:
     """If `plan` is a retry, copy the previous results that it doesn't need to compute again.
 
-    Return the ids of the invocations that got a copy, and so don't have to run.
+    The retry also takes over the previous plan's secret hashes, and the root plan that their key is
+    derived from. Return the ids of the invocations that got a copy, and so don't have to run.
     """
     previous_plan_id = plan.request.retry_of
     if previous_plan_id is None or not await tx.is_masked(previous_plan_id):

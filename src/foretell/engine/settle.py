@@ -1,8 +1,8 @@
 """Step 5: mask secrets after the last agent, and complete the plan after the last verdict.
 
-An invocation is settled in its own transaction, and this step counts in a later one. In a single
-transaction, two invocations that finish at the same time wouldn't see each other, and the plan
-would compute forever.
+This step looks for unfinished invocations in its own transaction, after the one that saved an
+invocation's result. If one transaction did both, two invocations that finish at the same time could
+each see the other as unfinished, and the plan would never complete.
 """
 
 import asyncio
@@ -56,7 +56,10 @@ async def _finish_plan(tx: Tx, clock: Clock, installation_key: bytes, plan_id: P
 
 
 async def _clean_up_stopped_plan(tx: Tx, clock: Clock, installation_key: bytes, plan: Plan) -> None:
-    """Mask the known secrets. Skip the rules, which could print unfinished targets' secrets."""
+    """Mask the known secrets, delete their hashes, and mark unsettled invocations as errored.
+
+    The rules aren't evaluated, because they could print the secrets of unfinished targets.
+    """
     await mask_saved_results(tx, installation_key, plan.id)
     await tx.delete_secret_hashes(plan.id)
     message = "the plan was stopped before the rules were evaluated"
@@ -69,7 +72,7 @@ async def _save_completed_plan(tx: Tx, plan: Plan) -> None:
     report = await tx.get_report(plan.id)
     assert report is not None, "the plan was read in this transaction"
     can_be_retried = any(rollup.status is Status.ERRORED for rollup in report.targets)
-    if not can_be_retried:
+    if not can_be_retried:  # a retry needs the hashes to mask its own results
         await tx.delete_secret_hashes(plan.id)
     changes = await _compare_with_previous_commit(tx, plan, report)
     report = replace(report, status=plan.status, completed_at=plan.completed_at, push=changes)
@@ -81,7 +84,10 @@ async def _save_completed_plan(tx: Tx, plan: Plan) -> None:
 async def _compare_with_previous_commit(
     tx: Tx, plan: Plan, report: PlanReport
 ) -> PushChanges | None:
-    """Compare with the previous plan of the pull request, if that planned another commit."""
+    """Save the plan in its pull request's commit history, and compare it with the previous commit.
+
+    Returns None if the plan has no pull request, or if no other commit has been planned.
+    """
     supersede_key = make_supersede_key(plan.deployment_id, plan.request)
     if supersede_key is None or plan.request.github is None:
         return None

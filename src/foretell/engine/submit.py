@@ -158,7 +158,10 @@ async def _check_plan_limits(tx: Tx, plan: Plan, limits: PlanLimits) -> None:
 
 
 async def _supersede_older_plans(tx: Tx, plan: Plan, retention: timedelta) -> None:
-    """Stop earlier plans of the same pull request and selectors, and schedule their expiry."""
+    """Stop earlier plans of the same pull request and selectors, and schedule their expiry.
+
+    A retry supersedes nothing. It raises Conflict unless the plan that it retries is the newest.
+    """
     key = make_supersede_key(plan.deployment_id, plan.request)
     if key is None:
         return

@@ -33,7 +33,10 @@ async def sweep(
 
 
 async def _stop_overdue_plans(tx: Tx, now: datetime) -> None:
-    """Fail overdue plans that have no targets yet. For others, requeue invocations to time out."""
+    """Fail overdue plans that have no targets yet.
+
+    If an overdue plan has targets, requeue its unsettled invocations, which then time out.
+    """
     for plan in await tx.list_overdue_plans(now):
         if plan.fanned_out_at is None:
             await tx.save_failed_plan(plan.fail(PlanReason.DEADLINE, now))
@@ -50,7 +53,7 @@ async def sweep_agents(
 ) -> Leftovers:
     """Let every agent delete leftovers of finished invocations on other systems.
 
-    An agent that fails doesn't stop the others.
+    An agent that fails doesn't stop the others. Its error is listed in the result's `stuck`.
     """
     removed_count, failures = 0, []
     for spec in specs:

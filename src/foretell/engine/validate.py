@@ -93,9 +93,9 @@ async def evaluate_rules(
     """
     valid_rules = [rule for rule in rules if not rule.error]
     verdicts = await _call_rule_engine(validator, valid_rules, policy_input) if valid_rules else ()
-    remaining = iter(verdicts)
+    engine_verdicts = iter(verdicts)
     return tuple(
-        make_errored_verdicts([rule], rule.error)[0] if rule.error else next(remaining)
+        make_errored_verdicts([rule], rule.error)[0] if rule.error else next(engine_verdicts)
         for rule in rules
     )
 

@@ -14,16 +14,18 @@ IDENTITY_FIELDS: Final = (*NAME_FIELDS, "cidr_block", "port")
 _MIN_RENAME_SIMILARITY: Final = 0.75
 """The fraction of other fields that objects with different names must have in common."""
 _MAX_COMPARISONS: Final = 10_000
-"""Longer lists are matched by equality and identity only."""
+"""Matching by similarity is skipped if it would compare more pairs of elements than this."""
 _MAX_LINES: Final = 2000
+"""To compare two texts, only this many lines are split off. The rest counts as one line."""
 
 
 def align(before: list[Any], after: list[Any]) -> Pairing:
     """Return pairs (index before, index after), with None on the side that lacks the element.
 
     Equal elements are matched first, then objects with the same identity, then the most similar
-    ones. If both sides have the same number of elements left, these are matched by position.
-    Objects with different names only match if nearly everything else is equal.
+    ones. If both sides have the same number of elements left, those at the same position match if
+    they have anything in common. Objects with different names only match if nearly everything else
+    is equal.
     """
     if not before or not after:
         return [*((i, None) for i in range(len(before))), *((None, j) for j in range(len(after)))]
@@ -86,7 +88,7 @@ def _find_identity(item: Any) -> tuple[str, str] | None:
 
 
 def _pair_by_similarity(before: list[Any], after: list[Any], matches: dict[int, int]) -> None:
-    """Match objects that have at least half of their fields in common."""
+    """Add elements that have at least half of their fields or lines in common to `matches`."""
     old_indexes, new_indexes = _find_unpaired(before, after, matches)
     if len(old_indexes) * len(new_indexes) > _MAX_COMPARISONS:
         return
@@ -111,9 +113,10 @@ def _pair_by_position(
     stripped_before: list[Any],
     stripped_after: list[Any],
 ) -> None:
-    """Match the rest by position, if both sides have the same number left.
+    """Add the unmatched elements to `matches` by position, if both sides have equally many.
 
-    The stripped lists omit the fields that all elements have in common.
+    Skips pairs without a common field or line. The stripped lists omit the fields that all elements
+    have in common.
     """
     old_indexes, new_indexes = _find_unpaired(before, after, matches)
     if len(old_indexes) == len(new_indexes):

@@ -35,8 +35,9 @@ class Services:
     """The services and settings of the step.
 
     Without `forge`, events that require a request to GitHub start no plans. `retention` is how long
-    plans are kept after their pull request is closed. A head is planned `debounce_delay` after the
-    last push, but no later than `max_debounce_delay` after the first one.
+    plans are kept after their pull request is closed or has a new head. A head is planned
+    `debounce_delay` after the last push. Once the first waiting push is `max_debounce_delay` old,
+    planning isn't postponed again.
     """
 
     store: Store

@@ -72,7 +72,10 @@ async def _apply_label(
 async def _apply_comment(
     services: Services, update: PullRequestUpdate, comment: PlanComment
 ) -> PullRequestUpdate:
-    """Add a comment's plan command to `update` if it's valid and its author has write access."""
+    """Add a comment to `update` if its author has write access, and authorize the plan it asks for.
+
+    A comment with invalid options only gets a "confused" reaction.
+    """
     if not await has_write_access(services, comment.owner, comment.repo, comment.author):
         _log.info("comment.ignored", comment=comment.comment_id)
         return update
@@ -105,8 +108,10 @@ def _find_commit_seen_by_commenter(state: PullRequestState, comment: PlanComment
     """
     updated_at = state.pull_request.updated_at
     # After a push (`state.before` is set), the same second doesn't prove that the push came first.
-    is_older = updated_at < comment.created_at if state.before else updated_at <= comment.created_at
-    return state.pull_request.sha if is_older else state.requested_sha
+    head_predates_comment = (
+        updated_at < comment.created_at if state.before else updated_at <= comment.created_at
+    )
+    return state.pull_request.sha if head_predates_comment else state.requested_sha
 
 
 def is_newer(state: PullRequestState, event: PullRequestEvent) -> bool | None:

@@ -128,7 +128,10 @@ async def _handle_deliveries(
 async def _update_pull_request(
     services: Services, tx: Tx, pr_key: str, deliveries: Sequence[Delivery]
 ) -> None:
-    """Update the stored state, plan a new head, and end the plans that it replaces."""
+    """Update the stored state, plan a new head, and end the plans that it replaces.
+
+    If the pull request is closed, end all its plans.
+    """
     update = PullRequestUpdate(await tx.get_pull_request_state(pr_key))
     for delivery in deliveries:
         if not isinstance(delivery.event, CheckRerequested):
@@ -153,7 +156,10 @@ async def _plan_head(
     comments: Sequence[PlanComment],
     delivery_id: str,
 ) -> PullRequestState:
-    """Plan the head commit if it is new or a comment requests it. Return the updated state."""
+    """Plan the head commit if it is new or a comment requests it. Return the updated state.
+
+    Adds a reaction to each comment that the fork filter allows.
+    """
     pull_request, filters = state.pull_request, services.filters
     is_new_head = state.planned_sha != pull_request.sha
     should_autoplan = is_new_head and may_plan_automatically(filters, state)
@@ -166,10 +172,12 @@ async def _plan_head(
     autoplanned: Deployments = []
     if should_autoplan:
         autoplanned = await _find_deployments_to_plan(services, pull_request, deployments, files)
-    requests = [(item, find_named_deployments(item, deployments)) for item in allowed_comments]
+    requested_by_comment = [
+        (comment, find_named_deployments(comment, deployments)) for comment in allowed_comments
+    ]
     selected = list(autoplanned)
     requested_by_name: list[tuple[WorkspaceId, Deployment]] = []
-    for comment, requested in requests:
+    for comment, requested in requested_by_comment:
         selected += requested
         if comment.deployments:
             requested_by_name += requested
@@ -189,9 +197,11 @@ async def _plan_head(
         planned=len(plans),
     )
     await _submit_plans(services, plans, delivery_id)
-    for comment, requested in requests:
+    for comment, requested in requested_by_comment:
         await add_reaction(services, comment, Reaction.SEEN if requested else Reaction.CONFUSED)
-    is_fully_planned = should_autoplan or any(requested == deployments for _, requested in requests)
+    is_fully_planned = should_autoplan or any(
+        requested == deployments for _, requested in requested_by_comment
+    )
     return replace(state, planned_sha=pull_request.sha) if is_fully_planned else state
 
 
@@ -281,6 +291,7 @@ async def _supersede_older_heads(services: Services, tx: Tx, pull_request: PullR
 async def _list_current_plans(
     tx: Tx, pull_request: PullRequest, idempotency_key_prefix: str = ""
 ) -> Sequence[Plan]:
+    """Return and lock the pull request's plans that aren't superseded."""
     owner, repo, number = pull_request.owner, pull_request.repo, pull_request.number
     return await tx.list_plans_of_pull_request(
         owner, repo, number, key_prefix=idempotency_key_prefix
@@ -300,7 +311,7 @@ async def _end_plan(
 async def _rerun_plans(
     services: Services, tx: Tx, event: CheckRerequested, delivery_id: str
 ) -> bool:
-    """Rerun the newest plans of a commit with the same tag, config and selectors.
+    """Submit the newest plans of a commit again. Each keeps its tag, config and selectors.
 
     Plans of closed pull requests are skipped. Returns False if another worker handles one of
     the pull requests: its head could be changing.
@@ -337,7 +348,7 @@ async def _rerun_plans(
 
 
 def _with_commit(request: PlanRequest, sha: str) -> PlanRequest:
-    """Point the request at `sha`. Its own commit may be a merge commit that no longer exists."""
+    """Point the request at `sha`, in case it was for a merge commit that no longer exists."""
     ref = request.github
     if ref is None or sha.startswith(ref.sha.lower()):
         return request
@@ -347,6 +358,7 @@ def _with_commit(request: PlanRequest, sha: str) -> PlanRequest:
 async def _list_check_plans(tx: Tx, event: CheckRerequested) -> Sequence[Plan]:
     """Return the commit's plans, limited to one deployment if the event is for one check run."""
     plans = await tx.list_plans_of_commit(event.owner, event.repo, event.sha)
+    # The external id of a check run contains the id of its deployment.
     return [
         plan for plan in plans if not event.external_id or plan.deployment_id in event.external_id
     ]
@@ -376,7 +388,10 @@ def make_plan_request(pull_request: PullRequest) -> PlanRequest:
 
 
 def find_named_deployments(comment: PlanComment, deployments: Deployments) -> Deployments:
-    """Return the deployments that a comment names, or none if one of the names is unknown."""
+    """Return the deployments that a comment names, or [] if one of the names is unknown.
+
+    A comment without names selects all deployments.
+    """
     if not comment.deployments:
         return deployments
     names = {name.lower() for name in comment.deployments}
@@ -411,7 +426,10 @@ async def find_changed_files(
 def select_changed_deployments(
     filters: PullRequestFilters, deployments: Deployments, files: frozenset[str] | None
 ) -> Deployments:
-    """Return the deployments whose patterns match a changed file; all if files are unknown."""
+    """Return the deployments that have no path patterns, or one that matches a changed file.
+
+    Returns all if `files` is None, which means unknown.
+    """
     if files is None:
         return deployments
     return [

@@ -100,11 +100,11 @@ def _remove_excluded(
     exclude = _expand_glob(str(directory.get("exclude") or ""))
 
     def is_excluded(file: str) -> bool:
-        name = file.removeprefix(folder)
-        is_file = name.endswith((".yaml", ".yml", ".json", ".md"))  # others may be submodules
-        if not is_file or not file.startswith(folder) or name.startswith(".argocd-source"):
+        subpath = file.removeprefix(folder)
+        is_file = subpath.endswith((".yaml", ".yml", ".json", ".md"))  # others may be submodules
+        if not is_file or not file.startswith(folder) or subpath.startswith(".argocd-source"):
             return False
-        matches = partial(fnmatchcase, name)  # as in Argo CD, `*` also matches a slash
+        matches = partial(fnmatchcase, subpath)  # as in Argo CD, `*` also matches a slash
         return any(map(matches, exclude)) or not any(map(matches, include))
 
     return [file for file in files if not is_excluded(file)]
@@ -245,7 +245,10 @@ def _find_paths_in_options(application: Application, source: Source) -> SourceFi
 
 
 def _resolve_values_file(application: Application, source: Source, name: str) -> str | None:
-    """Return the path, "" for a file in another repository, or None if it is unknown."""
+    """Return the path from the repository root of a Helm file such as `$values/prod.yaml`.
+
+    Returns "" for a file in another repository, and None if the path is unknown.
+    """
     if "://" in name:
         return ""
     if name.startswith("$"):
@@ -290,27 +293,27 @@ def _follow_references(paths: set[str], tree: FileTree | None) -> SourceFiles:
 def _find_references(tree: FileTree, path: str) -> Iterator[str]:
     """Yield the files and folders that `path` refers to directly."""
     yield from map(normalize_path, tree.find_links(path))
-    for name in CHART_FILES:
-        yield from _find_local_dependencies(tree, path, name)
-    for name in KUSTOMIZATION_FILES:
-        yield from _find_overlay_references(tree, path, name)
+    for file_name in CHART_FILES:
+        yield from _find_local_dependencies(tree, path, file_name)
+    for file_name in KUSTOMIZATION_FILES:
+        yield from _find_overlay_references(tree, path, file_name)
 
 
-def _find_local_dependencies(tree: FileTree, folder: str, name: str) -> Iterator[str]:
+def _find_local_dependencies(tree: FileTree, folder: str, file_name: str) -> Iterator[str]:
     """Yield the charts that a chart takes from `file://` paths."""
-    chart = _read_yaml(tree, posixpath.join(folder, name))
+    chart = _read_yaml(tree, posixpath.join(folder, file_name))
     for entry in get_maps(chart, "dependencies"):
         url = str(entry.get("repository") or "")
         if url.startswith("file://"):
             yield normalize_path(posixpath.join(folder, url.removeprefix("file://")))
 
 
-def _find_overlay_references(tree: FileTree, folder: str, name: str) -> Iterator[str]:
+def _find_overlay_references(tree: FileTree, folder: str, file_name: str) -> Iterator[str]:
     """Yield every string in a kustomization that is an existing path, in any field.
 
     A path that starts with `../` is included even if it doesn't exist: it may have been deleted.
     """
-    for text in find_strings(_read_yaml(tree, posixpath.join(folder, name))):
+    for text in find_strings(_read_yaml(tree, posixpath.join(folder, file_name))):
         for part in (text, text.rpartition("=")[2]):  # configMapGenerator: KEY=PATH
             if not part or "\n" in part or "://" in part or part.startswith("/"):
                 continue

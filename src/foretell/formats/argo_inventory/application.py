@@ -212,10 +212,10 @@ def list_dry_sources(spec: Mapping[str, Any]) -> list[Any]:
 
 def replace_sources(spec: Mapping[str, Any], sources: Sequence[dict[str, Any]]) -> dict[str, Any]:
     """Return `spec` with its sources replaced one for one, and without a hydrator."""
-    remaining = {key: value for key, value in spec.items() if key not in _SOURCE_FIELDS}
+    other_fields = {key: value for key, value in spec.items() if key not in _SOURCE_FIELDS}
     if has_multiple_sources(spec):
-        return {**remaining, "sources": list(sources)}
-    return {**remaining, "source": sources[0]}
+        return {**other_fields, "sources": list(sources)}
+    return {**other_fields, "source": sources[0]}
 
 
 def _get_sync_source(hydrator: Any) -> dict[str, Any]:
@@ -232,7 +232,10 @@ def _get_sync_source(hydrator: Any) -> dict[str, Any]:
 
 
 def normalize_spec(value: Any) -> Any:
-    """Return a spec as the server writes it: Go omits fields that are empty or false."""
+    """Return a spec without the fields that the server omits or adds when it saves one.
+
+    It omits fields that are empty or false, and adds an empty `jsonnet`.
+    """
     if isinstance(value, Mapping):
         items = {
             key: item if key in _FREE_FORM_FIELDS else normalize_spec(item)

@@ -101,8 +101,8 @@ def _list_source_paths(applications: Sequence[Application]) -> list[str]:
     """Return the folders and files that the Applications read, or [] if they can't be listed."""
     results = [find_source_files(application, _EMPTY_TREE) for application in applications]
     paths = {path for result in results for path in result.paths}
-    has_patterns = any(not path or _PATTERN_CHARACTERS & set(path) for path in paths)
-    if has_patterns or any(result.incomplete_reason for result in results):
+    has_root_or_pattern = any(not path or _PATTERN_CHARACTERS & set(path) for path in paths)
+    if has_root_or_pattern or any(result.incomplete_reason for result in results):
         return []
     folders = tuple(f"{path}/" for path in paths)
     return sorted(path for path in paths if not path.startswith(folders))
