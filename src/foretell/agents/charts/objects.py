@@ -53,21 +53,23 @@ def tag_unmanaged_changes(comparison: Comparison, current: str, proposed: str) -
 
     Helm installs `crds/` only with a new release, and never changes or deletes it (Helm's docs,
     "Custom Resource Definitions"). It leaves hooks behind too (docs, "Chart Hooks").
+
+    Also remove the tag `kept` from deletions that only Argo CD or Flux would skip.
     """
     crds = {
         ObjectKey(_CRD, "", change.name) for change in comparison.changes if change.kind == _CRD
     }
-    names = set[str]()
+    unmanaged_crd_names = set[str]()
     if crds:
-        names = _list_crds_folder_names(current) | _list_crds_folder_names(proposed)
+        in_crds_folder = _list_crds_folder_names(current) | _list_crds_folder_names(proposed)
         # A CRD that is also a template belongs to the release.
         documents = _split_documents(current, "") + _split_documents(proposed, "")
-        managed = _find_managed(documents, [key for key in crds if key.name in names])
-        names -= {name for _, _, name in managed}
+        managed = _find_managed(documents, [key for key in crds if key.name in in_crds_folder])
+        unmanaged_crd_names = in_crds_folder - {name for _, _, name in managed}
     keep_pattern = _KEPT_BY_UPGRADE if proposed else _KEPT_BY_UNINSTALL
 
     def retag(change: ResourceChange) -> ResourceChange:
-        if (change.kind == _CRD and change.name in names) or _is_removed_hook(change):
+        if (change.kind == _CRD and change.name in unmanaged_crd_names) or _is_removed_hook(change):
             return _tag_as_skipped(change)
         return _remove_non_helm_keep_tag(change, keep_pattern)
 
@@ -75,6 +77,7 @@ def tag_unmanaged_changes(comparison: Comparison, current: str, proposed: str) -
     deletes_everything = (
         comparison.deletes_everything
         and any(map(deletes_from_cluster, changes))
+        # The chart isn't empty if `remove_unmanaged` took objects out of its render.
         and _REMOVED_COMMENT not in proposed
     )
     return replace(comparison, changes=changes, deletes_everything=deletes_everything)
@@ -120,21 +123,22 @@ class ObjectKey(NamedTuple):
 class OwnershipChanges:
     """Objects that are in the release on one side, and in `crds/` or a hook on the other.
 
-    An upgrade deletes objects that leave the manifest of the release, whatever else the chart does
-    with them. Of the `leaving` objects, a keep annotation protects all but the `deleted` ones. A
-    hook creates the `replaced` ones again. `conflicting` objects still exist when their hook runs:
-    Helm 3 fails then, while Helm 4 applies the hook server-side and continues.
-
-    An upgrade refuses to create objects that exist outside of the release. Of the `entering` ones,
-    that probably applies to `may_exist`.
+    An upgrade deletes an object that leaves the release's manifest, even if the chart still has it.
+    It refuses to add an object to the manifest if that object already exists in the cluster.
     """
 
     leaving: frozenset[ObjectKey] = frozenset()
+    """Objects that leave the release, except those that the upgrade leaves behind as hooks."""
     deleted: frozenset[ObjectKey] = frozenset()
+    """The `leaving` objects that the upgrade deletes. A keep annotation protects the others."""
     replaced: frozenset[ObjectKey] = frozenset()
+    """Objects that the upgrade deletes, and then creates again as hooks."""
     conflicting: frozenset[ObjectKey] = frozenset()
+    """Objects that still exist when Helm creates them as hooks. Helm 3 fails, Helm 4 updates."""
     entering: frozenset[ObjectKey] = frozenset()
+    """Objects that were hooks or in `crds/`, and become part of the release."""
     may_exist: frozenset[ObjectKey] = frozenset()
+    """The `entering` objects that are probably still in the cluster, and so block the upgrade."""
 
     def make_warnings(self) -> Iterator[str]:
         """Yield warnings about objects that move between the release, its hooks and `crds/`."""
@@ -196,6 +200,7 @@ class _HelmObject:
 
     @property
     def is_deleted_on_success(self) -> bool:
+        """Return whether Helm deletes this hook after it succeeds. It never does so for a CRD."""
         return self.key.kind != _CRD and "hook-succeeded" in self._split_annotation(_DELETE_POLICY)
 
     @property
@@ -243,30 +248,36 @@ def find_ownership_changes(
     before = _split_documents(current, current_namespace)
     after = _split_documents(proposed, namespace)
     unmanaged_before, unmanaged_after = _find_changed_unmanaged(before, after)
-    # Hooks on both sides are compared with each other, not with a release object of that name.
-    shared_keys = {key for key in unmanaged_before.keys() & unmanaged_after if key.kind != _CRD}
-    # The objects that leave and enter the release's manifest.
-    leaving = _find_managed_only_in(before, after, unmanaged_after.keys() - shared_keys)
-    entering = _find_managed_only_in(after, before, unmanaged_before.keys() - shared_keys).keys()
-    hooks = {key: unmanaged_after[key] for key in leaving}
-    conflicting = {key for key, hook in hooks.items() if _conflicts_with_hook(leaving[key], hook)}
-    remaining = {key for key, hook in hooks.items() if _exists_after_upgrade(hook)}
+    # A hook that is on both sides doesn't move, even if an ordinary object with the same name is
+    # added or removed. But adding or removing the template of a CRD in `crds/` counts as a move.
+    unmoved = {key for key in unmanaged_before.keys() & unmanaged_after if key.kind != _CRD}
+    entering = _find_managed_only_in(after, before, unmanaged_before.keys() - unmoved).keys()
+    # Each object that moves out of the release: as it was, and as a hook or in `crds/`.
+    originals = _find_managed_only_in(before, after, unmanaged_after.keys() - unmoved)
+    successors = {key: unmanaged_after[key] for key in originals}
+    conflicting = {
+        key for key in originals if _conflicts_with_hook(originals[key], successors[key])
+    }
+    surviving_hooks = {key for key in originals if _hook_survives_upgrade(successors[key])}
+    leaving = originals.keys() - surviving_hooks
     updated_in_place = {
         key
         for key in conflicting
-        if hooks[key].has_keep_policy or hooks[key].upgrade_phases == {"post-upgrade"}
+        if successors[key].has_keep_policy or successors[key].upgrade_phases == {"post-upgrade"}
     }
     return OwnershipChanges(
-        leaving=frozenset(leaving.keys() - remaining),
+        leaving=frozenset(leaving),
         deleted=frozenset(
             key
-            for key in leaving.keys() - remaining
-            if hooks[key].upgrade_phases or not leaving[key].has_keep_policy
+            for key in leaving
+            if successors[key].upgrade_phases or not originals[key].has_keep_policy
         ),
+        # With `keep` on both sides, a recreated object counts as an update, unless it's a PVC.
         replaced=frozenset(
             key
-            for key in remaining - updated_in_place
-            if key.kind == _PVC or not (leaving[key].has_keep_policy and hooks[key].has_keep_policy)
+            for key in surviving_hooks - updated_in_place
+            if key.kind == _PVC
+            or not (originals[key].has_keep_policy and successors[key].has_keep_policy)
         ),
         conflicting=frozenset(conflicting),
         entering=frozenset(entering),
@@ -283,8 +294,8 @@ def _conflicts_with_hook(existing: _HelmObject, hook: _HelmObject) -> bool:
     return "pre-upgrade" in hook.upgrade_phases or existing.has_keep_policy
 
 
-def _exists_after_upgrade(hook: _HelmObject) -> bool:
-    """Return whether an object that the chart turns into a hook exists after the upgrade.
+def _hook_survives_upgrade(hook: _HelmObject) -> bool:
+    """Return whether the upgrade creates this hook, a former release object, and leaves it behind.
 
     After the `pre-upgrade` hooks, Helm deletes objects that are no longer in the release's
     manifest, unless the live object has `resource-policy: keep` (`update` in Helm's
@@ -323,7 +334,7 @@ def _find_changed_unmanaged(
             is_affected = document in changed or (document.is_in_crds and has_crd_template)
             if is_affected and document.may_be_hook_or_in_crds:
                 objects += (item for item in document.parse() if not item.is_managed)
-        # Of several hooks with one name, the last to run decides what remains.
+        # If several hooks have one key, keep the one that an upgrade creates last.
         objects.sort(
             key=lambda hook: ("post-upgrade" in hook.upgrade_phases, bool(hook.upgrade_phases))
         )
@@ -353,7 +364,10 @@ def _find_managed_only_in(
 
 
 def remove_unmanaged(text: str, keys: Collection[ObjectKey], namespace: str) -> str:
-    """Remove the hooks and objects in `crds/` that have these keys from helm's output."""
+    """Remove the hooks and objects in `crds/` that have these keys from helm's output.
+
+    The comment `_REMOVED_COMMENT` takes the place of each removed document.
+    """
     names = {name for _, _, name in keys}
     chunks = []
     for document in _split_documents(text, namespace):

@@ -217,7 +217,7 @@ async def _run_template(helm: HelmClient, inputs: HelmInputs) -> CompletedProces
 class LiveRelease:
     """Manifests, hooks and values of the deployed revision.
 
-    `note` says if a later revision failed.
+    `note` is a warning if the latest revision isn't deployed, for example because it failed.
     """
 
     text: str = field(repr=False)
@@ -291,9 +291,9 @@ def check_kubeconfig(text: str) -> None:
                 f"the kubeconfig must not run a command ({key}): use a token or a certificate"
             )
         if key in _FILE_KEYS:
+            inline_key = "token" if key == "tokenFile" else f"{key}-data"
             raise AgentRejected(
-                f"the kubeconfig must not refer to a file ({key}): embed the content as {key}-data "
-                "or token"
+                f"the kubeconfig must not refer to a file ({key}): put its content in {inline_key}"
             )
 
 

@@ -210,8 +210,8 @@ class ManifestsAgent(ManifestAgent[FolderConfig]):
         gaps = [gap for gap in _list_gaps(sides) if gap.owner in scope.titles]
         if scope.is_application:
             # The report's row already names the application. Omit it, so identical notes merge.
-            unrendered = {gap for side in sides for gap in side.tree.gaps if not gap.is_error}
-            gaps = [replace(gap, owner="") if gap in unrendered else gap for gap in gaps]
+            non_errors = {gap for side in sides for gap in side.tree.gaps if not gap.is_error}
+            gaps = [replace(gap, owner="") if gap in non_errors else gap for gap in gaps]
         mask = Secrets(get_name_patterns(context.compare), placeholders).mask_text
         results = []
         warnings = list(proposed.notes if proposed else ())
@@ -292,7 +292,10 @@ async def _align_variables(side: TreeRender, other: TreeRender) -> TreeRender:
 def _select_comparable(
     side: TreeRender | None, other: TreeRender | None, scope: TargetScope, cluster: str
 ) -> Manifests | None:
-    """Return the objects of one cluster that can be compared with the other side."""
+    """Return the objects of one cluster that can be compared with the other side.
+
+    Other objects whose secrets this target must mask are returned in `related`.
+    """
     if side is None:
         return None
     incomparable = find_incomparable(side.tree, other.tree) if other else set()
@@ -338,9 +341,10 @@ def _report_gaps(
     proposed: TreeRender | None,
     mask: Callable[[str], str],
 ) -> TargetDiff:
-    """Add notes and errors about the sources that couldn't be rendered.
+    """Add notes, errors and an `unrendered` result for the sources that couldn't be rendered.
 
-    "No changes" becomes "unknown", unless those sources are known to be unchanged.
+    "No changes" becomes "unknown", unless those sources are known to be unchanged. The content hash
+    is removed, because it doesn't cover them.
     """
     unchanged_digests = (
         find_unchanged_digests(current.tree, proposed.tree) if current and proposed else set()

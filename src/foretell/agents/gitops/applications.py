@@ -14,7 +14,8 @@ from foretell.agents.gitops.objects import RenderedObject
 class TargetScope:
     """The part of a render that one target shows.
 
-    `keys` identifies its objects. `titles` names them and their Flux or Argo CD owners.
+    `keys` identifies its objects. `titles` names them, their Flux or Argo CD owners, and the root
+    (""). `is_application` is false for the target that shows all remaining objects.
     """
 
     keys: Collection[tuple[str, ...]]

@@ -22,7 +22,7 @@ from foretell.agents.gitops.specs import (
 
 _IN_CLUSTER_NAMES = ("https://kubernetes.default.svc", "in-cluster")
 _MAX_GENERATORS = 200
-"""Limits a loop that runs in the worker, without the limits of a child process."""
+"""Per ApplicationSet. The worker itself loops over them, so no child process limits the cost."""
 
 
 def read_application_set(owner: RenderedObject, objects: Sequence[RenderedObject]) -> DeploySpec:

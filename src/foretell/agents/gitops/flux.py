@@ -84,7 +84,8 @@ class _ReferenceResolver:
 def _find_copied_folder(artifact: Fields, path: str) -> str:
     """Return the source `@alias/folder/` from which a Flux ArtifactGenerator copies `path`.
 
-    Return "" unless every `copy` entry has the form `@alias/folder/SUB/**` to `@artifact/SUB/`.
+    Return "" unless every `copy` entry copies `@alias/folder/SUB/**` to `@artifact/SUB/`, all from
+    the same folder, and one `SUB` contains `path`.
     """
     folders, has_path = set(), False
     for copy in artifact.get_maps("copy"):

@@ -19,7 +19,10 @@ _MAX_FILES = 20_000
 
 @dataclass(slots=True)
 class RepositoryReader:
-    """Reads files of the repository at `root`, a real path, up to the limits of a chart."""
+    """Reads a repository's files, and limits their number and total size.
+
+    `root` must be a resolved path, without symbolic links.
+    """
 
     root: Path
     gaps: list[RenderGap] = field(default_factory=list)
@@ -61,7 +64,11 @@ class RepositoryReader:
     def list_resources(
         self, base: Path, folder: Folder, subfolder: Path = Path()
     ) -> Iterator[Path]:
-        """Yield the files with manifests and the folders with a kustomization, as Flux does."""
+        """Yield the files with manifests and the folders with a kustomization, as Flux does.
+
+        `base` is the directory to search, and `folder` has the options, such as `exclude`. Records
+        a gap for each empty folder, chart, link to a folder and Jsonnet file.
+        """
         paths = sorted((base / subfolder).iterdir())
         if not paths:
             self.record_gap(
@@ -90,6 +97,7 @@ class RepositoryReader:
             yield from self.list_resources(base, folder, name)
 
     def _has_manifests(self, path: Path, folder: Folder) -> bool:
+        """Return whether the file has Kubernetes objects to deploy. Records a gap for Jsonnet."""
         if path.suffix == ".jsonnet":
             self.record_gap(f"{self.relative_path(path)} needs Jsonnet")
         if path.suffix not in (".yaml", ".yml", ".json"):

@@ -65,7 +65,8 @@ class ObjectTree:
 async def render_tree(renderer: SourceRenderer, deploy_spec: DeploySpec) -> ObjectTree:
     """Return the objects of the spec, and everything that its Flux and Argo CD objects deploy.
 
-    Raises ForetellError if the spec itself fails. Nested failures are recorded in `gaps`.
+    Raises ForetellError if the spec itself fails. Nested failures are recorded in `gaps`, except
+    AgentUnavailable. NotRenderable always becomes a gap.
     """
     try:
         tree = await _render_spec(renderer, deploy_spec, None)
@@ -131,13 +132,15 @@ def _make_gap(owner: RenderedObject, error: ForetellError) -> RenderGap:
 async def _render_deployed_objects(
     renderer: SourceRenderer, owner: RenderedObject, deploy_spec: DeploySpec | RenderGap
 ) -> ObjectTree:
-    """Render what a Flux or Argo CD object deploys. A failure is recorded in the tree's `gaps`."""
+    """Render what a Flux or Argo CD object deploys. Errors except AgentUnavailable become gaps."""
     if isinstance(deploy_spec, RenderGap):
         return ObjectTree(gaps=[deploy_spec])
-    names = renderer.unresolved_variables.get(owner.title)
-    if deploy_spec.variables and names is not None:
+    unresolved_names = renderer.unresolved_variables.get(owner.title)
+    if deploy_spec.variables and unresolved_names is not None:
         values = {
-            key: text for key, text in deploy_spec.variables.values.items() if key not in names
+            key: text
+            for key, text in deploy_spec.variables.values.items()
+            if key not in unresolved_names
         }
         deploy_spec = replace(deploy_spec, variables=Variables(values))
     try:

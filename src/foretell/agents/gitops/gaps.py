@@ -17,10 +17,11 @@ _MAX_LISTED_GAPS = 10
 
 def find_incomparable(tree: ObjectTree, other: ObjectTree) -> set[RenderedObject]:
     """Return the objects of `tree` that may differ only because a side wasn't fully rendered."""
-    new_gaps = Counter(other.gaps) - Counter(tree.gaps)
-    incomplete = {gap.owner for gap in new_gaps if gap.lacks_objects}
+    gaps_only_in_other = Counter(other.gaps) - Counter(tree.gaps)
+    incomplete_owners = {gap.owner for gap in gaps_only_in_other if gap.lacks_objects}
     generators = _find_replaced_generators(tree, other) | _find_replaced_generators(other, tree)
-    keys, manifests = {item.key for item in other.objects}, {item.text for item in other.objects}
+    other_keys = {item.key for item in other.objects}
+    other_texts = {item.text for item in other.objects}
 
     def has_replaced_generator(item: RenderedObject) -> bool:
         # Kustomize adds prefixes, suffixes and a hash to the generator's name.
@@ -31,8 +32,8 @@ def find_incomparable(tree: ObjectTree, other: ObjectTree) -> set[RenderedObject
     return {
         item
         for item in (*tree.objects, *tree.second_render)
-        if (item.key not in keys and not incomplete.isdisjoint(item.owners))
-        or (item.text not in manifests and has_replaced_generator(item))
+        if (item.key not in other_keys and not incomplete_owners.isdisjoint(item.owners))
+        or (item.text not in other_texts and has_replaced_generator(item))
     }
 
 

@@ -47,7 +47,7 @@ _SUPPORTED_FIELDS = re.compile(
     "|replacements|configMapGenerator|secretGenerator|generators|transformers|validators",
     re.IGNORECASE,
 )
-"""A newer kustomize may have other fields that name files."""
+"""Other fields are rejected: a newer kustomize may use them to open files that aren't checked."""
 _BUILTIN_KIND = re.compile(
     "(ConfigMap|Secret)Generator|(Annotations|Hash|ImageTag|Label|Namespace|Patch|PatchJson6902"
     "|PatchStrategicMerge|Prefix|Suffix|PrefixSuffix|Replacement|ReplicaCount)Transformer"
@@ -58,8 +58,8 @@ _BUILTIN_KIND = re.compile(
 class KustomizeBuild:
     """The input of one run of kustomize, which starts in the folder `k0`.
 
-    `files` has the content for each path, and `charts` the release to render into it. `folders`
-    has the original of `k0`, `k1` and so on.
+    `files` maps each path in the build to its content. `charts` maps further paths to the Helm
+    release whose output goes there. `folders` has the original names of `k0`, `k1` and so on.
     """
 
     files: dict[str, bytes] = field(default_factory=dict, repr=False)
@@ -174,7 +174,10 @@ def _read_kustomization(reader: RepositoryReader, folder: Path) -> Fields:
 
 
 def _apply_overrides(kustomization: Fields, overrides: Fields) -> Fields:
-    """Edit a kustomization as Flux and Argo CD do: extend lists and maps, and replace the rest."""
+    """Edit a kustomization as Flux and Argo CD do: extend lists and maps, and replace the rest.
+
+    An entry of `images` or `replicas` replaces the existing entry with the same name.
+    """
     edited = dict(kustomization.value)
     for key, value in overrides.value.items():
         if key in ("images", "replicas"):
@@ -299,7 +302,10 @@ class _KustomizationCopier:
         return copier.copy(_read_kustomization(reader, path))
 
     def copy_resource(self, reference: str) -> str:
-        """Copy a file or a base, and return its new path, or "" if it couldn't be fetched."""
+        """Copy a file or a base, and return its new path.
+
+        If it couldn't be fetched, record a gap and return "".
+        """
         remote = parse_remote(reference)
         # Kustomize prefers a local file with that name, except for an HTTP URL.
         may_be_file = remote and not reference.lower().startswith(("http://", "https://"))

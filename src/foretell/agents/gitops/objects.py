@@ -18,7 +18,7 @@ _SUBSTITUTE_ANNOTATION = "kustomize.toolkit.fluxcd.io/substitute"
 
 @dataclass(frozen=True, slots=True)
 class YamlDocument:
-    """YAML documents, and the file that they come from, "" if that is unknown."""
+    """The text of one or more YAML documents. `file` is their source file, or "" if unknown."""
 
     text: str = field(repr=False)
     file: str = ""

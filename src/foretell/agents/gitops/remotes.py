@@ -27,7 +27,7 @@ _NAME = r"\w[\w.-]*"
 _REMOTE = re.compile(r"(?i)[\w+:]+://|git::|[\w-]+@[^/]+:|github\.com[:/]")
 _INVALID_IN_QUERY = re.compile(r";|%(?![0-9a-fA-F]{2})")
 _BRANCH_SEGMENTS = frozenset({"main", "master", "HEAD", "heads", ".."})
-"""In a file's URL with one of these, a version may only be the name of a folder."""
+"""Path segments that suggest a branch. In `main/v1.2.3/app.yaml`, the version is just a folder."""
 
 Remote = GitPath | RemoteFile
 

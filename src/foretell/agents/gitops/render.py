@@ -98,7 +98,10 @@ class SourceRenderer:
     _source_count: int = 0
 
     async def render(self, source: SourceSpec) -> RenderResult:
-        """Render a source. Raises NotRenderable, or another ForetellError if it's invalid."""
+        """Render a source. If it can't be fetched, return a result with only a gap.
+
+        Raises NotRenderable if it's unsupported, or another ForetellError if it's invalid.
+        """
         self._source_count += 1
         if self._source_count > _MAX_SOURCES:
             raise AgentRejected(
@@ -176,7 +179,10 @@ class SourceRenderer:
         raise NotRenderable(f"it has more than {_MAX_REMOTES} remote bases and files")
 
     async def build(self, build: KustomizeBuild) -> RenderResult:
-        """Render the charts of a build, then run kustomize."""
+        """Render the charts of a build, then run kustomize.
+
+        If kustomize fails and the build has gaps, return only the gaps instead of raising.
+        """
         charts: dict[str, RenderResult] = {}
         manifests: list[str] = []
         for file, release in build.charts.items():
@@ -355,7 +361,7 @@ class SourceRenderer:
         """Call `fetch` once per plan and `key`, so both sides get the same commit of a branch.
 
         A failure raises NotRenderable, which makes the result unknown instead of errored: the
-        cluster may have access that Foretell lacks.
+        cluster may have access that Foretell lacks. On a server, AgentUnavailable passes through.
         """
 
         async def try_fetch() -> T | str:

@@ -14,9 +14,12 @@ class NotRenderable(AgentRejected):
 
 @dataclass(frozen=True, slots=True)
 class RenderGap:
-    """Why a render is incomplete. `owner` deploys the missing objects, and is "" for the root.
+    """Why a render is incomplete.
 
-    `is_error`: the deployment would fail too. Without `lacks_objects`, only values are missing.
+    `owner` is the title of the Flux or Argo CD object that deploys the missing objects, or "" for
+    the root. If an object can't be compared, it's the title of that object. `is_error` means that
+    the deployment would fail too. If `lacks_objects` is false, only field values are unknown.
+
     If the objects come from an immutable remote source, `input_digest` covers everything that they
     depend on. If they come from a generator plug-in, `plugin_digest` covers its configuration.
     """
@@ -126,7 +129,11 @@ SourceSpec = Folder | Release | ApplicationSet
 
 @dataclass(frozen=True, slots=True)
 class Variables:
-    """Values for `${NAME}`. Other variables are empty if `is_complete`, else they stay."""
+    """Values for Flux's `${NAME}` variables.
+
+    If `is_complete`, a variable without a value becomes its default or "". Otherwise, it's left as
+    `${NAME}`.
+    """
 
     values: Mapping[str, str] = field(repr=False)
     is_complete: bool = False
@@ -137,7 +144,8 @@ class DeploySpec:
     """The sources that one Flux or Argo CD object deploys, and their destination.
 
     `namespace` is the default namespace. `cluster` is "" for the object's own cluster. `metadata`
-    has labels and annotations for all objects.
+    has labels and annotations for all objects. `variable_errors` has a message for each Flux
+    `substituteFrom` entry that couldn't be read.
     """
 
     sources: tuple[SourceSpec, ...]

@@ -73,6 +73,7 @@ class ChartRender(Manifests):
     uses_latest_chart: bool = False
     """Whether the config has no revision, so that all versions use the same chart."""
     note: str = ""
+    """A warning about the live release, such as a failed last upgrade."""
     placeholders: Mapping[str, MaskedSecret] = field(default_factory=dict, repr=False)
     """The secret for each placeholder in the render."""
 
@@ -106,7 +107,7 @@ class HelmAgent(ManifestAgent[HelmConfig]):
     async def render(self, side: ConfiguredSide[HelmConfig]) -> Manifests:
         """Render the chart, once for all targets with equal inputs."""
         config, source = side.config, side.raw.source
-        # One chart for both sides and all targets of a plan, even if a branch moves meanwhile.
+        # A pulled chart uses the planned repository too, for its values files.
         uses_planned_repository = (
             config.repo_url is None or make_chart_reference(config) is not None
         )
@@ -114,6 +115,7 @@ class HelmAgent(ManifestAgent[HelmConfig]):
             (source.repository, source.revision) if source and uses_planned_repository else None
         )
         plan_id = side.context.plan_id
+        # One chart for both sides and all targets of a plan, even if a branch moves meanwhile.
         chart_key = digest(
             "helm-chart", plan_id, config.chart, config.repo_url, config.revision, origin
         )
@@ -178,13 +180,17 @@ class HelmAgent(ManifestAgent[HelmConfig]):
         context: DispatchContext,
         placeholders: frozenset[str],
     ) -> TargetDiff:
-        """Compare the manifests, then add a values diff, template paths and chart warnings."""
+        """Compare the manifests, then add a values diff, template paths and chart warnings.
+
+        The diff is corrected for objects that move between the release, its hooks and `crds/`. If
+        the current side is a live release, there is no values diff.
+        """
         assert isinstance(current, ChartRender | None)
         assert isinstance(proposed, ChartRender | None)
         is_live = current is not None and current.inputs is None
         if is_live and current is not None and proposed is not None:
             second_render = await self._render_with_alternate_placeholders(current, proposed)
-            proposed = _make_release_manifest(replace(proposed, second_render=second_render))
+            proposed = _without_crds_folder(replace(proposed, second_render=second_render))
             text = await self.tools.isolation.run(
                 mask_live_secrets, current.text, proposed.text, proposed.placeholders
             )
@@ -306,8 +312,8 @@ def _choose_release_name(side: ConfiguredSide[HelmConfig]) -> str:
     return side.config.release_name or str(side.raw.deployment.get("slug", "release"))
 
 
-def _make_release_manifest(side: ChartRender) -> ChartRender:
-    """Return what Helm would store as the manifest of a release."""
+def _without_crds_folder(side: ChartRender) -> ChartRender:
+    """Return the render without the objects of `crds/`, which a live release never lists."""
     second_render = None if side.second_render is None else remove_crds_folder(side.second_render)
     return replace(
         side,
