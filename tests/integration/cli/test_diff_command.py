@@ -646,7 +646,7 @@ def test_an_endless_expression_is_stopped(command: DiffCommand, write: Write) ->
     sides = write("a.yaml", CONFIG % 1), write("b.yaml", CONFIG % 2)
     rules = write("ignore.yaml", "- jq: ['last(repeat(.))']\n")
     message = command.expect_error(*sides, "--ignore", rules)
-    assert "bytes of memory on ConfigMap/ns/c" in message
+    assert "didn't finish on ConfigMap/ns/c" in message
 
 
 def test_expressions_do_not_round_large_numbers(command: DiffCommand, write: Write) -> None:
