@@ -18,6 +18,7 @@ from typing import Any
 import pytest
 
 from foretell.agents.helm.agent import HelmAgent
+from foretell.domain.context import Source
 from foretell.domain.errors import AgentRejected, AgentUnavailable
 from foretell.domain.plan import JsonObject
 from foretell.domain.result import Done, KindResult
@@ -484,3 +485,24 @@ async def test_a_server_pulls_no_dependencies(
     with pytest.raises(AgentRejected, match=r"umbrella needs web from .*helm dependency build"):
         await run_plan(tools, umbrella(remote.url))
     assert remote.credentials == set()
+
+
+@pytest.mark.parametrize("is_dependency", [False, True])
+async def test_a_version_range_is_resolved_once_for_both_sides(
+    tools: AgentTools, remote: FakeRemote, archive: Path, tmp_path: Path, is_dependency: bool
+) -> None:
+    publish_chart(remote, archive)
+    config: JsonObject = {"chart": "web", "repoURL": remote.url, "revision": "^1"}
+    if is_dependency:
+        config = {"chart": "."}
+    dependency = {"name": "web", "version": "^1", "repository": remote.url}
+    chart = {"apiVersion": "v2", "name": "shop", "version": "0.1.0", "dependencies": [dependency]}
+    sides = []
+    for folder in (tmp_path / "base", tmp_path / "head"):
+        folder.mkdir()
+        (folder / "Chart.yaml").write_text(json.dumps(chart))
+        sides.append(make_side(config, source=Source(str(folder), "")))
+    agent = HelmAgent(replace(tools, settings=replace(tools.settings, trusted=True)))
+    for plan_count, plan in enumerate(("p-1", "p-2"), start=1):
+        await agent.plan(make_context("helm", current=sides[0], proposed=sides[1], plan=plan), None)
+        assert remote.paths.count("/index.yaml") == plan_count

@@ -51,9 +51,11 @@ from foretell.formats.yaml import dump
 from foretell.inventory.ignore import get_name_patterns
 from foretell.kit.agent_errors import RendererError
 from foretell.kit.network import Network
+from foretell.kit.renders import MemoryCache
 from foretell.ports import AgentTools, MaskedSecret
 
 VALUES = Kind("values")
+_MAX_CACHED_PULLS = 10_000
 _PLACEHOLDER_HINT = (
     "*** may be a placeholder: charts get no secrets. If the chart needs a certain form, add "
     "`placeholder` to the secret's reference in the inventory"
@@ -96,13 +98,8 @@ class HelmAgent(ManifestAgent[HelmConfig]):
         self._cache_dir = tools.settings.cache_dir
         self._network = Network.from_settings(tools.settings)
         self.helm_renderer = HelmRenderer()
-        self._charts = ChartLoader(
-            sources=self.sources,
-            cache=self._cache_dir / "charts",
-            pull=self._pull_chart,
-            isolation=tools.isolation,
-            pulls_dependencies=tools.settings.trusted,
-        )
+        # Not `tools.cache`, where renders could evict a pull while its plan is running.
+        self._pulls = MemoryCache(_MAX_CACHED_PULLS)
 
     async def render(self, side: ConfiguredSide[HelmConfig]) -> Manifests:
         """Render the chart, once for all targets with equal inputs."""
@@ -119,8 +116,15 @@ class HelmAgent(ManifestAgent[HelmConfig]):
         chart_key = digest(
             "helm-chart", plan_id, config.chart, config.repo_url, config.revision, origin
         )
+        charts = ChartLoader(
+            sources=self.sources,
+            cache=self._cache_dir / "charts",
+            pull=partial(self._pull_chart, plan_id),
+            isolation=self.tools.isolation,
+            pulls_dependencies=self.tools.settings.trusted,
+        )
         chart, binary = await asyncio.gather(
-            self.tools.cache.get_or_create(chart_key, lambda: self._charts.find(config, source)),
+            self.tools.cache.get_or_create(chart_key, lambda: charts.find(config, source)),
             get_helm(self.tools),
         )
         values_files = [
@@ -301,10 +305,14 @@ class HelmAgent(ManifestAgent[HelmConfig]):
         )
         return attach_template_files(results, files)
 
-    async def _pull_chart(self, reference: ChartReference) -> Path:
-        binary = await get_helm(self.tools)
-        return await pull_chart(
-            binary, reference, self._cache_dir / "charts", self._network, self.sources.cache_limit
+    async def _pull_chart(self, plan_id: str, reference: ChartReference) -> Path:
+        """Pull a chart once per plan, so that a version range is one version on both sides."""
+        binary, cache = await get_helm(self.tools), self._cache_dir / "charts"
+        return await self._pulls.get_or_create(
+            digest(
+                "helm-pull", plan_id, reference.name, reference.url.user, reference.url.password
+            ),
+            lambda: pull_chart(binary, reference, cache, self._network, self.sources.cache_limit),
         )
 
 
