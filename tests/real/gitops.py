@@ -75,7 +75,7 @@ def write_files(folder: Path, files: Files) -> None:
 def commit_files(folder: Path, files: Files, tag: str) -> None:
     write_files(folder, files)
     git = ("git", "-c", "user.name=t", "-c", "user.email=t@example.test")
-    for arguments in (["init"], ["add", "-A"], ["commit", "-m", tag], ["tag", tag]):
+    for arguments in (["init", "-b", "main"], ["add", "-A"], ["commit", "-m", tag], ["tag", tag]):
         subprocess.run([*git, *arguments], cwd=folder, check=True, capture_output=True)
 
 

@@ -81,7 +81,7 @@ def moving_repository(planner: Planner) -> Iterator[str]:
         yield f"{url}/acme/base"
 
 
-@pytest.mark.parametrize(("query", "cache_size"), [("", 1), ("?ref=HEAD", 256)])
+@pytest.mark.parametrize(("query", "cache_size"), [("", 1), ("?ref=HEAD", 256), ("?ref=main", 256)])
 async def test_both_sides_get_the_same_commit_of_a_remote_base(
     planner: Planner, moving_repository: str, remote: FakeRemote, query: str, cache_size: int
 ) -> None:

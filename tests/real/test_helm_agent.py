@@ -687,3 +687,24 @@ async def test_a_change_names_its_template_in_the_pull_requests_repository(
                 for resource in index_by_kind(outcome)["manifest"].resources
             }
             assert files["Deployment"] == file
+
+
+async def test_head_and_its_branch_are_one_commit_in_a_plan(
+    tools: AgentTools, charts: Charts
+) -> None:
+    def push() -> None:
+        charts.write("charts/web/values.yaml", f"replicas: 1\ntag: v-{charts.commit().revision}\n")
+        charts.commit()
+
+    agent = HelmAgent(tools)
+    renders = set()
+    with serve_git(charts.folder.parent, push) as url:
+        config = {"chart": "charts/web", "repoURL": f"{url}/repository"}
+        current, proposed = make_side(config), make_side(config | {"revision": "main"})
+        for plan in ("p-1", "p-2"):
+            context = make_context("helm", current=current, proposed=proposed, plan=plan)
+            outcome = await agent.plan(context, None)
+            assert isinstance(outcome, Done)
+            assert outcome.results[0].has_changes is False
+            renders.add(outcome.results[0].proposed)
+    assert len(renders) == 2

@@ -93,18 +93,25 @@ class Sources:
         self._unrestricted_checkouts = AllowList(None).make_checkouts(settings)
 
     async def find(
-        self, path: str, *, repo_url: str | None, revision: str | None, source: Source | None
+        self,
+        path: str,
+        *,
+        repo_url: str | None,
+        revision: str | None,
+        source: Source | None,
+        plan_id: str = "",
     ) -> SourceTree:
         """Return the checkout or local folder that contains `path`.
 
         That is the repository `repo_url` at `revision` (HEAD by default). Without a `repo_url` it
-        is `source`, the repository being planned, or else a folder of this machine.
+        is `source`, the repository being planned, or else a folder of this machine. Calls with the
+        same `plan_id` see the branches of a remote as they were at the first call.
 
         Raises AgentRejected if access isn't allowed, AgentUnavailable if the remote is down.
         """
         if repo_url is not None:
             revision = revision or "HEAD"
-            root = await self._check_out(parse_url_or_path(repo_url), revision, source)
+            root = await self._check_out(parse_url_or_path(repo_url), revision, source, plan_id)
             return SourceTree(root, path, revision)
         if source is not None:
             root = await self.check_out_source(source)
@@ -121,7 +128,9 @@ class Sources:
             return Path(source.repository)
         return await self._check_out(Path(source.repository), source.revision, source)
 
-    async def _check_out(self, repository: UrlOrPath, revision: str, source: Source | None) -> Path:
+    async def _check_out(
+        self, repository: UrlOrPath, revision: str, source: Source | None, plan_id: str = ""
+    ) -> Path:
         """Return a checkout of `revision`. Local paths must be allowed, except `source` itself."""
         checkouts = self._checkouts
         if isinstance(repository, Path):
@@ -134,7 +143,7 @@ class Sources:
                     f"repoURL {str(repository)!r} is a relative path: write a URL or an absolute "
                     "path"
                 )
-        sha = await checkouts.resolve(repository, revision)
+        sha = await checkouts.resolve(repository, revision, plan_id)
         return await checkouts.check_out(repository, sha)
 
     def _find_local(self, path: str) -> SourceTree:

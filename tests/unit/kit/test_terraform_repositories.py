@@ -153,7 +153,7 @@ class RecordingCheckouts(Checkouts):
         super().__init__(cache)
         self.addresses: list[UrlOrPath] = []
 
-    async def resolve(self, repository: UrlOrPath, revision: str) -> str:
+    async def resolve(self, repository: UrlOrPath, revision: str, plan_id: str = "") -> str:
         self.addresses.append(repository)
         return "a" * 40
 

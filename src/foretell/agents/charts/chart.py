@@ -169,7 +169,7 @@ class ChartLoader:
     isolation: Isolation
     pulls_dependencies: bool = False
 
-    async def find(self, config: HelmConfig, source: Source | None) -> Chart:
+    async def find(self, config: HelmConfig, source: Source | None, plan_id: str) -> Chart:
         """Return the chart of a config. `source` is the repository that the plan is about.
 
         Raises AgentRejected, or AgentUnavailable if the remote doesn't respond.
@@ -180,7 +180,11 @@ class ChartLoader:
             root = None if source is None else await self.sources.check_out_source(source)
             return Chart(reference.name, path, root, info)
         tree = await self.sources.find(
-            config.chart, repo_url=config.repo_url, revision=config.revision, source=source
+            config.chart,
+            repo_url=config.repo_url,
+            revision=config.revision,
+            source=source,
+            plan_id=plan_id,
         )
         return await self.open(tree)
 

@@ -92,7 +92,11 @@ class ManifestsAgent(ManifestAgent[FolderConfig]):
         checkout = await self._shared.fetches.get_or_create(
             digest("checkout", plan_id, origin, config.revision),
             lambda: self.sources.find(
-                config.path, repo_url=config.repo_url, revision=config.revision, source=source
+                config.path,
+                repo_url=config.repo_url,
+                revision=config.revision,
+                source=source,
+                plan_id=plan_id,
             ),
         )
         if config.repo_url:

@@ -330,7 +330,9 @@ class SourceRenderer:
             return self.root
 
         async def check_out() -> Path:
-            tree = await self.checkouts.find(".", repo_url=url, revision=revision, source=None)
+            tree = await self.checkouts.find(
+                ".", repo_url=url, revision=revision, source=None, plan_id=self.plan_id
+            )
             return tree.root
 
         return await self.fetch_once(str(parse_url_or_path(url)), [url, revision], check_out)

@@ -124,7 +124,7 @@ class HelmAgent(ManifestAgent[HelmConfig]):
             pulls_dependencies=self.tools.settings.trusted,
         )
         chart, binary = await asyncio.gather(
-            self.tools.cache.get_or_create(chart_key, lambda: charts.find(config, source)),
+            self.tools.cache.get_or_create(chart_key, lambda: charts.find(config, source, plan_id)),
             get_helm(self.tools),
         )
         values_files = [

@@ -14,6 +14,7 @@ import time
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager, suppress
 from datetime import timedelta
+from functools import partial
 from pathlib import Path
 from typing import IO, Final
 
@@ -33,6 +34,7 @@ from foretell.kit.git.command import (
 from foretell.kit.network import UNRESTRICTED, Network
 from foretell.kit.output import tail
 from foretell.kit.process import EMPTY_ENV, CompletedProcess
+from foretell.kit.renders import MemoryCache
 from foretell.kit.scratch import make_staging_dir
 from foretell.kit.tree import is_inside_any, safe_join_tree
 
@@ -42,6 +44,7 @@ MAX_FILES: Final = 200_000
 _MAX_DEPTH: Final = 200
 """Python 3.11 can't walk or delete about 1,000 nested folders."""
 _MAX_PACK_FILES: Final = 3_000
+_MAX_CACHED_REF_BYTES: Final = 16 * 1024**2
 FULL_SHA: Final = re.compile(r"[0-9a-f]{40}(?:[0-9a-f]{24})?")
 _REVISION: Final = re.compile(r"[\w.+=,#@][\w./+=,#@{}~^-]{0,254}")
 _REF_NAME: Final = re.compile(r"\A(?!.*(?:\.\.|@\{|_HEAD$))[\w+][\w./+=,#@-]{0,254}")
@@ -81,13 +84,17 @@ class Checkouts:
         self._checkouts_dir = cache_root / "trees"
         self._env = env
         self._extractions: dict[tuple[UrlOrPath, str], asyncio.Task[Path]] = {}
+        self._refs_by_plan = MemoryCache(max_bytes=_MAX_CACHED_REF_BYTES)
         self._next_prune_at = 0.0
 
-    async def resolve(self, repository: UrlOrPath, revision: str) -> str:
+    async def resolve(self, repository: UrlOrPath, revision: str, plan_id: str = "") -> str:
         """Return the full id of the commit that `revision` names now.
 
         `repository` is a URL, or a path in a local repository. Raises AgentRejected if either
         doesn't exist, AgentUnavailable if the remote doesn't respond.
+
+        Calls with the same `plan_id` share one list of a remote's references, so that `main` and
+        `HEAD` are the same commit even if somebody pushes meanwhile.
         """
         if not self._revision_pattern.fullmatch(revision):
             raise AgentRejected(f"{revision!r} is not a revision: name a branch, a tag or a commit")
@@ -95,7 +102,7 @@ class Checkouts:
             await self._find_objects_dir(repository)  # raises if reading it isn't allowed
             sha = await self._resolve_commit(("-C", str(repository)), revision)
         else:
-            sha = await self._resolve_remote(repository, revision)
+            sha = await self._resolve_remote(repository, revision, plan_id)
         if sha is None and revision == "HEAD":
             raise AgentRejected(f"{repository} has no commits yet: make one first")
         if sha is None:
@@ -184,21 +191,31 @@ class Checkouts:
         options = ("--contains", sha, "--count=1", "refs/heads", "refs/tags")
         return bool((await self._run_git(*repo_args, "for-each-ref", *options)).stdout)
 
-    async def _resolve_remote(self, repository: Url, revision: str) -> str | None:
-        async with self._lock_mirror(repository) as mirror:
-            repo_args = (f"--git-dir={mirror}",)
-            if FULL_SHA.fullmatch(revision):
-                fetched = await self._resolve_commit(repo_args, revision)
-                return fetched or await self._fetch_commit(mirror, repository, revision)
-            completed = await self._run_remote_git(mirror, repository, "ls-remote", REMOTE)
-            if completed.returncode != 0:
-                raise make_remote_error(repository, completed)
-            refs = parse_refs(completed.stdout)
+    async def _resolve_remote(self, repository: Url, revision: str, plan_id: str) -> str | None:
+        is_commit = FULL_SHA.fullmatch(revision)
+        if not is_commit:
+            list_refs = partial(self._list_refs, repository)
+            key = f"{plan_id} {_make_folder_name(repository)}"
+            refs = await (
+                self._refs_by_plan.get_or_create(key, list_refs) if plan_id else list_refs()
+            )
             for name in list_candidate_refs(revision):
                 if name in refs:
                     return refs[name]
+        async with self._lock_mirror(repository) as mirror:
+            repo_args = (f"--git-dir={mirror}",)
+            if is_commit:
+                fetched = await self._resolve_commit(repo_args, revision)
+                return fetched or await self._fetch_commit(mirror, repository, revision)
             await self._fetch_all(mirror, repository)
             return await self._resolve_commit(repo_args, revision)
+
+    async def _list_refs(self, repository: Url) -> dict[str, str]:
+        async with self._lock_mirror(repository) as mirror:
+            completed = await self._run_remote_git(mirror, repository, "ls-remote", REMOTE)
+        if completed.returncode != 0:
+            raise make_remote_error(repository, completed)
+        return parse_refs(completed.stdout)
 
     async def _run_remote_git(
         self, mirror: Path, repository: Url, *arguments: str
