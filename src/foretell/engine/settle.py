@@ -8,7 +8,7 @@ each see the other as unfinished, and the plan would never complete.
 import asyncio
 from dataclasses import replace
 
-from foretell.domain.plan import Plan, PlanId, PlanStatus, make_supersede_key
+from foretell.domain.plan import Plan, PlanId, PlanReason, PlanStatus, make_supersede_key
 from foretell.domain.result import Status
 from foretell.domain.summary import (
     PlanReport,
@@ -24,7 +24,40 @@ from foretell.ports import Clock, FinalStatus, Job, Step, Store, Tx
 
 
 async def settle(store: Store, clock: Clock, installation_key: bytes, plan_id: PlanId) -> None:
-    """Finish the plan if no agent is still running. Otherwise, schedule a progress report."""
+    """Finish the plan if no agent is still running. Otherwise, schedule a progress report.
+
+    Errors propagate, so that the queue retries. After the deadline, they fail the plan instead.
+    """
+    try:
+        await _finish_or_report_progress(store, clock, installation_key, plan_id)
+    except Exception as error:
+        async with store.begin() as tx:
+            is_stopped = await _stop_if_overdue(tx, clock, plan_id, error)
+        if not is_stopped:
+            raise
+
+
+async def _stop_if_overdue(tx: Tx, clock: Clock, plan_id: PlanId, error: Exception) -> bool:
+    """Fail a plan that is past its deadline and has no running agent. Return whether it was."""
+    await tx.lock_results(plan_id)
+    plan, now = await tx.get_plan(plan_id), clock.now()
+    if plan is None or plan.status is PlanStatus.COMPLETED:
+        return False
+    if now < plan.deadline_at or await tx.has_running_agents(plan_id):
+        return False
+    # Report only the type, because the error's text may contain secrets.
+    message = f"completing the plan kept failing until the deadline: {type(error).__name__}"
+    await tx.delete_secret_hashes(plan_id)
+    status = FinalStatus(Status.ERRORED, PlanReason.INTERNAL, message)
+    await tx.settle_remaining_invocations(plan_id, status, now)
+    if plan.status is PlanStatus.COMPUTING:
+        await tx.save_failed_plan(plan.fail(PlanReason.INTERNAL, now, message))
+    return True
+
+
+async def _finish_or_report_progress(
+    store: Store, clock: Clock, installation_key: bytes, plan_id: PlanId
+) -> None:
     async with store.begin() as tx:
         plan = await tx.get_plan(plan_id)
         if plan is None or plan.status is PlanStatus.COMPLETED or not plan.fanned_out_at:

@@ -14,7 +14,7 @@ from foretell.kit.clock import SystemClock
 from foretell.ports import Step
 from foretell.testing.scripted import UNCHANGED, ScriptedAgent
 from tests.fakes import FakeAgents, RecordingReporter
-from tests.integration.engine.harness import EngineHarness, make_resources, new_id
+from tests.integration.engine.harness import EngineHarness, make_policy, make_resources, new_id
 
 
 async def test_a_plan_with_an_unsettled_invocation_is_not_complete(harness: EngineHarness) -> None:
@@ -183,3 +183,27 @@ async def test_without_a_pull_request_there_is_no_previous_push(harness: EngineH
         await harness.run_jobs(Step.INVOKE)
         await harness.run_jobs(Step.SETTLE)
         assert (await harness.get_report(plan)).push is None
+
+
+@pytest.mark.parametrize("function", ["mask_saved_results", "encode_report"])
+async def test_an_error_is_retried_until_the_deadline_and_then_fails_the_plan(
+    harness: EngineHarness, monkeypatch: pytest.MonkeyPatch, function: str
+) -> None:
+    def fail(*arguments: object) -> None:
+        raise ValueError("canary")
+
+    monkeypatch.setattr(f"foretell.engine.settle.{function}", fail)
+    if function == "mask_saved_results":  # the invocation then waits for its rules
+        harness.policies = [make_policy("rule")]
+    await harness.save_inventory()
+    plan = await harness.fan_out()
+    await harness.run_jobs(Step.INVOKE)
+    with pytest.raises(ValueError, match="canary"):
+        await harness.tasks.settle(plan.id)
+    harness.clock.advance(harness.limits.deadline)
+    await harness.tasks.settle(plan.id)
+    failed = await harness.get_plan(plan.id)
+    assert (failed.status, failed.reason) == (PlanStatus.FAILED, PlanReason.INTERNAL)
+    assert failed.message == "completing the plan kept failing until the deadline: ValueError"
+    assert not await harness.list_unsettled_invocation_ids()
+    assert Step.REPORT in await harness.list_queued_steps()
