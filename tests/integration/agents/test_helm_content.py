@@ -6,6 +6,7 @@ import json
 import sys
 import tarfile
 from collections.abc import Callable
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -19,11 +20,14 @@ from foretell.agents.charts.render import (
     read_live_release,
     read_values_file,
 )
+from foretell.agents.helm.agent import HelmAgent
 from foretell.domain.errors import AgentRejected, AgentUnavailable
 from foretell.formats.urls import parse_url
 from foretell.kit.network import UNRESTRICTED
 from foretell.kit.sources import Sources
 from foretell.ports import AgentSettings
+from foretell.settings import make_settings
+from foretell.testing.agents import agent_tools, make_context, make_side
 
 REPOSITORY = "https://charts.example.test"
 
@@ -291,3 +295,25 @@ def test_local_dependencies_are_counted_before_they_are_copied(
     (tmp_path / "web/Chart.yaml").write_text(json.dumps({"dependencies": entries}))
     with pytest.raises(AgentRejected, match="chart second unpacks to more than"):
         add_dependencies(tmp_path / "web", tmp_path, tmp_path / "cache", {})
+
+
+@pytest.mark.parametrize(
+    ("is_local", "attempt", "error"),
+    [(True, 2, AgentUnavailable), (True, 3, AgentRejected), (False, 3, AgentUnavailable)],
+)
+async def test_a_local_plan_gives_up_after_three_attempts(
+    tmp_path: Path, is_local: bool, attempt: int, error: type[Exception]
+) -> None:
+    helm = tmp_path / "helm"
+    helm.write_text(
+        '#!/bin/sh\n[ "$1" = version ] && exec echo v4.0.0\n'
+        "echo 'x509: certificate signed by unknown authority'\nexit 1\n"
+    )
+    helm.chmod(0o755)
+    side = make_side({"chart": "web", "repoURL": "https://127.0.0.1:1"})
+    context = replace(make_context("helm", current=None, proposed=side), attempt=attempt)
+    settings = make_settings(helm=helm, cache_dir=tmp_path / "cache", private_hosts=("127.0.0.1",))
+    async with agent_tools(settings) as tools:
+        agent = HelmAgent(replace(tools, settings=replace(tools.settings, trusted=is_local)))
+        with pytest.raises(error, match="unknown authority"):
+            await agent.plan(context, None)
