@@ -38,6 +38,7 @@ REPOSITORY = "https://charts.example.test"
         ([("redis", "19.1.0"), ("redis", "20.3.1")], ["19.1.0", "20.3.1"]),
         ([("redis", "19.1.0")], ["^19", "^20"]),  # out of date: helm would refuse it
         ([], ["^19", "^20"]),
+        ([("redis", "19.1.0"), ("redis", "19.1.0")], ["19.1.0", "^20"]),
     ],
 )
 def test_each_dependency_has_the_version_that_its_lock_file_pins(
@@ -317,3 +318,20 @@ async def test_a_local_plan_gives_up_after_three_attempts(
         agent = HelmAgent(replace(tools, settings=replace(tools.settings, trusted=is_local)))
         with pytest.raises(error, match="unknown authority"):
             await agent.plan(context, None)
+
+
+@pytest.mark.parametrize(
+    ("constraint", "is_allowed"),
+    [
+        *((text, True) for text in ("1.2.3", "v1.2.3", "^1.1", "~1.2.0", "1.x.x", ">= 1.0.0", "*")),
+        *((text, False) for text in ("1.2.4", "1.2.3-rc.1", "^1.3", "^0.9", "~1.1", "2.x", ">=2")),
+    ],
+)
+def test_an_outdated_lock_file_does_not_hide_a_new_version(
+    tmp_path: Path, constraint: str, is_allowed: bool
+) -> None:
+    for file, version in (("Chart.yaml", constraint), ("Chart.lock", "1.2.3")):
+        entry = {"name": "redis", "version": version, "repository": REPOSITORY}
+        (tmp_path / file).write_text(json.dumps({"dependencies": [entry]}))
+    (dependency,) = read_chart(tmp_path).dependencies
+    assert dependency.version == ("1.2.3" if is_allowed else constraint)

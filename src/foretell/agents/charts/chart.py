@@ -78,6 +78,10 @@ _METADATA_FILES = (
     "requirements.lock",
 )
 _EXACT_VERSION = re.compile(r"v?\d+\.\d+\.\d+(?:[-+]\S+)?")
+_VERSION_NUMBERS = re.compile(r"v?(?P<numbers>\d{1,18}(?:\.\d{1,18}){0,2})")
+_SIMPLE_RANGE = re.compile(
+    rf"(?P<operator>>=|[~^=]?) ?{_VERSION_NUMBERS.pattern}(?:\.[xX*]){{0,2}}"
+)
 _PACKED_DEPENDENCY = re.compile(r"(?:^|/)charts/[^/]+\.tgz\Z")
 
 
@@ -360,15 +364,34 @@ def _read_dependencies(metadata: dict[str, bytes]) -> tuple[Dependency, ...]:
     locked = locked or _list_dependencies(metadata, "requirements.lock")
     # Compare by position: a chart may have a dependency several times, under aliases.
     locked_names = [entry.get("name") for entry in locked]
-    is_lock_current = locked_names == [entry.get("name") for entry in entries]
+    if locked_names != [entry.get("name") for entry in entries]:
+        locked = entries
     return tuple(
         Dependency(
             name=str(entry.get("name", "")),
             repository=str(entry.get("repository") or ""),
-            version=str(pinned.get("version") or ""),
+            version=_choose_version(
+                str(entry.get("version") or ""), str(pinned.get("version") or "")
+            ),
         )
-        for entry, pinned in zip(entries, locked if is_lock_current else entries, strict=True)
+        for entry, pinned in zip(entries, locked, strict=True)
     )
+
+
+def _choose_version(constraint: str, locked: str) -> str:
+    """Return the locked version, or `constraint` if that was edited and no longer allows it."""
+    if _EXACT_VERSION.fullmatch(constraint):
+        return locked if locked.removeprefix("v") == constraint.removeprefix("v") else constraint
+    allowed, version = _SIMPLE_RANGE.fullmatch(constraint), _VERSION_NUMBERS.match(locked)
+    if allowed is None or version is None:
+        return locked
+    minimum, numbers = (
+        [int(n) for n in match["numbers"].split(".")] for match in (allowed, version)
+    )
+    # The count of leading numbers that must stay the same: ^1.2.3 allows 1.x, ^0.2.3 only 0.2.x.
+    counts = {">=": 0, "~": 2, "^": 1 if minimum[0] else 2}
+    prefix = minimum[: counts.get(allowed["operator"], 3)]
+    return locked if numbers >= minimum and numbers[: len(prefix)] == prefix else constraint
 
 
 def _list_dependencies(metadata: dict[str, bytes], name: str) -> list[dict[str, Any]]:
