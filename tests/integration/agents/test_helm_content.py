@@ -335,3 +335,11 @@ def test_an_outdated_lock_file_does_not_hide_a_new_version(
         (tmp_path / file).write_text(json.dumps({"dependencies": [entry]}))
     (dependency,) = read_chart(tmp_path).dependencies
     assert dependency.version == ("1.2.3" if is_allowed else constraint)
+
+
+def test_a_packed_dependency_does_not_count_for_a_shorter_name(tmp_path: Path) -> None:
+    entries = [{"name": name, "repository": REPOSITORY} for name in ("redis", "redis-cluster")]
+    (tmp_path / "Chart.yaml").write_text(json.dumps({"dependencies": entries}))
+    (tmp_path / "charts").mkdir()
+    (tmp_path / "charts/redis-cluster-1.0.0-rc.1.tgz").write_bytes(pack(CHART))
+    assert [entry.name for entry in read_chart(tmp_path).missing_dependencies] == ["redis"]

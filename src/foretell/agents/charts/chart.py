@@ -401,13 +401,16 @@ def _list_dependencies(metadata: dict[str, bytes], name: str) -> list[dict[str, 
 def _list_vendored_names(path: str, data: bytes) -> Iterator[str]:
     """Yield `NAME` and `NAME-VERSION` of the dependency that a file in `charts/` belongs to.
 
-    The name of a packed chart may contain dashes, so every prefix up to a dash is yielded.
+    The name of a packed chart may contain dashes, so every prefix before a version is yielded.
+    Without a version, as in `redis-latest.tgz`, any dash may end the name.
     """
     folder = path.split("/")[1]
     yield folder
     if folder.endswith(".tgz"):
-        parts = folder.removesuffix(".tgz").split("-")
-        yield from ("-".join(parts[:end]) for end in range(1, len(parts) + 1))
+        stem = folder.removesuffix(".tgz")
+        yield stem
+        dashes = list(re.finditer(r"-v?\d", stem)) or re.finditer("-", stem)
+        yield from (stem[: dash.start()] for dash in dashes)
     elif path == f"charts/{folder}/Chart.yaml":
         chart = _parse_yaml_map(data, path)
         yield from (str(chart.get("name")), f"{chart.get('name')}-{chart.get('version')}")
