@@ -91,6 +91,8 @@ def write_chart(folder: Path, file: str, template: str) -> None:
         ("templates/a.yaml", "{{ keys .Values.zones | first }}", True, True),
         ("templates/a.yaml", "{{ keys .Values.zones | sortAlpha | first }}", False, False),
         ("templates/a.yaml", "{{ .Values.keys }} {{ $values }}", False, False),
+        ("templates/a.yaml", '{{ printf `{"id":"%s"}` uuidv4 }}', True, False),
+        ("templates/a.yaml", "{{ .Values.a }} now {b} random", False, False),
         ("files/for-tpl.yaml", "{{ uuidv4 }}", True, False),
         ("README.md", "{{ uuidv4 }}", False, False),
     ],

@@ -40,13 +40,15 @@ _DOCUMENTATION_SUFFIXES = (".md", "NOTES.txt")
 _MAX_DEPTH = 8
 """Limit for dependencies of dependencies."""
 
+_ACTION_START = rb"\{\{[^{}]*(?:(?:\{(?!\{)|\}(?!\}))[^{}]*){0,20}"
+"""A template action up to a function. Its strings may contain single braces, as JSON does."""
 _RANDOM_FUNCTION = re.compile(
-    rb"\{\{[^{}]*\b(?:now|ago|rand\w*|uuidv4|shuffle|genPrivateKey|genCA\w*|genSelfSigned\w*"
+    _ACTION_START + rb"\b(?:now|ago|rand\w*|uuidv4|shuffle|genPrivateKey|genCA\w*|genSelfSigned\w*"
     rb"|genSigned\w*|htpasswd|bcrypt|encryptAES)\b"
 )
-CLOCK_FUNCTION = re.compile(rb"\{\{[^{}]*\b(?:now|ago)\b")
+CLOCK_FUNCTION = re.compile(_ACTION_START + rb"\b(?:now|ago)\b")
 LOW_ENTROPY_FUNCTION = re.compile(
-    rb"\{\{[^{}]*(?:\b(?:randInt|shuffle|rand[A-Z]\w*\s+[1-4])\b"
+    _ACTION_START + rb"(?:\b(?:randInt|shuffle|rand[A-Z]\w*\s+[1-4])\b"
     rb"|(?<![.$\w])(?:keys|values)\s(?![^{}]{0,200}\bsortAlpha\b))"
 )
 """Random functions that often repeat a result. `keys` and `values` have a random order."""
@@ -59,7 +61,7 @@ _KUBERNETES_APIS = (
 _CAPABILITIES = re.compile(
     rb"\.Capabilities\.APIVersions\b(?!\.Has\s+[\"`](?:" + _KUBERNETES_APIS + rb"))"
 )
-_LOOKUP_FUNCTION = re.compile(rb"\{\{[^{}]*\blookup\b")
+_LOOKUP_FUNCTION = re.compile(_ACTION_START + rb"\blookup\b")
 _TEMPLATE_PATTERNS = frozenset(
     {_RANDOM_FUNCTION, LOW_ENTROPY_FUNCTION, CLOCK_FUNCTION, _CAPABILITIES, _LOOKUP_FUNCTION}
 )
