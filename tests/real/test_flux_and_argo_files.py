@@ -269,3 +269,15 @@ async def test_too_many_generators_are_unknown(planner: Planner) -> None:
     done = await planner.manifests(files, {})
     assert done.results[0].has_changes is None
     assert "more than 200 generators" in done.message
+
+
+async def test_a_fixed_value_that_becomes_random_is_a_change(planner: Planner) -> None:
+    file = "charts/web/templates/values.yaml"
+    template = "{apiVersion: v1, kind: ConfigMap, metadata: {name: c}, data: {id: '%s'} }"
+    done = await planner.manifests(
+        CHART | {file: template % "fixed"},
+        {file: template % "{{ uuidv4 }}"},
+        path="charts/web",
+        helm={"releaseName": "web"},
+    )
+    assert done.results[0].has_changes is True

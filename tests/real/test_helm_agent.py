@@ -708,3 +708,16 @@ async def test_head_and_its_branch_are_one_commit_in_a_plan(
             assert outcome.results[0].has_changes is False
             renders.add(outcome.results[0].proposed)
     assert len(renders) == 2
+
+
+async def test_a_fixed_value_that_becomes_random_is_a_change(
+    tools: AgentTools, charts: Charts
+) -> None:
+    fixed = charts.commit()
+    charts.write("charts/web/templates/secret.yaml", SECRET.replace(".Values.password", "uuidv4"))
+    random = charts.commit()
+    for current, source in ((fixed, random), (random, fixed)):
+        outcome = await run_plan(
+            tools, source=source, current=current, config={"chart": "charts/web"}
+        )
+        assert index_by_kind(outcome)["manifest"].has_changes is True

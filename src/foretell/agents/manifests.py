@@ -51,9 +51,12 @@ class Manifests:
     """The objects that one side renders, as a stream of YAML or JSON documents.
 
     `second_render` has the same input as `text`. Fields that differ between the two are random, and
-    don't count as changes. `namespace` is the default namespace. `name` identifies the render in
-    errors. Without a `cache_key`, the content is hashed. `values` are the renderer's input, and
-    `related` has other objects of the same target. Secrets in both are masked in `text` too.
+    don't count as changes. Pass `text` again if nothing in it is random: with None, a field that is
+    random on the other side is ignored on this one too.
+
+    `namespace` is the default namespace. `name` identifies the render in errors. Without a
+    `cache_key`, the content is hashed. `values` are the renderer's input, and `related` has other
+    objects of the same target. Secrets in both are masked in `text` too.
     """
 
     text: str = field(repr=False)
@@ -186,12 +189,13 @@ def _diff_manifests(
     """Return the masked diff and its warnings. A side that is None counts as having no objects."""
     namespace = (proposed or current or Manifests("")).namespace
     before, after = (side or Manifests("", namespace=namespace) for side in (current, proposed))
+    has_random_values = any(side.second_render not in (None, side.text) for side in (before, after))
     options = replace(
         options,
         default_namespace=after.namespace,
         current_namespace=before.namespace,
-        current_second_render=before.second_render,
-        proposed_second_render=after.second_render,
+        current_second_render=before.second_render if has_random_values else None,
+        proposed_second_render=after.second_render if has_random_values else None,
         current_source=before.name or "the current side",
         proposed_source=after.name or "the proposed side",
     )

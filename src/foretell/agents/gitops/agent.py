@@ -319,7 +319,7 @@ def _select_comparable(
     )
     return Manifests(
         text,
-        None if second_render == text else second_render,
+        text if second_render == text else second_render,  # one object is pickled once
         name=side.name,
         values=[values for owner, values in side.tree.values if scope.masks_secrets_of(owner)],
         related=related,

@@ -146,7 +146,7 @@ class HelmAgent(ManifestAgent[HelmConfig]):
             raise RendererError(message, reason=error.reason) from None
         return ChartRender(
             text=rendered.text,
-            second_render=rendered.second_render,
+            second_render=rendered.second_render or rendered.text,
             namespace=inputs.namespace,
             name=chart.name,
             cache_key=inputs.digest(binary),
