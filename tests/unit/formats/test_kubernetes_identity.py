@@ -525,6 +525,35 @@ def test_a_change_beside_a_random_word_of_the_same_text_shows(
     assert "k2Jf81mQ" not in result.current
 
 
+@pytest.mark.parametrize("is_secret", [False, True])
+@pytest.mark.parametrize(
+    ("before", "after"),
+    [
+        ("postgres://app:{random}@db-old:5432/app", "postgres://app:{random}@db-new:5432/app"),
+        ("postgres://app:{random}@db/app", "postgres://app:{random}@db/app?sslmode=disable"),
+        ("web:1-{random}", "web:2-{random}"),
+        ("--replicas 3 --at {time}", "--replicas 5 --at {time}"),
+    ],
+)
+def test_a_change_that_a_placeholder_covers_is_unknown(
+    before: str, after: str, is_secret: bool
+) -> None:
+    def render(template: str, random: str, time: str) -> str:
+        text = template.format(random=random, time=f"2026-12-25T{time}Z")
+        return stream(secret(stringData={"a": text})) if is_secret else config_yaml(text)
+
+    for template, has_changes in ((before, False), (after, None)):
+        options = CompareOptions(
+            current_second_render=render(before, "Zp0vT3xL", "18:19:59"),
+            proposed_second_render=render(template, "uE7cY2nA", "18:20:01"),
+        )
+        renders = render(before, "k2Jf81mQ", "18:19:58"), render(template, "9wHs5bRd", "18:20:00")
+        result = compare(*renders, options)
+        assert result.has_changes is has_changes
+        assert_absent("9wHs5bRd", repr((result.proposed, result.diff, result.warnings)))
+    assert "has a random part in data.a" in result.warnings[0]
+
+
 def test_equal_lines_of_random_certificates_are_no_change() -> None:
     def certificate(first: str, middle: str) -> str:
         return config_yaml(

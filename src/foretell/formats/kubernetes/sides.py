@@ -5,6 +5,7 @@ from base64 import b64decode, b64encode
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
+from itertools import pairwise
 from typing import Any
 
 from foretell.domain.wording import pluralize
@@ -31,11 +32,20 @@ Objects = dict[Identity, dict[str, Any]]
 UNSTABLE_TAG = "non-deterministic"
 _RANDOM_PLACEHOLDER = "<differs on each render>"
 _WORD = re.compile(r"[^\s,;&\"']+")
-_MAYBE_RANDOM = re.compile(
-    r"[0-9TZ:./+-]+|(?:Mon|Tue|Wed|Thu|Fri|Sat|Sun|Jan|Feb|Mar|Apr|May|Jun|Jul|Aug|Sep|Oct|Nov|Dec)"
-    r"[a-z]*|.{1,2}"
+_DAY_OR_MONTH = (
+    r"(?:Mon|Tue|Wed|Thu|Fri|Sat|Sun|Jan|Feb|Mar|Apr|May|Jun|Jul|Aug|Sep|Oct|Nov|Dec)[a-z]*"
 )
+_MAYBE_RANDOM = re.compile(rf"[0-9TZ:./+-]+|{_DAY_OR_MONTH}|.{{1,2}}")
 """Words that may be part of a timestamp, or equal by chance."""
+_TOKEN = re.compile(
+    rf"(?:(?:[0-9T]+|{_DAY_OR_MONTH})[-:./_+, ]{{1,2}}){{1,12}}[0-9TZ]+(?:[AP]M)?\b"
+    r"|[A-Za-z0-9]{2,}|[0-9]"
+)
+"""A sequence of numbers, such as a timestamp, or a part of a word. One letter proves nothing."""
+_DATE_OR_TIME = re.compile(
+    r"\b(?:[0-9]{6}|[0-9]{4}[-/][0-9]{2}[-/][0-9]{2}|[0-9]{1,2}[-/.][0-9]{1,2}[-/.][0-9]{4}"
+    r"|[0-9]{1,2}:[0-9]{2}\b)"
+)
 _PEM_BLOCK = re.compile(r"-----BEGIN [^-]+-----[^-]+-----END [^-]+-----")
 _RANDOM_MARKER = "\0"
 """Stands for a random word until adjacent ones are merged into one `_RANDOM_PLACEHOLDER`."""
@@ -103,6 +113,7 @@ def read_sides(
     uncertain = dict.fromkeys(unstable.objects & added_or_removed, "is missing from some renders")
     for identity in _find_overridden_changes((before, after), (old, new), normalizer):
         uncertain[identity] = "is defined several times, and an overridden definition changes"
+    uncertain |= _find_hidden_changes(unstable, (old_renders, new_renders), (old, new))
     return Sides(old, new, unstable, secrets, tuple(warnings), uncertain)
 
 
@@ -251,6 +262,74 @@ def find_unstable_values(sides: Iterable[Sequence[Objects]]) -> UnstableValues:
                         if any(get_at(render, path) is MISSING for render in renders)
                     }
     return UnstableValues(dict(fields), frozenset(objects), dict(keys))
+
+
+def _find_hidden_changes(
+    unstable: UnstableValues,
+    renders: tuple[Sequence[Objects], Sequence[Objects]],
+    objects: tuple[Objects, Objects],
+) -> dict[Identity, str]:
+    """Return the objects that only look equal because of a placeholder, each with the reason.
+
+    Both tuples are (current, proposed).
+    """
+    old, new = objects
+    reasons = {}
+    for identity, paths in unstable.fields.items():
+        if identity in old and is_equal(old[identity], new.get(identity)):
+            before, after = ([render.get(identity) for render in side] for side in renders)
+            if path := _find_hidden_field(paths - {_NAME_PATH}, before, after):
+                name = format_path(path)
+                reasons[identity] = f"has a random part in {name}, and the text around it differs"
+    return reasons
+
+
+def _find_hidden_field(
+    paths: Iterable[FieldPath], old: Sequence[Any], new: Sequence[Any]
+) -> FieldPath | None:
+    """Return a path at which a placeholder covers a real change, given each render of an object.
+
+    A placeholder replaces whole words, such as all of `postgres://app:RANDOM@db`. The diff can't
+    show the rest of such a word, because a part of a secret wouldn't be masked.
+    """
+    is_secret = is_secret_manifest(old[0])
+    if is_secret and len(old) != len(new):  # the values of a deployed Secret may be redacted
+        return None
+    for path in sorted(paths, key=format_path):
+        before, after = ([get_at(value, path) for value in side] for side in (old, new))
+        if not all(isinstance(text, str) for text in (*before, *after)):
+            continue
+        if is_secret:
+            try:
+                before, after = (
+                    [b64decode(text).decode() for text in side] for side in (before, after)
+                )
+            except ValueError:
+                continue
+        if _has_own_stable_text(before, after) or _has_own_stable_text(after, before):
+            return path
+    return None
+
+
+def _has_own_stable_text(texts: Sequence[str], other_side: Sequence[str]) -> bool:
+    """Return whether both `texts` have two adjacent tokens that the other side never has."""
+    if len(texts) < 2:
+        return False
+    # The added words give the first and the last token a neighbor.
+    first, second, *others = (
+        f" start {_PEM_BLOCK.sub('', text)} end " for text in (*texts, *other_side)
+    )
+    pairs = (_list_token_pairs(first) & _list_token_pairs(second)) - _list_token_pairs(others[0])
+    return any(
+        not _DATE_OR_TIME.search(pair) and all(pair not in other for other in others)
+        for pair in pairs
+    )
+
+
+def _list_token_pairs(text: str) -> set[str]:
+    """Return each two adjacent tokens, with the characters before, between and after them."""
+    pairs = pairwise(_TOKEN.finditer(text))
+    return {text[first.start() - 1 : second.end() + 1] for first, second in pairs}
 
 
 def _merge_random_keys(value: dict[str, Any], paths: Iterable[FieldPath]) -> dict[str, Any]:
