@@ -580,6 +580,15 @@ def test_a_change_beside_a_random_word_of_a_secret_shows(mode: str, has_changes:
     assert "app.ini: (sensitive value" in result.proposed
 
 
+@pytest.mark.parametrize(("zone", "has_changes"), [("west", False), ("north", True)])
+def test_a_random_order_of_words_is_no_change(zone: str, has_changes: bool) -> None:
+    before, after = config_yaml("east,south,west"), config_yaml(f"south,{zone},east")
+    options = CompareOptions(
+        current_second_render=config_yaml("west,east,south"), proposed_second_render=after
+    )
+    assert compare(before, after, options).has_changes is has_changes
+
+
 def test_random_punctuation_is_no_change() -> None:
     options = CompareOptions(
         current_second_render=config_yaml("x;'a7\"k"),

@@ -194,7 +194,11 @@ class UnstableValues:
         others = renders[1:] or other_side
         return {
             identity: self._replace_in_object(
-                identity, value, [other.get(identity) for other in others], secrets
+                identity,
+                value,
+                [other.get(identity) for other in others],
+                [render.get(identity) for render in (*renders, *other_side)],
+                secrets,
             )
             for identity, value in (renders[-1] | renders[0]).items()
         }
@@ -204,6 +208,7 @@ class UnstableValues:
         identity: Identity,
         value: dict[str, Any],
         other_renders: Sequence[dict[str, Any] | None],
+        all_renders: Sequence[dict[str, Any] | None],
         secrets: Secrets,
     ) -> dict[str, Any]:
         """Return the object with placeholders for values and keys that vary between renders."""
@@ -211,6 +216,8 @@ class UnstableValues:
         for path in self.fields.get(identity, ()):
             if path == _NAME_PATH:
                 placeholders[path] = identity.name
+            elif _differ_only_in_order([get_at(render, path) for render in all_renders]):
+                placeholders[path] = _RANDOM_PLACEHOLDER
             else:
                 others = [get_at(render, path) for render in other_renders]
                 placeholders[path] = _replace_random_value(value, path, others, secrets)
@@ -306,6 +313,8 @@ def _find_hidden_field(
                 )
             except ValueError:
                 continue
+        if _differ_only_in_order([*before, *after]):
+            continue
         if _has_own_stable_text(before, after) or _has_own_stable_text(after, before):
             return path
     return None
@@ -342,6 +351,13 @@ def _merge_random_keys(value: dict[str, Any], paths: Iterable[FieldPath]) -> dic
         stable = {k: item for k, item in get_at(value, parent).items() if k not in random_keys}
         value = replace_at(value, {parent: stable | {RANDOM: _RANDOM_PLACEHOLDER}})
     return value
+
+
+def _differ_only_in_order(values: Sequence[Any]) -> bool:
+    """Return whether all values are texts with the same words, as from Helm's unsorted `keys`."""
+    return all(isinstance(value, str) for value in values) and (
+        len({tuple(sorted(_WORD.findall(value))) for value in values}) == 1
+    )
 
 
 def _replace_random_value(
