@@ -721,3 +721,13 @@ async def test_a_fixed_value_that_becomes_random_is_a_change(
             tools, source=source, current=current, config={"chart": "charts/web"}
         )
         assert index_by_kind(outcome)["manifest"].has_changes is True
+
+
+async def test_a_password_that_yaml_reads_as_an_alias_is_not_in_the_error(
+    tools: AgentTools, charts: Charts
+) -> None:
+    charts.write("charts/web/templates/secret.yaml", SECRET.replace(" | quote }}", " }} "))
+    config = {"chart": "charts/web", "values": {"password": f"*{CANARY}"}}
+    error = await get_plan_error(tools, charts.commit(), config)
+    assert "quote the value that starts with *" in error.message
+    assert_absent(CANARY, error.message)

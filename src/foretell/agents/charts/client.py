@@ -41,6 +41,8 @@ _PULL_TIMEOUT = timedelta(minutes=2)
 _MINIMUM_VERSION = (3, 17)
 _DEBUG_HINT = "Use --debug flag to render out invalid YAML"
 """Removed from helm's errors, because users of Foretell can't pass that option."""
+_UNKNOWN_ANCHOR = re.compile(r"unknown anchor '[\w-]*' referenced")
+"""This error of helm quotes a value without its leading `*`, so masking would miss a password."""
 _VERSION = re.compile(r"v?(\d+)\.(\d+)\.(\d+\S*)")
 _REPOSITORY_ALIAS = "r"
 """The name of the one chart repository that helm knows while it pulls."""
@@ -192,6 +194,7 @@ def format_helm_error(
     `paths` of this machine are removed, or replaced by the given names.
     """
     text = completed.stderr.decode("utf-8", "replace").replace(_DEBUG_HINT, "")
+    text = _UNKNOWN_ANCHOR.sub("unknown anchor: quote the value that starts with *", text)
     names = paths if isinstance(paths, Mapping) else dict.fromkeys(paths, "")
     for path, name in sorted(names.items(), key=lambda item: -len(str(item[0]))):
         text = text.replace(f"{path}/", f"{name}/" if name else "").replace(str(path), name or ".")
