@@ -731,3 +731,13 @@ async def test_a_password_that_yaml_reads_as_an_alias_is_not_in_the_error(
     error = await get_plan_error(tools, charts.commit(), config)
     assert "quote the value that starts with *" in error.message
     assert_absent(CANARY, error.message)
+
+
+async def test_a_password_in_the_defaults_of_a_dependency_is_masked(
+    tools: AgentTools, charts: Charts
+) -> None:
+    write_queue_chart(charts, "charts/queue", "1.2.0")
+    write_dependencies(charts, "version: 1.2.0, repository: 'file://../queue'")
+    charts.write("charts/queue/values.yaml", f"password: {CANARY}\n")
+    charts.write("charts/queue/templates/y.yaml", HASH.replace("sha256sum", "quote"))
+    assert_absent(CANARY, repr(await run_plan(tools, source=charts.commit())))

@@ -84,6 +84,7 @@ _VERSION_NUMBERS = re.compile(r"v?(?P<numbers>\d{1,18}(?:\.\d{1,18}){0,2})")
 _SIMPLE_RANGE = re.compile(
     rf"(?P<operator>>=|[~^=]?) ?{_VERSION_NUMBERS.pattern}(?:\.[xX*]){{0,2}}"
 )
+_DEPENDENCY_VALUES = re.compile(r"(?:charts/[^/]+/)+values\.yaml")
 _PACKED_DEPENDENCY = re.compile(r"(?:^|/)charts/[^/]+\.tgz\Z")
 
 
@@ -111,7 +112,7 @@ class ChartInfo:
     in `charts/`. `has_low_entropy` means that two random renders may be equal by chance.
     `uses_capabilities` means that a template reads `.Capabilities.APIVersions`, other than to check
     for a built-in API. `has_external_schema` means that a `values.schema.json` may refer to a URL
-    or a file, which Helm would open.
+    or a file, which Helm would open. `dependency_values` are the defaults of unpacked dependencies.
     """
 
     content_digest: str
@@ -124,6 +125,7 @@ class ChartInfo:
     reads_clock: bool = False
     has_low_entropy: bool = False
     has_external_schema: bool = False
+    dependency_values: tuple[dict[str, Any], ...] = ()
 
     @property
     def missing_dependencies(self) -> tuple[Dependency, ...]:
@@ -243,7 +245,7 @@ def read_chart(path: Path, reader: "_ChartReader | None" = None) -> ChartInfo:
                 }
         if name.startswith("charts/"):
             vendored.update(_list_vendored_names(name, data))
-        if name in _METADATA_FILES:
+        if name in _METADATA_FILES or _DEPENDENCY_VALUES.fullmatch(name):
             metadata[name] = data
     if "Chart.yaml" not in metadata:
         raise AgentRejected(f"there is no chart at {path.name}: it has no Chart.yaml")
@@ -258,7 +260,14 @@ def read_chart(path: Path, reader: "_ChartReader | None" = None) -> ChartInfo:
         reads_clock=CLOCK_FUNCTION in matched,
         has_low_entropy=LOW_ENTROPY_FUNCTION in matched,
         has_external_schema=_EXTERNAL_REFERENCE in matched,
+        dependency_values=tuple(_read_dependency_values(metadata)),
     )
+
+
+def _read_dependency_values(metadata: dict[str, bytes]) -> Iterator[dict[str, Any]]:
+    for name in filter(_DEPENDENCY_VALUES.fullmatch, metadata):
+        with suppress(AgentRejected):  # only masking needs them, and helm reports invalid files
+            yield _parse_yaml_map(metadata[name], name)
 
 
 class _ChartReader:

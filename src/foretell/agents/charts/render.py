@@ -66,6 +66,11 @@ class HelmInputs:
         """Merge the given values over the chart's defaults. Null removes a default."""
         return merge_config(self.chart.info.values, self.values)
 
+    @property
+    def values_to_mask(self) -> list[dict[str, Any]]:
+        """Return the computed values, then the defaults of dependencies. All may have secrets."""
+        return [self.computed_values, *self.chart.info.dependency_values]
+
     def digest(self, binary: HelmBinary) -> str:
         """Return a digest that is equal for inputs that render the same."""
         return digest(
@@ -154,7 +159,7 @@ class HelmRenderer:
             )
         except AgentRejected as error:
             message = await tools.isolation.run(
-                mask_values, error.message, inputs.computed_values, get_name_patterns(compare)
+                mask_values, error.message, inputs.values_to_mask, get_name_patterns(compare)
             )
             raise RendererError(message, reason=error.reason) from None
 

@@ -255,7 +255,7 @@ class SourceRenderer:
             second_render = await run_isolated(
                 read_release_output, rendered.second_render, release, chart
             )
-        return RenderResult(documents, second_render, values=(inputs.computed_values,))
+        return RenderResult(documents, second_render, values=tuple(inputs.values_to_mask))
 
     def _make_helm_config(self, release: Release) -> HelmConfig:
         """Validate everything that becomes an argument of helm."""

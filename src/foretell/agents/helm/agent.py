@@ -202,6 +202,7 @@ class HelmAgent(ManifestAgent[HelmConfig]):
         ownership_changes = await self._find_ownership_changes(current, proposed)
         before = await self._remove_unmanaged(ownership_changes.entering, current)
         after = await self._remove_unmanaged(ownership_changes.leaving, proposed)
+        before, after = _add_dependency_values(before), _add_dependency_values(after)
         diff = await super().compare_sides(before, after, context, placeholders)
         results = tuple(map(ownership_changes.apply, diff.results))
         warnings = list(diff.warnings)
@@ -318,6 +319,13 @@ class HelmAgent(ManifestAgent[HelmConfig]):
 
 def _choose_release_name(side: ConfiguredSide[HelmConfig]) -> str:
     return side.config.release_name or str(side.raw.deployment.get("slug", "release"))
+
+
+def _add_dependency_values(side: ChartRender | None) -> ChartRender | None:
+    """Add the defaults of dependencies to a side's values, so that their secrets are masked."""
+    if side is None or side.inputs is None:
+        return side
+    return replace(side, values=[side.values, *side.inputs.chart.info.dependency_values])
 
 
 def _without_crds_folder(side: ChartRender) -> ChartRender:
