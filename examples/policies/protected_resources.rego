@@ -14,6 +14,6 @@ deny contains {"msg": msg, "object": {"kind": change.kind, "name": change.name}}
 	not change.action in {"add", "no-op"}
 	some entry in protected
 	change.kind == entry.kind
-	glob.match(entry.name, [], change.name)
+	glob.match(entry.name, null, change.name) # with `[]`, `*` would stop at a dot
 	msg := sprintf("%s %s is protected (%s)", [change.kind, change.name, change.action])
 }

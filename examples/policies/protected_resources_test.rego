@@ -18,3 +18,8 @@ test_names_can_be_patterns if {
 	count(messages) == 1 with input as make_input("ConfigMap", "billing-rates", "modify")
 	count(messages) == 0 with input as make_input("ConfigMap", "colors", "modify")
 }
+
+test_patterns_match_names_with_dots if {
+	count(messages) == 1 with input as make_input("aws_route53_zone", "module.dns.aws_route53_zone.main", "delete")
+	count(messages) == 1 with input as make_input("ConfigMap", "billing-rates.v2", "modify")
+}
