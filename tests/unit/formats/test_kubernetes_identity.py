@@ -18,6 +18,7 @@ from foretell.formats.kubernetes import (
     compare,
 )
 from foretell.formats.markdown.comment import format_comparison_comment
+from foretell.formats.policy_input import parse_manifests
 from tests.canary import assert_absent
 from tests.unit.formats.manifests import (
     config_map,
@@ -187,6 +188,13 @@ def test_object_with_another_hash_in_its_name_is_renamed(before: str, after: str
     assert (add.action, add.tags) == (Action.ADD, (f"renamed from {before}",))
     assert f"-  name: {before}" in add.diff
     assert delete.diff == ""
+
+
+def test_rules_see_the_object_that_a_rename_deletes() -> None:
+    old = config_map("app-config-v1.2.3", k="1")
+    delete, _ = diff([old], [config_map("app-config-v1.2.4", k="1")]).changes
+    assert (delete.action, delete.diff, delete.deletions) == (Action.DELETE, "", 0)
+    assert parse_manifests(delete.before, "before") == [old]
 
 
 def test_a_name_of_one_letter_may_have_a_hash_too() -> None:

@@ -91,7 +91,7 @@ def _remove_non_helm_keep_tag(
     change: ResourceChange, keep_pattern: re.Pattern[str]
 ) -> ResourceChange:
     """Remove the tag `kept` if it comes from an Argo CD or Flux annotation, which Helm ignores."""
-    if KEPT_TAG not in change.tags or not change.before or keep_pattern.search(change.before):
+    if KEPT_TAG not in change.tags or keep_pattern.search(change.before):
         return change
     return assess_change(replace(change, tags=tuple(tag for tag in change.tags if tag != KEPT_TAG)))
 

@@ -164,10 +164,8 @@ class Differ:
         """Diff an object's (old, new) YAML. Return (change, whether the diff is approximate)."""
         before, after = documents
         mask = self._secrets.mask_title
-        if pair.renamed_to is not None:
-            before = ""  # a rename's diff is shown under the new name
         diff = diff_texts(
-            before,
+            "" if pair.renamed_to else before,  # a rename's diff is shown under the new name
             after,
             current_name=f"{mask((pair.renamed_from or pair.identity).title)} (current)",
             proposed_name=f"{mask(pair.identity.title)} (proposed)",
