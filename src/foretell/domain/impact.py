@@ -11,7 +11,7 @@ from itertools import islice
 
 from foretell.domain.diff import split_hunks
 from foretell.domain.diff.outline import FieldChange, find_changed_fields
-from foretell.domain.result import KEPT_TAG, Action, Impact, ResourceChange
+from foretell.domain.result import FORGET_TAG, KEPT_TAG, Action, Impact, ResourceChange
 from foretell.domain.wording import join_names, shorten
 
 _KIND_PATTERNS: tuple[tuple[Impact, re.Pattern[str]], ...] = tuple(
@@ -126,7 +126,7 @@ def describe_change(change: ResourceChange) -> str:
         return f"{change.name}{hook}: {change.summary}"
     action = (
         "no longer managed"
-        if KEPT_TAG in change.tags
+        if KEPT_TAG in change.tags or (FORGET_TAG in change.tags and change.action is Action.NO_OP)
         else PAST_TENSE.get(change.action, "unchanged")
     )
     return f"{change.short_title}{hook} {action}"
@@ -241,6 +241,8 @@ def _split_image(image: str) -> tuple[str, str]:
 def determine_impact(change: ResourceChange, fields: Iterable[FieldChange] = ()) -> Impact:
     """Return the impact of a change. For an update, pass the changed fields."""
     kind = _to_snake_case(change.kind)
+    if FORGET_TAG in change.tags:
+        return Impact.RECREATION
     if change.action is Action.NO_OP:
         return Impact.NONE
     is_stateful = _STATEFUL_KIND.search(kind) and not _STORAGE_SETTING_KIND.search(kind)

@@ -57,6 +57,8 @@ class Impact(StrEnum):
 
 KEPT_TAG = "kept"
 """Tag of a delete that leaves the object in the cluster: counted under `kept`, not `delete`."""
+FORGET_TAG = "forget"
+"""Tag of an object that Terraform removes from its state without destroying it."""
 RECREATE_TAG_PREFIX = "recreate: "
 """Prefix of a tag with the name of a field that can't be updated in place."""
 HOOK_TAG_PREFIX = "hook: "

@@ -14,6 +14,7 @@ from foretell.domain.diff import remove_context, remove_header
 from foretell.domain.edits import Edit, count_images, list_shared_changes
 from foretell.domain.impact import PAST_TENSE, get_impact, is_destructive, rank_by_risk
 from foretell.domain.result import (
+    FORGET_TAG,
     KEPT_TAG,
     Action,
     Impact,
@@ -217,6 +218,8 @@ def describe_action(change: ResourceChange) -> str:
     """Return the action as a phrase, such as `deleted`."""
     if change.action is Action.DELETE and KEPT_TAG in change.tags:
         return "removed, kept in the cluster"
+    if change.action is Action.NO_OP and FORGET_TAG in change.tags:
+        return "removed from state, object is kept"
     if change.action is Action.NO_OP:
         return "only suppressed changes" if "suppressed" in change.tags else "no change"
     return PAST_TENSE[change.action]
@@ -235,7 +238,11 @@ def list_notable_changes(rollup: TargetRollup) -> list[ResourceChange]:
     """
     if rollup.status is Status.ERRORED and rollup.message:
         return []
-    real_changes = [change for change in rollup.resources if change.action is not Action.NO_OP]
+    real_changes = [
+        change
+        for change in rollup.resources
+        if change.action is not Action.NO_OP or FORGET_TAG in change.tags
+    ]
     if real_changes or not rollup.has_changes:
         return sorted(real_changes, key=rank_by_risk)
     return [change for change in rollup.resources if change.diff]

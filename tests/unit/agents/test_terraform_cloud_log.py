@@ -28,7 +28,7 @@ def test_the_action_remove_means_forget() -> None:
     log = parse_plan_log(make_log(make_change_event("remove")))
     result = make_log_result(log, RunPlan("plan-1"), SECRETS).result
     (change,) = result.resources
-    assert (change.action, change.tags) == (Action.NO_OP, ("remove",))
+    assert (change.action, change.tags) == (Action.NO_OP, ("forget",))
     assert "will be forgotten" in change.after
 
 

@@ -1,6 +1,7 @@
 import gzip
 import json
 from base64 import b64encode
+from dataclasses import replace
 
 import pytest
 from hypothesis import given
@@ -8,8 +9,12 @@ from hypothesis import strategies as st
 
 from foretell.domain.digest import Key
 from foretell.domain.errors import InvalidRequest
+from foretell.domain.impact import describe_change
 from foretell.domain.result import Action, Impact
+from foretell.formats.comparison import make_target_report
 from foretell.formats.exact_json import dumps, loads
+from foretell.formats.kubernetes import compare
+from foretell.formats.report import describe_action, list_notable_changes
 from foretell.formats.tfplan.parse import parse
 from foretell.formats.tfplan.plan import Plan
 from foretell.formats.tfplan.plan_text import format_plan_text
@@ -635,6 +640,22 @@ def test_every_change_has_a_diff_that_applies(entry) -> None:
     assert item.diff
     assert item.additions + item.deletions > 0
     assert apply_diff(item.before, item.diff) == item.after
+
+
+@pytest.mark.parametrize("actions", ["forget", "create+forget", "forget+create"])
+def test_a_forgotten_object_has_the_impact_recreation(actions: str) -> None:
+    result = make_plan_result(plan(change("x.a", actions, {"v": 1}, {"v": 2}))).result
+    assert result.has_changes is True
+    assert [item.impact for item in result.resources] == [Impact.RECREATION]
+
+
+def test_a_forgotten_object_is_listed_before_updates_and_not_as_unchanged() -> None:
+    parsed = plan(change("x.a", "update", {"v": 1}, {"v": 2}), change("x.b", "forget", {"v": 1}))
+    changes = make_plan_result(parsed).result.resources
+    report = make_target_report(replace(compare("", ""), changes=changes))
+    forgotten, _ = list_notable_changes(report.target)
+    assert describe_change(forgotten) == "x.b no longer managed"
+    assert describe_action(forgotten) == "removed from state, object is kept"
 
 
 VALUES = st.recursive(

@@ -28,7 +28,15 @@ from foretell.agents.terraform_cloud.policy_evaluation import read_evaluations
 from foretell.agents.terraform_cloud.run import Run, RunPlan, Stage
 from foretell.domain.digest import Key
 from foretell.domain.errors import AgentError, AgentRejected, AgentUnavailable, InvalidRequest
-from foretell.domain.result import Action, Done, KindResult, Outcome, Phase, ResourceChange
+from foretell.domain.result import (
+    FORGET_TAG,
+    Action,
+    Done,
+    KindResult,
+    Outcome,
+    Phase,
+    ResourceChange,
+)
 from foretell.formats.secrets.names import SecretNames
 from foretell.formats.tfplan.parse import parse
 from foretell.formats.tfplan.redaction import MaskingRules, collect_secrets
@@ -216,6 +224,7 @@ def _make_resource_changes(log: PlanLog, secrets: InvocationSecrets) -> Iterator
     for change in log.changes:
         address = secrets.mask(change.address)
         line = f"# {address} {_ACTION_PHRASES.get(change.action, change.action)}\n"
+        tag = FORGET_TAG if change.action == "remove" else change.action
         yield ResourceChange(
             kind=change.type,
             name=address,
@@ -223,7 +232,7 @@ def _make_resource_changes(log: PlanLog, secrets: InvocationSecrets) -> Iterator
             after=line,
             diff=f"+{line}",
             additions=1,
-            tags=() if change.action in _ACTIONS else (change.action,),
+            tags=() if change.action in _ACTIONS else (tag,),
             result_kind=PLAN_KIND,
         )
 

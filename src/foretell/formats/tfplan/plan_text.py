@@ -8,7 +8,7 @@ from typing import Final
 
 from foretell.domain.errors import InvalidRequest
 from foretell.domain.impact import RANKS, describe_outliers, determine_impact
-from foretell.domain.result import Action, Impact, ResourceChange
+from foretell.domain.result import FORGET_TAG, Action, Impact, ResourceChange
 from foretell.domain.wording import pluralize
 from foretell.formats.line_endings import unify_line_endings
 from foretell.formats.tfplan.attributes import (
@@ -527,7 +527,7 @@ def _list_action_tags(change: Change) -> Iterator[str]:
     if change.actions == ("create", "delete"):
         yield "create before destroy"
     if "forget" in change.actions:
-        yield "forget"
+        yield FORGET_TAG
     yield from _list_reason_tags(change)
 
 
