@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from foretell.cli.plan.local import InventoryRevision, read_sides
+from foretell.cli.plan.local import InventoryRevision, _merge_policies, read_sides
 from foretell.domain.errors import AgentRejected, InvalidRequest
 from foretell.kit.git import Checkouts
 from foretell.kit.tree import WORKTREE
@@ -133,6 +133,27 @@ async def test_a_note_says_which_version_of_a_changed_policy_is_used(
     write(repository / "inventory.yaml", INVENTORY + policy.replace("SELECTOR", "'false'"))
     await load_sides(repository)
     assert "policy guard changed: using the version at HEAD" in capsys.readouterr().err
+
+
+async def test_the_head_can_add_rules_to_a_policy_but_not_weaken_it(repository: Path) -> None:
+    def write_policy(selector: str, **rego_by_name: str) -> None:
+        rules = [
+            {"planValidationOpa": {"name": name, "rego": rego}}
+            for name, rego in rego_by_name.items()
+        ]
+        policy = {"name": "guard", "selector": selector, "rules": rules}
+        write(repository / "inventory.yaml", f"{INVENTORY}policies: [{policy}]\n")
+
+    write_policy("true", edited="package base", removed="package base")
+    commit(repository)
+    write_policy("false", edited="package head", added="package head")
+    (policy,) = _merge_policies(*await load_sides(repository))
+    assert policy.selector == "true"
+    assert {rule.name: rule.rego for rule in policy.rules} == {
+        "edited": "package base",
+        "removed": "package base",
+        "added": "package head",
+    }
 
 
 async def test_a_warning_says_that_the_base_has_new_commits(

@@ -93,7 +93,10 @@ async def read_sides(
         )
         current = _remove_new_deployments(proposed, head.folder, base.folder)
     for name in _find_changed_policies(current, proposed):
-        typer.echo(f"policy {name} changed: using the version at {base.revision}", err=True)
+        typer.echo(
+            f"policy {name} changed: using the version at {base.revision}, plus any new rules",
+            err=True,
+        )
     return (
         InventoryRevision(current, base.source, base.folder),
         InventoryRevision(proposed, head.source, head.folder),
@@ -288,6 +291,11 @@ async def _print_rule_warnings(validator: Validator, policies: Iterable[Policy])
 
 
 def _merge_policies(base: InventoryRevision, head: InventoryRevision) -> list[Policy]:
-    """Return the policies of both revisions. If both have a policy, use the base version."""
-    policies = (*head.loaded.inventory.policies, *base.loaded.inventory.policies)
-    return [*{policy.name: policy for policy in policies}.values()]
+    """Return the policies of both revisions. The head can only add policies and rules."""
+    policies = {policy.name: policy for policy in base.loaded.inventory.policies}
+    for proposed in head.loaded.inventory.policies:
+        policy = policies.get(proposed.name, proposed)
+        names = {rule.name for rule in policy.rules}
+        new_rules = (rule for rule in proposed.rules if rule.name not in names)
+        policies[policy.name] = replace(policy, rules=(*policy.rules, *new_rules))
+    return list(policies.values())
