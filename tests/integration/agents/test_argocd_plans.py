@@ -494,10 +494,14 @@ async def test_a_removed_account_is_an_error(harness: ArgoCdHarness) -> None:
         await harness.plan(template)
 
 
-async def test_an_unchanged_application_needs_no_temporary_one(harness: ArgoCdHarness) -> None:
+@pytest.mark.parametrize("config", [{}, {"planProject": "plans"}])
+async def test_an_unchanged_application_needs_no_temporary_one(
+    harness: ArgoCdHarness, config: dict[str, Any]
+) -> None:
     """A masked Secret is unchanged if one render serves both sides."""
+    harness.argocd.projects["plans"] = {}
     template = await deploy(harness, Directory([secret(p="one")]))
-    outcome = await harness.plan(template, tag=harness.repository.resolve("main"))
+    outcome = await harness.plan(template, tag=harness.repository.resolve("main"), **config)
     assert harness.post_requests == []
     assert get_manifest(outcome).has_changes is False
 

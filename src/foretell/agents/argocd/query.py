@@ -258,8 +258,7 @@ def _make_query(
     plans never share a render, because a branch may move between them.
     """
     sources = use_original_name(target.live_app, application, sources, types)
-    temporary_project = target.side.config.get_temporary_project(application.project)
-    project = application.project if live_ref else temporary_project
+    project = application.project  # not `planProject`, which doesn't change the manifests
     destination = application.spec.get("destination")
     inputs = (target.server.url, target.context.plan_id, project, destination, sources)
     return ManifestQuery(
