@@ -201,12 +201,16 @@ def _redirect_matches_calls(text: str, tokens: Sequence[Token]) -> str:
     return text
 
 
-def check_selector(text: str | None) -> None:
-    """Compile a selector, and reject unknown keys of its variables.
+def check_selector(text: str | None, available: frozenset[str] = VARIABLES) -> None:
+    """Compile a selector, and reject unknown keys and variables that aren't `available`.
 
     Raises InvalidRequest as `compile_selector` does.
     """
     selector = compile_selector(text)
+    for name in sorted(selector.references - available):
+        _raise_invalid_selector(
+            selector.text, f"{name} is not available here; use {' or '.join(sorted(available))}"
+        )
     for name, mask in sorted(selector._field_masks.items()):
         for key in sorted(mask.children.keys() - KEYS[name]):
             _raise_invalid_selector(

@@ -43,6 +43,14 @@ def test_a_deployment_without_targets_is_a_warning() -> None:
     assert warning == "a.yaml:9: deployments[0]: has no targets: the selectors match no resource"
 
 
+def test_a_selector_that_fails_on_a_resource_is_a_warning() -> None:
+    selector = "    resourceSelector: resource.metadata.stage > 3\n"
+    (warning,) = list_warnings(("- name: Web\n", f"- name: Web\n{selector}"))
+    assert warning.startswith(
+        "a.yaml:9: deployments[0]: plans will fail: selector 'resource.metadata.stage > 3': "
+    )
+
+
 POLICY = """\
 policies:
   - name: guard

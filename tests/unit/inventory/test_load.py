@@ -199,6 +199,24 @@ def test_a_selector_with_an_unknown_key_is_rejected() -> None:
     assert "resource has no 'nme'; did you mean 'name'?" in problem.message
 
 
+@pytest.mark.parametrize(
+    ("text", "name"),
+    [
+        ("deployments: [{name: a, resourceSelector: environment.name == 'b'}]", "environment"),
+        ("environments: [{name: a, resourceSelector: jobAgent.name == 'b'}]", "jobAgent"),
+        (
+            "deployments: [{name: a, variables: [{key: k, values: "
+            "[{value: 1, resourceSelector: deployment.name == 'b'}]}]}]",
+            "deployment",
+        ),
+    ],
+)
+def test_a_selector_with_an_unavailable_variable_is_rejected(text: str, name: str) -> None:
+    problem = find_problem(text)
+    assert problem.field.endswith(".resourceSelector")
+    assert f"{name} is not available here; use " in problem.message
+
+
 def test_an_invalid_selector_is_reported_with_its_location() -> None:
     problem = find_problem("environments:\n  - name: a\n    resourceSelector: 'resource.name =='\n")
     assert problem.where == "shop.yaml:3"

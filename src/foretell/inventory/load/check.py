@@ -14,7 +14,7 @@ from foretell.domain.plan import JsonObject, PlanRequest
 from foretell.domain.target import PART_OF, SelectorMatcher, Target, select_agents, select_targets
 from foretell.inventory.load.build import KeyPath, Located, ParsedInventory, SourceFile, get_slug
 from foretell.inventory.load.schema import DeploymentModel, OpaRuleModel, PolicyModel, VariableModel
-from foretell.inventory.selectors import KEYS, CelSelectors, check_selector
+from foretell.inventory.selectors import KEYS, VARIABLES, CelSelectors, check_selector
 from foretell.inventory.template import find_template_problems, find_undefined_template_keys
 
 _VERSION_KEYS = frozenset(("tag", "name", "config", "metadata"))
@@ -35,9 +35,9 @@ Targets = Mapping[str, DeploymentTargets]
 """The targets of each deployment, by slug."""
 
 
-def find_targets(inventory: Inventory) -> Targets:
-    """Return the targets of each deployment, skipping deployments whose selectors fail."""
-    targets_by_slug = {}
+def find_targets(inventory: Inventory) -> tuple[Targets, Mapping[str, str]]:
+    """Return the targets of each deployment, and the errors of those whose selectors fail."""
+    targets_by_slug, errors_by_slug = {}, {}
     matches = CelSelectors().make_matcher()
     for deployment in inventory.deployments:
         try:
@@ -49,12 +49,13 @@ def find_targets(inventory: Inventory) -> Targets:
                 for target in targets
                 for agent in select_agents(deployment, target, inventory.agents, matches)
             }
-        except InvalidRequest:
+        except InvalidRequest as error:
+            errors_by_slug[deployment.slug] = error.message
             continue
         targets_by_slug[deployment.slug] = DeploymentTargets(
             targets, tuple(agents[name] for name in sorted(agents))
         )
-    return targets_by_slug
+    return targets_by_slug, errors_by_slug
 
 
 def make_policy_scope(deployment: Deployment, target: Target, agent: AgentSpec) -> dict[str, Any]:
@@ -78,14 +79,28 @@ def find_problems(parsed: ParsedInventory, check_file: CheckFile) -> list[Proble
     ]
 
 
-def find_warnings(parsed: ParsedInventory, inventory: Inventory, targets: Targets) -> list[Problem]:
+def find_warnings(
+    parsed: ParsedInventory,
+    inventory: Inventory,
+    targets: Targets,
+    selector_errors: Mapping[str, str],
+) -> list[Problem]:
     """Return warnings about settings that are valid but probably mistakes."""
     return [
+        *_locate_selector_errors(parsed, selector_errors),
         *_find_items_without_targets(parsed, targets),
         *_find_unused_policies(parsed, inventory, targets),
         *_find_undefined_keys(parsed),
         *_find_invalid_parents(parsed),
     ]
+
+
+def _locate_selector_errors(
+    parsed: ParsedInventory, errors_by_slug: Mapping[str, str]
+) -> Iterator[Problem]:
+    for source, item_path, deployment in parsed.deployments:
+        if error := errors_by_slug.get(get_slug(deployment)):
+            yield source.make_problem(item_path, f"plans will fail: {error}")
 
 
 def _find_invalid_parents(parsed: ParsedInventory) -> Iterator[Problem]:
@@ -140,26 +155,31 @@ def _find_duplicates(kind: str, items: Iterable[Located[object]], key: str) -> I
 
 
 def _find_invalid_selectors(parsed: ParsedInventory) -> Iterator[Problem]:
-    for source, path, text in _list_selectors(parsed):
+    for source, path, text, available in _list_selectors(parsed):
         if text:
             try:
-                check_selector(text)
+                check_selector(text, available)
             except InvalidRequest as error:
                 yield source.make_problem(path, str(error))
 
 
-def _list_selectors(parsed: ParsedInventory) -> Iterator[Located[str]]:
+def _list_selectors(
+    parsed: ParsedInventory,
+) -> Iterator[tuple[SourceFile, KeyPath, str, frozenset[str]]]:
+    """Yield each selector with its location, and the variables that it can use."""
     for source, item_path, environment in parsed.environments:
-        yield source, (*item_path, "resourceSelector"), environment.resource_selector
+        path = (*item_path, "resourceSelector")
+        yield source, path, environment.resource_selector, VARIABLES - {"jobAgent"}
     for source, item_path, deployment in parsed.deployments:
-        yield source, (*item_path, "resourceSelector"), deployment.resource_selector
-        yield source, (*item_path, "jobAgentSelector"), deployment.job_agent_selector
+        path = (*item_path, "resourceSelector")
+        yield source, path, deployment.resource_selector, frozenset({"deployment", "resource"})
+        yield source, (*item_path, "jobAgentSelector"), deployment.job_agent_selector, VARIABLES
         for i, variable in enumerate(deployment.variables):
             for j, value in enumerate(variable.values):
                 path = (*item_path, "variables", i, "values", j, "resourceSelector")
-                yield source, path, value.resource_selector
+                yield source, path, value.resource_selector, frozenset({"resource"})
     for source, item_path, policy in parsed.policies:
-        yield source, (*item_path, "selector"), policy.selector
+        yield source, (*item_path, "selector"), policy.selector, VARIABLES
 
 
 def _list_configs(

@@ -136,8 +136,8 @@ def _add_targets(
     loaded: LoadedInventory, parsed: ParsedInventory
 ) -> tuple[LoadedInventory, AgentConfigs]:
     """Add the targets and the warnings that need no agents. Also return the configs to check."""
-    targets = find_targets(loaded.inventory)
-    warnings = tuple(find_warnings(parsed, loaded.inventory, targets))
+    targets, selector_errors = find_targets(loaded.inventory)
+    warnings = tuple(find_warnings(parsed, loaded.inventory, targets, selector_errors))
     configs = collect_configs(parsed, loaded.inventory, targets)
     return replace(loaded, warnings=warnings, targets=targets), configs
 
