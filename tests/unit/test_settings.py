@@ -77,6 +77,20 @@ def test_lists_are_separated_by_commas_or_json(text: str) -> None:
     assert roots == (Path("/srv/a"), Path("/srv/b"))
 
 
+def test_an_empty_variable_is_ignored_if_the_list_is_empty_anyway() -> None:
+    assert read_settings({"FORETELL_PRIVATE_HOSTS": ""}) == read_settings({})
+
+
+@pytest.mark.parametrize("name", ["github_labels", "private_hosts", "terraform_cloud_hosts"])
+@pytest.mark.parametrize("text", ["", " "])
+def test_only_an_explicit_empty_list_clears_a_list(config_file: Path, name: str, text: str) -> None:
+    config_file.write_text("github_labels: [plan]\nprivate_hosts: [argocd.internal]\n")
+    environ, variable = {"FORETELL_CONFIG": str(config_file)}, f"FORETELL_{name.upper()}"
+    with pytest.raises(InvalidRequest, match=f"{variable}: empty"):
+        read_settings(environ | {variable: text})
+    assert getattr(read_settings(environ | {variable: "[]"}), name) == ()
+
+
 def test_an_invalid_list_is_named_without_its_value() -> None:
     with pytest.raises(InvalidRequest, match="FORETELL_OIDC_GRANTS is not a JSON list") as caught:
         read_settings({"FORETELL_OIDC_GRANTS": "[s3cr3t"})

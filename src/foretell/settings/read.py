@@ -30,13 +30,28 @@ def read_settings(environ: Mapping[str, str] = os.environ) -> Settings:
     variables = dict(_read_env_vars(environ))
     _warn_about_typos(environ)
     try:
-        return make_settings_model().model_validate({**_read_file(file), **variables})
+        settings = make_settings_model().model_validate({**_read_file(file), **variables})
     except ValidationError as error:
         problems = [
             _make_problem(detail, "" if detail["loc"][0] in variables else file)
             for detail in error.errors(include_input=False, include_url=False)
         ]
         raise InvalidRequest("the settings are invalid", problems) from error
+    if problems := list(_find_ambiguous_lists(environ, settings)):
+        raise InvalidRequest("the settings are invalid", problems)
+    return settings
+
+
+def _find_ambiguous_lists(environ: Mapping[str, str], settings: Settings) -> Iterator[Problem]:
+    """Yield a problem for each empty variable whose list has items from the file or by default.
+
+    Neither guess is safe: ignoring it keeps an allowlist open, and clearing a filter disables it.
+    """
+    for name, value in settings:
+        variable = _get_env_var_name(name)
+        text = environ.get(variable)
+        if isinstance(value, tuple) and value and text is not None and not text.strip():
+            yield Problem("", variable, "empty; unset it to keep the list, or clear it with []")
 
 
 def _read_env_vars(environ: Mapping[str, str]) -> Iterator[tuple[str, Any]]:
@@ -45,7 +60,8 @@ def _read_env_vars(environ: Mapping[str, str]) -> Iterator[tuple[str, Any]]:
         if text is None or _is_service_link(text):
             continue
         if get_origin(field.annotation) is tuple:
-            yield name, _parse_list(name, text)
+            if text.strip():
+                yield name, _parse_list(name, text)
         elif text or name == "github_webhook_secret":
             # An empty variable is ignored, but an empty secret must fail validation.
             yield name, text
