@@ -38,7 +38,7 @@ def make_argo_server(url_or_host: str, ca_file: str = "") -> ArgoServer:
     if not token:
         raise InvalidRequest(
             f"{TOKEN_VARIABLE} is not set. Set it to a token of an Argo CD account that may read "
-            "Applications"
+            "Applications and, for `plan --argocd`, ApplicationSets"
         )
     url = url_or_host if "://" in url_or_host else f"https://{url_or_host}"
     return ArgoServer(url.rstrip("/"), token, os.path.abspath(ca_file) if ca_file else "")

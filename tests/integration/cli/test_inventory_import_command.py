@@ -140,7 +140,9 @@ def test_a_missing_token_is_named(
 ) -> None:
     monkeypatch.delenv("ARGOCD_AUTH_TOKEN")
     assert run_import(server) == 1
-    assert "ARGOCD_AUTH_TOKEN is not set" in capsys.readouterr().err
+    stderr = capsys.readouterr().err
+    assert "ARGOCD_AUTH_TOKEN is not set" in stderr
+    assert "ApplicationSets" in stderr
 
 
 def test_a_wrong_token_is_an_error_that_does_not_show_it(
