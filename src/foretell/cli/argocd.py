@@ -3,14 +3,20 @@
 import os
 from collections.abc import Collection
 from dataclasses import dataclass, field
+from pathlib import Path, PurePath
 from typing import TYPE_CHECKING
 
 from foretell.domain.errors import InvalidRequest, NotFound
+from foretell.formats.argo_inventory.affected import CHART_FILES, KUSTOMIZATION_FILES
 from foretell.formats.argo_inventory.application import Application
 from foretell.formats.argo_inventory.inventory import TOKEN_VARIABLE
+from foretell.formats.argo_inventory.repository import FileTree
+from foretell.kit.git.changes import read_commit_files
 
 if TYPE_CHECKING:
     from foretell.agents.argocd.client import ArgoCD
+
+_FILES_WITH_REFERENCES = frozenset((*CHART_FILES, *KUSTOMIZATION_FILES))
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,3 +78,11 @@ def select_by_source(
             "permissions"
         )
     return sorted(selected, key=lambda application: (application.name, application.namespace))
+
+
+async def read_file_tree(clone: Path, revision: str) -> FileTree:
+    """Return the files of a commit, with the content of those that can refer to other folders."""
+    files = await read_commit_files(
+        clone, revision, lambda path: PurePath(path).name in _FILES_WITH_REFERENCES
+    )
+    return FileTree(files.files, files.contents_by_path.get, files.links)

@@ -11,6 +11,7 @@ import pytest
 
 from foretell.cli.app import run
 from foretell.inventory.load import load_inventory
+from tests.integration.cli.test_local_sides import commit, git, write
 
 TOKEN = "canary-4e1b-token"
 REPOSITORY = "https://git.example.com/shop/platform"
@@ -81,6 +82,24 @@ def test_the_result_is_a_valid_inventory_without_the_token(server: str, tmp_path
         "argocd/web-us",
     ]
     assert TOKEN not in file.read_text()
+
+
+@pytest.mark.parametrize(
+    ("origin", "expected"),
+    [(REPOSITORY, ["base", "plain"]), ("https://git.example.com/shop/other", ["plain"])],
+)
+def test_a_clone_of_the_repository_adds_bases_to_the_files_that_a_deployment_reads(
+    server: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, origin: str, expected: list[str]
+) -> None:
+    write(tmp_path / "plain" / "kustomization.yaml", "resources: [../base]\n")
+    write(tmp_path / "base" / "kustomization.yaml", "resources: []\n")
+    git(tmp_path, "init", "--quiet")
+    git(tmp_path, "remote", "add", "origin", origin)
+    commit(tmp_path)
+    monkeypatch.chdir(tmp_path)
+    assert run_import(server, "-o", "inventory.yaml") == 0
+    _, plain = load_inventory([tmp_path / "inventory.yaml"]).inventory.deployments
+    assert list(plain.metadata["github/reads"]) == expected
 
 
 def test_an_application_of_an_applicationset_names_it(

@@ -3,17 +3,21 @@
 import asyncio
 import sys
 from collections.abc import Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Annotated
 
 import typer
 
-from foretell.cli.argocd import fetch_applications, make_argo_server
+from foretell.cli.argocd import fetch_applications, make_argo_server, read_file_tree
 from foretell.cli.options import CaFileOption, RepoOption
-from foretell.domain.errors import InvalidRequest
+from foretell.domain.errors import ForetellError, InvalidRequest
 from foretell.formats.argo_inventory.application import Application
 from foretell.formats.argo_inventory.inventory import build_inventory, build_manifest
+from foretell.formats.argo_inventory.repository import FileTree, is_same_repository
 from foretell.formats.yaml import dump
+from foretell.kit.git.changes import read_origin
+from foretell.kit.tree import find_work_tree
 
 app = typer.Typer(help="Import an inventory from another system.", no_args_is_help=True)
 
@@ -53,6 +57,7 @@ def import_argo_cd(
         repository=repo,
         workspace=workspace,
         ca_file=argo_cd_server.ca_file,
+        tree=asyncio.run(_read_clone(repo)),
     )
     _write(dump(document), output)
     if output != STDOUT:
@@ -61,6 +66,15 @@ def import_argo_cd(
             f"{output}: {len(applications)} Applications in {folder_count} folders", err=True
         )
     _warn_about_secrets(applications)
+
+
+async def _read_clone(repository: str) -> FileTree | None:
+    """Return the files at HEAD, or None if the current folder isn't in a clone of `repository`."""
+    with suppress(ForetellError):
+        clone = find_work_tree(Path.cwd())
+        if is_same_repository(repository, await read_origin(clone)):
+            return await read_file_tree(clone, "HEAD")
+    return None
 
 
 def _warn_about_secrets(applications: Sequence[Application]) -> None:

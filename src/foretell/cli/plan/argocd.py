@@ -7,13 +7,13 @@ files affect.
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from pathlib import Path, PurePath
+from pathlib import Path
 
 import typer
 
 from foretell.agents.argocd.config import ProposedCommit
 from foretell.agents.argocd.discovery import Discovery, convert_applications, discover_applications
-from foretell.cli.argocd import ArgoServer, make_argo_server, select_by_source
+from foretell.cli.argocd import ArgoServer, make_argo_server, read_file_tree, select_by_source
 from foretell.cli.log import configure_logging
 from foretell.cli.plan.local import make_report_with_context_lines, run_plans
 from foretell.cli.progress import ProgressCallback
@@ -23,27 +23,20 @@ from foretell.domain.plan import PlanRequest
 from foretell.domain.result import Status
 from foretell.domain.rollup import TargetState, aggregate_targets
 from foretell.domain.summary import PlanReport, summarize
-from foretell.formats.argo_inventory.affected import (
-    CHART_FILES,
-    KUSTOMIZATION_FILES,
-    AffectedApplication,
-    Change,
-)
+from foretell.formats.argo_inventory.affected import AffectedApplication, Change
 from foretell.formats.argo_inventory.application import Application
 from foretell.formats.argo_inventory.inventory import BASE_BRANCH, build_inventory, make_identifier
-from foretell.formats.argo_inventory.repository import FileTree
 from foretell.formats.invisible import escape_invisible
 from foretell.formats.yaml import dump
 from foretell.inventory.load import LoadedInventory, parse_inventory
 from foretell.kit.git import Checkouts
-from foretell.kit.git.changes import find_branch, list_changed_files, read_commit_files, read_origin
+from foretell.kit.git.changes import find_branch, list_changed_files, read_origin
 from foretell.kit.tree import find_work_tree
 from foretell.ports import PlanInputs
 from foretell.settings import read_settings
 from foretell.wiring.local import open_runner
 
 COMMIT_ID = re.compile(r"[0-9a-f]{40}(?:[0-9a-f]{24})?")
-FILES_WITH_REFERENCES = frozenset((*CHART_FILES, *KUSTOMIZATION_FILES))
 
 
 @dataclass(frozen=True, slots=True)
@@ -215,15 +208,11 @@ async def _read_change(options: ArgoPlanOptions) -> Change:
     try:
         repository = find_work_tree(Path.cwd())
         paths = await list_changed_files(repository, options.base, options.sha)
-        files = await read_commit_files(
-            repository, options.sha, lambda path: PurePath(path).name in FILES_WITH_REFERENCES
-        )
+        tree = await read_file_tree(repository, options.sha)
     except ForetellError as error:
         typer.echo(f"{error}. Planning all Applications", err=True)
         return Change(branch=options.branch)
-    return Change(
-        paths, FileTree(files.files, files.contents_by_path.get, files.links), options.branch
-    )
+    return Change(paths, tree, options.branch)
 
 
 def _print_affected(all_affected: Sequence[AffectedApplication], total: int) -> None:

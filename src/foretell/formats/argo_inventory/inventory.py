@@ -38,10 +38,12 @@ def build_inventory(
     repository: str,
     workspace: str = "",
     ca_file: str = "",
+    tree: FileTree | None = None,
 ) -> dict[str, Any]:
     """Return the inventory of `applications`, which are all in `repository`, as one document.
 
     Each AppProject becomes an environment. The Argo CD token comes from an environment variable.
+    Without `tree`, chart dependencies and Kustomize bases are missing from `github/reads`.
     """
     ordered = sorted(applications, key=lambda app: (app.path, app.name, app.namespace))
     paths = sorted({application.path for application in ordered})
@@ -54,7 +56,7 @@ def build_inventory(
         ],
         "resources": [_build_resource(application) for application in ordered],
         "deployments": [
-            _build_deployment(path, slug, [app for app in ordered if app.path == path])
+            _build_deployment(path, slug, [app for app in ordered if app.path == path], tree)
             for path, slug in zip(paths, make_slugs(paths), strict=True)
         ],
     }
@@ -85,9 +87,11 @@ def _build_environment(project: str) -> dict[str, Any]:
     }
 
 
-def _build_deployment(path: str, slug: str, applications: Sequence[Application]) -> dict[str, Any]:
+def _build_deployment(
+    path: str, slug: str, applications: Sequence[Application], tree: FileTree | None
+) -> dict[str, Any]:
     """Return the inventory's deployment for the Applications that render the folder `path`."""
-    source_paths = _list_source_paths(applications)
+    source_paths = _list_source_paths(applications, tree or _EMPTY_TREE)
     return {
         "name": path[-_MAX_NAME_LENGTH:],
         "slug": slug,
@@ -97,9 +101,9 @@ def _build_deployment(path: str, slug: str, applications: Sequence[Application])
     }
 
 
-def _list_source_paths(applications: Sequence[Application]) -> list[str]:
+def _list_source_paths(applications: Sequence[Application], tree: FileTree) -> list[str]:
     """Return the folders and files that the Applications read, or [] if they can't be listed."""
-    results = [find_source_files(application, _EMPTY_TREE) for application in applications]
+    results = [find_source_files(application, tree) for application in applications]
     paths = {path for result in results for path in result.paths}
     has_root_or_pattern = any(not path or _PATTERN_CHARACTERS & set(path) for path in paths)
     if has_root_or_pattern or any(result.incomplete_reason for result in results):
