@@ -11,7 +11,7 @@ from itertools import islice
 
 from foretell.domain.diff import split_hunks
 from foretell.domain.diff.outline import FieldChange, find_changed_fields
-from foretell.domain.result import FORGET_TAG, KEPT_TAG, Action, Impact, ResourceChange
+from foretell.domain.result import FORGET_TAG, KEPT_TAG, PLAN_KIND, Action, Impact, ResourceChange
 from foretell.domain.wording import join_names, shorten
 
 _KIND_PATTERNS: tuple[tuple[Impact, re.Pattern[str]], ...] = tuple(
@@ -124,12 +124,12 @@ def describe_change(change: ResourceChange) -> str:
     hook = f" ({change.hook_phases} hook)" if change.hook_phases else ""
     if change.summary:
         return f"{change.name}{hook}: {change.summary}"
-    action = (
-        "no longer managed"
-        if KEPT_TAG in change.tags or (FORGET_TAG in change.tags and change.action is Action.NO_OP)
-        else PAST_TENSE.get(change.action, "unchanged")
-    )
-    return f"{change.short_title}{hook} {action}"
+    is_no_op = change.action is Action.NO_OP
+    if KEPT_TAG in change.tags or (is_no_op and FORGET_TAG in change.tags):
+        return f"{change.short_title}{hook} no longer managed"
+    if is_no_op and change.result_kind == PLAN_KIND:
+        return f"{change.short_title}: {', '.join(change.tags) or 'other change'}"
+    return f"{change.short_title}{hook} {PAST_TENSE.get(change.action, 'unchanged')}"
 
 
 def is_destructive(change: ResourceChange) -> bool:

@@ -55,6 +55,8 @@ class Impact(StrEnum):
     NONE = "none"
 
 
+PLAN_KIND = Kind("plan")
+"""The kind of Terraform results. In these, a no-op is a change such as a move or an import."""
 KEPT_TAG = "kept"
 """Tag of a delete that leaves the object in the cluster: counted under `kept`, not `delete`."""
 FORGET_TAG = "forget"

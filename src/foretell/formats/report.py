@@ -16,6 +16,7 @@ from foretell.domain.impact import PAST_TENSE, get_impact, is_destructive, rank_
 from foretell.domain.result import (
     FORGET_TAG,
     KEPT_TAG,
+    PLAN_KIND,
     Action,
     Impact,
     ResourceChange,
@@ -218,8 +219,8 @@ def describe_action(change: ResourceChange) -> str:
     """Return the action as a phrase, such as `deleted`."""
     if change.action is Action.DELETE and KEPT_TAG in change.tags:
         return "removed, kept in the cluster"
-    if change.action is Action.NO_OP and FORGET_TAG in change.tags:
-        return "removed from state, object is kept"
+    if change.action is Action.NO_OP and change.result_kind == PLAN_KIND:
+        return "removed from state, object is kept" if FORGET_TAG in change.tags else "other change"
     if change.action is Action.NO_OP:
         return "only suppressed changes" if "suppressed" in change.tags else "no change"
     return PAST_TENSE[change.action]

@@ -18,10 +18,9 @@ from foretell.domain.plan import (
     ResourceId,
     WorkspaceId,
 )
-from foretell.domain.result import Action, Kind, KindResult, ResourceChange
+from foretell.domain.result import PLAN_KIND, Action, Kind, KindResult, ResourceChange
 from foretell.domain.target import Target
 from foretell.formats.policy_input import MANIFEST_KINDS, make_policy_input
-from foretell.formats.tfplan.result import PLAN_KIND
 from foretell.inventory.validation import suggest
 from foretell.policy.rego import Module, Reference, RefPath, Segment
 

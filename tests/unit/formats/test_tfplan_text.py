@@ -658,6 +658,13 @@ def test_a_forgotten_object_is_listed_before_updates_and_not_as_unchanged() -> N
     assert describe_action(forgotten) == "removed from state, object is kept"
 
 
+def test_an_unknown_action_is_not_described_as_unchanged() -> None:
+    parsed = plan(change("x.a", "teleport", {"v": 1}, {"v": 1}))
+    (item,) = make_plan_result(parsed).result.resources
+    assert describe_change(item) == "x.a: unknown action: teleport"
+    assert describe_action(item) == "other change"
+
+
 VALUES = st.recursive(
     st.none() | st.booleans() | st.integers(0, 3) | st.sampled_from(["a", "a\nb", '{"a": 1}']),
     lambda inner: st.lists(inner, max_size=3) | st.dictionaries(st.sampled_from("abc"), inner),

@@ -30,6 +30,7 @@ from foretell.domain.digest import Key
 from foretell.domain.errors import AgentError, AgentRejected, AgentUnavailable, InvalidRequest
 from foretell.domain.result import (
     FORGET_TAG,
+    PLAN_KIND,
     Action,
     Done,
     KindResult,
@@ -40,7 +41,7 @@ from foretell.domain.result import (
 from foretell.formats.secrets.names import SecretNames
 from foretell.formats.tfplan.parse import parse
 from foretell.formats.tfplan.redaction import MaskingRules, collect_secrets
-from foretell.formats.tfplan.result import PLAN_KIND, PlanResult, make_plan_result
+from foretell.formats.tfplan.result import PlanResult, make_plan_result
 from foretell.inventory.ignore import get_name_patterns
 from foretell.kit.http import Response
 from foretell.kit.output import tail

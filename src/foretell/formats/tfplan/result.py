@@ -9,7 +9,7 @@ from typing import Any, Final
 from foretell.domain.diff import diff_texts
 from foretell.domain.digest import Key
 from foretell.domain.impact import assess_change
-from foretell.domain.result import Action, Kind, KindResult, PolicySides, ResourceChange
+from foretell.domain.result import PLAN_KIND, Action, KindResult, PolicySides, ResourceChange
 from foretell.formats.exact_json import dumps
 from foretell.formats.tfplan.hash import hash_plan
 from foretell.formats.tfplan.plan import ActionInvocation, Change, Check, Deferred, Plan
@@ -30,7 +30,6 @@ from foretell.formats.tfplan.verdict import (
     classify_plan,
 )
 
-PLAN_KIND: Final = Kind("plan")
 _MAX_CHECKS_IN_NOTES: Final = 5
 _RESULT_ACTIONS: Final = {
     ("create",): Action.ADD,
