@@ -23,9 +23,16 @@ _BINARY = re.compile(r"[\0-\x08\x0e-\x1f\x7f-\x9f]")
 _GZIP_WBITS: Final = 16 + zlib.MAX_WBITS
 _GZIP_PREFIX: Final = "H4sI"
 """The start of gzip data in base64."""
+_GZIP_MAGIC: Final = b"\x1f\x8b"
+_MAX_SEARCHED_BYTES: Final = 4 * 1024 * 1024
+MAX_SEARCHED_EXPANSION: Final = 100
+"""The maximum length of text to search for secrets, as a multiple of the length of its base64 form.
+
+It keeps the time of a search linear in the size of the input.
+"""
 _MAX_DECOMPRESSED_BYTES: Final = 1024 * 1024
 _MAX_EXPANSION: Final = 20
-"""The maximum length of decompressed text, as a multiple of the length of its base64 form.
+"""The maximum length of displayed text, as a multiple of the length of its base64 form.
 
 It keeps a small input from flooding a report.
 """
@@ -47,16 +54,20 @@ class EncodedText:
         return self.prefix + quote(text, safe=_URL_SAFE_CHARACTERS)
 
 
-def gunzip_text(value: str) -> str:
+def gunzip_text(value: str, max_expansion: float = MAX_SEARCHED_EXPANSION) -> str | None:
     """Return the text in gzipped base64, or "" for any other value.
 
-    The decompressed data is silently truncated to 1 MiB. Invalid UTF-8 becomes U+FFFD.
+    Returns None if the text can't be read in full: it exceeds 4 MiB or `max_expansion` times the
+    value's length, or continues in a second gzip stream. Invalid UTF-8 becomes U+FFFD.
     """
     if not value.startswith(_GZIP_PREFIX):
         return ""
+    limit = min(int(len(value) * max_expansion), _MAX_SEARCHED_BYTES)
     try:
         decompressor = zlib.decompressobj(wbits=_GZIP_WBITS)
-        data = decompressor.decompress(b64decode(value), _MAX_DECOMPRESSED_BYTES)
+        data = decompressor.decompress(b64decode(value), limit + 1)
+        if len(data) > limit or decompressor.unused_data.startswith(_GZIP_MAGIC):
+            return None
         return data.decode(errors="replace")
     except (ValueError, zlib.error):
         return ""
@@ -77,10 +88,12 @@ def decode_text(value: str) -> EncodedText | None:
     return EncodedText(text, prefix, is_base64) if text and not _BINARY.search(text) else None
 
 
-def find_encoded_texts(text: str) -> Iterator[tuple[tuple[int, int], str]]:
+def find_encoded_texts(
+    text: str, max_expansion: float
+) -> Iterator[tuple[tuple[int, int], str | None]]:
     """Yield (span, decoded text) for each part that is text in base64, gzipped base64 or hex.
 
-    Decompressed text is truncated to `_MAX_EXPANSION` times the part's length, and to 1 MiB.
+    The text is None if `gunzip_text` can't read it in full.
     """
     # A word is searched on its own too, because `/` and `-` also separate the parts of a path.
     candidates = {
@@ -89,16 +102,18 @@ def find_encoded_texts(text: str) -> Iterator[tuple[tuple[int, int], str]]:
         for match in pattern.finditer(text)
     }
     for span, candidate in candidates.items():
-        decompressed = gunzip_text(candidate)[: len(candidate) * _MAX_EXPANSION]
-        if decoded := decompressed or _decode_hex_or_base64(candidate):
+        decompressed = gunzip_text(candidate, max_expansion)
+        if decompressed is None:
+            yield span, None
+        elif decoded := decompressed or _decode_hex_or_base64(candidate):
             yield span, decoded
 
 
-def find_base64_blocks(text: str, *, gunzip: bool) -> Iterator[tuple[tuple[int, int], str]]:
+def find_base64_blocks(text: str, *, gunzip: bool) -> Iterator[tuple[tuple[int, int], str | None]]:
     """Yield (span, decoded text) for each file in base64 within a text, as in a cloud-init config.
 
-    A file may be wrapped and indented. With `gunzip`, it may be gzipped; its text is then truncated
-    to `_MAX_EXPANSION` times the length of the base64, and to 1 MiB.
+    A file may be wrapped and indented. With `gunzip`, it may be gzipped; its text is None if
+    `gunzip_text` can't read it in full.
 
     Yields nothing if `text` is a single word, without white space or a colon.
     """
@@ -108,8 +123,8 @@ def find_base64_blocks(text: str, *, gunzip: bool) -> Iterator[tuple[tuple[int, 
         joined = "".join(block[0].split())
         if encoded := decode_text(joined):
             yield block.span(), encoded.text
-        elif gunzip and (decompressed := gunzip_text(joined)):
-            yield block.span(), decompressed[: len(joined) * _MAX_EXPANSION]
+        elif gunzip and (decompressed := gunzip_text(joined)) != "":
+            yield block.span(), decompressed
 
 
 def _decode_hex_or_base64(candidate: str) -> str:
@@ -131,7 +146,7 @@ def decode_for_display(masked: str) -> str | None:
         return encoded.text
     text = gunzip_text(masked) if _BASE64.fullmatch(masked) else ""
     limit = min(len(masked) * _MAX_EXPANSION, _MAX_DECOMPRESSED_BYTES)
-    if not 0 < len(text.encode()) < limit or "\ufffd" in text or _BINARY.search(text):
+    if not text or len(text.encode()) >= limit or "\ufffd" in text or _BINARY.search(text):
         return None
     if (
         text.startswith("data:")

@@ -164,6 +164,48 @@ def test_masks_compressed_text_with_a_secret(script: str, is_masked: bool) -> No
     assert Secrets(values=[TOKEN]).mask_value(packed) == (MASK if is_masked else packed)
 
 
+def compress(*members: str) -> str:
+    return b64encode(b"".join(gzip.compress(text.encode(), mtime=0) for text in members)).decode()
+
+
+def make_dashboard(panels: int) -> str:
+    panel = {"type": "timeseries", "datasource": {"type": "prometheus", "uid": "${datasource}"}}
+    panel_list = [{"id": n, "title": f"Disk {n}", **panel} for n in range(panels)]
+    return json.dumps({"dashboard": {"panels": panel_list}}, indent=4)
+
+
+@pytest.mark.parametrize("prefix", ["", "content: "])
+@pytest.mark.parametrize(
+    "members",
+    [
+        [make_dashboard(500) + TOKEN],
+        ["a\n" * 5_000 + TOKEN],
+        ["a\n" * 2**19 + TOKEN],
+        ["".join(f"{n:0100}" for n in range(45_000)) + TOKEN],
+        ["first member", TOKEN],
+    ],
+    ids=["dashboard", "repetitive", "very repetitive", "large", "two members"],
+)
+def test_masks_compressed_text_with_a_secret_at_its_end(prefix: str, members: list[str]) -> None:
+    masked = Secrets(values=[TOKEN]).mask_value(prefix + compress(*members))
+    assert masked == (f"{prefix}***" if prefix else MASK)
+
+
+@pytest.mark.parametrize("prefix", ["", "content: "])
+@pytest.mark.parametrize("panels", [500, 5_000])
+def test_a_compressed_dashboard_stays_readable(prefix: str, panels: int) -> None:
+    value = prefix + compress(make_dashboard(panels))
+    assert Secrets(values=[TOKEN]).mask_value(value) == value
+
+
+@pytest.mark.parametrize("prefix", ["", "content: "])
+def test_shows_that_compressed_text_changed_if_it_cannot_be_searched(prefix: str) -> None:
+    before, after = ({"v": prefix + compress("a\n" * 2**19 + end)} for end in ("old", "new"))
+    text = render_plan(change("x.a", "update", before, after))
+    assert "H4sI" not in text
+    assert ("(sensitive part changed)" if prefix else "(sensitive value, changed)") in text
+
+
 @pytest.mark.parametrize(
     "values",
     [

@@ -67,6 +67,22 @@ def test_masks_a_copy(copy: str, expected: str) -> None:
     assert mask_copy(copy, TOKEN) == expected
 
 
+@pytest.mark.parametrize("lines", [2_000, 2**19])
+def test_masks_a_copy_at_the_end_of_compressed_text(lines: int) -> None:
+    packed = b64encode(gzip.compress(("a\n" * lines + TOKEN).encode())).decode()
+    result = replace(make_manifest_result([], []), proposed=f"run: {packed}")
+    assert mask(result, TOKEN).proposed == f"run: {MASK}"
+
+
+@pytest.mark.parametrize(("layers", "is_masked"), [(1, False), (2, True)])
+def test_layers_of_gzip_share_one_limit(layers: int, is_masked: bool) -> None:
+    text = "a\n" * 2_000
+    for _ in range(layers):
+        text = (b64encode(gzip.compress(text.encode(), mtime=0)).decode() + " ") * 50
+    result = replace(make_manifest_result([], []), proposed=text)
+    assert (MASK in mask(result, TOKEN).proposed) is is_masked
+
+
 _EDGES = st.text(string.punctuation + " ä", max_size=3)
 
 

@@ -12,7 +12,7 @@ from itertools import count
 from typing import Any, Final
 
 from foretell.domain.result import KindResult, PolicySides, ResourceChange
-from foretell.formats.encoded_text import find_encoded_texts
+from foretell.formats.encoded_text import MAX_SEARCHED_EXPANSION, find_encoded_texts
 from foretell.formats.secrets.hashes import SecretHashes
 from foretell.formats.secrets.names import NAMING_ATTRIBUTE
 from foretell.formats.secrets.readable import (
@@ -76,12 +76,19 @@ class PlanMasker:
             self._cached_characters += len(line)
         return spans
 
-    def _find_spans(self, text: str, max_depth: int) -> Iterator[Span]:
+    def _find_spans(
+        self, text: str, max_depth: int, max_expansion: float = MAX_SEARCHED_EXPANSION
+    ) -> Iterator[Span]:
         """Yield where secrets are, even inside `max_depth` layers of encodings such as base64."""
         yield from self._secret_hashes.find_spans(text)
-        for span, decoded in find_encoded_texts(text) if max_depth else ():
-            if any(self._find_spans(decoded, max_depth - 1)):
-                yield span
+        for (start, end), decoded in find_encoded_texts(text, max_expansion) if max_depth else ():
+            # All layers share `max_expansion`. Otherwise, gzip in gzip would multiply it.
+            if decoded is None or any(
+                self._find_spans(
+                    decoded, max_depth - 1, max_expansion * (end - start) / len(decoded)
+                )
+            ):
+                yield start, end
 
 
 def _trim_to_values(line: str, spans: Iterable[Span]) -> Iterator[Span]:

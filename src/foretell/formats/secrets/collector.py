@@ -93,7 +93,7 @@ class Collector(Walker):
                 self._add(basic_auth[1])
         else:
             for _, decoded in find_base64_blocks(text, gunzip=False):
-                self.visit_string(decoded)
+                self.visit_string(decoded or "")
             for start, end in self.scan(text):
                 self._collect_span(text, start, end)
         return text

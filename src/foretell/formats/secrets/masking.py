@@ -162,7 +162,7 @@ class _Masker(Walker):
         """Return the spans of all secrets in a string value. They may overlap."""
         spans = [*self._scan(text), *self.find_copies(text)]
         for span, decoded in find_base64_blocks(text, gunzip=True):
-            if self._scan(decoded) or self.find_copies(decoded):
+            if decoded is None or self._scan(decoded) or self.find_copies(decoded):
                 spans.append(span)
         return spans
 
@@ -191,7 +191,8 @@ class _Masker(Walker):
             masked = self._mask_string(encoded.text)
             if masked is not encoded.text:
                 return encoded.encode(masked) if _has_readable_parts(masked) else MASKED_VALUE
-        if (decompressed := gunzip_text(text)) and self.find_spans(decompressed):
+        decompressed = gunzip_text(text)
+        if decompressed is None or (decompressed and self.find_spans(decompressed)):
             return MASKED_VALUE
         if not (spans := self.find_spans(text)) or self._is_readable_object_name(text):
             return text
