@@ -346,6 +346,16 @@ def test_secrets_in_keys_are_masked_and_keys_stay_different() -> None:
     assert masked == {"***": 1, "*** (2)": 2}
 
 
+@pytest.mark.parametrize("position", range(3))
+def test_a_numbered_mask_does_not_replace_another_key(position: int) -> None:
+    keys = ["first-canary", "second-canary"]
+    keys.insert(position, "*** (2)")
+    document = {key: number for number, key in enumerate(keys)}
+    masked = Secrets(values=["first-canary", "second-canary"]).mask_value(document)
+    assert list(masked.values()) == [0, 1, 2]
+    assert masked["*** (2)"] == position
+
+
 def test_random_letters_in_names_are_masked() -> None:
     assert Secrets(values=["qIEjiWTFldz"]).mask_value({"qIEjiWTFldz": 1}) == {"***": 1}
 

@@ -141,7 +141,8 @@ class _Masker(Walker):
 
     def visit_keys(self, keys: tuple[str, ...]) -> tuple[str, ...]:
         if (masked := self._keys_cache.get(keys)) is None:
-            masked = self._keys_cache[keys] = tuple(_number_duplicates(map(self._mask_key, keys)))
+            masked_keys = [self._mask_key(key) for key in keys]
+            masked = self._keys_cache[keys] = tuple(_number_duplicates(masked_keys))
         return masked
 
     def mask_title(self, text: str) -> str:
@@ -239,11 +240,14 @@ def _compile_pattern(pattern: str) -> re.Pattern[str]:
         ) from None
 
 
-def _number_duplicates(keys: Iterable[str]) -> Iterator[str]:
+def _number_duplicates(keys: Sequence[str]) -> Iterator[str]:
     """Yield the keys with a number after each repeated one: `***`, `*** (2)`."""
     counts: Counter[str] = Counter()
+    existing_keys = set(keys)
     for key in keys:
         counts[key] += 1
+        while counts[key] > 1 and f"{key} ({counts[key]})" in existing_keys:
+            counts[key] += 1
         yield key if counts[key] == 1 else f"{key} ({counts[key]})"
 
 
