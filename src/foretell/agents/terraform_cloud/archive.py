@@ -11,6 +11,7 @@ import tarfile
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from fnmatch import translate
+from glob import escape
 from pathlib import Path
 from typing import Final
 
@@ -131,7 +132,7 @@ def _compile_glob(name: str) -> re.Pattern[str] | None:
     """Compile the glob of one path segment. Return None for `**`."""
     if name == _GLOBSTAR:
         return None
-    glob = _ESCAPED.sub(lambda match: f"[{match[1]}]", name).replace("[^", "[!")
+    glob = _ESCAPED.sub(lambda match: escape(match[1]), name).replace("[^", "[!")
     try:
         return re.compile(translate(glob))
     except re.error as error:
