@@ -17,7 +17,7 @@ from foretell.formats.tfplan.parse import parse
 from foretell.formats.tfplan.result import make_plan_result
 from foretell.testing.agents import make_context, make_side
 from tests.unit.formats.manifests import config_map, secret, stream
-from tests.unit.formats.plan_samples import change, document, list_result_texts
+from tests.unit.formats.plan_samples import change, document, list_result_texts, output
 
 MASK = "(sensitive value)"
 TOKEN = "q8Zt1VnR4kLw9XbC2mYd"
@@ -162,6 +162,13 @@ def test_masks_an_unmarked_secret_and_its_copy(value: Any) -> None:
 def test_masks_compressed_text_with_a_secret(script: str, is_masked: bool) -> None:
     packed = b64encode(gzip.compress(script.encode())).decode()
     assert Secrets(values=[TOKEN]).mask_value(packed) == (MASK if is_masked else packed)
+
+
+def test_an_output_named_actions_is_masked_like_any_other() -> None:
+    outputs = {"actions": output("update", "old", TOKEN, after_sensitive=True)}
+    text = "\n".join(list_result_texts(make_plan_result(parse(document(outputs=outputs)))))
+    assert "(sensitive value, changed)" in text
+    assert TOKEN not in text
 
 
 def compress(*members: str) -> str:

@@ -205,7 +205,7 @@ def _annotate_changes(secrets: Secrets, value: Any, masked: Any, flags: Sensitiv
         ]
     if not (isinstance(value, dict) and isinstance(masked, dict)):
         return masked
-    if "actions" not in value:  # not a change itself, but it may contain some
+    if not isinstance(value.get("actions"), list):  # not a change itself, but it may contain some
         annotated = dict(masked)
         for key, masked_key in zip(value, masked, strict=True):
             if masked[masked_key] is not value[key]:
