@@ -606,6 +606,13 @@ def test_markdown_fits_into_a_comment(limit: int) -> None:
     assert fence.removesuffix("diff") in text.split("\n")
 
 
+def test_markdown_counts_one_omitted_change_in_the_singular() -> None:
+    long_value = {f"key{n}": n for n in range(500)}
+    parsed = plan(change("x.a", "create", None, {}), change("x.b", "create", None, long_value))
+    text = format_markdown(redact(parsed), classify_plan(parsed), limit=2_000)
+    assert "1 more change is not shown." in text
+
+
 def test_escapes_control_characters() -> None:
     hostile = "\x1b[2J\u202e\x07\x9b\n# injected"
     entry = change(

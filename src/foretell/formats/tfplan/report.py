@@ -7,7 +7,7 @@ from itertools import count
 from typing import Any, Final
 
 from foretell.domain.impact import is_metadata
-from foretell.domain.wording import join_names
+from foretell.domain.wording import join_names, pluralize
 from foretell.formats.markdown.escape import (
     escape_inline,
     format_code,
@@ -112,7 +112,8 @@ def _format_diff_block(text: str, limit: int) -> str:
         # A partial change could show removed lines without the added ones.
         truncated = f"{complete_changes}\n\n…"
     omitted = len(_HEADING.findall(text)) - len(_HEADING.findall(truncated))
-    note = f"\n\n{omitted} more changes are not shown." if omitted else ""
+    subject = pluralize(omitted, "more change is", "more changes are")
+    note = f"\n\n{subject} not shown." if omitted else ""
     return format_code_block(truncated, "diff") + note
 
 
