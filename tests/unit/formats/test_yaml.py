@@ -154,6 +154,9 @@ def test_stream_is_split_into_documents(text: str, values: list[Any]) -> None:
     [
         ("---\na: 1\n---\n- [\n", "document 2 of here, line 5: invalid YAML"),
         ('{"a": 1}{"b": }', "document 2 of here, line 1: invalid JSON"),
+        ('{"a": 1}\n{"a": 1e999}', "document 2 of here, line 2: a number is too large"),
+        ('{"a": 1}\n\n{"a": NaN}', "document 2 of here, line 3: invalid JSON"),
+        ("{}\n" + "[" * 300 + "]" * 300, "document 2 of here, line 2: nested"),
         ("a: *b", "'b' is not defined"),
         ("a: &a [*a]", "contains itself"),
         ("? [a]\n: b", "a key must be text"),

@@ -188,15 +188,19 @@ def _parse_json(text: str, start: int, limits: Limits) -> list[ParsedDocument] |
         previous_start = start
         try:
             value, end = decoder.raw_decode(text, start)
+            checked = _sanitize_json(value, limits.depth, line, limits)
+        except ParseError as error:
+            raise ParseError(line, error.message, documents_before=len(documents)) from None
         except RecursionError:
-            raise ParseError(line, f"nested deeper than {limits.depth} levels") from None
+            message = f"nested deeper than {limits.depth} levels"
+            raise ParseError(line, message, documents_before=len(documents)) from None
         except json.JSONDecodeError as error:
             if not documents:
                 return None
+            error_line = max(line, error.lineno - 1)  # `_reject_constant` knows no position
             raise ParseError(
-                error.lineno - 1, f"invalid JSON: {error.msg}", documents_before=len(documents)
+                error_line, f"invalid JSON: {error.msg}", documents_before=len(documents)
             ) from None
-        checked = _sanitize_json(value, limits.depth, line, limits)
         paths = islice(_find_duplicate_keys(value), MAX_DUPLICATE_KEYS) if with_duplicates else ()
         duplicates = tuple(DuplicateKey(path, line) for path in paths)
         documents.append(ParsedDocument(checked, line, duplicates))
