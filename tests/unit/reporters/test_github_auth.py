@@ -53,6 +53,17 @@ async def test_a_token_is_renewed_before_it_expires() -> None:
     assert count_token_requests(fake) == 2
 
 
+async def test_a_token_is_renewed_after_the_app_was_reinstalled() -> None:
+    clock = ManualClock()
+    fake = make_fake_github(clock)
+    async with open_client(fake) as github:
+        await github.get(REPO, "pulls/7")
+        fake.apps[77].installations["acme"] = next(fake.ids)
+        clock.advance(timedelta(hours=1))
+        await github.get(REPO, "pulls/7")
+    assert count_token_requests(fake) == 2
+
+
 async def test_a_revoked_token_is_replaced_at_once() -> None:
     fake = make_fake_github()
     async with open_client(fake) as github:

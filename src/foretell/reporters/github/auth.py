@@ -142,9 +142,10 @@ class AppAuth:
         key = _lowercase_names(repository)
         async with self._locks.setdefault(key, asyncio.Lock()):
             installation = self._installations.get(key)
-            if installation is None:
+            deadline = self._get_github_time() + _RENEWAL_MARGIN
+            if installation is None or installation.expires_at <= deadline:
+                # Look it up for each token, because reinstalling the App changes its id.
                 installation = self._installations[key] = await self._find_installation(repository)
-            if installation.expires_at <= self._get_github_time() + _RENEWAL_MARGIN:
                 await self._renew_token(installation, repository)
             return installation.token
 
