@@ -131,6 +131,10 @@ def _read_example(text: str, name: str) -> Mapping[str, Any]:
         raise InvalidRequest("expected a map with `input` (a map) and `deny` (a list of messages)")
     if unknown := value.keys() - _EXAMPLE_KEYS:
         raise InvalidRequest(f"unknown key {min(unknown)!r}: expected input, deny and warn")
+    for key in ("deny", "warn"):
+        messages = [] if value.get(key) is None else value[key]
+        if not isinstance(messages, list) or not all(isinstance(text, str) for text in messages):
+            raise InvalidRequest(f'{key}: expected a list of messages, such as ["not allowed"]')
     return value
 
 
