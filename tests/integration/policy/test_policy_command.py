@@ -86,11 +86,13 @@ def test_a_folder_without_rules_is_an_error(
     assert "has no rules" in capsys.readouterr().err
 
 
+@pytest.mark.parametrize("second_agent", ["", "{name: other, type: test-runner}, "])
 def test_check_lists_the_targets_of_policies(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], second_agent: str
 ) -> None:
     (tmp_path / "rule.rego").write_text(RULE)
-    (tmp_path / "inventory.yaml").write_text(INVENTORY)
+    inventory = INVENTORY.replace("jobAgents: [", f"jobAgents: [{second_agent}")
+    (tmp_path / "inventory.yaml").write_text(inventory)
     assert run(["policy", "check", str(tmp_path / "inventory.yaml")]) == 0
     assert capsys.readouterr().out.splitlines() == [
         "1 rule is valid",

@@ -98,7 +98,7 @@ async def _check_rules(rules: Sequence[Rule]) -> Sequence[Problem]:
 
 
 def _describe_targets(policy: Policy, inventory: Inventory) -> str:
-    """Return a line that says which targets the policy selects. A target counts once per agent."""
+    """Return a line that says which targets the policy selects for any of their agents."""
     matches = CelSelectors().make_matcher(on_missing_key=True)
     request = PlanRequest(tag="")
     environments, resources = inventory.environments, inventory.resources
@@ -108,11 +108,12 @@ def _describe_targets(policy: Policy, inventory: Inventory) -> str:
         for target in select_targets(deployment, environments, resources, request, matches):
             if target.parent_key:
                 continue  # a `part-of` resource gets its parent's policies
-            for agent in select_agents(deployment, target, inventory.agents, matches):
-                total += 1
-                if matches(policy.selector, make_policy_scope(deployment, target, agent)):
-                    target_name = f"{target.environment.name} / {target.resource.identifier}"
-                    names.append(f"{deployment.slug} on {target_name}")
+            agents = select_agents(deployment, target, inventory.agents, matches)
+            scopes = [make_policy_scope(deployment, target, agent) for agent in agents]
+            total += bool(scopes)
+            if any(matches(policy.selector, scope) for scope in scopes):
+                target_name = f"{target.environment.name} / {target.resource.identifier}"
+                names.append(f"{deployment.slug} on {target_name}")
     ellipsis = ", …" if len(names) > _MAX_LISTED_TARGETS else ""
     listing = f" ({', '.join(names[:_MAX_LISTED_TARGETS])}{ellipsis})" if names else ""
     return f"policy {policy.name}: {len(names)} of {total} targets{listing}"
