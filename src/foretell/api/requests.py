@@ -4,6 +4,7 @@ Every problem of a body names its field. The keys are camelCase, and unknown key
 """
 
 import json
+import math
 import re
 from collections import Counter
 from collections.abc import AsyncIterator, Iterable, Mapping
@@ -100,7 +101,10 @@ def parse_json_object(body: bytes, max_values: int = MAX_VALUES) -> dict[str, An
     text = decode_text(body)
     try:
         value = json.loads(
-            text, object_pairs_hook=_reject_duplicate_keys, parse_constant=_reject_nan_and_infinity
+            text,
+            object_pairs_hook=_reject_duplicate_keys,
+            parse_float=_parse_finite_float,
+            parse_constant=_reject_nan_and_infinity,
         )
     except json.JSONDecodeError as error:
         raise _make_body_error(
@@ -124,6 +128,12 @@ def _reject_duplicate_keys(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
         duplicate, _ = Counter(key for key, _ in pairs).most_common(1)[0]
         raise _make_body_error(f"has the key {duplicate!r} twice in one object")
     return value
+
+
+def _parse_finite_float(text: str) -> float:
+    if math.isinf(number := float(text)):
+        raise _make_body_error("has a number that is too large for a 64-bit float")
+    return number
 
 
 def _reject_nan_and_infinity(name: str) -> None:

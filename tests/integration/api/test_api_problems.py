@@ -85,6 +85,7 @@ async def test_invalid_fields_of_a_plan_are_named(
         b'{"tag":"\\ud800"}',
         b'{"tag":"v2","environmentSelector":"environment.name == \\"\\udc00\\""}',
         b'{"tag":"v2","config":{"\\ud800":1}}',
+        b'{"tag":"v2","config":{"a":1e999}}',
         b'{"tag":"v2","config":{"a":NaN}}',
         b'{"tag":"v2","config":{"a":1' + b"0" * 5000 + b"}}",
         DEEPLY_NESTED_BODY,
