@@ -25,6 +25,7 @@ from foretell.kit.terraform.hcl import format_backend_config, format_literal
         (3, "3"),
         (Decimal("0.10"), "0.10"),
         (12345678901234567890, "12345678901234567890"),
+        pytest.param(10**400, "1" + "0" * 400, id="beyond floats"),
         ([], "[]"),
         ({}, "{}"),
         (["a", 1], '["a", 1]'),

@@ -84,6 +84,6 @@ def _quote(text: str, path: str) -> str:
 
 
 def _format_number(value: float | Decimal, path: str) -> str:
-    if not math.isfinite(value):
+    if not isinstance(value, int) and not math.isfinite(value):
         raise AgentRejected(f"{path} is {value}, which Terraform does not support")
     return str(value)
