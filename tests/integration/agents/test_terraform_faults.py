@@ -287,6 +287,11 @@ async def test_a_sweep_stops_plans_that_are_not_live(harness: TerraformHarness) 
     assert has_ended(process)
 
 
+async def test_an_absolute_variables_file_is_rejected(harness: TerraformHarness) -> None:
+    with pytest.raises(AgentRejected, match="use a path relative to"):
+        await harness.plan(varFiles=["/etc/x.tfvars"])
+
+
 async def test_a_sweep_deletes_folders_of_dead_workers(harness: TerraformHarness) -> None:
     plans = harness.cache / "terraform" / "plans"
     for name in ("i-1-abc", "i-2-abc"):

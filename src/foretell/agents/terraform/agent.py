@@ -251,6 +251,8 @@ def _save_fingerprint(cache_dir: Path, output: PlanOutput, key: Key, rules: Mask
 
 def _check_var_file(folder: WorkingDirectory, name: str) -> str:
     """Return `name`. Raises AgentRejected if that file is missing or outside the repository."""
+    if Path(name).is_absolute():
+        raise AgentRejected(f"variables file {name}: use a path relative to repository.path")
     path = folder.module / name
     safe_join(folder.root / "tree", str(path.relative_to(folder.root / "tree")))
     if not path.is_file():
