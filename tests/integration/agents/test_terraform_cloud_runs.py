@@ -539,6 +539,15 @@ async def test_a_run_that_can_be_applied_is_canceled(harness: TerraformCloudHarn
     assert harness.fake.runs[0].ended_as == "canceled"
 
 
+@pytest.mark.parametrize("status", ["apply_queued", "pre_plan_awaiting_decision"])
+async def test_a_run_that_cannot_be_canceled_is_not_reported_as_canceled(
+    harness: TerraformCloudHarness, status: str
+) -> None:
+    harness.update_script(statuses=("pending", status), refuse_cancel=100)
+    assert (await get_plan_error(harness)).message.endswith("It could not be canceled")
+    assert harness.fake.runs[0].ended_as == ""
+
+
 async def test_a_failed_plan_has_its_reason_and_no_changes(harness: TerraformCloudHarness) -> None:
     diagnostic = {
         "type": "diagnostic",

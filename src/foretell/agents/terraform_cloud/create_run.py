@@ -7,7 +7,7 @@ from datetime import timedelta
 from typing import Any, Final
 
 from foretell.agents.terraform_cloud.client import TooManyRequests, Workspace
-from foretell.agents.terraform_cloud.follow_run import cancel_run
+from foretell.agents.terraform_cloud.follow_run import cancel_run, describe_cancellation
 from foretell.agents.terraform_cloud.invocation import (
     Invocation,
     Progress,
@@ -151,10 +151,8 @@ async def _create_run_from_upload(invocation: Invocation, progress: Progress) ->
         message = f"the request to create the run got no response ({error.message})"
         return invocation.make_pending(replace(progress, is_run_lost=True), _RETRY_DELAY, message)
     if not run.plan_only:
-        await cancel_run(invocation.client, run.id)
-        raise AgentRejected(
-            f"run {run.id} was created as a run that can be applied, so it was canceled"
-        )
+        outcome = describe_cancellation(canceled=await cancel_run(invocation.client, run.id))
+        raise AgentRejected(f"run {run.id} was created as a run that can be applied. {outcome}")
     return _record_run(invocation, progress, run)
 
 

@@ -42,6 +42,11 @@ async def cancel_run(client: Client, run_id: str, *, force: bool = False) -> boo
     return False
 
 
+def describe_cancellation(*, canceled: bool) -> str:
+    """Return the sentence that tells users the result of `cancel_run`."""
+    return "It was canceled" if canceled else "It could not be canceled"
+
+
 def _choose_actions(run: Run, *, force: bool) -> tuple[str, ...]:
     """Return the API actions that can stop the run, in the order to try them."""
     if run.force_cancelable:
@@ -67,10 +72,8 @@ async def follow_run(invocation: Invocation, progress: Progress) -> Outcome:
             message = f"run {run.id} was canceled in HCP Terraform ({run.status})"
             raise AgentRejected(message, reason="cancelled")
         case Stage.NOT_PLAN_ONLY:
-            await cancel_run(invocation.client, run.id)
-            raise AgentRejected(
-                f"run {run.id} is {run.status}, though it is plan-only. It was canceled"
-            )
+            outcome = describe_cancellation(canceled=await cancel_run(invocation.client, run.id))
+            raise AgentRejected(f"run {run.id} is {run.status}, though it is plan-only. {outcome}")
         case _:
             assert_never(run.stage)
 
@@ -124,9 +127,9 @@ async def _wait_for_decision(invocation: Invocation, progress: Progress, run: Ru
         delay = choose_poll_delay(POLLS_AT_MAX_DELAY, queued=True)
         return invocation.make_pending(progress, delay, f"run {run.id} is {run.status}")
     if run.plan is None or run.plan.status != "finished":
-        await cancel_run(invocation.client, run.id)
+        note = describe_cancellation(canceled=await cancel_run(invocation.client, run.id))
         raise AgentRejected(
-            f"run {run.id} waits for a decision before it plans ({run.status}), so it was canceled"
+            f"run {run.id} waits for a decision before it plans ({run.status}). {note}"
         )
     outcome = await read_plan(invocation, progress, run, note="a policy check waits for a decision")
     if isinstance(outcome, Done):
@@ -136,7 +139,7 @@ async def _wait_for_decision(invocation: Invocation, progress: Progress, run: Ru
 
 def _format_timeout_message(run: Run, timeout: timedelta, *, queued: bool, canceled: bool) -> str:
     waited = format_duration(timeout)
-    outcome = "It was canceled" if canceled else "It could not be canceled"
+    outcome = describe_cancellation(canceled=canceled)
     if queued:
         return (
             f"run {run.id} was queued for longer than queueTimeout ({waited}) and is still "
