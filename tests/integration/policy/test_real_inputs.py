@@ -125,6 +125,17 @@ async def test_a_recorded_example_has_the_input_and_the_messages(
     assert await run_cli("policy", "test", str(tmp_path), "--record", plan.id, "--rule", "no") == 1
 
 
+async def test_targets_that_differ_only_in_punctuation_get_their_own_examples(
+    harness: PolicyHarness, server: None, tmp_path: Path
+) -> None:
+    await harness.save_inventory(["eu-1", "eu.1"])
+    plan = await plan_targets(harness, **{"eu-1": True, "eu.1": True})
+    (tmp_path / "finds.rego").write_text(RULE)
+    assert await run_cli("policy", "test", str(tmp_path), "--record", plan.id) == 0
+    names = {path.name for path in tmp_path.glob("*.yaml")}
+    assert names == {"finds.production-eu-1.yaml", "finds.production-eu-1_2.yaml"}
+
+
 async def test_the_api_returns_the_policy_input(harness: PolicyHarness, server: None) -> None:
     plan = await plan_targets(harness, **{"eu-1": True, "us-1": True})
     invocation = plan.targets[0].agents[0].invocation

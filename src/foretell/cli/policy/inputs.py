@@ -1,6 +1,7 @@
 """Get the policy input of a plan, and save it to files, for example to test rules."""
 
 import re
+from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from functools import partial
@@ -113,11 +114,16 @@ async def record_examples(
     ones. Raises InvalidRequest if a file already exists or a rule fails.
     """
     written = []
+    stem_counts: Counter[str] = Counter()
     async for policy_input in inputs:
         if policy_input.error:
             raise InvalidRequest(f"{policy_input.target_name}: {policy_input.error}")
+        stem = policy_input.file_stem
+        stem_counts[stem] += 1
+        if stem_counts[stem] > 1:  # identifiers that differ in punctuation only
+            stem = f"{stem}_{stem_counts[stem]}"
         for name, rego in rules.items():
-            path = folder / f"{name.removesuffix('.rego')}.{policy_input.file_stem}.yaml"
+            path = folder / f"{name.removesuffix('.rego')}.{stem}.yaml"
             if path.exists():
                 raise InvalidRequest(f"{path} already exists: remove it to record it again")
             path.write_text(await _make_example(opa, name, rego, policy_input), encoding="utf-8")
