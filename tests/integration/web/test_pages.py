@@ -10,6 +10,7 @@ from html import unescape
 import pytest
 from httpx import AsyncClient
 
+from foretell.domain.errors import OutcomeUnknown
 from foretell.domain.result import Done, Kind, KindResult, Outcome, Unsupported
 from foretell.engine.submit import cancel
 from foretell.formats.markdown.comment import format_comment
@@ -20,6 +21,7 @@ from foretell.web.routes import lists
 from tests.canary import assert_absent
 from tests.fleet import PULL_REQUEST, Fleet, get_page_path
 from tests.integration.api.harness import CANARY
+from tests.integration.engine.faulty_store import FaultyStore
 
 NEXT_PUSH = replace(PULL_REQUEST, sha="b" * 40)
 
@@ -138,6 +140,18 @@ async def test_only_the_role_of_the_policy_can_override(fleet: Fleet) -> None:
     assert "1 of 4 reviewed" in await read_page(admin, path)
     assert "overridden by admin: load test" in await read_page(planner, dialog)
     assert "blocks" not in await read_page(planner, "/w/shop")
+
+
+async def test_a_form_with_an_unknown_outcome_says_that_it_may_be_saved(fleet: Fleet) -> None:
+    client, state = await fleet.sign_in(), fleet.api.app.state
+
+    def break_connection() -> None:
+        raise OutcomeUnknown("the connection broke")
+
+    state.services = replace(state.services, store=FaultyStore(fleet.api.store, break_connection))
+    response = await client.post("/logout")
+    assert response.status_code == 504
+    assert "the change may have been saved" in response.text
 
 
 async def test_the_dialog_of_an_outdated_plan_warns_and_offers_no_override(fleet: Fleet) -> None:

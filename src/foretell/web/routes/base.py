@@ -15,7 +15,13 @@ from foretell.api.responses import handle_foretell_error
 from foretell.api.services import get_services
 from foretell.auth.dependencies import Access, Authentication, PathRefs
 from foretell.auth.tokens import Caller, check_role, check_workspace, find_caller, hash_token
-from foretell.domain.errors import Forbidden, ForetellError, InvalidRequest, NotFound
+from foretell.domain.errors import (
+    Forbidden,
+    ForetellError,
+    InvalidRequest,
+    NotFound,
+    OutcomeUnknown,
+)
 from foretell.ports import RequestContext, Role
 from foretell.web.render import load_assets, render
 
@@ -181,6 +187,11 @@ async def _render_error(request: Request, error: ForetellError) -> Response:
     is_internal = status >= HTTPStatus.INTERNAL_SERVER_ERROR
     message = "the database is unavailable. Reload the page" if is_internal else error.message
     heading = status.phrase.capitalize()
+    if isinstance(error, OutcomeUnknown) and request.method != "GET":
+        message = (
+            "the connection to the database broke, so the change may have been saved. Check that"
+            " before you send the form again"
+        )
     if isinstance(error, InvalidRequest):
         heading = "Invalid request"
         message = "; ".join(f"{item.field}: {item.message}" for item in error.problems) or message
