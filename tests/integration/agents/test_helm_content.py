@@ -144,7 +144,7 @@ async def test_the_error_of_a_pull_has_only_the_reason(tmp_path: Path) -> None:
         """#!/bin/sh
 echo 'Hang tight while we grab the latest from your chart repositories...'
 echo '...Unable to get an update from the "r" chart repository (https://charts.example.test):'
-echo '	the server sleeps'
+echo '	the server sleeps: r/web at https://host/docker/web, https://host/r/web'
 exit 1
 """
     )
@@ -154,6 +154,7 @@ exit 1
         await pull_chart(HelmBinary(helm, "3.18.6"), reference, tmp_path / "cache", UNRESTRICTED)
     assert caught.value.message == (
         "helm could not pull chart web 1.0.0 of https://charts.example.test: the server sleeps"
+        ": web at https://host/docker/web, https://host/r/web"
     )
 
 

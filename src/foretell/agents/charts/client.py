@@ -45,6 +45,7 @@ _UNKNOWN_ANCHOR = re.compile(r"unknown anchor '[\w-]*' referenced")
 """This error of helm quotes a value without its leading `*`, so masking would miss a password."""
 _VERSION = re.compile(r"v?(\d+)\.(\d+)\.(\d+\S*)")
 _REPOSITORY_ALIAS = "r"
+_ALIAS_PREFIX = re.compile(rf"(?<![\w./-]){_REPOSITORY_ALIAS}/")
 """The name of the one chart repository that helm knows while it pulls."""
 _PROGRESS = re.compile(r"(?:Hang tight while we grab|\.\.\.Unable to get an update from ).*\s*")
 _PERMANENT_ERRORS = (
@@ -260,7 +261,7 @@ def _raise_if_pull_failed(
     # `repo update` prints the reason on standard output.
     output = replace(completed, stderr=completed.stdout + b"\n" + completed.stderr)
     text = format_helm_error(output, [helm.folder])
-    text = _PROGRESS.sub("", text).replace(f"{_REPOSITORY_ALIAS}/", "")
+    text = _ALIAS_PREFIX.sub("", _PROGRESS.sub("", text))
     message = f"helm could not pull chart {reference.name}: {text or 'no reason given'}"
     if any(part in text.lower() for part in _PERMANENT_ERRORS):
         raise AgentRejected(f"{message}; check name, version and credentials")
