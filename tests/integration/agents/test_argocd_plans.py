@@ -282,6 +282,14 @@ async def test_a_render_of_another_commit_is_an_error(
     assert caught.value.reason == "stale"
 
 
+async def test_a_numeric_revision_is_not_mistaken_for_a_commit(harness: ArgoCdHarness) -> None:
+    template = await deploy(harness, chart())
+    sha = harness.repository.commit("20240101", {"app": chart()})
+    harness.argocd.repo_server.reports_commit = True
+    outcome = await harness.plan(template, tag="20240101")
+    assert f"commit: {sha[:7]}" in get_manifest(outcome).proposed
+
+
 async def test_a_cached_error_is_retried_without_the_cache(harness: ArgoCdHarness) -> None:
     template = await deploy(harness, chart())
     cached_error = "Manifest generation error (cached): no such values file"

@@ -30,7 +30,8 @@ from foretell.ports import Cache
 
 RENDERS = Metric("foretell_argocd_renders", "Render requests, by type of Application", ["of"])
 _SEPARATOR = "\n---\n"
-_COMMIT = re.compile(r"[0-9a-f]{7,64}")
+_COMMIT = re.compile(r"(?![0-9]{7,39}\Z)[0-9a-f]{7,64}")
+"""A commit id. A number that is shorter than a full id may be a tag, such as `20240101`."""
 
 
 @dataclass(frozen=True, slots=True)
