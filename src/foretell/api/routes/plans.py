@@ -298,7 +298,7 @@ async def _check_cursor(tx: Tx, deployment: Deployment, cursor: str) -> None:
     responses={
         200: {
             "description": "`event: target` (a TargetDocument) for each settled target, then "
-            "`event: summary` (an PlanEndDocument), and the stream ends.",
+            "`event: summary` (a PlanEndDocument), and the stream ends.",
             "content": {EVENT_STREAM: {"schema": {"type": "string"}}},
         },
         204: {"description": "`Last-Event-ID` is that of the summary, so nothing is left."},
