@@ -10,6 +10,7 @@ from structlog.testing import capture_logs
 from foretell.domain.errors import Forbidden, Unavailable
 from foretell.domain.inventory import PlanSettings, Resource
 from foretell.domain.plan import CommitRef, DeploymentId, PlanId, PlanRequest, ResourceId
+from foretell.engine.pull_request.step import _compute_debounce_delay
 from foretell.engine.submit import Submission, submit
 from foretell.inventory.template import Templates
 from foretell.ports import Forks, PlanLimits, PullRequestFilters, Reaction
@@ -679,6 +680,16 @@ async def test_continuous_pushes_delay_a_plan_up_to_a_limit(webhook: WebhookHarn
     webhook.api.clock.ahead += 1.5 * SECOND
     await webhook.run_step()
     assert await webhook.plan_states() == [("front", short_sha(7), "computing")]
+
+
+async def test_a_push_just_before_the_limit_does_not_extend_it(webhook: WebhookHarness) -> None:
+    webhook.debounce_delay = 2 * SECOND
+    await webhook.deliver(webhook.pull.push(1))
+    async with webhook.api.store.begin() as tx:
+        (first,) = await tx.list_pending_deliveries("github.com/acme/shop#7")
+    now = first.received_at + 9.5 * SECOND
+    deliveries = [first, replace(first, received_at=now)]
+    assert _compute_debounce_delay(webhook.make_services(), deliveries, now) == 0.5 * SECOND
 
 
 async def test_a_burst_of_pushes_leads_to_one_plan_of_the_last_head(

@@ -108,7 +108,7 @@ def _compute_debounce_delay(
         or oldest_age >= services.max_debounce_delay
     ):
         return _NO_DELAY
-    return services.debounce_delay - newest_age
+    return min(services.debounce_delay - newest_age, services.max_debounce_delay - oldest_age)
 
 
 async def _handle_deliveries(
