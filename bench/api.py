@@ -54,7 +54,7 @@ from foretell.store.postgres import PostgresStore, open_store
 from foretell.web.app import add_pages
 
 TARGETS = 1000
-ROUNDS = 9
+ROUNDS = 31
 REQUESTS_PER_CONNECTION = 50
 CONNECTIONS = 8
 GOAL = 1.5
@@ -187,7 +187,9 @@ async def compare_with_memory(name: str, goal: float, response: httpx.Response) 
         f"{ours * 1000:.2f} ms per request\nfrom memory: {baseline * 1000:.2f} ms\n"
         f"the first request of a new process: {response.elapsed.total_seconds() * 1000:.0f} ms"
     )
-    return Line(name, ours / baseline, goal, note)
+    # Compare within each round, because the speed of a shared machine varies.
+    ratio = statistics.median(ours / baseline for ours, baseline in rounds)
+    return Line(name, ratio, goal, note)
 
 
 async def _time_requests(port: int | None, request: httpx.Request) -> float:
@@ -250,7 +252,9 @@ def _serve_from_memory(headers: list[tuple[bytes, bytes]], body: bytes) -> Any:
 async def _serve(kind: str, argument: str) -> None:
     configure_logging(read_settings())
     async with _open_app(kind, argument) as app, serve_app(app, "127.0.0.1", 0) as url:
-        gc.freeze()  # as `foretell serve` does
+        # Tune the garbage collector as `foretell serve` does.
+        gc.set_threshold(100_000, 20, 20)
+        gc.freeze()
         print(url, flush=True)
         await asyncio.Event().wait()
 
