@@ -1,4 +1,4 @@
-"""Rank changes by their impact. Reports show the most dangerous first, and cut from the end.
+"""Rank changes by their impact. Reports sort by it, and omit the lowest ranks if space is short.
 
 `Impact` lists the ranks. To rank more, extend `_KIND_PATTERNS` or `_FIELD_PATTERNS`.
 """

@@ -38,13 +38,15 @@ async def reuse_results(
 ) -> Collection[InvocationId]:
     """If `plan` is a retry, copy the previous results that it doesn't need to compute again.
 
-    The retry also takes over the previous plan's secret hashes, and the root plan that their key is
-    derived from. Return the ids of the invocations that got a copy, and so don't have to run.
+    The retry also inherits the previous plan's secret hashes. Their key is derived from the id of
+    the first plan in the chain of retries (the root plan), so that id is copied too.
+
+    Returns the ids of the invocations that got a copy, and so don't have to run.
     """
     previous_plan_id = plan.request.retry_of
     if previous_plan_id is None or not await tx.is_masked(previous_plan_id):
         return ()
-    # Read these before the results, because the previous plan can expire at any time.
+    # Read the hashes first: if the previous plan expires midway, no result is copied without them.
     await tx.set_root_plan_id(plan.id, await tx.get_root_plan_id(previous_plan_id))
     hashes_by_invocation = await tx.list_secret_hashes(previous_plan_id)
     contexts = {
@@ -61,7 +63,7 @@ async def reuse_results(
         )
         if context and await _copy_outcome(tx, previous, context, now, has_policies=has_policies):
             new_ids[previous.id] = context.invocation_id
-    # Secrets stay secret, even if their target was removed or fails this time.
+    # Copy all hashes, so that the secrets of a removed or failing target are masked on the others.
     for previous_id, secret_hashes in hashes_by_invocation.items():
         await tx.save_secret_hashes(plan.id, new_ids.get(previous_id, previous_id), secret_hashes)
     return set(new_ids.values())

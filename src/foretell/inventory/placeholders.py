@@ -96,7 +96,10 @@ class Placeholders:
         return map_strings(value, restore_string)
 
     def _register_secret(self, secret: str, pattern: str) -> str:
-        """Return the secret's placeholder, and record in `used` which secret it stands for."""
+        """Return the secret's placeholder, and record in `used` which secret it stands for.
+
+        Also records a second placeholder, which is used to detect values derived from the secret.
+        """
         placeholder, other_placeholder = (
             self._prefix + _format_placeholder(digest_with_key(scheme, self._key, secret), pattern)
             for scheme in ("placeholder", "other-placeholder")

@@ -284,12 +284,12 @@ class PlanView:
         return denials[:_MAX_HEADER_DENIALS] + ([f"and {omitted:,} more"] if omitted else [])
 
     def summarize_objects(self, edit: Edit) -> tuple[list[str], int]:
-        """Return the names of changed objects, and a count of those with only version bumps."""
+        """Return the names of objects to list, and how many are omitted as mere version bumps."""
         # Helm values only repeat the changes of the rendered objects.
         changes = [
-            shared.change
-            for shared in edit.specific
-            if shared.change.is_object or shared.change.impact is not Impact.NONE
+            entry.change
+            for entry in edit.specific
+            if entry.change.is_object or entry.change.impact is not Impact.NONE
         ]
         names = [
             change.short_title

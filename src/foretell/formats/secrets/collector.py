@@ -156,11 +156,11 @@ class Collector(Walker):
                     self._add(part)
 
     def _collect_span(self, text: str, start: int, end: int) -> None:
-        """Add the part of a string that is secret by its name or format."""
+        """Collect `text[start:end]`, which is secret by its format or by the key before it."""
         secret = text[start:end].strip("\"'")
         is_url_user = text.endswith("://", 0, start) and ":" not in secret
         if is_url_user and secret.islower() and readable.is_name_field("user", secret):
-            return
+            return  # a plain user name in a URL
         if (encoded := decode_text(secret)) is not None:
             secret = encoded.text
         self._add_with_tokens(secret, has_secret_name=True)
