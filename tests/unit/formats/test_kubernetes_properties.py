@@ -77,7 +77,9 @@ def test_diff_turns_before_into_after(
     before: list[dict[str, Any]], after: list[dict[str, Any]]
 ) -> None:
     for change in compare(stream(*before), stream(*after)).changes:
-        if not any(tag.startswith("renamed to ") for tag in change.tags):
+        if any(tag.startswith(("renamed to ", "moved to ")) for tag in change.tags):
+            assert change.diff == ""  # it's shown under the new name
+        else:
             assert apply_diff(change.before, change.diff) == change.after
 
 
