@@ -597,6 +597,20 @@ def test_a_random_order_of_words_is_no_change(zone: str, has_changes: bool) -> N
     assert compare(before, after, options).has_changes is has_changes
 
 
+@pytest.mark.parametrize(
+    ("entry", "separator"), [("{} {}", ","), ("{} {}", " "), ("name: {}\nrole: {}", "\n")]
+)
+def test_a_random_order_of_entries_does_not_hide_swapped_words(entry: str, separator: str) -> None:
+    def render_in_both_orders(alice: str, bob: str) -> list[str]:
+        entries = [entry.format("alice", alice), entry.format("bob", bob)]
+        return [config_yaml(separator.join(order)) for order in (entries, entries[::-1])]
+
+    before, before_again = render_in_both_orders("admin", "viewer")
+    after, after_again = render_in_both_orders("viewer", "admin")
+    options = CompareOptions(current_second_render=before_again, proposed_second_render=after_again)
+    assert compare(before, after, options).has_changes is not False
+
+
 def test_random_punctuation_is_no_change() -> None:
     options = CompareOptions(
         current_second_render=config_yaml("x;'a7\"k"),

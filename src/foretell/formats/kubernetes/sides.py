@@ -32,6 +32,7 @@ Objects = dict[Identity, dict[str, Any]]
 UNSTABLE_TAG = "non-deterministic"
 _RANDOM_PLACEHOLDER = "<differs on each render>"
 _WORD = re.compile(r"[^\s,;&\"']+")
+_COMMA_LIST = re.compile(rf"{_WORD.pattern}(?:, ?{_WORD.pattern})*+")
 _DAY_OR_MONTH = (
     r"(?:Mon|Tue|Wed|Thu|Fri|Sat|Sun|Jan|Feb|Mar|Apr|May|Jun|Jul|Aug|Sep|Oct|Nov|Dec)[a-z]*"
 )
@@ -216,7 +217,7 @@ class UnstableValues:
         for path in self.fields.get(identity, ()):
             if path == _NAME_PATH:
                 placeholders[path] = identity.name
-            elif _differ_only_in_order([get_at(render, path) for render in all_renders]):
+            elif _is_shuffled_list([get_at(render, path) for render in all_renders]):
                 placeholders[path] = _RANDOM_PLACEHOLDER
             else:
                 others = [get_at(render, path) for render in other_renders]
@@ -287,7 +288,7 @@ def _find_hidden_changes(
             before, after = ([render.get(identity) for render in side] for side in renders)
             if path := _find_hidden_field(paths - {_NAME_PATH}, before, after):
                 name = format_path(path)
-                reasons[identity] = f"has a random part in {name}, and the text around it differs"
+                reasons[identity] = f"has a random part in {name}, which may hide a change"
     return reasons
 
 
@@ -313,11 +314,18 @@ def _find_hidden_field(
                 )
             except ValueError:
                 continue
-        if _differ_only_in_order([*before, *after]):
-            continue
-        if _has_own_stable_text(before, after) or _has_own_stable_text(after, before):
+        if _may_hide_a_change(before, after):
             return path
     return None
+
+
+def _may_hide_a_change(before: Sequence[str], after: Sequence[str]) -> bool:
+    """Return whether the renders of a field may differ between the sides for a real reason."""
+    texts = [*before, *after]
+    if _have_same_words(texts):
+        # Swapping two users' roles keeps the words, and so looks like a random order of entries.
+        return not _is_shuffled_list(texts)
+    return _has_own_stable_text(before, after) or _has_own_stable_text(after, before)
 
 
 def _has_own_stable_text(texts: Sequence[str], other_side: Sequence[str]) -> bool:
@@ -353,11 +361,14 @@ def _merge_random_keys(value: dict[str, Any], paths: Iterable[FieldPath]) -> dic
     return value
 
 
-def _differ_only_in_order(values: Sequence[Any]) -> bool:
-    """Return whether all values are texts with the same words, as from Helm's unsorted `keys`."""
-    return all(isinstance(value, str) for value in values) and (
-        len({tuple(sorted(_WORD.findall(value))) for value in values}) == 1
-    )
+def _is_shuffled_list(values: Sequence[Any]) -> bool:
+    """Return whether the values list the same single words, as Helm's `keys | join ","` does."""
+    are_lists = all(isinstance(value, str) and _COMMA_LIST.fullmatch(value) for value in values)
+    return are_lists and _have_same_words(values)
+
+
+def _have_same_words(texts: Sequence[str]) -> bool:
+    return len({tuple(sorted(_WORD.findall(text))) for text in texts}) == 1
 
 
 def _replace_random_value(
