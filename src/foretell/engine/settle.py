@@ -8,6 +8,7 @@ each see the other as unfinished, and the plan would never complete.
 import asyncio
 from dataclasses import replace
 
+from foretell.domain.errors import Unavailable
 from foretell.domain.plan import Plan, PlanId, PlanReason, PlanStatus, make_supersede_key
 from foretell.domain.result import Status
 from foretell.domain.summary import (
@@ -26,10 +27,13 @@ from foretell.ports import Clock, FinalStatus, Job, Step, Store, Tx
 async def settle(store: Store, clock: Clock, installation_key: bytes, plan_id: PlanId) -> None:
     """Finish the plan if no agent is still running. Otherwise, schedule a progress report.
 
-    Errors propagate, so that the queue retries. After the deadline, they fail the plan instead.
+    Errors propagate, so that the queue retries. After the deadline, they fail the plan instead,
+    unless the database was unavailable.
     """
     try:
         await _finish_or_report_progress(store, clock, installation_key, plan_id)
+    except Unavailable:
+        raise
     except Exception as error:
         async with store.begin() as tx:
             is_stopped = await _stop_if_overdue(tx, clock, plan_id, error)

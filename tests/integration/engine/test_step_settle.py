@@ -6,6 +6,7 @@ from datetime import datetime
 
 import pytest
 
+from foretell.domain.errors import Unavailable
 from foretell.domain.plan import CommitRef, PlanReason, PlanRequest, PlanStatus
 from foretell.domain.result import Status
 from foretell.engine.settle import settle
@@ -207,3 +208,21 @@ async def test_an_error_is_retried_until_the_deadline_and_then_fails_the_plan(
     assert failed.message == "completing the plan kept failing until the deadline: ValueError"
     assert not await harness.list_unsettled_invocation_ids()
     assert Step.REPORT in await harness.list_queued_steps()
+
+
+async def test_a_database_outage_after_the_deadline_is_retried(
+    harness: EngineHarness, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def fail(*arguments: object) -> None:
+        raise Unavailable("the database is restarting")
+
+    await harness.save_inventory()
+    plan = await harness.fan_out()
+    await harness.run_jobs(Step.INVOKE)
+    harness.clock.advance(harness.limits.deadline)
+    with monkeypatch.context() as outage:
+        outage.setattr("foretell.engine.settle.mask_saved_results", fail)
+        with pytest.raises(Unavailable):
+            await harness.tasks.settle(plan.id)
+    await harness.tasks.settle(plan.id)
+    assert (await harness.get_plan(plan.id)).status is PlanStatus.COMPLETED
