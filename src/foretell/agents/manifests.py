@@ -14,7 +14,7 @@ from pydantic import BaseModel
 
 from foretell.domain.context import DispatchContext, Side
 from foretell.domain.digest import Key, derive_key_with_id, digest
-from foretell.domain.errors import AgentRejected, AgentUnavailable, InvalidRequest
+from foretell.domain.errors import AgentRejected, InvalidRequest
 from foretell.domain.inventory import CompareSettings
 from foretell.domain.plan import JsonObject
 from foretell.domain.result import Done, Kind, KindResult, Outcome, join_notes
@@ -31,7 +31,7 @@ from foretell.formats.secrets.masking import Secrets
 from foretell.inventory.agent_config import ConfigReader
 from foretell.inventory.ignore import get_name_patterns, open_compare_options
 from foretell.inventory.validation import FieldError
-from foretell.kit.agent_errors import mask_errors, reject_unreachable_hosts
+from foretell.kit.agent_errors import limit_local_attempts, mask_errors, reject_unreachable_hosts
 from foretell.kit.clock import PhaseTimer
 from foretell.kit.renders import await_both_sides
 from foretell.kit.sources import Sources
@@ -43,7 +43,6 @@ MANIFEST = Kind("manifest")
 TARGET_REMOVED_NOTE = "the deployment no longer selects this target: everything is deleted"
 UNKNOWN_CURRENT_NOTE = "the deployed version is unknown, so all objects show as added"
 _CURRENT_ERROR_PREFIX = "the current side: "
-_MAX_LOCAL_ATTEMPTS = 3
 
 
 @dataclass(frozen=True, slots=True)
@@ -299,14 +298,11 @@ class ManifestAgent(Agent, Generic[C]):
     async def plan(self, context: DispatchContext, state: JsonObject | None) -> Outcome:
         """Render and compare both sides in one call."""
         is_local = self.tools.settings.trusted
-        try:
-            with reject_unreachable_hosts(is_local):
-                return await self._plan(context)
-        except AgentUnavailable as error:
-            # Somebody is waiting, and errors such as an untrusted certificate never go away.
-            if is_local and context.attempt >= _MAX_LOCAL_ATTEMPTS:
-                raise AgentRejected(error.message, reason=error.reason) from error
-            raise
+        with (
+            limit_local_attempts(context.attempt, is_local=is_local),
+            reject_unreachable_hosts(is_local),
+        ):
+            return await self._plan(context)
 
     async def compare_sides(
         self,

@@ -9,6 +9,7 @@ from foretell.domain.errors import AgentError, AgentRejected, AgentUnavailable, 
 from foretell.formats.secrets.masking import Secrets
 from foretell.formats.secrets.names import SecretNames
 
+_MAX_LOCAL_ATTEMPTS = 3
 _TEMPORARY_ERRORS = frozenset(
     {
         errno.EAGAIN,
@@ -49,6 +50,21 @@ def reject_unreachable_hosts(enabled: bool) -> Iterator[None]:
     except AgentUnavailable as error:
         if enabled and _UNREACHABLE_HOST.search(error.message):
             raise AgentRejected(f"{error.message}; check the URL") from error
+        raise
+
+
+@contextmanager
+def limit_local_attempts(attempt: int, *, is_local: bool) -> Iterator[None]:
+    """Turn AgentUnavailable into AgentRejected in the third attempt of a local plan.
+
+    Somebody is waiting for a local plan. A server retries until the target times out.
+    """
+    try:
+        yield
+    except AgentUnavailable as error:
+        if is_local and attempt >= _MAX_LOCAL_ATTEMPTS:
+            message = f"{error.message}\n(tried {attempt} times)"
+            raise AgentRejected(message, reason=error.reason) from error
         raise
 
 

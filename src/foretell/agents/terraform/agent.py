@@ -14,7 +14,7 @@ from foretell.agents.terraform.running_plans import PlanSlots, RunningPlans, Wor
 from foretell.agents.terraform.settings import TerraformSettings
 from foretell.domain.context import DispatchContext, Side
 from foretell.domain.digest import Key
-from foretell.domain.errors import AgentRejected, AgentUnavailable, InvalidRequest
+from foretell.domain.errors import AgentRejected, InvalidRequest
 from foretell.domain.plan import InvocationId, JsonObject
 from foretell.domain.result import Done, Leftovers, Outcome, join_notes
 from foretell.formats.secrets.masking import Secrets as KnownSecrets
@@ -27,7 +27,7 @@ from foretell.formats.tfplan.redaction import MaskingRules
 from foretell.formats.tfplan.result import PlanResult, make_plan_result
 from foretell.inventory.ignore import get_name_patterns
 from foretell.inventory.validation import FieldError
-from foretell.kit.agent_errors import mask_errors
+from foretell.kit.agent_errors import limit_local_attempts, mask_errors
 from foretell.kit.clock import PhaseTimer
 from foretell.kit.terraform.cli import EXECUTABLE_NAMES, TerraformCli, find_terraform
 from foretell.kit.terraform.fingerprints import save_fingerprint
@@ -36,8 +36,6 @@ from foretell.kit.tree import safe_join
 from foretell.ports import Agent, AgentTools, Secrets
 
 _PROVIDER_RETENTION: Final = timedelta(days=14)
-_MAX_ATTEMPTS: Final = 3
-"""The limit for local plans, where a user is waiting. A server retries until the deadline."""
 _NO_STATE_NOTE: Final = (
     "the configuration has no backend, and the repository has no state, so everything looks "
     "new. Add a backend block, and set backendConfig"
@@ -120,13 +118,8 @@ class TerraformAgent(Agent):
 
     async def plan(self, context: DispatchContext, state: JsonObject | None) -> Outcome:
         """Run the whole plan. Never returns Pending, because no other worker could resume it."""
-        try:
+        with limit_local_attempts(context.attempt, is_local=self._trusted):
             return await self._plans.run(context.invocation_id, self._check_out_and_plan(context))
-        except AgentUnavailable as error:
-            if self._trusted and context.attempt >= _MAX_ATTEMPTS:
-                message = f"{error.message}\n(tried {context.attempt} times)"
-                raise AgentRejected(message, reason=error.reason) from error
-            raise
 
     async def _check_out_and_plan(self, context: DispatchContext) -> Done:
         side, phases = context.side, PhaseTimer(self._tools.clock)
