@@ -1,7 +1,8 @@
 """Every regular expression in the package takes linear time on texts generated from it.
 
-The time for a text is compared with the time for one that is eight times as long: a linear pattern
-takes eight times as long, a quadratic one 64 times.
+A pattern is quadratic or worse if, the longer the text, the more often the search comes back to the
+same part of the pattern at the same position. `re` doesn't report that, so the test counts it with
+a small backtracking matcher of its own. Nothing is timed.
 """
 
 import gc
@@ -10,27 +11,32 @@ import inspect
 import pkgutil
 import re
 import sys
-import time
-from collections.abc import Iterator, Sequence
-from functools import partial
+from collections import Counter
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
+from re import _compiler, _parser  # type: ignore[attr-defined]
 from re import _constants as op
-from re import _parser
 from typing import Any
 
 import pytest
 
 import foretell
 
-LENGTHS = ((8, 32), (512, 4_096))
-"""The first pair finds exponential patterns before they take forever."""
-MAX_GROWTH = 28
-MIN_SECONDS = 30e-6
-"""Shorter times may be noise."""
-ATTEMPTS = 5
+COPIES = 32
+"""How often a hostile text repeats its part."""
+MAX_VISITS = 12
+"""How often a linear search may try one quantifier at one position."""
+MAX_COUNT = 2
+"""The matcher reads `{16,300}` as `{2,3}`, because a bounded count is only a constant factor."""
+QUANTIFIERS = (op.MAX_REPEAT, op.MIN_REPEAT, op.POSSESSIVE_REPEAT)
 FILLERS = ("a", "0", " ", "-", "\n", "/", "\\", "'", "A", ":")
 """Characters to use where a pattern allows several."""
 SOURCES = [path.read_text() for path in Path(foretell.__file__).parent.rglob("*.py")]
+
+Items = Sequence[tuple[Any, Any]]
+"""A parsed pattern, or a part of one: pairs of an operator and its arguments."""
+Step = Callable[[int], Sequence[tuple["Step", int]]]
+"""Takes a position in the text. Returns the steps and positions to try next, in that order."""
 
 
 def find_patterns() -> dict[str, list[re.Pattern[Any]]]:
@@ -66,7 +72,7 @@ def is_anchored(name: str) -> bool:
     return bool(uses) and uses <= {"match", "fullmatch", "pattern"}
 
 
-def make_example(items: Sequence[tuple[Any, Any]], filler: str) -> str:
+def make_example(items: Items, filler: str) -> str:
     """Return a text that approximately matches the items of a parsed pattern."""
     return "".join(make_item_example(kind, value, filler) for kind, value in items)
 
@@ -78,8 +84,8 @@ def make_item_example(kind: Any, value: Any, filler: str) -> str:
         return filler if filler != "\n" else "a"
     if kind is op.IN:
         return choose_character(value, filler)
-    if kind in (op.MAX_REPEAT, op.MIN_REPEAT, op.POSSESSIVE_REPEAT):
-        return make_example(value[2], filler) * max(min(value[0], 20), 1)
+    if kind in QUANTIFIERS:
+        return make_example(value[2], filler) * max(min(value[0], MAX_COUNT), 1)
     if kind is op.SUBPATTERN:
         return make_example(value[-1], filler)
     if kind is op.ATOMIC_GROUP:
@@ -89,8 +95,7 @@ def make_item_example(kind: Any, value: Any, filler: str) -> str:
 
 def choose_character(members: Any, filler: str) -> str:
     """Return a character of a set, `filler` if possible."""
-    state = _parser.State()
-    allowed = re._compiler.compile(_parser.SubPattern(state, [(op.IN, members)]))  # type: ignore[attr-defined]
+    allowed = compile_items([(op.IN, members)], 0)
     candidates = (filler, *FILLERS, *map(chr, range(33, 127)))
     return next((character for character in candidates if allowed.match(character)), "")
 
@@ -102,20 +107,20 @@ def walk_sequences(items: Any) -> Iterator[list[tuple[Any, Any]]]:
         if kind is op.BRANCH:
             for branch in value[1]:
                 yield from walk_sequences(branch)
-        elif kind in (op.SUBPATTERN, op.MAX_REPEAT, op.MIN_REPEAT, op.POSSESSIVE_REPEAT):
+        elif kind in (op.SUBPATTERN, op.ASSERT, op.ASSERT_NOT, *QUANTIFIERS):
             yield from walk_sequences(value[-1])
         elif kind is op.ATOMIC_GROUP:
             yield from walk_sequences(value)
 
 
-def make_hostile_parts(pattern: re.Pattern[Any]) -> set[tuple[str, str]]:
+def compile_items(items: Items, flags: int) -> re.Pattern[str]:
+    return _compiler.compile(_parser.SubPattern(_parser.State(), items), flags)
+
+
+def make_hostile_parts(parsed: Items) -> set[tuple[str, str]]:
     """Return pairs of a prefix and a text to repeat."""
-    text = (
-        pattern.pattern if isinstance(pattern.pattern, str) else pattern.pattern.decode("latin-1")
-    )
-    flags = pattern.flags & ~re.UNICODE
     parts = set()
-    for items in walk_sequences(_parser.parse(text, flags)):
+    for items in walk_sequences(parsed):
         for filler in FILLERS:
             for end in range(1, len(items) + 1):
                 prefix = make_example(items[: end - 1], filler)
@@ -124,30 +129,93 @@ def make_hostile_parts(pattern: re.Pattern[Any]) -> set[tuple[str, str]]:
     return {part for part in parts if part[1]}
 
 
-def measure_search(pattern: re.Pattern[Any], text: Any, *, anchored: bool) -> float:
-    """Return the CPU seconds to search the whole text."""
-    started = time.thread_time()
-    if anchored:
-        pattern.fullmatch(text)
-    else:
-        for _ in pattern.finditer(text):
-            pass
-    return time.thread_time() - started
+class TooManyVisitsError(Exception):
+    """The search tried one quantifier at one position more than `MAX_VISITS` times."""
 
 
-def grows_too_fast(pattern: re.Pattern[Any], prefix: str, repeated: str, *, anchored: bool) -> bool:
-    def measure_seconds(length: int) -> float:
-        text: Any = prefix + repeated * (length // len(repeated) + 1) + "\x01"
-        if isinstance(pattern.pattern, bytes):
-            text = text.encode("latin-1", "replace")
-        return max(measure_search(pattern, text, anchored=anchored), MIN_SECONDS)
+def accept(_position: int) -> Sequence[tuple[Step, int]]:
+    """Mark the end of a pattern: a match is complete when it reaches this step."""
+    return ()
 
-    for short, long in LENGTHS:
-        if measure_seconds(long) > MAX_GROWTH * measure_seconds(short) and all(
-            measure_seconds(long) > MAX_GROWTH * measure_seconds(short) for _ in range(ATTEMPTS)
-        ):
-            return True
-    return False
+
+def try_in_order(*steps: Step) -> Step:
+    return lambda position: [(step, position) for step in steps]
+
+
+def find_end(first: Step, start: int) -> int | None:
+    """Return where the match from `start` ends, or None if there is none."""
+    stack = [(first, start)]
+    while stack:
+        step, position = stack.pop()
+        if step is accept:
+            return position
+        stack += reversed(step(position))
+    return None
+
+
+def make_atomic(group: Step, then: Step) -> Step:
+    """Return a step that matches `group`, continues with `then` and never backtracks."""
+    return lambda position: [] if (end := find_end(group, position)) is None else [(then, end)]
+
+
+class CountingMatcher:
+    """Backtracks like `re`, and counts the visits of each quantifier at each position."""
+
+    def __init__(self, parsed: Items, flags: int) -> None:
+        self.text = ""
+        self.visits: Counter[tuple[Step, int]] = Counter()
+        self.first_step = self.build(parsed, flags, accept)
+
+    def find_spans(self, text: str, *, anchored: bool = False) -> list[tuple[int, int]]:
+        """Return the start and end of each match. Raises `TooManyVisitsError`."""
+        self.text, spans, start = text, [], 0
+        self.visits.clear()
+        while start <= (0 if anchored else len(text)):
+            end = find_end(self.first_step, start)
+            if end is not None:
+                spans.append((start, end))
+            start = max(end or 0, start + 1)
+        return spans
+
+    def build(self, items: Items, flags: int, then: Step) -> Step:
+        for kind, value in reversed(items):
+            then = self.build_item(kind, value, flags, then)
+        return then
+
+    def build_item(self, kind: Any, value: Any, flags: int, then: Step) -> Step:
+        if kind is op.BRANCH:
+            return try_in_order(*(self.build(branch, flags, then) for branch in value[1]))
+        if kind is op.SUBPATTERN:
+            _, added_flags, removed_flags, items = value
+            return self.build(items, (flags | added_flags) & ~removed_flags, then)
+        if kind is op.ATOMIC_GROUP:
+            return make_atomic(self.build(value, flags, accept), then)
+        if kind is op.POSSESSIVE_REPEAT:
+            return make_atomic(self.build_quantifier(value, flags, accept, lazy=False), then)
+        if kind in QUANTIFIERS:
+            return self.build_quantifier(value, flags, then, lazy=kind is op.MIN_REPEAT)
+        if kind in (op.ASSERT, op.ASSERT_NOT) and value[0] == 1:  # a lookahead
+            ahead, must_match = self.build(value[1], flags, accept), kind is op.ASSERT
+            return lambda at: [] if (find_end(ahead, at) is None) == must_match else [(then, at)]
+        # The other items don't backtrack, so `re` matches them. A backreference is simplified to
+        # any one character.
+        item = (op.ANY, None) if kind is op.GROUPREF else (kind, value)
+        match = compile_items([item], flags).match
+        return lambda at: [(then, matched.end())] if (matched := match(self.text, at)) else []
+
+    def build_quantifier(self, value: Any, flags: int, then: Step, *, lazy: bool) -> Step:
+        minimum, maximum, items = value
+
+        def repeat_or_leave(position: int) -> Sequence[tuple[Step, int]]:
+            self.visits[repeat_or_leave, position] += 1
+            if self.visits[repeat_or_leave, position] > MAX_VISITS:
+                raise TooManyVisitsError
+            options = [(repeat, position), (then, position)]
+            return options[::-1] if lazy else options
+
+        repeat = self.build(items, flags, repeat_or_leave if maximum is op.MAXREPEAT else then)
+        required = list(items) * min(minimum, MAX_COUNT)
+        return self.build(required, flags, repeat_or_leave if maximum > minimum else then)
 
 
 WITH_BOUNDED_INPUT = {
@@ -161,8 +229,18 @@ PATTERNS = {
 
 def find_slow_text(pattern: re.Pattern[Any], *, anchored: bool = False) -> tuple[str, str] | None:
     """Return the prefix and the repeated part of a text that takes too long, or None."""
-    is_slow = partial(grows_too_fast, pattern, anchored=anchored)
-    return next((parts for parts in sorted(make_hostile_parts(pattern)) if is_slow(*parts)), None)
+    source = pattern.pattern
+    if isinstance(source, bytes):
+        source = source.decode("latin-1")
+    parsed = list(_parser.parse(source, pattern.flags & ~re.UNICODE))
+    end_of_text = [(op.AT, op.AT_END_STRING)] if anchored else []
+    matcher = CountingMatcher(parsed + end_of_text, pattern.flags)
+    for prefix, repeated in sorted(make_hostile_parts(parsed)):
+        try:
+            matcher.find_spans(prefix + repeated * COPIES + "\x01", anchored=anchored)
+        except TooManyVisitsError:
+            return prefix, repeated
+    return None
 
 
 @pytest.mark.parametrize("name", PATTERNS)
@@ -171,6 +249,23 @@ def test_a_pattern_takes_linear_time(name: str) -> None:
         assert not find_slow_text(pattern, anchored=is_anchored(name))
 
 
-@pytest.mark.parametrize("quadratic", ["a+b", r"(?:sk-)?[\w-]{20,}\.", r"^\s*x", "'.*' to"])
-def test_a_quadratic_pattern_is_found(quadratic: str) -> None:
-    assert find_slow_text(re.compile(quadratic, re.MULTILINE))
+@pytest.mark.parametrize(
+    "slow", ["a+b", r"(?:sk-)?[\w-]{20,}\.", r"^\s*x", "'.*' to", "a++b", "(?=a*b)", "x(a+)+b"]
+)
+def test_a_quadratic_or_exponential_pattern_is_found(slow: str) -> None:
+    assert find_slow_text(re.compile(slow, re.MULTILINE))
+
+
+def test_a_pattern_that_is_slow_only_in_a_search_passes_when_anchored() -> None:
+    assert not find_slow_text(re.compile("a+b"), anchored=True)
+    assert find_slow_text(re.compile("a*a*b"), anchored=True)
+
+
+@pytest.mark.parametrize(
+    "pattern",
+    ["a+?b?", "(a|ab)+c", "a*+ab|b", "(?>a|ab)c", "(?<!a)b(?!c)", "a(?=b+c)", r"\b(?i:A){2,3}"],
+)
+def test_the_counting_matcher_finds_the_same_matches_as_re(pattern: str) -> None:
+    text = "aaaab abc ac bb aabbc ababc"
+    spans = CountingMatcher(list(_parser.parse(pattern)), 0).find_spans(text)
+    assert spans == [match.span() for match in re.finditer(pattern, text)]
