@@ -238,7 +238,7 @@ class _TargetBuilder:
         except InvalidRequest as error:
             return (self._make_agentless_invocation(Status.ERRORED, "rejected", error.message),)
         if not pairs:
-            message = "no job agent matches"
+            message = "no job agent matches the deployment's jobAgentSelector"
             return (self._make_agentless_invocation(Status.UNSUPPORTED, "", message),)
         return tuple(self._build_invocation(pair, head, base) for pair in pairs)
 

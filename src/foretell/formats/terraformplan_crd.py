@@ -38,7 +38,10 @@ class StoredPlan:
         if self.plan.summary.get("truncated"):
             caveats.append("The plan changes more resources than it lists. The counts include all.")
         if self.plan.reason is Reason.EXPORTS_CHANGE:
-            caveats.append("An approval allows any deletion that these inputs of the pool cause.")
+            caveats.append(
+                "An approval covers the pool's inputs, not this exact plan. "
+                "The apply may delete more resources."
+            )
         return caveats
 
 

@@ -31,7 +31,8 @@ _KEYWORDS: Final = frozenset(
 _OPERANDS: Final = frozenset(("name", "string", "integer", "float", "rparen", "rbracket", "rbrace"))
 
 _SYNTAX_HINT: Final = (
-    "templates are Jinja; Go syntax works only for paths such as {{ .release.version.tag }}"
+    "use Jinja syntax. The only supported Go template syntax is a variable such as "
+    "{{ .version.tag }}"
 )
 _TYPE_NAMES: Final = {
     "dict": "map",

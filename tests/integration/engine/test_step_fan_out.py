@@ -91,7 +91,10 @@ async def test_a_target_without_an_agent_is_unsupported(harness: EngineHarness) 
     await harness.save_inventory()
     plan, report = await harness.run_plan()
     (state,) = await harness.list_invocations(plan)
-    assert (state.status, state.message) == (Status.UNSUPPORTED, "no job agent matches")
+    assert (state.status, state.message) == (
+        Status.UNSUPPORTED,
+        "no job agent matches the deployment's jobAgentSelector",
+    )
     assert plan.status is PlanStatus.COMPLETED
     assert report.summary is not None
     assert report.summary.unsupported == 1

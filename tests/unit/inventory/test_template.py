@@ -109,7 +109,7 @@ async def test_go_paths_work_in_all_expressions(
 
 @pytest.mark.parametrize("template", ["{{ . }}", "{{ .5 }}", "{{ 1 + .5 }}", "{{ release..name }}"])
 async def test_a_dot_without_a_path_is_an_error(templates: Templates, template: str) -> None:
-    with pytest.raises(AgentRejected, match="templates are Jinja"):
+    with pytest.raises(AgentRejected, match="use Jinja syntax"):
         await templates.render(template, VARIABLES)
 
 

@@ -76,7 +76,7 @@ async def test_a_server_has_no_local_repository(tmp_path: Path) -> None:
 
 async def test_a_missing_commit_is_an_error(tmp_path: Path) -> None:
     message = await expect_rejection(None, str(tmp_path), make_side({}, tag="v1.2"), tmp_path)
-    assert f"no commit of {tmp_path} is set for version v1.2" in message
+    assert f"cannot determine which commit of {tmp_path} to plan for version v1.2" in message
     assert "git/sha" in message
 
 

@@ -71,7 +71,7 @@ class RenderedObject:
         return "/".join(filter(None, (self.kind, self.namespace, self.name)))
 
     def parse(self) -> Fields:
-        """Return the object's fields."""
+        """Return the object's fields. Their errors name only the field's path, not the object."""
         return Fields(Fields.parse(self.text, self.title).value)
 
 

@@ -486,12 +486,17 @@ def _find_differing_variables(
     """Yield the variables that the workspace lacks, or sets to another readable value."""
     for key, value in sorted(values.items()):
         variable = workspace_variables.get(key)
-        if variable is None or (not variable.get_bool("sensitive") and _differs(value, variable)):
+        if variable is None or (
+            not variable.get_bool("sensitive") and _differs_from_variable(value, variable)
+        ):
             yield key
 
 
-def _differs(value: Any, variable: Fields) -> bool:
-    """Return whether scalars differ. Ignore objects and lists, whose formatting can vary."""
+def _differs_from_variable(value: Any, variable: Fields) -> bool:
+    """Return whether `value` differs from the workspace's variable.
+
+    Returns False for objects and lists, because their formatting can vary.
+    """
     if isinstance(value, Mapping | list | tuple):
         return False
     literal = format_literal(value, "")

@@ -27,7 +27,7 @@ class RemotePlanOptions:
     deployment: str
     tag: str
     wait: bool = True
-    context: int | None = None
+    context_lines: int | None = None
     github: CommitRef | None = None
 
     def make_body(self) -> dict[str, Any]:
@@ -57,23 +57,23 @@ async def plan_remotely(
         if options.wait and report.status is PlanStatus.COMPUTING:
             await _wait_for_plan(client, deployment, report, progress)
             report = await client.get(deployment, report.id)
-        return await _apply_context_lines(client, deployment, report, options.context)
+        return await _apply_context_lines(client, deployment, report, options.context_lines)
 
 
 async def _apply_context_lines(
-    client: Client, deployment: DeploymentRef, report: PlanReport, context: int | None
+    client: Client, deployment: DeploymentRef, report: PlanReport, context_lines: int | None
 ) -> PlanReport:
-    """Return the report with `context` unchanged lines around each change.
+    """Return the report with `context_lines` unchanged lines around each change.
 
     Returns it unchanged if the server hasn't yet masked each target's secrets in all other targets.
     """
-    if context is None or not report.is_fully_masked:
+    if context_lines is None or not report.is_fully_masked:
         return report
     changes_by_result = {
         id: await client.read_changes(deployment, report.id, id)
         for id in find_results_to_fetch(report)
     }
-    return with_context_lines(report, changes_by_result, context)
+    return with_context_lines(report, changes_by_result, context_lines)
 
 
 async def _wait_for_plan(
@@ -94,12 +94,12 @@ async def _wait_for_plan(
 
 
 async def fetch_report(
-    server: Server, deployment: DeploymentRef, plan_id: str, context: int | None = None
+    server: Server, deployment: DeploymentRef, plan_id: str, context_lines: int | None = None
 ) -> PlanReport:
     """Return the report of a plan in its current state."""
     async with open_client(server.url, server.token) as client:
         report = await client.get(deployment, PlanId(plan_id))
-        return await _apply_context_lines(client, deployment, report, context)
+        return await _apply_context_lines(client, deployment, report, context_lines)
 
 
 def make_github_ref(repo: str, sha: str, pr: int | None) -> CommitRef | None:

@@ -132,8 +132,8 @@ def format_change_table(rows: Iterable[ChangeRow], total: int, budget: int) -> s
 
 def _rank_urgency(rollup: TargetRollup) -> tuple[bool, int]:
     """Return a sort key that puts targets with destructive changes or violations first."""
-    has_deletions = any(change.action in DESTRUCTIVE_ACTIONS for change in rollup.resources)
-    is_urgent = has_deletions or count_violations(rollup) > 0
+    is_destructive = any(change.action in DESTRUCTIVE_ACTIONS for change in rollup.resources)
+    is_urgent = is_destructive or count_violations(rollup) > 0
     return (not is_urgent, _URGENCY_ORDER.index(classify_target(rollup)))
 
 

@@ -160,9 +160,10 @@ def _choose_revision(repository: UrlOrPath, version: Version, head: CommitRef | 
     if FULL_SHA.fullmatch(version.tag):
         return version.tag
     raise AgentRejected(
-        f"no commit of {repository} is set for version {version.tag}: add the pull request to the "
-        f"request (`github`), set the metadata {SHA_KEY} of the version, or append a revision to "
-        f"repository.url, such as {_REF_SEPARATOR}{{{{ version.tag }}}}"
+        f"cannot determine which commit of {repository} to plan for version {version.tag}: "
+        f"add the pull request to the request (`github`), set the metadata {SHA_KEY} of the "
+        "version, or append a revision to repository.url, "
+        f"such as {_REF_SEPARATOR}{{{{ version.tag }}}}"
     )
 
 
