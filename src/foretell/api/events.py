@@ -8,11 +8,13 @@ after any `Last-Event-ID`, and sends each missing target once.
 import asyncio
 import re
 import time
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Awaitable, Callable
 from dataclasses import dataclass
 
+from fastapi import HTTPException
+
 from foretell.api.services import Services
-from foretell.domain.errors import Unavailable
+from foretell.domain.errors import Forbidden, NotFound, Unavailable
 from foretell.domain.plan import Plan, PlanId, PlanStatus
 from foretell.domain.summary import PlanReport
 from foretell.engine.plan_secrets import withhold_details
@@ -40,10 +42,20 @@ def parse_event_id(last_event_id: str | None) -> int:
 
 
 def stream_plan_events(
-    services: Services, plan: Plan, mode: DiffMode, last_event_id: str | None
+    services: Services,
+    plan: Plan,
+    mode: DiffMode,
+    last_event_id: str | None,
+    authorize: Callable[[], Awaitable[object]],
 ) -> AsyncIterator[bytes]:
-    """Yield the events after `last_event_id`, until the plan has ended or is deleted."""
-    return _Stream(services, plan.id, mode, parse_event_id(last_event_id)).stream_events()
+    """Yield the events after `last_event_id`, until the plan has ended or is deleted.
+
+    Calls `authorize` on every update. If it rejects the client, for example because the token has
+    expired, the stream ends without a summary.
+    """
+    return _Stream(
+        services, plan.id, mode, authorize, parse_event_id(last_event_id)
+    ).stream_events()
 
 
 @dataclass(slots=True)
@@ -53,6 +65,7 @@ class _Stream:
     services: Services
     plan_id: PlanId
     mode: DiffMode
+    authorize: Callable[[], Awaitable[object]]
     sent_bitmap: int
     last_state: tuple[object, ...] = ()
     last_write_time: float = 0.0
@@ -73,11 +86,15 @@ class _Stream:
                 await asyncio.sleep(min(_PAUSE_FACTOR * seconds, _MAX_PAUSE_SECONDS))
 
     async def _read_next_events(self) -> tuple[list[bytes], bool]:
-        """Return the events to send now, and whether the plan has ended."""
+        """Return the events to send now, and whether the stream ends."""
         try:
             report, has_ended = await self._read_report()
+            await self.authorize()
+        except (HTTPException, Forbidden, NotFound):
+            return [], True  # the client connects again, and gets the error as an HTTP status
         except Unavailable:
-            report, has_ended = None, False  # the next update tries again
+            self.last_state = ()  # the next update reads the report again
+            report, has_ended = None, False
         events = self._make_new_events(report, has_ended=has_ended) if report else []
         is_idle = time.monotonic() - self.last_write_time >= HEARTBEAT_SECONDS
         if not events and not has_ended and is_idle:

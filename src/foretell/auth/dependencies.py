@@ -152,7 +152,8 @@ def _make_unauthorized(detail: str, challenge: str) -> HTTPException:
     return HTTPException(401, detail, headers={"WWW-Authenticate": challenge})
 
 
-Viewer = Annotated[Access, Security(_RequireAccess(Role.VIEWER))]
+authorize_viewer = _RequireAccess(Role.VIEWER)
+Viewer = Annotated[Access, Security(authorize_viewer)]
 Planner = Annotated[Access, Security(_RequireAccess(Role.PLANNER))]
 Admin = Annotated[Access, Security(_RequireAccess(Role.ADMIN))]
 AnyViewer = Annotated[Caller, Security(_RequireCaller(Role.VIEWER))]

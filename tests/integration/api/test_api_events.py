@@ -2,11 +2,14 @@
 
 import asyncio
 from collections.abc import AsyncIterator
+from datetime import timedelta
 from typing import Any
 
+import httpx
 import msgspec
 import pytest
 
+from foretell.auth.tokens import Grant, create_token
 from foretell.cli.client import Client, DeploymentRef, Event, open_client, parse_events
 from foretell.cli.options import Server
 from foretell.cli.plan.remote import fetch_report
@@ -15,6 +18,7 @@ from foretell.domain.plan import PlanId, PlanStatus
 from foretell.domain.summary import choose_exit_code
 from foretell.formats.document import PlanEndDocument, ResultContentDocument, TargetDocument
 from foretell.kit.http import HttpClient, HttpOptions, RetryPolicy
+from foretell.ports import Role
 from tests.integration.api.harness import (
     NO_WAIT,
     PLAN_PATH,
@@ -79,6 +83,31 @@ async def test_a_failed_plan_ends_its_stream_with_the_reason(idle_api: ApiHarnes
         await client.delete(f"{PLAN_PATH}/{plan['id']}")
     _, events = await read_events(idle_api, plan["id"])
     assert [(event.name, event.data["reason"]) for event in events] == [("summary", "cancelled")]
+
+
+@pytest.mark.parametrize("reason", ["revoked", "expired"])
+async def test_a_stream_ends_with_its_token(idle_api: ApiHarness, reason: str) -> None:
+    api, lifetime = idle_api, timedelta(minutes=5)
+    plan_path = f"{PLAN_PATH}/{(await api.submit(**NO_WAIT))['id']}"
+    grant = Grant("brief", Role.VIEWER, api.workspaces["shop"].id, api.clock.now() + lifetime)
+    secret, token = await create_token(api.store, api.clock, api.ids, grant)
+    headers = {"Authorization": f"Bearer {secret}"}
+    async with (
+        asyncio.timeout(TIMEOUT),
+        serve_locally(api.app) as address,
+        httpx.AsyncClient(base_url=address, headers=headers, timeout=TIMEOUT) as client,
+        client.stream("GET", f"{plan_path}/events") as stream,
+        api.client() as planner,
+    ):
+        assert stream.status_code == 200
+        if reason == "expired":
+            api.clock.ahead = lifetime
+        else:
+            async with api.store.begin() as tx:
+                await tx.revoke_token(token.id, api.clock.now())
+        await planner.delete(plan_path)
+        assert b"event: summary" not in await stream.aread()
+        assert (await client.get(f"{plan_path}/events")).status_code == 401
 
 
 async def test_the_client_follows_a_plan_to_its_report(api: ApiHarness) -> None:

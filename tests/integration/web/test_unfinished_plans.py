@@ -2,6 +2,7 @@
 
 import re
 from collections import Counter
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -100,7 +101,9 @@ async def test_targets_that_wait_for_the_rules_count_as_progress(fleet: Fleet) -
     icons = Counter(re.findall(r'col-status"><span class="symbol (\w+)', page.text))
     assert icons == {"planned": 3, "deletes": 1, "computing": 5}
 
-    events = stream_plan_events(fleet.api.app.state.services, plan, DiffMode.NONE, None)
+    events = stream_plan_events(
+        fleet.api.app.state.services, plan, DiffMode.NONE, None, AsyncMock()
+    )
     assert (await anext(events)).startswith(b"retry:")
     assert await anext(events) == b'event: progress\nid: 0\ndata: {"planned":4,"total":9}\n\n'
     await fleet.advance(plan)

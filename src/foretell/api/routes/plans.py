@@ -40,7 +40,7 @@ from foretell.api.services import (
     require_uuid,
     wait_for_plan,
 )
-from foretell.auth.dependencies import Access, Planner, Viewer
+from foretell.auth.dependencies import Access, Planner, Viewer, authorize_viewer
 from foretell.domain.errors import (
     Conflict,
     ForetellError,
@@ -316,7 +316,9 @@ async def follow_plan(
     plan = require_plan(services, access)
     if last_event_id == END:
         return Response(status_code=204)
-    events = stream_plan_events(services, plan, diff, last_event_id)
+    events = stream_plan_events(
+        services, plan, diff, last_event_id, lambda: authorize_viewer(request)
+    )
     return StreamingResponse(events, media_type=EVENT_STREAM, headers=STREAM_HEADERS)
 
 
