@@ -63,6 +63,16 @@ async def test_the_three_views_and_their_filters(fleet: Fleet) -> None:
     assert re.search(r"expired \d+\.\d s", await read_page(client, path))
 
 
+async def test_the_dialog_counts_edits_as_the_tab_does(fleet: Fleet) -> None:
+    client, path = await fleet.sign_in(), await fleet.plan()
+    assert "Edits 4" in await read_page(client, path)
+    dialog = f"{path}/dialog?edit={await find_target(client, path, 'eu-central-02')}"
+    for filters in ("", "&environment=production"):
+        assert "Edit 3 of 4" in await read_page(client, dialog + filters)
+    errored = f"{path}/dialog?edit={await find_target(client, path, 'af-south-01')}"
+    assert not re.search(r"\d of \d", await read_page(client, errored))
+
+
 async def test_the_dialog_folds_and_counts_the_common_changes(fleet: Fleet) -> None:
     client, path = await fleet.sign_in(), await fleet.plan()
     dialog = f"{path}/dialog?edit={await find_target(client, path, 'eu-central-02')}"
