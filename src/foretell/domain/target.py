@@ -174,12 +174,17 @@ def pair_agents(
 ) -> tuple[AgentPair, ...]:
     """Match the agents of a target in two revisions of an inventory.
 
-    An agent is paired with the one that has the same name and type, or else the same type and
-    config, or else with the only remaining one of its type. So renaming, splitting or merging
-    agents isn't a change. If both revisions have unmatched agents, it's unclear which replaces
-    which, so they're marked `unpaired` instead of new and removed.
+    An agent is paired with the one that has the same type and config, or else with a remaining one
+    of the same type and name, or else with the only remaining one of its type. So renaming,
+    splitting or merging agents isn't a change. If both revisions have unmatched agents, it's
+    unclear which replaces which, so they're marked `unpaired` instead of new and removed.
     """
-    pairs = [AgentPair(agent, _find_counterpart(agent, current)) for agent in proposed]
+    config_matches = [_find_by_config(agent, current) for agent in proposed]
+    remaining = {(old.type, old.name): old for old in current if old not in config_matches}
+    pairs = [
+        AgentPair(agent, match or remaining.get((agent.type, agent.name)))
+        for agent, match in zip(proposed, config_matches, strict=True)
+    ]
     paired = [pair.current for pair in pairs if pair.current]
     removed = [
         agent for agent in current if not any(_has_same_config(agent, old) for old in paired)
@@ -197,11 +202,10 @@ def pair_agents(
     return tuple(pair if pair.current else replace(pair, unpaired=unpaired) for pair in pairs)
 
 
-def _find_counterpart(agent: AgentSpec, others: Sequence[AgentSpec]) -> AgentSpec | None:
-    """Return the agent in `others` with the same type and name, or else type and config."""
-    same_name = (other for other in others if (other.name, other.type) == (agent.name, agent.type))
-    same_config = (other for other in others if _has_same_config(agent, other))
-    return next(same_name, None) or next(same_config, None)
+def _find_by_config(agent: AgentSpec, others: Sequence[AgentSpec]) -> AgentSpec | None:
+    """Return an agent in `others` with the same type and config, preferably with the same name."""
+    matches = (other for other in others if _has_same_config(agent, other))
+    return max(matches, key=lambda other: other.name == agent.name, default=None)
 
 
 def _has_same_config(agent: AgentSpec, other: AgentSpec) -> bool:

@@ -26,8 +26,29 @@ def list_pairs(
 
 def test_agents_with_the_same_name_are_paired() -> None:
     before = [make_agent("a", chart="x"), make_agent("b", chart="y")]
-    after = [make_agent("a", chart="y"), make_agent("b", chart="x")]
+    after = [make_agent("a", chart="x2"), make_agent("b", chart="y2")]
     assert list_pairs(after, before) == [("a", "a"), ("b", "b")]
+
+
+def test_the_name_decides_between_agents_with_the_same_config() -> None:
+    before = [make_agent("a", chart="x"), make_agent("b", chart="x")]
+    assert list_pairs(before, before) == [("a", "a"), ("b", "b")]
+    after = [make_agent("a", chart="x2"), make_agent("b", chart="x")]
+    assert list_pairs(after, before) == [("a", "a"), ("b", "b")]
+
+
+def test_agents_that_swap_names_are_paired_by_config() -> None:
+    before = [make_agent("a", chart="x"), make_agent("b", chart="y")]
+    for chart in ("x", "x2"):
+        after = [make_agent("a", chart="y"), make_agent("b", chart=chart)]
+        assert list_pairs(after, before) == [("a", "b"), ("b", "a")]
+
+
+def test_an_agent_can_take_the_name_of_a_renamed_or_removed_agent() -> None:
+    single = [make_agent("a", chart="x")]
+    two = [make_agent("a", chart="y"), make_agent("b", chart="x")]
+    assert list_pairs(two, single) == [("a", ""), ("b", "a")]
+    assert list_pairs(single, two) == [("a", "b"), ("", "a")]
 
 
 def test_a_renamed_agent_is_paired_even_if_its_config_changes() -> None:
