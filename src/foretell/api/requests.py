@@ -335,12 +335,12 @@ class DeployedVersionBody(StrictModel):
     config: JsonMap = Field(default_factory=dict)
     metadata: JsonMap = Field(default_factory=dict)
     variables: JsonMap | None = None
-    content_hash: str = Field(default="", max_length=200)
+    content_hash: str = Field(default="", max_length=200, description="Accepted, but ignored.")
 
     def to_domain(self) -> Deployed:
         """Convert the body to its domain type."""
         version = Version(self.tag, self.name, self.config, self.metadata)
-        return Deployed(version, self.variables, self.content_hash)
+        return Deployed(version, self.variables)
 
 
 class OverrideBody(StrictModel):

@@ -34,6 +34,7 @@ class Snapshot:
     is_deleting: bool = False
     should_retain: bool = False
     should_restore: bool = False
+    """Part of CAPTF's decision order. The operator can't restore a state, so it never sets this."""
     should_remediate: bool = False
     drift_interval: timedelta = timedelta(0)
     """0 turns drift checks off."""

@@ -68,7 +68,6 @@ class Deployed:
 
     version: Version
     variables: JsonObject | None = None
-    content_hash: str = ""
 
 
 @dataclass(frozen=True, slots=True)

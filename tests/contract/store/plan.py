@@ -204,7 +204,7 @@ class PlanTests(StoreTests):
     ) -> None:
         plan = await harness.insert_plan()
         environment, resource = harness.environments[0], harness.resources[0]
-        deployed = Deployed(Version("v1", config=UNUSUAL_JSON), {"replicas": 2}, "h1:1")
+        deployed = Deployed(Version("v1", config=UNUSUAL_JSON), {"replicas": 2})
         async with harness.store.begin() as tx:
             await tx.record_deployed(
                 harness.deployment.id, environment.id, resource.id, deployed, NOW
