@@ -509,8 +509,8 @@ def _copy_with_dependencies(
             local_charts.add(_find_local_chart(chart, root, dependency))
     # One copy serves all aliases. Helm reads names from Chart.yaml, so any folder name will do.
     for number, source in enumerate(sorted(local_charts)):
-        target = charts / f"local-{number}-{source.name}"
-        _copy_with_dependencies(source, root, target, pulled, (*parents, chart), reader)
+        destination = charts / f"local-{number}-{source.name}"
+        _copy_with_dependencies(source, root, destination, pulled, (*parents, chart), reader)
 
 
 def _check_cycle(chart: Path, parents: Sequence[Path]) -> None:
@@ -536,9 +536,10 @@ def _find_local_chart(chart: Path, root: Path, dependency: Dependency) -> Path:
     return path
 
 
-def _move_into_cache(copy: Path, target: Path) -> None:
+def _move_into_cache(copy: Path, destination: Path) -> None:
     try:
-        copy.rename(target)
+        copy.rename(destination)
     except OSError:
-        if not target.is_dir():  # else another process created it
+        # It's not an error if another process has cached the same chart in the meantime.
+        if not destination.is_dir():
             raise
