@@ -23,6 +23,7 @@ from foretell.agents.charts.render import (
 from foretell.agents.helm.agent import HelmAgent
 from foretell.domain.errors import AgentRejected, AgentUnavailable
 from foretell.formats.urls import parse_url
+from foretell.formats.version_ranges import is_in_range
 from foretell.kit.network import UNRESTRICTED
 from foretell.kit.sources import Sources
 from foretell.ports import AgentSettings
@@ -328,6 +329,9 @@ async def test_a_local_plan_gives_up_after_three_attempts(
     [
         *((text, True) for text in ("1.2.3", "v1.2.3", "^1.1", "~1.2.0", "1.x.x", ">= 1.0.0", "*")),
         *((text, False) for text in ("1.2.4", "1.2.3-rc.1", "^1.3", "^0.9", "~1.1", "2.x", ">=2")),
+        *((text, True) for text in (">=1.0 <2.0", ">1.1, <=1.2", "1 - 1.2", "^2 || ^1", "!=1.3")),
+        *((text, False) for text in (">=2.0 <3.0", ">=1,<1.2.3", "1.3 - 2", "^2 || ^3", ">1.2")),
+        *((text, False) for text in ("!=1.2.x", ">=1.2.4-0", "~>1.1", "1.2.3+build", "latest")),
     ],
 )
 def test_an_outdated_lock_file_does_not_hide_a_new_version(
@@ -338,6 +342,16 @@ def test_an_outdated_lock_file_does_not_hide_a_new_version(
         (tmp_path / file).write_text(json.dumps({"dependencies": [entry]}))
     (dependency,) = read_chart(tmp_path).dependencies
     assert dependency.version == ("1.2.3" if is_allowed else constraint)
+
+
+@pytest.mark.parametrize(
+    ("constraint", "is_allowed"),
+    [("^1", False), ("^1.0.0-0", True), (">1.2.3-rc.9 <1.2.3", True), (">=1.2.3-rc.a", False)],
+)
+def test_a_locked_prerelease_needs_a_range_with_a_prerelease(
+    constraint: str, is_allowed: bool
+) -> None:
+    assert is_in_range("1.2.3-rc.10", constraint) is is_allowed
 
 
 def test_a_packed_dependency_does_not_count_for_a_shorter_name(tmp_path: Path) -> None:

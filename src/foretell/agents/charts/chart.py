@@ -21,6 +21,7 @@ from foretell.domain.context import Source
 from foretell.domain.errors import AgentRejected, InvalidRequest
 from foretell.formats.nested import get_maps
 from foretell.formats.urls import HTTP_SCHEMES, UrlOrPath, parse_url_or_path
+from foretell.formats.version_ranges import is_in_range
 from foretell.formats.yaml import load_documents
 from foretell.kit.scratch import make_staging_dir
 from foretell.kit.sources import Sources, SourceTree
@@ -80,10 +81,6 @@ _METADATA_FILES = (
     "requirements.lock",
 )
 _EXACT_VERSION = re.compile(r"v?\d+\.\d+\.\d+(?:[-+]\S+)?")
-_VERSION_NUMBERS = re.compile(r"v?(?P<numbers>\d{1,18}(?:\.\d{1,18}){0,2})")
-_SIMPLE_RANGE = re.compile(
-    rf"(?P<operator>>=|[~^=]?) ?{_VERSION_NUMBERS.pattern}(?:\.[xX*]){{0,2}}"
-)
 _DEPENDENCY_VALUES = re.compile(r"(?:charts/[^/]+/)+values\.yaml")
 _PACKED_DEPENDENCY = re.compile(r"(?:^|/)charts/[^/]+\.tgz\Z")
 
@@ -391,18 +388,7 @@ def _read_dependencies(metadata: dict[str, bytes]) -> tuple[Dependency, ...]:
 
 def _choose_version(constraint: str, locked: str) -> str:
     """Return the locked version, or `constraint` if that was edited and no longer allows it."""
-    if _EXACT_VERSION.fullmatch(constraint):
-        return locked if locked.removeprefix("v") == constraint.removeprefix("v") else constraint
-    allowed, version = _SIMPLE_RANGE.fullmatch(constraint), _VERSION_NUMBERS.match(locked)
-    if allowed is None or version is None:
-        return locked
-    minimum, numbers = (
-        [int(n) for n in match["numbers"].split(".")] for match in (allowed, version)
-    )
-    # The count of leading numbers that must stay the same: ^1.2.3 allows 1.x, ^0.2.3 only 0.2.x.
-    counts = {">=": 0, "~": 2, "^": 1 if minimum[0] else 2}
-    prefix = minimum[: counts.get(allowed["operator"], 3)]
-    return locked if numbers >= minimum and numbers[: len(prefix)] == prefix else constraint
+    return locked if not constraint or is_in_range(locked, constraint) else constraint
 
 
 def _list_dependencies(metadata: dict[str, bytes], name: str) -> list[dict[str, Any]]:

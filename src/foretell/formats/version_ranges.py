@@ -1,0 +1,69 @@
+"""Check a version against a range of Helm: https://github.com/Masterminds/semver."""
+
+import re
+
+_VERSION = re.compile(
+    r"v?(?P<numbers>(?:\d{1,18}|[xX*])(?:\.(?:\d{1,18}|[xX*])){0,2})"
+    r"(?:-(?P<prerelease>[0-9A-Za-z.-]{1,200}))?(?P<build>\+[0-9A-Za-z.-]+)?",
+    re.ASCII,
+)
+_CONDITION = re.compile(rf"(?P<operator>[<>!]?=|=[<>]|~>|[<>~^]?){_VERSION.pattern}", re.ASCII)
+_HYPHEN_RANGE = re.compile(r"(?<![^ ,])([^ ,]+) - ")
+_SPACE_AFTER_OPERATOR = re.compile(r"(?<=[<>=~^]) ")
+
+_SortKey = tuple[list[int], bool, list[tuple[bool, int, str]]]
+
+
+def is_in_range(version: str, version_range: str) -> bool:
+    """Return whether a range such as `>=1.2 <2 || ^3` allows `version`. False if one is invalid."""
+    parsed = _VERSION.fullmatch(version)
+    return parsed is not None and any(
+        _meets_all_conditions(parsed, alternative) for alternative in version_range.split("||")
+    )
+
+
+def _meets_all_conditions(version: re.Match[str], text: str) -> bool:
+    text = _HYPHEN_RANGE.sub(r">=\1 <=", " ".join(text.split()))
+    words = _SPACE_AFTER_OPERATOR.sub("", text).replace(",", " ").split()
+    conditions = [match for word in words if (match := _CONDITION.fullmatch(word))]
+    if not words or len(conditions) < len(words):
+        return False
+    if version["prerelease"] and not any(condition["prerelease"] for condition in conditions):
+        return False
+    return all(_meets_condition(version, condition) for condition in conditions)
+
+
+def _meets_condition(version: re.Match[str], condition: re.Match[str]) -> bool:
+    actual, bound = _make_sort_key(version), _make_sort_key(condition)
+    numbers = _list_numbers(condition)
+
+    def shares_numbers(count: int) -> bool:
+        return actual >= bound and actual[0][: len(numbers[:count])] == numbers[:count]
+
+    # An incomplete version, such as 1.2 or 1.2.x, equals all versions that start with it.
+    is_equal = actual == bound if len(numbers) == 3 else shares_numbers(3)
+    # `^` keeps all numbers up to the first that isn't 0: ^1.2.3 allows 1.x, ^0.2.3 only 0.2.x.
+    caret_count = next((count for count, number in enumerate(numbers, 1) if number), 3)
+    results = {
+        ("", "="): is_equal and condition["build"] in (None, version["build"]),
+        ("!=",): not is_equal,
+        ("<",): actual < bound,
+        ("<=", "=<"): actual < bound or is_equal,
+        (">",): actual > bound and not is_equal,
+        (">=", "=>"): actual >= bound,
+        ("~", "~>"): shares_numbers(2),
+        ("^",): shares_numbers(caret_count),
+    }
+    return any(is_met for names, is_met in results.items() if condition["operator"] in names)
+
+
+def _list_numbers(version: re.Match[str]) -> list[int]:
+    """Return the numbers before the first wildcard."""
+    return [int(n) for n in re.split("[xX*]", version["numbers"])[0].split(".") if n]
+
+
+def _make_sort_key(version: re.Match[str]) -> _SortKey:
+    """Return a key with the order of Semantic Versioning: 1.0.0-2 < 1.0.0-10 < 1.0.0-a < 1.0.0."""
+    parts = version["prerelease"].split(".") if version["prerelease"] else []
+    prerelease = [(False, int(part), "") if part.isdigit() else (True, 0, part) for part in parts]
+    return [*_list_numbers(version), 0, 0, 0][:3], not prerelease, prerelease
