@@ -17,6 +17,7 @@ from pathlib import Path, PurePosixPath
 from typing import Any
 
 from foretell.agents.charts.config import ChartReference, HelmConfig, make_chart_reference
+from foretell.agents.charts.helmignore import HELMIGNORE, list_chart_files
 from foretell.domain.context import Source
 from foretell.domain.errors import AgentRejected, InvalidRequest
 from foretell.formats.nested import get_maps
@@ -480,11 +481,10 @@ def _copy_with_dependencies(
     _check_cycle(chart, parents)
     # Read before copying: `reader` limits the total size, so the copies can't fill the disk.
     missing = read_chart(chart, reader).missing_dependencies
-    shutil.copytree(chart, copy, symlinks=False)
-    for folder, _, files in os.walk(copy):
-        os.chmod(folder, 0o700)
-        for file in files:
-            os.chmod(Path(folder, file), 0o600)
+    copy.mkdir(mode=0o700, parents=True)
+    for name in list_chart_files(chart):
+        (copy / name).parent.mkdir(parents=True, exist_ok=True)
+        shutil.copyfile(chart / name, copy / name)
     charts = copy / "charts"
     local_charts: set[Path] = set()
     for dependency in missing:
@@ -493,6 +493,9 @@ def _copy_with_dependencies(
             shutil.copyfile(archive_path, charts / f"{dependency.name}-{archive_path.name}")
         else:
             local_charts.add(_find_local_chart(chart, root, dependency))
+    if local_charts and not parents:
+        # The file is already applied. Helm would apply it to the files of the dependencies too.
+        (copy / HELMIGNORE).unlink(missing_ok=True)
     # One copy serves all aliases. Helm reads names from Chart.yaml, so any folder name will do.
     for number, source in enumerate(sorted(local_charts)):
         destination = charts / f"local-{number}-{source.name}"

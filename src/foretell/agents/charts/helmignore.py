@@ -1,0 +1,72 @@
+"""List the files that Helm loads from a chart's folder: those that `.helmignore` leaves."""
+
+import os
+import re
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+
+from foretell.domain.errors import AgentRejected
+
+HELMIGNORE = ".helmignore"
+_DEFAULT_PATTERN = "templates/.?*"
+_GLOB_TOKEN = re.compile(r"\\.|\[(?:\\.|[^\]\\])+\]|\*\*|.")
+_WILDCARDS = {"*": "[^/]*", "?": "[^/]"}
+
+
+@dataclass(frozen=True, slots=True)
+class _Pattern:
+    """A line of `.helmignore`."""
+
+    regex: re.Pattern[str]
+    is_negated: bool
+    needs_folder: bool
+
+    def excludes(self, path: Path, chart: Path) -> bool:
+        """Return whether Helm skips `path`. Unlike in git, `!a` skips everything but `a`."""
+        name = path.relative_to(chart).as_posix()
+        matches = bool(self.regex.fullmatch(name)) and (not self.needs_folder or path.is_dir())
+        return matches != self.is_negated
+
+
+def list_chart_files(chart: Path) -> Iterator[str]:
+    """Yield the relative path of each file that Helm loads. Follows symbolic links.
+
+    Raises AgentRejected for an invalid `.helmignore`.
+    """
+    patterns = list(_read_patterns(chart))
+
+    def is_included(path: Path) -> bool:
+        return not any(pattern.excludes(path, chart) for pattern in patterns)
+
+    for folder, folders, files in os.walk(chart, followlinks=True):
+        folders[:] = [name for name in folders if is_included(Path(folder, name))]
+        for path in (Path(folder, name) for name in files):
+            if is_included(path):
+                yield path.relative_to(chart).as_posix()
+
+
+def _read_patterns(chart: Path) -> Iterator[_Pattern]:
+    file = chart / HELMIGNORE
+    lines = file.read_text("utf-8-sig", "surrogateescape").split("\n") if file.is_file() else []
+    for number, line in enumerate(map(str.strip, [*lines, _DEFAULT_PATTERN]), start=1):
+        if not line or line.startswith("#"):
+            continue
+        glob = line.removeprefix("!").removesuffix("/")
+        any_folder = "" if "/" in glob else "(?:.*/)?"
+        try:
+            tokens = map(_translate_token, _GLOB_TOKEN.findall(glob.removeprefix("/")))
+            regex = re.compile(any_folder + "".join(tokens))
+        except re.error as error:
+            raise AgentRejected(
+                f"line {number} of {HELMIGNORE} in chart {chart.name} is invalid: "
+                "write a pattern such as `docs/*.md`, without `**`"
+            ) from error
+        yield _Pattern(regex, line.startswith("!"), line.endswith("/"))
+
+
+def _translate_token(token: str) -> str:
+    """Return the regex for a wildcard, a `[…]` or a character. Raises re.error if it's invalid."""
+    if token in ("**", "[", "\\"):
+        raise re.error(f"Helm rejects {token}")
+    return token if token.startswith("[") else _WILDCARDS.get(token, re.escape(token[-1]))
