@@ -76,3 +76,17 @@ def test_an_invalid_helmignore_is_named(tmp_path: Path, pattern: str) -> None:
     write_files(tmp_path, {**CHARTS, "queue/.helmignore": f"a.txt\n{pattern}"})
     with pytest.raises(AgentRejected, match=r"line 2 of \.helmignore in chart queue is invalid"):
         open_chart(SourceTree(tmp_path, "web"), tmp_path / "cache", {})
+
+
+@pytest.mark.parametrize("chart", ["web", "queue"])
+def test_a_broken_link_is_named(tmp_path: Path, chart: str) -> None:
+    write_files(tmp_path, {**CHARTS, f"{chart}/docs/link": Path("missing")})
+    with pytest.raises(AgentRejected, match=f"docs/link in chart {chart} is a broken symbolic"):
+        open_chart(SourceTree(tmp_path, "web"), tmp_path / "cache", {})
+
+
+def test_a_broken_link_in_an_ignored_folder_is_skipped(helm: Path, tmp_path: Path) -> None:
+    write_files(tmp_path, {**CHARTS, "web/.helmignore": "docs", "web/docs/link": Path("missing")})
+    copy = open_chart(SourceTree(tmp_path, "web"), tmp_path / "cache", {}).path
+    build_dependencies(helm, tmp_path)
+    assert run_helm(helm, "template", copy) == run_helm(helm, "template", tmp_path / "web")

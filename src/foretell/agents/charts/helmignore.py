@@ -32,7 +32,7 @@ class _Pattern:
 def list_chart_files(chart: Path) -> Iterator[str]:
     """Yield the relative path of each file that Helm loads. Follows symbolic links.
 
-    Raises AgentRejected for an invalid `.helmignore`.
+    Raises AgentRejected for an invalid `.helmignore` or a broken link.
     """
     patterns = list(_read_patterns(chart))
 
@@ -42,8 +42,14 @@ def list_chart_files(chart: Path) -> Iterator[str]:
     for folder, folders, files in os.walk(chart, followlinks=True):
         folders[:] = [name for name in folders if is_included(Path(folder, name))]
         for path in (Path(folder, name) for name in files):
+            relative = path.relative_to(chart).as_posix()
+            if not path.exists():  # Helm fails even if the link itself is ignored
+                raise AgentRejected(
+                    f"{relative} in chart {chart.name} is a broken symbolic link: "
+                    "point it to an existing file, or delete it"
+                )
             if is_included(path):
-                yield path.relative_to(chart).as_posix()
+                yield relative
 
 
 def _read_patterns(chart: Path) -> Iterator[_Pattern]:
