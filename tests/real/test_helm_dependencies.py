@@ -6,10 +6,14 @@ from pathlib import Path
 import pytest
 
 from foretell.agents.charts.chart import open_chart
+from foretell.agents.helm.agent import HelmAgent
 from foretell.domain.errors import AgentRejected
 from foretell.kit.sources import SourceTree
+from foretell.testing.agents import plan_until_done
+from tests.canary import assert_absent
 from tests.real.api_server import FindProgram
-from tests.real.gitops import write_files
+from tests.real.gitops import CANARY, Files, Planner, write_files
+from tests.real.test_flux_and_argo_files import ROOT, application
 
 WEB = (
     "apiVersion: v2\nname: web\nversion: 1.0.0\n"
@@ -90,3 +94,54 @@ def test_a_broken_link_in_an_ignored_folder_is_skipped(helm: Path, tmp_path: Pat
     copy = open_chart(SourceTree(tmp_path, "web"), tmp_path / "cache", {}).path
     build_dependencies(helm, tmp_path)
     assert run_helm(helm, "template", copy) == run_helm(helm, "template", tmp_path / "web")
+
+
+REMOTE_WEB = WEB.replace("file://../queue", "https://charts.example.test")
+
+
+@pytest.mark.parametrize(
+    ("edits", "reason"),
+    [
+        ({"queue/a.txt": "text"}, ""),
+        ({"queue/ignored.md": "new"}, ""),
+        ({"web/Chart.yaml": REMOTE_WEB % ">=1 <2"}, ""),
+        ({"web/Chart.yaml": WEB.replace("../queue", "../../outside") % "^1"}, ""),
+        ({"web/Chart.yaml": REMOTE_WEB % "2.0.0"}, "its version"),
+        ({"web/Chart.yaml": REMOTE_WEB % ">=2 <3"}, "its version"),
+        ({"web/Chart.lock": "dependencies: [{name: queue, version: 1.1.0}]"}, "its version"),
+        ({"queue/Chart.yaml": QUEUE % "1.1.0"}, "its file:// source"),
+        ({"queue/Chart.yaml": QUEUE.replace("1.0", "v2") % "1.0.0"}, "its file:// source"),
+        ({"queue/values.yaml": "size: 2"}, "its file:// source"),
+        ({"queue/templates/new.yaml": ""}, "its file:// source"),
+        ({"queue/.helmignore": "**"}, "its file:// source"),
+    ],
+)
+def test_an_outdated_copy_in_charts_is_used_with_a_warning(
+    helm: Path, tmp_path: Path, edits: Files, reason: str
+) -> None:
+    write_files(tmp_path, {**CHARTS, "queue/.helmignore": "*.md", "queue/bom": "\ufefftext"})
+    build_dependencies(helm, tmp_path)
+    before = run_helm(helm, "template", tmp_path / "web")
+    write_files(tmp_path, edits)
+    chart = open_chart(SourceTree(tmp_path, "web"), tmp_path / "cache", {})
+    assert run_helm(helm, "template", chart.path) == before
+    assert [reason in warning for warning in chart.warnings] == ([True] if reason else [])
+
+
+@pytest.mark.parametrize("chart", ["web", "shop"])
+async def test_agents_warn_about_an_outdated_copy(planner: Planner, chart: str) -> None:
+    files = {
+        "shop/Chart.yaml": WEB.replace("web", "shop").replace("queue", "web") % "^1",
+        "web/Chart.yaml": REMOTE_WEB.replace("//", f"//me:{CANARY}@") % "1.0.0",
+        "web/charts/queue/Chart.yaml": QUEUE % "1.0.0",
+        "web/charts/queue/templates/files.yaml": LIST_FILES,
+        ROOT: application(path=chart),
+    }
+    edits = {"web/Chart.yaml": files["web/Chart.yaml"].replace("'1.0.0'", "'2.0.0'")}
+    context = planner.make_context(files, edits, chart=chart)
+    for done in (
+        (await plan_until_done(HelmAgent(planner.tools), context))[0],
+        await planner.manifests(files, edits),
+    ):
+        assert "the copy of queue in charts/ of chart web doesn't match its version" in done.message
+        assert_absent(CANARY, done.message)

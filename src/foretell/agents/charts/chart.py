@@ -1,5 +1,6 @@
 """Find a chart, inspect its files, and add its missing dependencies."""
 
+import codecs
 import gzip
 import hashlib
 import io
@@ -83,6 +84,7 @@ _METADATA_FILES = (
 )
 _EXACT_VERSION = re.compile(r"v?\d+\.\d+\.\d+(?:[-+]\S+)?")
 _DEPENDENCY_VALUES = re.compile(r"(?:charts/[^/]+/)+values\.yaml")
+_CHANGED_BY_PACKING = re.compile(r"(?:Chart|requirements)\.(?:yaml|lock)|charts/.*")
 _PACKED_DEPENDENCY = re.compile(r"(?:^|/)charts/[^/]+\.tgz\Z")
 
 
@@ -155,6 +157,7 @@ class Chart:
     path: Path
     root: Path | None
     info: ChartInfo
+    warnings: tuple[str, ...] = ()
 
 
 PulledCharts = Mapping[Dependency, Path]
@@ -217,8 +220,10 @@ def open_chart(tree: SourceTree, cache: Path, pulled: PulledCharts) -> Chart:
         return Chart(tree.name, path, tree.root, read_chart(path))
     if not path.is_dir():
         raise AgentRejected(f"there is no chart {tree.name}: check the path and the revision")
-    path, info = add_dependencies(path, tree.root.resolve(), cache, pulled)
-    return Chart(tree.name, path, tree.root, info)
+    root = tree.root.resolve()
+    complete_chart, info = add_dependencies(path, root, cache, pulled)
+    warnings = _describe_outdated_copies(path, root, set()) if info.dependencies else ()
+    return Chart(tree.name, complete_chart, tree.root, info, tuple(dict.fromkeys(warnings)))
 
 
 def read_chart(path: Path, reader: "_ChartReader | None" = None) -> ChartInfo:
@@ -412,6 +417,87 @@ def _list_vendored_names(path: str, data: bytes) -> Iterator[str]:
     elif path == f"charts/{folder}/Chart.yaml":
         chart = _parse_yaml_map(data, path)
         yield from (str(chart.get("name")), f"{chart.get('name')}-{chart.get('version')}")
+
+
+def _describe_outdated_copies(chart: Path, root: Path, visited: set[Path]) -> Iterator[str]:
+    """Yield a warning for each dependency whose copy in `charts/` is out of date.
+
+    Helm and Argo CD use such a copy silently. Also checks the charts at `file://` paths.
+    """
+    visited.add(chart)
+    files = dict(_ChartReader().read_files(chart))
+    name = _extract_content(files).name
+    reader = _ChartReader()
+    paths = [*chart.glob("charts/[!_.]*/"), *filter(Path.is_file, chart.glob("charts/[!_.]*.tgz"))]
+    copies = [copy for path in paths if (copy := _read_content(path, reader))]
+    for dependency in _read_dependencies(files):
+        source = None
+        with suppress(AgentRejected):  # the dependency is remote, or only its copy is available
+            source = _find_local_chart(chart, root, dependency)
+        if expected := _find_mismatch(dependency, copies, source):
+            yield (
+                f"the copy of {dependency.name} in charts/ of chart {name} doesn't match "
+                f"{expected}, and the plan uses that copy, as helm does: "
+                "run `helm dependency update` and commit charts/"
+            )
+        if source and source not in visited:
+            with suppress(AgentRejected):  # an invalid source isn't rendered if it has a copy
+                yield from _describe_outdated_copies(source, root, visited)
+
+
+@dataclass(frozen=True, slots=True)
+class _ChartContent:
+    """The parts of a chart that are equal in its folder and in its packed copy."""
+
+    name: str
+    version: str
+    app_version: str
+    dependency_versions: list[str]
+    files: dict[str, bytes]
+
+
+def _find_mismatch(
+    dependency: Dependency, copies: Sequence[_ChartContent], source: Path | None
+) -> str:
+    """Return what the dependency's copy doesn't match, or "" if it's up to date or has no copy."""
+    copies = [copy for copy in copies if copy.name == dependency.name]
+    if not copies:
+        return ""
+    if not any(is_in_range(copy.version, dependency.version or copy.version) for copy in copies):
+        return "its version in Chart.yaml or Chart.lock"
+    if source and _read_content(source, _ChartReader()) not in copies:
+        return "its file:// source"
+    return ""
+
+
+def _read_content(path: Path, reader: _ChartReader) -> _ChartContent | None:
+    """Return the content of a folder or packed chart, or None if it isn't a valid chart."""
+    with suppress(AgentRejected):
+        files = dict(reader.read_files(path))
+        names = files.keys() & set(list_chart_files(path)) if path.is_dir() else files
+        return _extract_content({name: files[name] for name in names})
+    return None
+
+
+def _extract_content(files: Mapping[str, bytes]) -> _ChartContent:
+    """Return a chart's content, normalized as by `helm package`."""
+
+    def get_text(fields: dict[str, Any], key: str) -> str:
+        value = fields.get(key) or ""
+        return f"{value:g}" if isinstance(value, float) else str(value)  # Helm reads 1.0 as "1"
+
+    chart = _parse_yaml_map(files.get("Chart.yaml", b""), "Chart.yaml")
+    return _ChartContent(
+        name=get_text(chart, "name"),
+        version=get_text(chart, "version"),
+        app_version=get_text(chart, "appVersion"),
+        dependency_versions=[get_text(item, "version") for item in get_maps(chart, "dependencies")],
+        files={
+            name: data.removeprefix(codecs.BOM_UTF8)
+            for name, data in files.items()
+            if not _CHANGED_BY_PACKING.fullmatch(name)
+        },
+    )
 
 
 def _find_references_to_pull(tree: SourceTree) -> dict[Dependency, ChartReference]:

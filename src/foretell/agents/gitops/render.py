@@ -245,6 +245,7 @@ class SourceRenderer:
         checkouts = {file: await self._check_out(file) for file in files}
         inputs = await run_isolated(read_inputs, release, config, chart, checkouts)
         rendered = await self._run_helm(inputs)
+        self.notes.update(chart.warnings)
         if chart.info.uses_lookup:
             self.notes.add("a chart calls `lookup`, which returns nothing in a plan")
         if chart.info.uses_capabilities and not inputs.api_versions:

@@ -374,6 +374,7 @@ def _list_chart_warnings(
     if proposed is None or proposed.inputs is None:
         return
     chart = proposed.inputs.chart
+    yield from chart.warnings
     if current and current.uses_latest_chart and proposed.uses_latest_chart:
         tags = {side.version.tag for side in (context.current, context.proposed) if side}
         if len(tags) > 1:
