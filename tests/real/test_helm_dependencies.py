@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 
 from foretell.agents.charts.chart import open_chart
+from foretell.agents.charts.helmignore import list_chart_files
 from foretell.agents.helm.agent import HelmAgent
 from foretell.domain.errors import AgentRejected
 from foretell.kit.sources import SourceTree
@@ -75,11 +76,17 @@ def test_a_helmignore_applies_to_the_files_of_its_own_chart(
     assert run_helm(helm, "template", copy) == run_helm(helm, "template", tmp_path / "web")
 
 
-@pytest.mark.parametrize("pattern", ["docs/**", "[a", "[]", "a\\"])
+@pytest.mark.parametrize("pattern", ["docs/**", "[a", "[]", "a\\", "[z-a]"])
 def test_an_invalid_helmignore_is_named(tmp_path: Path, pattern: str) -> None:
     write_files(tmp_path, {**CHARTS, "queue/.helmignore": f"a.txt\n{pattern}"})
     with pytest.raises(AgentRejected, match=r"line 2 of \.helmignore in chart queue is invalid"):
         open_chart(SourceTree(tmp_path, "web"), tmp_path / "cache", {})
+
+
+def test_a_helmignore_with_many_wildcards_does_not_hang(tmp_path: Path) -> None:
+    name = "a" * 200
+    write_files(tmp_path, {".helmignore": "*a" * 20 + "b", name: "", name + "b": ""})
+    assert set(list_chart_files(tmp_path)) == {".helmignore", name}
 
 
 @pytest.mark.parametrize("chart", ["web", "queue"])

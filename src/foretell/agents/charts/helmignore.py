@@ -1,4 +1,4 @@
-"""List the files that Helm loads from a chart's folder: those that `.helmignore` leaves."""
+"""List the files that Helm loads from a chart's folder, without those in `.helmignore`."""
 
 import os
 import re
@@ -7,10 +7,11 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from foretell.domain.errors import AgentRejected
+from foretell.formats.patterns import has_match
 
 HELMIGNORE = ".helmignore"
 _DEFAULT_PATTERN = "templates/.?*"
-_GLOB_TOKEN = re.compile(r"\\.|\[(?:\\.|[^\]\\])+\]|\*\*|.")
+_GLOB_TOKEN = re.compile(r"\\.|\[(?:\\.|[^\]\\])*+\]?|\*\*|.")
 _WILDCARDS = {"*": "[^/]*", "?": "[^/]"}
 
 
@@ -18,14 +19,14 @@ _WILDCARDS = {"*": "[^/]*", "?": "[^/]"}
 class _Pattern:
     """A line of `.helmignore`."""
 
-    regex: re.Pattern[str]
+    regex: str
     is_negated: bool
     needs_folder: bool
 
     def excludes(self, path: Path, chart: Path) -> bool:
         """Return whether Helm skips `path`. Unlike in git, `!a` skips everything but `a`."""
-        name = path.relative_to(chart).as_posix()
-        matches = bool(self.regex.fullmatch(name)) and (not self.needs_folder or path.is_dir())
+        name = os.fsencode(path.relative_to(chart)).decode(errors="replace")
+        matches = has_match(name, self.regex) and (not self.needs_folder or path.is_dir())
         return matches != self.is_negated
 
 
@@ -54,7 +55,7 @@ def list_chart_files(chart: Path) -> Iterator[str]:
 
 def _read_patterns(chart: Path) -> Iterator[_Pattern]:
     file = chart / HELMIGNORE
-    lines = file.read_text("utf-8-sig", "surrogateescape").split("\n") if file.is_file() else []
+    lines = file.read_text("utf-8-sig", "replace").split("\n") if file.is_file() else []
     for number, line in enumerate(map(str.strip, [*lines, _DEFAULT_PATTERN]), start=1):
         if not line or line.startswith("#"):
             continue
@@ -62,8 +63,9 @@ def _read_patterns(chart: Path) -> Iterator[_Pattern]:
         any_folder = "" if "/" in glob else "(?:.*/)?"
         try:
             tokens = map(_translate_token, _GLOB_TOKEN.findall(glob.removeprefix("/")))
-            regex = re.compile(any_folder + "".join(tokens))
-        except re.error as error:
+            regex = f"^{any_folder}{''.join(tokens)}$"
+            has_match("", regex)  # raises ValueError for an invalid `[…]`
+        except ValueError as error:
             raise AgentRejected(
                 f"line {number} of {HELMIGNORE} in chart {chart.name} is invalid: "
                 "write a pattern such as `docs/*.md`, without `**`"
@@ -72,7 +74,7 @@ def _read_patterns(chart: Path) -> Iterator[_Pattern]:
 
 
 def _translate_token(token: str) -> str:
-    """Return the regex for a wildcard, a `[…]` or a character. Raises re.error if it's invalid."""
-    if token in ("**", "[", "\\"):
-        raise re.error(f"Helm rejects {token}")
+    """Return the regex for a wildcard, a `[…]` or a character. Raises ValueError if invalid."""
+    if token in ("**", "[]", "\\"):
+        raise ValueError(f"Helm rejects {token}")
     return token if token.startswith("[") else _WILDCARDS.get(token, re.escape(token[-1]))
