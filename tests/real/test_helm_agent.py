@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import shutil
 import subprocess
 from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass, replace
@@ -741,3 +742,20 @@ async def test_a_password_in_the_defaults_of_a_dependency_is_masked(
     charts.write("charts/queue/values.yaml", f"password: {CANARY}\n")
     charts.write("charts/queue/templates/y.yaml", HASH.replace("sha256sum", "quote"))
     assert_absent(CANARY, repr(await run_plan(tools, source=charts.commit())))
+
+
+@pytest.mark.parametrize("folder", ["charts/queue", "charts/queue/charts/queue"])
+async def test_a_password_in_the_defaults_of_a_packed_dependency_is_masked(
+    tools: AgentTools, charts: Charts, folder: str
+) -> None:
+    write_queue_chart(charts, "charts/web/charts/queue", "1.2.0")
+    write_queue_chart(charts, f"charts/web/{folder}", "1.3.0")
+    charts.write(f"charts/web/{folder}/values.yaml", f"password: {CANARY}\n")
+    charts.write(f"charts/web/{folder}/templates/y.yaml", HASH.replace("sha256sum", "quote"))
+    for chart in sorted(charts.folder.rglob("queue"), reverse=True):  # the innermost first
+        archive = shutil.make_archive(str(chart), "gztar", chart.parent, chart.name)
+        Path(archive).rename(chart.with_suffix(".tgz"))
+        shutil.rmtree(chart)
+    outcome = await run_plan(tools, source=charts.commit())
+    assert "hash: (sensitive value)" in index_by_kind(outcome)["manifest"].proposed
+    assert_absent(CANARY, repr(outcome))

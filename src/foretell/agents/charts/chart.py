@@ -112,7 +112,7 @@ class ChartInfo:
     in `charts/`. `has_low_entropy` means that two random renders may be equal by chance.
     `uses_capabilities` means that a template reads `.Capabilities.APIVersions`, other than to check
     for a built-in API. `has_external_schema` means that a `values.schema.json` may refer to a URL
-    or a file, which Helm would open. `dependency_values` are the defaults of unpacked dependencies.
+    or a file, which Helm would open. `dependency_values` are the defaults of all dependencies.
     """
 
     content_digest: str
@@ -240,6 +240,8 @@ def read_chart(path: Path, reader: "_ChartReader | None" = None) -> ChartInfo:
         digest.update(f"{len(name)}:{name}:{len(data)}:".encode())
         digest.update(data)
         for inner_name, template in reader.expand(name, data):
+            if inner_name in _METADATA_FILES or _DEPENDENCY_VALUES.fullmatch(inner_name):
+                metadata[inner_name] = template
             if inner_name.endswith(_SCHEMA_FILE) and _EXTERNAL_REFERENCE.search(template):
                 matched.add(_EXTERNAL_REFERENCE)
             if not inner_name.endswith(_DOCUMENTATION_SUFFIXES):
@@ -248,8 +250,6 @@ def read_chart(path: Path, reader: "_ChartReader | None" = None) -> ChartInfo:
                 }
         if name.startswith("charts/"):
             vendored.update(_list_vendored_names(name, data))
-        if name in _METADATA_FILES or _DEPENDENCY_VALUES.fullmatch(name):
-            metadata[name] = data
     if "Chart.yaml" not in metadata:
         raise AgentRejected(f"there is no chart at {path.name}: it has no Chart.yaml")
     return ChartInfo(
@@ -294,12 +294,15 @@ class _ChartReader:
         yield from self._unpack(path.read_bytes(), path.name)
 
     def expand(self, name: str, data: bytes, depth: int = 0) -> Iterator[tuple[str, bytes]]:
-        """Yield (name, content) of the file, or of each file in it if it's a `charts/*.tgz`."""
+        """Yield (name, content) of the file, or of each file in it if it's a `charts/*.tgz`.
+
+        An archive counts as a folder in the names: `charts/redis.tgz/values.yaml`.
+        """
         if _PACKED_DEPENDENCY.search(name):
             if depth > _MAX_DEPTH:
                 raise AgentRejected(f"packed charts are nested more than {_MAX_DEPTH} times")
             for inner_name, inner_data in self._unpack(data, PurePosixPath(name).name):
-                yield from self.expand(inner_name, inner_data, depth + 1)
+                yield from self.expand(f"{name}/{inner_name}", inner_data, depth + 1)
         else:
             yield name, data
 
