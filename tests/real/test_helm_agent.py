@@ -759,3 +759,15 @@ async def test_a_password_in_the_defaults_of_a_packed_dependency_is_masked(
     outcome = await run_plan(tools, source=charts.commit())
     assert "hash: (sensitive value)" in index_by_kind(outcome)["manifest"].proposed
     assert_absent(CANARY, repr(outcome))
+
+
+@pytest.mark.parametrize("password", ["{Winter2024}", "Winter2024 #10"])
+async def test_a_password_that_a_template_renders_without_quotes_is_masked(
+    tools: AgentTools, charts: Charts, password: str
+) -> None:
+    charts.write(
+        "charts/web/templates/y.yaml",
+        "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: c}\ndata:\n  a: {{ .Values.password }}",
+    )
+    config = {"chart": "charts/web", "values": {"password": password}}
+    assert_absent("Winter2024", repr(await run_plan(tools, source=charts.commit(), config=config)))

@@ -501,3 +501,59 @@ def test_masks_copies_of_a_token_outside_of_any_field(marked: str, copy: str) ->
 def test_the_id_of_a_random_string_is_not_a_name() -> None:
     generator = deletion("random_string.a", {"id": "xkqzvwpt", "result": "xkqzvwpt"})
     assert "xkqzvwpt" not in render_plan(generator, creation("x.a", {"password": "xkqzvwpt"}))
+
+
+def render_config_map(data: str, password: str = "") -> str:
+    """Return the output for a ConfigMap with the YAML `data`, and a password in Helm values."""
+    secrets = Secrets()
+    secrets.collect({"password": password})
+    manifest = f"apiVersion: v1\nkind: ConfigMap\nmetadata: {{name: c}}\ndata:\n  {data}\n"
+    return compare("", manifest, secrets=secrets).proposed
+
+
+@pytest.mark.parametrize(
+    ("template", "password", "part"),
+    [
+        ("a: %s", "{Winter2024}", "Winter2024"),
+        ("a: %s", "{hunter}", "hunter"),
+        ("a: %s", "{myPassword}", "myPassword"),
+        ("a: %s", "{Winter2024,Summer2025}", "Summer2025"),
+        ("a: %s", "[Winter2024]", "Winter2024"),
+        ("a: %s", "Winter2024 #10", "Winter2024"),
+        ("a: %s", "correcthorse #10", "correcthorse"),
+        ("a: %s", "'Winter2024'", "Winter2024"),
+        ("a: %s", "&x Winter2024", "Winter2024"),
+        ("a: %s", "!x Winter2024", "Winter2024"),
+        ("a: %s", "4_815_162_342_108", "4815162342108"),
+        ("a: login %s", "*Winter2024 #10", "Winter2024"),
+        ("a: [%s]", "Winter2024,Summer2025", "Summer2025"),
+    ],
+)
+def test_masks_a_copy_that_yaml_reshapes(template: str, password: str, part: str) -> None:
+    assert part not in render_config_map(template % password, password)
+
+
+@pytest.mark.parametrize("data", ["password: {abc}", "a: {name: DB_PASSWORD, value: {abc}}"])
+def test_masks_a_password_in_braces_by_its_name(data: str) -> None:
+    assert "abc" not in render_config_map(data)
+
+
+@pytest.mark.parametrize("key", ["secretName", "username", "password", "value"])
+def test_shows_an_empty_field_below_a_secret_name(key: str) -> None:
+    assert f"{key}: null" in render_config_map(f"credentials: {{{key}: null}}")
+
+
+def test_shows_copies_of_an_empty_fields_name() -> None:
+    assert "b: service_role" in render_config_map(
+        "secrets: {service_role: null}\n  b: service_role"
+    )
+
+
+def test_shows_that_a_password_in_braces_changes() -> None:
+    before, after = (stream(config_map("c", password={text: None})) for text in ("abc", "xyz"))
+    assert "+  password: (sensitive value, changed)" in compare(before, after).diff
+
+
+def test_masks_the_end_of_a_password_that_a_secret_loses_as_a_comment() -> None:
+    unquoted = "apiVersion: v1\nkind: Secret\nmetadata: {name: s}\nstringData:\n  a: Winter2024 #10"
+    assert "#10" not in compare("", stream(unquoted, config_map("c", a="Winter2024 #10"))).proposed

@@ -9,7 +9,7 @@ from urllib.parse import unquote
 from foretell.formats.encoded_text import decode_text, find_base64_blocks
 from foretell.formats.exact_json import parse_json_container
 from foretell.formats.secrets import readable
-from foretell.formats.secrets.documents import parse_fields
+from foretell.formats.secrets.documents import list_unquoted_parts, parse_fields
 from foretell.formats.secrets.names import SecretNames, is_non_secret_key
 from foretell.formats.secrets.randomness import find_random_words, find_tokens
 from foretell.formats.secrets.scanner import scan_string
@@ -151,9 +151,7 @@ class Collector(Walker):
                 self._add(text)
         elif has_secret_name or not self._is_public(text):
             self._add_with_tokens(text, has_secret_name=has_own_secret_name)
-            for part in _list_secret_parts(text):
-                if not self._is_public(part):
-                    self._add(part)
+            self._add_parts(text, has_secret_name=has_own_secret_name)
 
     def _collect_span(self, text: str, start: int, end: int) -> None:
         """Collect `text[start:end]`, which is secret by its format or by the key before it."""
@@ -176,6 +174,15 @@ class Collector(Walker):
             is_name = word.islower() and word in self.object_names  # as in `NAME.example.com`
             if not (is_name or word.isdigit() or self._is_public(word)):
                 self._add(word)
+
+    def _add_parts(self, secret: str, *, has_secret_name: bool) -> None:
+        """Add the passwords and tokens inside a secret, and what YAML leaves of it if unquoted."""
+        for part in _list_secret_parts(secret):
+            if not self._is_public(part):
+                self._add(part)
+        for part in list_unquoted_parts(secret, split_at_commas=has_secret_name):
+            if part != secret and not self._is_public(part):
+                self._add(part, has_secret_name=has_secret_name)
 
     def _add(self, secret: str, *, has_secret_name: bool = False) -> None:
         """Add a secret and its URL-decoded form, unless it's a common value or an object's name."""

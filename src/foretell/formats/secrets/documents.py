@@ -1,13 +1,16 @@
 """Parse a secret into its fields if it's JSON, YAML, a URL or a connection string."""
 
 import re
+from collections.abc import Iterator
+from contextlib import suppress
 from typing import Any, Final
 from urllib.parse import parse_qsl, unquote, urlsplit
 
 from foretell.domain.errors import InvalidRequest
 from foretell.formats.encoded_text import decode_text
 from foretell.formats.exact_json import parse_json_container
-from foretell.formats.yaml import Limits, load_documents
+from foretell.formats.secrets.walker import list_descendants
+from foretell.formats.yaml import Limits, ParseError, load_documents, parse_yaml
 
 YAML_LIMITS: Final = Limits(characters=4 * 1024 * 1024, alias_nodes=10_000)
 _URL = re.compile(r"(?:jdbc:)?[A-Za-z][A-Za-z0-9+.-]{0,20}://\S+")
@@ -17,6 +20,7 @@ _SETTING = re.compile(r"\s*(?:export\s+)?([A-Za-z_][\w .-]{0,99})=(?!=)(.*)", re
 _COMMENT = re.compile(r"\s*(?:[#;\[].*)?")
 _ODBC_QUOTED = re.compile(r'\{([^{"]*)\}')
 _YAML_KEY = re.compile(r"""^[ \t-]*+["']?[\w./-]++["']?:(?:[ \t]|$)""", re.MULTILINE)
+YAML_COMMENT: Final = re.compile(r"[ \t]#.*")
 
 
 def parse_fields(text: str) -> Any:
@@ -31,6 +35,22 @@ def parse_fields(text: str) -> Any:
         if settings := _parse_settings(text, separator):
             return settings
     return _parse_yaml(text) if _YAML_KEY.search(text) else None
+
+
+def list_unquoted_parts(secret: str, *, split_at_commas: bool) -> Iterator[str]:
+    """Yield what YAML makes of a one-line secret that a template renders without quotes.
+
+    `abc #10` loses its comment, `{abc}` becomes a key, and `0x10` becomes 16. With
+    `split_at_commas`, the secret is read as if it were inside `[…]`.
+    """
+    if "\n" in secret:
+        return
+    yield YAML_COMMENT.sub("", secret).strip()
+    with suppress(ParseError):
+        text = f"[ {secret}\n]" if split_at_commas else f"- {secret}"
+        for document in parse_yaml(text, YAML_LIMITS):
+            for key, value in list_descendants(document.value):
+                yield from (str(part) for part in (key, value) if type(part) in (str, int))
 
 
 def _parse_url(text: str) -> Any:

@@ -10,7 +10,13 @@ from foretell.formats.encoded_text import decode_text, find_base64_blocks, gunzi
 from foretell.formats.exact_json import dumps, format_json_literal, parse_json_container
 from foretell.formats.secrets.collector import Collector
 from foretell.formats.secrets.credentials import find_credentials
-from foretell.formats.secrets.names import DEFAULT_NAMES, SecretNames
+from foretell.formats.secrets.documents import YAML_COMMENT
+from foretell.formats.secrets.names import (
+    DEFAULT_NAMES,
+    SecretNames,
+    has_secret_word,
+    is_non_secret_key,
+)
 from foretell.formats.secrets.readable import (
     MIN_SECRET_LENGTH,
     is_field_name,
@@ -145,6 +151,18 @@ class _Masker(Walker):
             masked = self._keys_cache[keys] = tuple(_number_duplicates(masked_keys))
         return masked
 
+    def visit_key_without_value(
+        self, fields: dict[str, Any], parent_key: str, has_secret_name: bool
+    ) -> Any:
+        """Mask the whole object if it may be an unquoted password in braces."""
+        (key,) = fields
+        is_setting = is_field_name(key) and (
+            key == "value" or has_secret_word(key) or is_non_secret_key(key)
+        )
+        if f"{{{key}}}" in self._collector.secrets or (has_secret_name and not is_setting):
+            return MASKED_VALUE
+        return super().visit_key_without_value(fields, parent_key, has_secret_name)
+
     def mask_title(self, text: str) -> str:
         """Mask the copies of secrets, except for those that look like part of a name."""
         spans = merge_spans(self.find_copies(text))
@@ -198,7 +216,8 @@ class _Masker(Walker):
         if not (spans := self.find_spans(text)) or self._is_readable_object_name(text):
             return text
         masked = _mask_spans(text, spans)
-        return MASKED_VALUE if masked == MASK else masked
+        # The "comment" may be the end of a password that lost it in an unquoted Secret.
+        return MASKED_VALUE if YAML_COMMENT.sub("", masked).rstrip(" ") == MASK else masked
 
     def _is_readable_object_name(self, text: str) -> bool:
         """Return whether the text is an object's name that stays readable despite matching secrets.

@@ -96,6 +96,12 @@ class Walker(ABC):
         """Visit the keys of an object."""
         return keys
 
+    def visit_key_without_value(
+        self, fields: dict[str, Any], parent_key: str, has_secret_name: bool
+    ) -> Any:
+        """Visit an object such as `{abc: null}`. It's also how YAML reads the text `{abc}`."""
+        return self._walk_object(fields, None, parent_key, has_secret_name)
+
     def walk(
         self, value: Any, flags: SensitiveFlags = None, key: str = "", has_secret_name: bool = False
     ) -> Any:
@@ -111,6 +117,8 @@ class Walker(ABC):
         if type(value) is dict:
             if flags is CACHEABLE:
                 return self._walk_cached(value)
+            if len(value) == 1 and not flags and None in value.values():
+                return self.visit_key_without_value(value, key, has_secret_name)
             return self._walk_object(value, flags, key, has_secret_name)
         if type(value) is list:
             return self._walk_list(value, flags, key, has_secret_name)
