@@ -153,7 +153,7 @@ def _read_input_files(folder: Path, names: list[str]) -> Iterator[str]:
     auto_loaded = *folder.glob("terraform.tfvars*"), *folder.glob("*.auto.tfvars*")
     for file in (*auto_loaded, *(folder / name for name in names)):
         with suppress(OSError):  # Terraform reports unreadable files itself
-            if file.is_file():  # reading a pipe would leave nothing for Terraform
+            if file.is_file():  # skip pipes: only Terraform may consume their content
                 yield file.read_text("utf-8", "replace")
 
 

@@ -81,7 +81,10 @@ def select_by_source(
 
 
 async def read_file_tree(clone: Path, revision: str) -> FileTree:
-    """Return the files of a commit, with the content of those that can refer to other folders."""
+    """Return a commit's file paths, and the content of files that can refer to other folders.
+
+    For example, a `kustomization.yaml` can refer to `../base`.
+    """
     files = await read_commit_files(
         clone, revision, lambda path: PurePath(path).name in _FILES_WITH_REFERENCES
     )

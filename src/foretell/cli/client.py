@@ -76,7 +76,7 @@ class Client:
         idempotency_key: str,
         wait_seconds: int = 0,
     ) -> PlanReport:
-        """Request a plan and return it, finished or not, after at most `wait_seconds`."""
+        """Request a plan, wait up to `wait_seconds` for it to finish, and return its report."""
         response = await self._http.request(
             "POST",
             f"{deployment.path}/plan",
@@ -137,7 +137,9 @@ class Client:
     async def stream_events(
         self, deployment: DeploymentRef, plan_id: PlanId
     ) -> AsyncIterator[Event]:
-        """Yield an event for each target when it is done, without its diffs, then the summary.
+        """Yield a plan's events: progress, each finished target, and finally the summary.
+
+        Target events have no diffs.
 
         Reconnects and continues if the connection breaks. Raises Unavailable after `MAX_RECONNECTS`
         attempts, and NotFound if the plan no longer exists.
@@ -184,7 +186,7 @@ async def open_client(url: str, token: str) -> AsyncIterator[Client]:
         try:
             yield Client(http)
         except Unavailable as error:
-            if error.__cause__ is None:  # the server responded
+            if error.__cause__ is None:  # the server responded, so its URL isn't the problem
                 raise
             raise Unavailable(f"{error}. Check --server or FORETELL_URL") from error
 

@@ -1,4 +1,7 @@
-"""Find charts, kustomizations, manifests and Terraform configurations by the usual layouts."""
+"""Find a repository's charts, kustomizations, manifests and Terraform configurations.
+
+Environments are guessed from common naming conventions, such as `overlays/prod`.
+"""
 
 import os
 import re
@@ -34,10 +37,12 @@ _ROOT_MODULE = re.compile(r'^[ \t]*(backend|provider) +"', re.MULTILINE)
 class DetectedTarget:
     """A chart, folder or file to plan in one environment.
 
-    `config` has `ENVIRONMENT_TEMPLATE` in place of `environment`, so it's equal for all targets of
-    a deployment. `files` are its plain manifests, values files or variable files. `unused_files`
-    seem to belong to the deployment, but fit none of its targets. `applications` are the names of
-    the Argo CD Applications and Flux Kustomizations that it deploys.
+    `config` is the agent's config. Its paths are templates, such as
+    `overlays/{{ environment.name }}`, so all targets of a deployment have the same config.
+
+    `files` are the target's plain manifests, values files or variable files. `unused_files` seem
+    to belong to the deployment, but none of its targets uses them. `applications` are the names of
+    the Argo CD Applications and Flux Kustomizations that the target deploys.
     """
 
     agent: str
@@ -146,7 +151,7 @@ class RepositoryLayout:
             yield from _split_by_environment(target, "valuesFiles", files, Path())
 
     def _is_values_file(self, file: Path, chart: Path, chart_count: int) -> bool:
-        """Guess whether a file has values for `chart`, one of `chart_count` in the repository."""
+        """Guess whether `file` has values for `chart`. The repository has `chart_count` charts."""
         if file.suffix not in _YAML or re.search(r"(?m)^apiVersion:", self.contents[file]):
             return False
         if chart in file.parents:
@@ -184,7 +189,11 @@ class RepositoryLayout:
 
 
 def _find_manifest_root(file: Path, folders: set[Path]) -> Path:
-    """Return the outermost of `folders` above `file` in the same environment, or else `file`."""
+    """Return the folder whose target includes `file`, or `file` itself if there is none.
+
+    It picks the outermost of `folders` that contains the file and has the file's environment. For
+    example, `k8s/db/pvc.yaml` can belong to `k8s`, but `k8s/prod/pvc.yaml` belongs to `k8s/prod`.
+    """
     for folder in reversed(file.parents):
         if folder in folders and _get_environment(folder) == _get_environment(file.parent):
             return folder
@@ -212,9 +221,10 @@ def _list_references(folder: Path, kustomization: str) -> set[Path]:
 
 
 def _extract_environment(path: Path) -> tuple[str, str]:
-    """Return the environment name in a path, and the path with a template in its place.
+    """Return the environment name in a path, and the path with that name replaced by a template.
 
-    `overlays/prod` gives ("prod", "overlays/{{ environment.name }}"). The name can be "".
+    `overlays/prod` gives ("prod", "overlays/{{ environment.name }}"). If the path names no
+    environment, the result is "" and the unchanged path.
     """
     parts = list(path.parts)
     for index, part in reversed(list(enumerate(parts))):
@@ -255,10 +265,12 @@ def _split_by_environment(
 ) -> list[DetectedTarget]:
     """Return one copy of `target` per environment file, such as `values-prod.yaml`.
 
-    Only files with the most common naming pattern count. In each copy, `config[key]` lists the
-    shared files next to them, such as `values-common.yaml`, and then the pattern, such as
-    `values-{{ environment.name }}.yaml`. These paths are relative to `base`. Without environment
-    files, there is one copy, with all `files` as its `unused_files`.
+    For example, `values-common.yaml`, `values-dev.yaml` and `values-prod.yaml` give two copies,
+    for dev and prod. In both, `config[key]` lists `values-common.yaml` and then
+    `values-{{ environment.name }}.yaml`, relative to `base`.
+
+    If the environment files follow several naming patterns, only the most common pattern is used.
+    If there are no environment files, it returns one copy, with all `files` as its `unused_files`.
     """
     patterns: dict[str, dict[str, Path]] = defaultdict(dict)
     candidates = list(files)

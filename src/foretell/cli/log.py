@@ -28,7 +28,7 @@ def configure_logging(settings: Settings) -> None:
 
     @lru_cache(maxsize=256)  # most texts repeat: events, routes and ids
     def sanitize(text: str) -> str:
-        # Anyone can send control characters, in the path of a request.
+        # Request paths are logged, and any client can put control characters in them.
         return escape_invisible(secrets.mask_text(text))
 
     def sanitize_event(_logger: object, _level: str, event: EventDict) -> EventDict:
@@ -47,7 +47,7 @@ def configure_logging(settings: Settings) -> None:
             _choose_renderer(settings),
         ],
         wrapper_class=structlog.make_filtering_bound_logger(level),
-        # Looked up for each line, because a calling program may replace `sys.stderr`.
+        # Look up `sys.stderr` for each log line, because a calling program may replace it.
         logger_factory=lambda *_: structlog.WriteLogger(sys.stderr),
     )
 
@@ -62,7 +62,7 @@ def _choose_renderer(settings: Settings) -> Processor:
         return structlog.processors.JSONRenderer()
     if sys.stderr.isatty():
         return ConsoleRenderer(exception_formatter=plain_traceback)
-    # Without colors and padding, a line takes a third of the time.
+    # Without colors and padding, formatting a log line is three times as fast.
     columns = [
         Column(key, lambda key, value: str(value)) for key in ("timestamp", "level", "event")
     ]

@@ -12,13 +12,16 @@ def restart_with_system_allocator() -> None:
     outlive a large plan keep dozens of arenas in use. The allocator can't change after startup.
     """
     if sys.platform == "linux" and "PYTHONMALLOC" not in os.environ:
-        # One heap for all threads, because malloc_trim doesn't shrink per-thread heaps.
+        # Use one heap for all threads, because malloc_trim doesn't shrink per-thread heaps.
         environment = {"PYTHONMALLOC": "malloc", "MALLOC_ARENA_MAX": "1", **os.environ}
         os.execve(sys.executable, [sys.executable, *sys.orig_argv[1:]], environment)
 
 
 def release_memory() -> None:
-    """Collect garbage, which an idle process never does, and return free pages to the system."""
+    """Collect garbage, and return free memory pages to the system.
+
+    Python collects garbage only when it allocates objects, so an idle process would keep it.
+    """
     import ctypes
 
     gc.collect()

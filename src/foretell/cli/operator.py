@@ -66,7 +66,9 @@ def manifests(
     Example:  foretell operator manifests --image registry.example.com/foretell | kubectl apply -f -
     """
     if webhook_url and (image or not webhook_url.startswith("https://")):
-        raise InvalidRequest("--webhook-url: expected https://HOST:PORT, and no --image")
+        raise InvalidRequest(
+            "--webhook-url must be https://HOST:PORT, and can't be used with --image"
+        )
     typer.echo(render_manifests(namespace, image=image, webhook_url=webhook_url))
     if not image and not webhook_url:
         typer.echo("To run the operator, also pass --image or --webhook-url.", err=True)

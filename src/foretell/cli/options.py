@@ -71,7 +71,10 @@ class Server:
 
 
 def require_options(*, hint: str = "", **options: str) -> None:
-    """Raise InvalidRequest if an option needed for a server is empty. `hint` ends the message."""
+    """Raise InvalidRequest if one of `options`, which a request to a server needs, is empty.
+
+    `hint` is appended to the error message.
+    """
     missing = [f"--{name}" for name, value in options.items() if not value]
     if missing:
         raise InvalidRequest(f"to use a server, pass {', '.join(missing)}{hint}")

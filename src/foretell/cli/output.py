@@ -150,7 +150,7 @@ def _print_report(
     print_highlights(console, edits)
     if len(report.targets) > MANY_TARGETS:
         print_table(console, EDIT_COLUMNS, edits)
-        console.print(Text(f"\n{describe_edits(edits)}. For each target: --output json"))
+        console.print(Text(f"\n{describe_edits(edits)}. --output json lists each target"))
     elif report.targets:
         print_table(console, TARGET_COLUMNS, report.targets)
     for section in sections:
@@ -219,7 +219,7 @@ def print_diffs(console: Console, groups: Sequence[DiffGroup], untruncated_forma
 
 def _format_line(line: DiffLine) -> Text:
     text = Text(escape_invisible(line.text), style=_LINE_STYLES.get(line.text[:1], ""))
-    # Escaping shifts the positions, so highlight only lines in which nothing was escaped.
+    # `line.changed` has offsets into the unescaped text, so they're wrong if anything was escaped.
     if line.changed and text.plain == line.text:
         text.stylize("reverse", line.changed.start, line.changed.stop)
     return text

@@ -13,9 +13,12 @@ if TYPE_CHECKING:
     from rich.progress import Progress, TaskID
 
 ProgressCallback = Callable[[str, int, int, str], None]
-"""Takes the deployment's name, the settled and total invocations, and a wait reason or ""."""
+"""Called with (deployment name, settled invocations, total invocations, wait reason).
+
+The wait reason says what an agent is waiting for. It's "" if there is nothing to report.
+"""
 _MAX_LINES = 4
-"""How many lines a plan prints outside a terminal."""
+"""The maximum number of progress lines per deployment, outside a terminal."""
 
 
 @contextmanager

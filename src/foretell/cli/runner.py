@@ -64,7 +64,7 @@ BackendConfig = Annotated[
 
 
 class _RunnerCommand(TyperCommand):
-    """Writes a result for usage errors too, because the owner of a Job reads nothing else."""
+    """Writes usage errors to the result file too: the Job's creator reads only that file."""
 
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
         """Parse the flags. After a usage error, write it to the result file and exit."""
@@ -75,7 +75,8 @@ class _RunnerCommand(TyperCommand):
             remaining_args = super().parse_args(ctx, args)
             _check_safety_flags(ctx.params)
         except typer.TyperException as error:
-            # Don't quote extra arguments: they may be passwords meant for --backend-config.
+            # Remove unexpected arguments from the message: they may be passwords that were meant
+            # for --backend-config.
             message = re.sub(r"(?s)(extra argument\S*) .*", r"\1", error.format_message())
             failure = RunError(ErrorKind.STEP, "flags", message)
             op = flags["--op"] if flags.get("--op") in tuple(Operation) else ""
@@ -89,7 +90,7 @@ def _check_safety_flags(flags: dict[str, Any]) -> None:
     expect_plan, guard_deletes = flags["expect_plan"], flags["guard_deletes"]
     if flags["op"] == Operation.DESTROY and (expect_plan is not None or guard_deletes):
         raise typer.BadParameter(
-            "--op destroy checks no plan. Use --expect-plan and --guard-deletes with --op apply"
+            "--expect-plan and --guard-deletes work with --op apply, but not with --op destroy"
         )
     if flags["op"] == Operation.APPLY and expect_plan == "":
         raise typer.BadParameter("--expect-plan is empty. Pass the approved hash, or omit the flag")

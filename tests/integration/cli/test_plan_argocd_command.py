@@ -133,7 +133,7 @@ def test_a_revision_name_outside_a_clone_is_refused(
     monkeypatch.chdir(tmp_path)
     options = ["--argocd", address, "--repo", "shop/platform"]
     assert run(["plan", *options, "--sha", "HEAD"]) == 1
-    assert "use --repo and --sha with the full commit id" in capsys.readouterr().err
+    assert "pass --repo and the full commit id as --sha" in capsys.readouterr().err
     assert argocd.requests == []
 
 

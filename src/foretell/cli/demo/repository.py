@@ -13,7 +13,7 @@ from foretell.kit.output import tail
 BASE_TAG: Final = "1.8.2"
 HEAD_TAG: Final = "1.9.0"
 # Constant, so that the commits always have the same ids.
-_AUTHOR: Final = {
+_GIT_AUTHOR_ENV: Final = {
     f"GIT_{role}_{field}": value
     for role in ("AUTHOR", "COMMITTER")
     for field, value in (
@@ -26,7 +26,10 @@ _AUTHOR: Final = {
 
 @dataclass(frozen=True, slots=True)
 class DemoRepository:
-    """`base` and `head` are full commit ids, tagged as the two releases; `main` is at `head`."""
+    """The demo's git repository, with the full commit ids of its two releases.
+
+    `base` has the tag `BASE_TAG`. `head` has the tag `HEAD_TAG`, and is the tip of `main`.
+    """
 
     path: Path
     base: str
@@ -36,8 +39,9 @@ class DemoRepository:
 async def make_repository(folder: Path) -> DemoRepository:
     """Write the repository to `folder`, which must be empty or missing.
 
-    From base to head, all targets but a pinned one get a new image, and production gets an
-    autoscaler that a rule denies. Raises InvalidRequest if git fails or the folder isn't empty.
+    The second release changes the image on all targets, except one whose image tag is pinned. It
+    also adds an autoscaler in production, which a rule denies. Raises InvalidRequest if git fails
+    or the folder isn't empty.
     """
     if folder.exists() and any(folder.iterdir()):
         raise InvalidRequest(f"{folder} is not empty: use a new folder")
@@ -57,7 +61,7 @@ async def _commit_release(folder: Path, tag: str) -> str:
 
 
 async def _run_git(folder: Path, *arguments: str) -> str:
-    completed = await run_git("-C", str(folder), *arguments, env=_AUTHOR)
+    completed = await run_git("-C", str(folder), *arguments, env=_GIT_AUTHOR_ENV)
     if completed.returncode != 0:
         raise InvalidRequest(f"git {arguments[0]} failed in {folder}: {tail(completed.stderr)}")
     return completed.stdout.decode().strip()

@@ -39,7 +39,7 @@ async def prepare_demo_settings(settings: Settings) -> Settings:
 async def create_example(backend: "Backend") -> Path:
     """Create the demo repository and workspace, and return the inventory file.
 
-    Deletes the repository of an earlier start, including any edits to it.
+    Deletes the repository that an earlier `foretell serve --demo` created, even if it was edited.
     """
     folder = _get_repository_folder(backend.settings)
     shutil.rmtree(folder, ignore_errors=True)
@@ -114,7 +114,10 @@ async def _record_base_version_as_deployed(backend: "Backend", inventory: Invent
 
 
 def format_next_steps(url: str, token: str | None, inventory: Path) -> str:
-    """Return the commands to run next. `token` is None if an earlier start printed it."""
+    """Return the commands to run next.
+
+    `token` is the admin token, which is known only on the server's first start. Later, it's None.
+    """
     name = get_command_name(absolute=True)
     token_hint = (
         "the first admin token, which is shown only once"

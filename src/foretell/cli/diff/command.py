@@ -153,7 +153,11 @@ def _format_cell(cell: Cell, style: str) -> Text:
 
 @dataclass(frozen=True, slots=True)
 class Request:
-    """What to compare: two `paths`, or one path at the revisions `base` and `head`."""
+    """What to compare: two `paths`, or one path at the revisions `base` and `head`.
+
+    `second_render_paths` are `--again-before` and `--again-after`. A value that differs between
+    two renders of the same side is random.
+    """
 
     paths: tuple[str, ...]
     base: str = ""
@@ -180,7 +184,10 @@ def diff(  # noqa: PLR0913 - a command's options are its parameters
         str, typer.Option("--namespace", "-n", help="Namespace of objects without one.")
     ] = "",
     live: Annotated[
-        bool, typer.Option("--live", help="BEFORE is from a cluster: ignore what the cluster adds.")
+        bool,
+        typer.Option(
+            "--live", help="BEFORE is from a cluster: ignore fields that the cluster adds."
+        ),
     ] = False,
     mask_names: Annotated[
         list[str] | None,
@@ -188,7 +195,9 @@ def diff(  # noqa: PLR0913 - a command's options are its parameters
     ] = None,
     show_names: Annotated[
         list[str] | None,
-        typer.Option(metavar="GLOB", help="Show values with this name, even if it looks secret."),
+        typer.Option(
+            metavar="GLOB", help="Show values with this name, even if the name suggests a secret."
+        ),
     ] = None,
     ignore: Annotated[str, typer.Option(metavar="FILE", help="A file with ignore rules.")] = "",
     again_before: Annotated[
@@ -209,8 +218,8 @@ def diff(  # noqa: PLR0913 - a command's options are its parameters
     """Compare Kubernetes manifests and show what changes.
 
     Secret values are never shown. Differences hidden by --ignore are counted.
-    Exit codes: 1 for an error or wrong usage, 2 for changes or unknown (only with
-    --detailed-exitcode), else 0.
+    Exit codes: 1 for an error or wrong usage, 2 if there are or may be changes (only with
+    --detailed-exitcode), otherwise 0.
 
     Examples:
 
@@ -262,7 +271,7 @@ async def _read_and_compare(
         if request.ignore_file:
             ignore = await rules.read(request.ignore_file, _read_ignore_file(request.ignore_file))
             options = replace(options, ignore=ignore)
-        # Compare in a thread: ignore rules that use jq wait for this event loop.
+        # Compare in a thread to keep this event loop free: it runs the jq filters of `--ignore`.
         comparison = await asyncio.to_thread(
             _compare, before, after, request.second_render_paths, options
         )

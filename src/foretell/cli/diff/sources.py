@@ -1,6 +1,6 @@
 """Read what `foretell diff` compares: files, folders, standard input or a path at a revision.
 
-A side can't be larger than the parser accepts, which is checked before reading.
+Each side of the comparison is limited to `MAX_BYTES`. Larger input is never read in full.
 """
 
 import codecs
@@ -20,7 +20,7 @@ from foretell.kit.tree import WORKTREE, find_work_tree, remove, safe_join
 STDIN = "-"
 EXTENSIONS = (".yaml", ".yml", ".json")
 MAX_BYTES = Limits().characters
-"""Size of one side, all files together: what the parser accepts."""
+"""The maximum total size of one side's files. It equals the YAML parser's limit."""
 MAX_FILES = 20_000
 
 _KUSTOMIZATIONS = ("kustomization.yaml", "kustomization.yml")
@@ -140,7 +140,7 @@ def _reject_chart_or_special_file(path: Path, name: str) -> None:
 
 
 def _walk(folder: Path) -> Iterator[Path]:
-    """Yield files and links to folders, without hidden ones."""
+    """Yield all files below `folder`, and all symlinks to folders. Skips hidden names."""
     for parent, folders, files in os.walk(folder):
         folders[:] = sorted(name for name in folders if not name.startswith("."))
         links = [name for name in folders if os.path.islink(os.path.join(parent, name))]

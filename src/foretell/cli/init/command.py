@@ -115,7 +115,9 @@ def _show_first_plan(root: Path, file: Path, deployments: Deployments) -> int:
 async def _choose_base(root: Path, deployments: Deployments) -> tuple[str, str]:
     """Return the base revision for the first plan, and a description of the planned change.
 
-    The revision is "" if the repository has no commit.
+    To have something to show, it picks the parent of the last commit that changed a deployed
+    file. It picks HEAD instead if such files have uncommitted changes, or if a target's path is
+    missing in that parent. The revision is "" if the repository has no commit.
     """
 
     async def git(*arguments: str) -> str:

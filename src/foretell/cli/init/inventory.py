@@ -16,7 +16,7 @@ _HEADER = """\
 # Check it with `foretell inventory validate`. Plan your changes with `foretell plan --local`.
 """
 _KEY_COMMENTS = {
-    "chart": "The release has the deployment's name. You can set releaseName and namespace.",
+    "chart": "The Helm release is named after the deployment. Optional: releaseName, namespace.",
     "repoAliases": "Flux and Argo CD sources with these URLs are read from this repository.",
     "branch": "The branch that you merge into.",
     "exclude": "These folders are planned separately.",
@@ -28,18 +28,20 @@ _TERRAFORM_DEFAULTS = """\
     plan: {enabled: false}"""
 _CLUSTER_RESOURCE_NAME = "cluster"
 _APPLICATIONS_COMMENT = """\
-  # One row per Application or Flux Kustomization. Unlisted ones appear in their cluster's row."""
+  # Each Application or Flux Kustomization listed here gets its own row in reports.
+  # Any others appear in their cluster's row."""
 
 Deployments = Mapping[str, Sequence[DetectedTarget]]
 
 
 def group_targets(targets: Sequence[DetectedTarget], default_name: str) -> Deployments:
-    """Return the targets by the slug of their deployment."""
+    """Group targets with the same agent and config into deployments, and return these by slug."""
     groups = defaultdict(list)
     for target in targets:
         groups[target.agent, json.dumps(target.config)].append(target)
     deployments: dict[str, Sequence[DetectedTarget]] = {}
-    # Name charts first: their slug is also the Helm release name, so it shouldn't get a suffix.
+    # If two names clash, the later one gets a suffix. Charts go first, because their slug is also
+    # the Helm release name.
     for group in sorted(groups.values(), key=lambda group: group[0].agent != "helm"):
         first = group[0]
         name = make_slug(first.name or default_name)
@@ -103,8 +105,9 @@ def _list_applications(target: DetectedTarget) -> list[str]:
 def _format_resource(identifier: str, name: str, environment: str) -> str:
     """Return a resource as a YAML list item.
 
-    A cluster or account has the name of its environment as its identifier. Any other resource
-    becomes a part of that cluster.
+    For a cluster or an account, `identifier` equals `environment`, such as "prod". Any other
+    identifier, such as "apps.prod.web", is an Application or Flux Kustomization. It's marked as
+    `part-of` the environment's cluster.
     """
     fields = f"environment: {_quote(environment)}"
     if identifier != environment:

@@ -42,8 +42,9 @@ _PATH = re.compile(r"\bpath: *[\"']?(?:\./)?(\w[\w./-]*)")
 def find_repo_aliases(layout: RepositoryLayout, root: Path, origin: str) -> list[str]:
     """Return the URLs that Flux and Argo CD objects may use for this repository.
 
-    The list has `origin`, the URL of the git remote. If no such object mentions it, as in a fork,
-    the list also has the URL that appears most often in files that name a path of this repository.
+    The list includes `origin`, the URL of the git remote. In a fork, the objects still use the
+    upstream URL. So if no object mentions `origin`, the list also includes a guess: the most
+    common URL in the GitOps files that have a `path:` which exists in this repository.
     """
     mention_counts = Counter[Url]()
     for file in _list_gitops_files(layout):
@@ -101,7 +102,8 @@ async def select_top_level_targets(
 ) -> Sequence[DetectedTarget]:
     """Return the detected targets that no other target deploys through Flux or Argo CD.
 
-    Targets with Flux or Argo CD objects get `repository_config` (`repoAliases` and `branch`).
+    `repository_config` (`repoAliases` and `branch`) is added to the config of each target that has
+    Flux or Argo CD objects.
     """
     gitops_paths = {path for file in _list_gitops_files(layout) for path in (file, *file.parents)}
     targets = [
@@ -164,8 +166,11 @@ def _make_source(target: DetectedTarget) -> SourceSpec:
     return Folder(location, exclude=tuple(target.config.get("exclude", ())))
 
 
-def _is_deployed_by_others(target: DetectedTarget, paths: set[Path]) -> bool:
-    """Return whether the target is among `paths`, the files and folders that others deploy."""
+def _is_deployed_by_others(target: DetectedTarget, deployed_paths: set[Path]) -> bool:
+    """Return whether the target is already deployed through Flux or Argo CD.
+
+    `deployed_paths` are the files and folders that another target deploys.
+    """
     if target.agent == "manifests" and target.files and "helm" not in target.config:
-        return paths.issuperset(target.files)
-    return target.agent != "terraform" and target.path in paths
+        return deployed_paths.issuperset(target.files)
+    return target.agent != "terraform" and target.path in deployed_paths

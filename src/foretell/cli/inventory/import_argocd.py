@@ -78,7 +78,7 @@ async def _read_clone(repository: str) -> FileTree | None:
 
 
 def _warn_about_secrets(applications: Sequence[Application]) -> None:
-    """Warn about plain-text passwords, which the inventory file exposes outside of Argo CD."""
+    """Warn if Applications have plain-text passwords, because the inventory copies them."""
     from foretell.agents.argocd.application_diff import has_plaintext_secrets  # slow to import
 
     names = [item.name for item in applications if has_plaintext_secrets(build_manifest(item))]

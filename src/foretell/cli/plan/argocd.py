@@ -1,7 +1,7 @@
 """`foretell plan --argocd`: show what a commit changes on Argo CD, without inventory or server.
 
-The inventory consists of the repository's Applications in Argo CD that the changed
-files affect.
+It reads the repository's Applications from Argo CD, and builds an inventory in memory from those
+that the changed files affect.
 """
 
 import re
@@ -135,8 +135,8 @@ async def _fill_defaults_from_git(
         if COMMIT_ID.fullmatch(options.sha) and options.repository:
             return options
         raise InvalidRequest(
-            f"{error}. Outside a clone with the commit, use --repo and --sha with the full commit "
-            "id"
+            f"{error}. Run this in a clone that has the commit, or pass --repo and the full commit "
+            "id as --sha"
         ) from error
     repository = options.repository or await read_origin(clone)
     if not repository:
@@ -157,7 +157,7 @@ async def _read_inventories(options: ArgoPlanOptions) -> Inventories:
         existing = convert_applications(live_applications, options.repository)
         current = select_by_source(server, options.repository, existing.values())
         discovery = await discover_applications(argo, live_applications, commit, change)
-    unknown_reasons = _assign_parent_errors(discovery)
+    unknown_reasons = _map_parent_errors_to_applications(discovery)
     affected = [item.application for item in discovery.affected]
     all_identifiers = {make_identifier(application) for application in (*current, *affected)}
     _print_affected(discovery.affected, len(all_identifiers))
@@ -171,10 +171,11 @@ async def _read_inventories(options: ArgoPlanOptions) -> Inventories:
     )
 
 
-def _assign_parent_errors(discovery: Discovery) -> dict[str, str]:
-    """Map the identifiers of each failed app of apps and its children to its error.
+def _map_parent_errors_to_applications(discovery: Discovery) -> dict[str, str]:
+    """Return the render errors of apps of apps and ApplicationSets, by Application identifier.
 
-    Raises InvalidRequest if there is no Application to report an error on.
+    A parent's error is reported on the parent and on each of its children. Raises InvalidRequest
+    with that error if none of them is among the affected Applications.
     """
     reasons: dict[str, str] = {}
     for parent, reason in discovery.unknown.items():
@@ -201,7 +202,7 @@ def _make_inventory(
 async def _read_change(options: ArgoPlanOptions) -> Change:
     """Read the changed files from the clone in the current folder.
 
-    Without a base, or if git fails, the files are unknown, so all Applications are planned.
+    Without --base, or if git fails, the changed files are unknown, so all Applications are planned.
     """
     if not options.base:
         return Change(branch=options.branch)

@@ -38,7 +38,7 @@ if TYPE_CHECKING:
 
 
 class PlanMode(Enum):
-    """The modes of `foretell plan`: the option that selects one, and its heading in the help."""
+    """A mode of `foretell plan`, with the option that selects it and its heading in the help."""
 
     LOCAL = ("--local", "Compare two revisions of this repository, without a server")
     SERVER = ("--workspace", "Plan a version on a server")
@@ -68,7 +68,10 @@ _MODES_BY_OPTION: Final = {
     "into": (PlanMode.ARGO_CD,),
     "ca_file": (PlanMode.ARGO_CD,),
 }
-"""The modes that accept each mode-specific option. The help lists it under the first mode."""
+"""The modes that accept each mode-specific option.
+
+The help lists each option under the heading of its first mode.
+"""
 
 
 def select_mode(context: typer.Context, *, local: bool, argocd: str) -> PlanMode:
@@ -163,7 +166,7 @@ def plan(  # noqa: PLR0913 - a command's options are its parameters
     ] = "",
     sha: Annotated[str, typer.Option(help="With --repo or --argocd: the commit to plan.")] = "",
     pr: Annotated[
-        int | None, typer.Option(min=1, help="With --repo: the pull request that shows the plan.")
+        int | None, typer.Option(min=1, help="With --repo: the pull request to comment on.")
     ] = None,
     server: ServerOption = DEFAULT_SERVER,
     token: TokenOption = "",
@@ -284,7 +287,7 @@ def _run_with_progress(plan: "Callable[[ProgressCallback], Coroutine[Any, Any, T
 
 
 async def _cancel_on_signals(plan: Coroutine[Any, Any, T]) -> T:
-    """Cancel the plan on SIGTERM and SIGHUP, as Ctrl-C does: CI systems stop jobs that way."""
+    """Run the plan, and cancel it on SIGTERM or SIGHUP, which CI systems send to stop a job."""
     task, is_main = asyncio.current_task(), current_thread() is main_thread()
     for signal_number in (signal.SIGTERM, signal.SIGHUP):
         # Only the main thread can set handlers. Keep any handler that the calling program has set.

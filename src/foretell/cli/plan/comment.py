@@ -18,11 +18,13 @@ from foretell.settings import read_settings
 
 
 async def select_pull_request(options: LocalPlanOptions, base: str, head: str) -> LocalPlanOptions:
-    """Return the options with the revisions of the CI job's pull request. `base` can be "".
+    """Return the options with the revisions of the CI job's pull request.
 
-    Raises InvalidRequest if the job can't comment, if the clone lacks the base, or if `head` is
-    neither the pull request's head nor its merge commit. In the last case, the comment would
-    describe a different change.
+    If `base` is "", the pull request's merge base is used.
+
+    Raises InvalidRequest if the job can't comment, or if the clone lacks the base. Also raises it
+    if `head` is neither the pull request's head nor its merge commit, because the comment would
+    then describe a different change.
     """
     settings = read_settings()
     async with open_pull_request(settings, os.environ) as client:

@@ -1,7 +1,8 @@
 """`foretell plan --local`: compare two revisions of a repository, without a server.
 
-The inventory and the charts are read at both revisions, so a target can be on one side only. The
-base's policies apply together with new ones, so a change can't remove a rule that denies it.
+The inventory and the charts are read at both revisions, so a plan also shows added and removed
+targets. Policies are read from the base revision, and the head revision can only add to them.
+Otherwise, a change could remove the rule that denies it.
 """
 
 import asyncio
@@ -65,7 +66,7 @@ async def read_sides(
 ) -> tuple[InventoryRevision, InventoryRevision]:
     """Return the inventories at the base and the head, in the order of `revisions`.
 
-    If the base revision has no inventory, it gets the head revision's inventory, minus the
+    If the base revision has no inventory yet, the head's inventory is used for it, minus the
     deployments whose files are new. Prints warnings about the inventory and the revisions. Raises
     InvalidRequest if something can't be read.
     """
@@ -205,7 +206,8 @@ async def plan_locally(
         from foretell.cli.policy.inputs import write_policy_inputs  # slow to import
 
         await write_policy_inputs(plans, options.policy_input)
-    # Uncommitted files were planned with the base's tag, to keep the tag itself out of the diff.
+    # Uncommitted files have no revision. They were planned with the base's `version.tag`, so that
+    # the tag doesn't show up as a change. In the report, call them WORKTREE instead.
     display_tag = options.tag or head.source.revision or WORKTREE
     reports = [
         replace(make_report_with_context_lines(plan, options.context), tag=display_tag, github=None)

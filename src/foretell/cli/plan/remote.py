@@ -65,7 +65,8 @@ async def _apply_context_lines(
 ) -> PlanReport:
     """Return the report with `context_lines` unchanged lines around each change.
 
-    Returns it unchanged if the server hasn't yet masked each target's secrets in all other targets.
+    Returns the report unchanged until it's fully masked. Before that, the extra lines of one target
+    could show a secret of another target.
     """
     if context_lines is None or not report.is_fully_masked:
         return report
@@ -105,7 +106,8 @@ async def fetch_report(
 def make_github_ref(repo: str, sha: str, pr: int | None) -> CommitRef | None:
     """Return the commit that gets the comment and checks, or None without a repository.
 
-    Raises InvalidRequest for an invalid repository, or one without a commit.
+    Raises InvalidRequest if `repo` isn't OWNER/NAME, or if --repo, --sha or --pr lacks an option
+    that it needs.
     """
     if not repo:
         if sha or pr is not None:

@@ -1,6 +1,7 @@
 """Warn about changed files that seem to belong to a deployment, but that no target reads.
 
-Without the warning, a values file or an overlay that the inventory lacks plans as "No changes".
+For example, if you edit `values-prod.yaml` but the inventory doesn't list that file, the plan says
+"No changes". Without the warning, that would be misleading.
 """
 
 import os
@@ -72,7 +73,7 @@ def warn_about_unplanned_files(
         changed_at_head = head.find_unreferenced_paths(report.deployment_slug) & changed
         deleted_from_base = base.find_unreferenced_paths(report.deployment_slug) & deleted
         paths_by_slug[report.deployment_slug] = changed_at_head | deleted_from_base
-    # A deployment that wasn't planned might read a new folder.
+    # Warn about new folders only if all deployments were planned: a skipped one might read them.
     has_all_deployments = all(slug in paths_by_slug for slug in head.config_strings)
     if reports and has_all_deployments:
         new_folders = _find_unreferenced_folders(reports, head) - _with_parent_folders(before)
@@ -89,7 +90,8 @@ def _find_unreferenced_folders(reports: Sequence[PlanReport], head: RevisionFile
     """Return the charts, overlays and Terraform configurations that no deployment seems to read."""
     changes = (change for report in reports for row in report.targets for change in row.resources)
     rendered = _with_parent_folders(map(Path, {change.file for change in changes}))
-    # An overlay that Flux or Argo CD deploys can look unused: its changes may name only base files.
+    # If Flux or Argo CD deploys an overlay, the inventory doesn't name it, and `change.file`
+    # may point to its base. The overlay would look unused, so don't warn about overlays then.
     has_gitops = any(map(_GITOPS_GROUP.search, head.layout.contents.values()))
     skipped_agents = ("manifests", "kustomize") if has_gitops else ("manifests",)
     return {
@@ -112,7 +114,11 @@ def list_config_strings(inventory: Inventory, deployment: Deployment) -> list[st
 
 
 def _template_to_globs(text: str, report: PlanReport | None) -> set[str]:
-    """Convert a path template to one glob per environment. Other expressions become `*`."""
+    """Convert a path template to one glob for each environment in the report.
+
+    For example, `{{ environment.name }}/{{ resource.name }}.yaml` gives `prod/*.yaml`. Without a
+    report, the environment becomes `*` too.
+    """
 
     def make_glob(environment: str) -> str:
         return _EXPRESSION.sub(
@@ -126,7 +132,7 @@ def _template_to_globs(text: str, report: PlanReport | None) -> set[str]:
 
 
 def _list_unreferenced_paths(target: DetectedTarget, patterns: Collection[str]) -> Iterator[Path]:
-    """Yield the target's folder, values files and variable files if no pattern matches them."""
+    """Yield each path of the target (folder, values or variables file) that no pattern matches."""
     files = () if target.agent == "manifests" else (*target.files, *target.unused_files)
     for path in (target.path, *files):
         is_var_file = target.agent == "terraform" and path in files

@@ -98,7 +98,10 @@ async def _check_rules(rules: Sequence[Rule]) -> Sequence[Problem]:
 
 
 def _describe_targets(policy: Policy, inventory: Inventory) -> str:
-    """Return a line that says which targets the policy selects for any of their agents."""
+    """Return a line that counts and lists the targets that the policy applies to.
+
+    A target counts if the policy's selector matches for at least one of the target's agents.
+    """
     matches = CelSelectors().make_matcher(on_missing_key=True)
     request = PlanRequest(tag="")
     environments, resources = inventory.environments, inventory.resources
@@ -123,10 +126,13 @@ def _describe_targets(policy: Policy, inventory: Inventory) -> str:
 def run_tests(  # noqa: PLR0913 - a command's options are its parameters
     folder: Folder,
     record: Annotated[
-        str, typer.Option(help="First save the masked policy input of this plan as examples.")
+        str,
+        typer.Option(
+            help="A plan's id. Save its masked policy input as examples, then run the tests."
+        ),
     ] = "",
     rule: Annotated[
-        str, typer.Option(help="With --record: only for the rule with this file name.")
+        str, typer.Option(help="With --record: save examples only for this rule file.")
     ] = "",
     target: TargetOption = "",
     workspace: WorkspaceOption = "",
@@ -136,8 +142,9 @@ def run_tests(  # noqa: PLR0913 - a command's options are its parameters
 ) -> None:
     """Run the tests of rules.
 
-    Tests are `test_` rules in NAME_test.rego, and examples in NAME.CASE.yaml with the `input` and
-    the expected messages (`deny` and `warn`). Exits with 1 if a test fails or if there is none.
+    The rule NAME.rego can have two kinds of tests: `test_` rules in NAME_test.rego, and examples.
+    An example is a file NAME.CASE.yaml with an `input` and the expected messages (`deny` and
+    `warn`). Exits with 1 if a test fails, or if the folder has no rules.
 
     Examples:
 
@@ -261,7 +268,7 @@ def override(  # noqa: PLR0913 - a command's options are its parameters
         ),
     ] = "",
     policy: Annotated[
-        str, typer.Option(help="The rule's policy, if several have a rule of this name.")
+        str, typer.Option(help="The rule's policy. Needed if several policies use the rule's name.")
     ] = "",
     workspace: WorkspaceOption = "",
     deployment: DeploymentOption = "",
@@ -296,7 +303,10 @@ async def _send_override(
 
 
 def _read_standalone_policies(paths: Sequence[Path]) -> list[Policy]:
-    """Group the Rego files outside inventories into one policy per folder, without a selector."""
+    """Return one policy per folder for the Rego files that don't belong to an inventory.
+
+    These policies have no selector, so they apply to all targets.
+    """
     files = [file for path in paths for file in _find_standalone_rules(path)]
     rules_by_folder: dict[Path, list[PolicyRule]] = {file.parent: [] for file in sorted(files)}
     for file in files:

@@ -110,8 +110,8 @@ async def record_examples(
 ) -> list[Path]:
     """Write a test case ("example") for each rule and each input, and return the new files.
 
-    `rules` maps paths in `folder` to Rego source. A rule's current messages become the expected
-    ones. Raises InvalidRequest if a file already exists or a rule fails.
+    `rules` maps paths in `folder` to Rego source. Each test case expects the denials and warnings
+    that the rule produces now. Raises InvalidRequest if a file already exists or a rule fails.
     """
     written = []
     stem_counts: Counter[str] = Counter()
