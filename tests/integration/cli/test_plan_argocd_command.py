@@ -385,7 +385,7 @@ def test_a_renamed_application_is_one_target(
     targets = run_plan(address, capsys)
     assert set(targets) == {"top", "old → new"}
     assert "+  size: big" in targets["old → new"]["diff"]["raw"]
-    assert "remove its finalizer" in targets["old → new"]["message"]
+    assert "remove the finalizer of old" in targets["old → new"]["message"]
 
 
 def test_the_error_of_a_parent_has_none_of_its_passwords(

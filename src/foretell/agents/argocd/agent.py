@@ -32,19 +32,21 @@ _POLL_INTERVAL = timedelta(seconds=1)
 _RESULT_TTL = timedelta(minutes=2)
 _SWEEP_GRACE = timedelta(minutes=1)
 _MAX_PARALLEL_CONFIGS = 8
-"""This limit lets the first targets start rendering before all configs have been read."""
+"""How many targets resolve their config at the same time. The limit lets the first targets start
+rendering before all configs have been read."""
 _SERVER_KEYS = ("serverUrl", "apiKey", "caFile", "concurrency", "timeout")
 
 
 class ArgoCdAgent(Agent):
-    """Renders with temporary Applications, and deletes them.
+    """Plans Argo CD Applications. It renders temporary copies of them, then deletes the copies.
 
     `transport` is for tests: an httpx transport instead of the network.
     """
 
     type = "argo-cd"
     timeout = timedelta(minutes=30)
-    """Includes the time that a target waits for a slot. `timeout` in the config excludes it."""
+    """Includes the time that a target waits behind other targets of the same Argo CD server. The
+    `timeout` in the config starts only after that wait."""
 
     def __init__(
         self, tools: AgentTools, *, transport: Any = None, poll_timeout: timedelta = _POLL_TIMEOUT
@@ -127,7 +129,7 @@ class ArgoCdAgent(Agent):
             server = self._servers.get_or_create(side.config)
         seconds, phases = side.config.timeout.total_seconds(), PhaseTimer(self._tools.clock)
         try:
-            # The timeout starts only after the target gets a slot: hundreds may be ahead of it.
+            # Start the timeout inside the semaphore: hundreds of targets may be waiting for it.
             async with server.target_semaphore, asyncio.timeout(seconds):
                 return await self._planner.plan(context, side, server, phases)
         except TimeoutError:

@@ -30,7 +30,7 @@ async def diff_applications(
     desired: JsonMap | None,
     diff_config: DiffConfig,
 ) -> ManifestDiff:
-    """Compare the live Application with the desired one; None means there is none."""
+    """Compare the live Application with the desired one. Pass None for a missing side."""
     current = None if live_app is None else _normalize(_make_document(live_app))
     proposed = None if desired is None else _normalize(desired)
     namespace = str(proposed["metadata"].get("namespace", "")) if proposed else ""

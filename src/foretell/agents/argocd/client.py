@@ -39,7 +39,7 @@ _NUMBERS = re.compile(r"\d+")
 class Response(BaseModel):
     """A value in the server's JSON. Unknown fields are ignored, because server versions differ.
 
-    Go leaves out empty values or writes null. Both become the default.
+    Argo CD omits an empty field or sends null for it. In both cases, the field gets its default.
     """
 
     model_config = ConfigDict(frozen=True, extra="ignore", alias_generator=to_camel)
@@ -96,7 +96,7 @@ class Sync(Response):
 
 
 class Resource(Response):
-    """`v1alpha1ResourceStatus`: an object that the Application renders, as last compared."""
+    """`v1alpha1ResourceStatus`: an object of the Application, as of Argo CD's last refresh."""
 
     group: str = ""
     version: str = ""
@@ -137,7 +137,7 @@ class Application(Response):
 class ManifestResponse(Response):
     """`repositoryManifestResponse`: each manifest is one object as JSON text.
 
-    `revision` is the rendered commit, of the first source if there are several.
+    `revision` is the rendered commit. With several sources, it's the commit of the first source.
     """
 
     manifests: tuple[str, ...] = Field(default=(), repr=False)
@@ -153,9 +153,10 @@ class SourceDetails(Response):
 class ArgoCD:
     """A client for one server with one token.
 
-    Every call raises NotFound, Forbidden, Conflict or InvalidRequest if a retry doesn't help, and
-    Unavailable if the server was down or overloaded through all attempts. The server distinguishes
-    a missing Application from a forbidden one only if the call names a `project`.
+    Every call raises NotFound, Forbidden, Conflict or InvalidRequest for an error that a retry
+    can't fix. It raises Unavailable if the server was down or overloaded in every attempt. The
+    server distinguishes a missing Application from a forbidden one only if the call names a
+    `project`.
     """
 
     def __init__(self, connection: Connection) -> None:
@@ -209,7 +210,7 @@ class ArgoCD:
         return self._parse(Application, created)
 
     async def delete(self, name: str, *, project: str = "", namespace: str = "") -> bool:
-        """Delete an Application, but not its objects. Return False if there is none."""
+        """Delete an Application, but not its objects. Return False if it doesn't exist."""
         scope = _make_query_params(("project", project), ("appNamespace", namespace))
         try:
             await self._request_json(
@@ -297,7 +298,7 @@ class ArgoCD:
             fields = ", ".join(".".join(map(str, problem["loc"])) for problem in error.errors())
             raise InvalidRequest(
                 f"cannot read the {model.__name__} that Argo CD returned: {fields}"
-            ) from None  # the cause quotes the document
+            ) from None  # pydantic's error quotes the response, which may contain secrets
 
 
 def connect(  # noqa: PLR0913 - the options are keyword-only
@@ -334,10 +335,10 @@ def _make_query_params(*pairs: tuple[str, str]) -> list[tuple[str, str]]:
 
 @dataclass(frozen=True, slots=True)
 class Server:
-    """A server with the client for one token.
+    """An Argo CD server, and a client that calls it with one token.
 
-    `target_semaphore` limits how many targets are planned at once. It's slightly above the limit
-    for renders, so that the next ones are ready when a render ends.
+    `target_semaphore` limits how many targets are planned at once. It admits slightly more targets
+    than can render in parallel, so that another target is ready as soon as a render ends.
     """
 
     url: str
@@ -346,7 +347,7 @@ class Server:
 
 
 class ServerPool:
-    """Keeps one client for each token, and one limit for each server."""
+    """Keeps a client for each server and token. Clients of the same server share its limits."""
 
     def __init__(self, tools: AgentTools, transport: Any = None) -> None:
         self._tools = tools
@@ -388,7 +389,7 @@ class ServerPool:
     ) -> tuple[ConcurrencyLimit, asyncio.Semaphore]:
         """Return a server's limits on parallel renders and targets. The first call creates them."""
         if url not in self._limits:
-            # Allow 25% more targets than renders, so that one is ready when a render ends.
+            # Allow 25% more targets than renders, so that a target is ready when a render ends.
             target_semaphore = asyncio.Semaphore(concurrency + max(1, concurrency // 4))
             self._limits[url] = (ConcurrencyLimit(concurrency), target_semaphore)
         return self._limits[url]

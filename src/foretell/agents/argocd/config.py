@@ -65,10 +65,10 @@ def _check_template(value: Any) -> Any:
 
 
 class ProposedCommit(BaseModel):
-    """A commit that may be merged into `branch`, or into any branch if that is "".
+    """A commit that may be merged into `branch`. `branch` is "" if it isn't known.
 
-    Sources in `repository` (OWNER/NAME, or a URL) that follow the branch are rendered at
-    `commit`.
+    A source is rendered at `commit` if it's in `repository` (OWNER/NAME, or a URL) and tracks
+    `branch`. If `branch` is "", the source may track any branch.
     """
 
     model_config = STRICT
@@ -125,8 +125,8 @@ CONFIG: Final = ConfigReader(
 class DesiredApplication:
     """An Application as its template or the server defines it.
 
-    An empty `namespace` means Argo CD's own. `document` is the whole manifest. `commits` are
-    proposed for the branches that the sources track.
+    An empty `namespace` means the namespace that Argo CD runs in. `document` is the whole manifest.
+    `commits` are the commits to preview, such as the head of a pull request.
     """
 
     name: str
@@ -149,8 +149,10 @@ class DesiredApplication:
     def needs_hydration(self) -> bool:
         """Return whether Argo CD has to hydrate the proposed commit before it can render it.
 
-        False without a `sourceHydrator`, or if the commit is known to be proposed for the branch
-        that holds the hydrated manifests.
+        An Application with a `sourceHydrator` syncs from a branch of generated (hydrated)
+        manifests. Only a commit to that branch can be rendered as it is. For such an Application,
+        return True if no commit affects that branch, or if it isn't known which branch the commit
+        is for.
         """
         if not is_hydrated(self.spec):
             return False
@@ -189,9 +191,9 @@ async def configure_side(
 ) -> ConfiguredSide:
     """Resolve and validate the config of a side. `head` is the commit of the plan request.
 
-    With `lookup_only`, the request may set protected fields such as `repoURL`. Use that result only
-    to look up the previous Application, never to render. Raises AgentRejected for an invalid
-    template, reference or key.
+    On a server, a plan request must not set protected fields such as `repoURL`. `lookup_only` skips
+    that check, so use its result only to look up the previous Application, never to render. Raises
+    AgentRejected for an invalid template, reference or key.
     """
     with mask_errors():
         resolved = await CONFIG.resolve(side, tools, workspace_id)
@@ -239,8 +241,8 @@ async def _parse_untrusted_template(
     if not has_same_structure(document, await tools.isolation.run(_read_document, sanitized_text)):
         raise _make_template_error(
             "",
-            "a value of the version changes the YAML around it. Insert it with `| tojson`, or "
-            "write the template as a map",
+            "a value from the version changes the structure of the YAML. Insert the value with "
+            "`| tojson`, or write the template as a map",
         )
     return document
 
@@ -253,7 +255,7 @@ def _make_proposed_commit(side: Side, head: CommitRef) -> ProposedCommit:
 
 
 def read_template(template: Any) -> DesiredApplication:
-    """Read the Application in a rendered template. Raises AgentRejected that names the field."""
+    """Read the Application in a rendered template. Raises AgentRejected for an invalid field."""
     document = _read_document(template)
     kind, version = document.get("kind"), str(document.get("apiVersion"))
     if kind != "Application" or not version.startswith("argoproj.io/"):

@@ -32,9 +32,9 @@ CACHED_ERROR_MARKER = "(cached)"
 """Part of an error that the repo-server returned from its cache."""
 
 _OVERLOAD_STATUSES = frozenset({429, 502, 503, 504})
-_NESTED_OVERLOAD = re.compile(r"code = (?:Unavailable|ResourceExhausted|DeadlineExceeded)\b")
+_REPO_SERVER_OVERLOAD = re.compile(r"code = (?:Unavailable|ResourceExhausted|DeadlineExceeded)\b")
 _TOO_LARGE = "larger than max"
-"""Part of the error for a message between Argo CD's components that is over their limit."""
+"""Part of Argo CD's error when a gRPC message between its components exceeds the size limit."""
 _NO_SUCH_COMMIT = re.compile(
     "unable to resolve '[^']*' to a commit SHA|not our ref|reference is not a tree"
     "|unable to read tree"
@@ -92,8 +92,9 @@ class Slot:
 class ConcurrencyLimit:
     """Limits parallel renders to the server's capacity, up to `maximum`.
 
-    An overload halves the limit, once for all renders that were running. Each full round of
-    successes then raises it by one, up to one below the limit that was too high.
+    For example, if the server is overloaded at a limit of 40, the limit drops to 20. Overloads of
+    renders that were already running don't lower it again. It rises to 21 after 20 successful
+    renders, to 22 after 21 more, and so on. It stops at 39, because 40 was too high.
     """
 
     def __init__(self, maximum: int) -> None:
@@ -164,8 +165,8 @@ class ConcurrencyLimit:
 class Connection:
     """A connection to one server with one token.
 
-    Every request may be sent twice: creating updates an existing object, and deleting an object
-    that doesn't exist isn't an error.
+    Any request may be retried, because all are idempotent: creating an Application that exists
+    updates it, and deleting one that doesn't exist isn't an error.
     """
 
     def __init__(
@@ -230,13 +231,16 @@ class Connection:
 def is_overload(response: Response) -> bool:
     """Return whether the server or its repo-server is down or overloaded.
 
-    Argo CD reports some errors of the repo-server as its own error 500, and quotes them.
+    For some errors of the repo-server, the API returns status 500. The original gRPC code is then
+    only in the message, as in `code = Unavailable`.
     """
     if _is_too_large(response):
         return False
     if response.status in _OVERLOAD_STATUSES:
         return True
-    return response.status == 500 and _NESTED_OVERLOAD.search(_read_message(response)) is not None
+    return (
+        response.status == 500 and _REPO_SERVER_OVERLOAD.search(_read_message(response)) is not None
+    )
 
 
 def _is_too_large(response: Response) -> bool:

@@ -49,7 +49,11 @@ _MISSING_PERMISSION = (
 
 @dataclass(frozen=True, slots=True)
 class Discovery:
-    """The affected Applications. `unknown` maps a parent's name to its render error."""
+    """The Applications that a commit affects.
+
+    `unknown` has an error message for each app of apps or ApplicationSet whose children couldn't be
+    determined, by its name.
+    """
 
     affected: Sequence[AffectedApplication]
     unknown: Mapping[str, str]
@@ -74,15 +78,20 @@ async def discover_applications(
 ) -> Discovery:
     """Return the Applications that a commit affects, following apps of apps and ApplicationSets.
 
-    `live_apps` are all Applications of the server. If the token can't read ApplicationSets, the
-    result has an error for each unreadable one that owns a live Application. Raises Forbidden if
-    the token lacks that permission and no ApplicationSet is visible, not even as an owner.
+    `live_apps` are all Applications of the server. If a live Application belongs to an
+    ApplicationSet that the token may not read, the result has an error for that ApplicationSet.
+    Raises Forbidden if the token may not read ApplicationSets and no live Application belongs to
+    one.
     """
     return await _ApplicationFinder(client, live_apps, commit).run(change)
 
 
 class _ApplicationFinder:
-    """The parents that were rendered so far, and their children."""
+    """Renders parents level by level, and collects the children that they define.
+
+    A parent is an app of apps or an ApplicationSet. Its children are Applications or
+    ApplicationSets.
+    """
 
     def __init__(
         self, client: ArgoCD, live_apps: Sequence[ServerApplication], commit: ProposedCommit
@@ -95,7 +104,7 @@ class _ApplicationFinder:
         self._rendered: dict[NamespacedName, Application] = {}
         # The current and proposed manifest of each ApplicationSet when it was last previewed:
         self._generated: dict[NamespacedName, tuple[JsonObject | None, JsonObject | None]] = {}
-        # By the kind and key of the parent:
+        # The children of each parent, as `[child kind][parent kind, parent key]`:
         self._definitions: dict[str, dict[tuple[str, NamespacedName], ChildDefinitions]] = {
             kind: {} for kind in _KINDS
         }
@@ -106,12 +115,12 @@ class _ApplicationFinder:
         application_sets = await self._read_application_sets()
         for _ in range(MAX_DEPTH):
             async with asyncio.TaskGroup() as group:
-                for parent in self._select_parents(change):
+                for parent in self._list_parents_to_render(change):
                     group.create_task(self._render(parent))
             await self._generate_all(application_sets)
-            if not self._select_parents(change):
+            if not self._list_parents_to_render(change):
                 break
-        for parent in self._select_parents(change):
+        for parent in self._list_parents_to_render(change):
             self._errors[APPLICATION, parent.key] = f"it is more than {MAX_DEPTH} levels deep"
         render_errors = {
             name: f"cannot tell which Applications {name} would define: {error}"
@@ -129,7 +138,7 @@ class _ApplicationFinder:
         parents = [parent for _, parent in sorted(self._definitions[APPLICATION].items())]
         return apply_definitions(self._existing, parents, self._commit.repository)
 
-    def _select_parents(self, change: Change) -> list[Application]:
+    def _list_parents_to_render(self, change: Change) -> list[Application]:
         """Return the affected apps of apps that weren't rendered with their latest definition."""
         candidates = (
             application
@@ -140,7 +149,7 @@ class _ApplicationFinder:
         return [item.application for item in find_affected_applications(candidates, change)]
 
     def _may_have_children(self, application: Application) -> bool:
-        """Return False if the server's status shows that it has no child Applications."""
+        """Return whether this may be an app of apps. False if its live status rules that out."""
         key = application.key
         if key not in self._existing or self._existing[key].path != application.path:
             return True
@@ -188,18 +197,19 @@ class _ApplicationFinder:
     async def _read_application_sets(self) -> Documents:
         """Return the ApplicationSets that the token may read. Argo CD silently omits the others.
 
-        Records an error for each unreadable one that owns a live Application. Raises Forbidden if
-        the token lacks the permission and no ApplicationSet is visible, not even as an owner.
+        The owner references of live Applications reveal omitted ApplicationSets. If the token lacks
+        the permission, record an error for each of them. Raises Forbidden if it lacks the
+        permission and neither the list nor the owner references show any ApplicationSet.
         """
         readable = index_documents(await self._client.list_application_sets())
-        unreadable = {owner for owner, _ in self._list_generated()} - readable.keys()
+        unreadable = {owner for owner, _ in self._list_generated_applications()} - readable.keys()
         if (unreadable or not readable) and not await self._client.can_read_application_sets():
             if not unreadable:
                 raise Forbidden(_MISSING_PERMISSION)
             self._errors |= {(APPLICATION_SET, key): _MISSING_PERMISSION for key in unreadable}
         return readable
 
-    def _list_generated(self) -> Iterator[tuple[NamespacedName, NamespacedName]]:
+    def _list_generated_applications(self) -> Iterator[tuple[NamespacedName, NamespacedName]]:
         """Yield (ApplicationSet, Application) for each generated Application on the server."""
         for key, live_app in self._live_apps.items():
             for owner in live_app.metadata.owner_references:
@@ -220,7 +230,8 @@ class _ApplicationFinder:
                     proposed = pin_git_generators(
                         proposed, commit.repository, commit.commit, commit.branch
                     )
-                # This default skips ApplicationSets that the commit doesn't change.
+                # The first time, compare with `(current, current)`, so that an ApplicationSet is
+                # skipped if the commit doesn't change it.
                 last_generated = self._generated.get(key, (current, current))
                 if (current, proposed) != last_generated:
                     group.create_task(self._generate(key, current, proposed))
@@ -233,7 +244,7 @@ class _ApplicationFinder:
         with self._record_errors(APPLICATION_SET, key, proposed):
             after = await generate_applications(self._client, proposed) if proposed else {}
             before: Documents = {
-                child: {} for owner, child in self._list_generated() if owner == key
+                child: {} for owner, child in self._list_generated_applications() if owner == key
             }
             if current and after:
                 with suppress(InvalidRequest):  # `current` may be broken, and fixed by the commit
@@ -245,10 +256,10 @@ class _ApplicationFinder:
 
     @contextmanager
     def _record_errors(self, kind: str, key: NamespacedName, document: object) -> Iterator[None]:
-        """Clear the results of an app of apps or ApplicationSet before it's rendered again.
+        """Record an error in the `with` block for the parent `key`, instead of raising it.
 
-        An error in the `with` block is recorded instead of raised. Secrets in `document` are masked
-        in its message.
+        First clears the children and the error from an earlier render of this app of apps or
+        ApplicationSet. Secrets in `document` are masked in the error's message.
         """
         self._errors.pop((kind, key), None)
         for definitions in self._definitions.values():

@@ -1,7 +1,8 @@
 """Detect a version that injects YAML into an Application template that is written as text.
 
-The template is rendered once more, with a letter in place of each character of the version that
-has a meaning in YAML. The two Applications may differ only in values that contain this letter.
+The template is rendered a second time, after YAML's special characters in the version are replaced
+with a placeholder letter. The two Applications may differ only in strings that contain the
+placeholder. Any other difference, such as an extra key, means that the version injected YAML.
 """
 
 import re
@@ -18,9 +19,9 @@ _YAML_SYNTAX: Final = re.compile(r"[^\w./@+=:-]|:(?![\w/])")
 
 
 def remove_yaml_syntax(side: Side) -> Side:
-    """Replace YAML's special characters in the values of the side that API clients control.
+    """Replace YAML's special characters in the values that API clients control.
 
-    These are the version, and the variables if they come from a recorded version.
+    Clients always control the version. They also control the variables of a recorded version.
     """
     is_recorded = side.inventory_variables is not None
     return replace(
@@ -36,7 +37,11 @@ def _replace_syntax(value: Any) -> Any:
 
 
 def has_same_structure(actual: Any, expected: Any) -> bool:
-    """Return whether both are equal, except for strings that `remove_yaml_syntax` sanitized."""
+    """Return whether two documents are equal, apart from sanitized strings.
+
+    `expected` was rendered after `remove_yaml_syntax`. Where it has a string that contains the
+    placeholder letter, `actual` may have any value.
+    """
     if isinstance(actual, Mapping) and isinstance(expected, Mapping):
         actual, expected = list(actual.items()), list(expected.items())
     if isinstance(actual, list | tuple) and isinstance(expected, list | tuple):

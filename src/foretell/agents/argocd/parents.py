@@ -28,7 +28,8 @@ from foretell.kit.clock import SystemClock
 
 PREVIEW_NAME = "FORETELL_PREVIEW"
 """Argo CD previews an ApplicationSet only for accounts that may create it. Kubernetes rejects this
-name, so a permission for it allows previews but can't create anything."""
+name as invalid. So an account that may create only an ApplicationSet of this name can preview
+ApplicationSets, but can't really create any."""
 _PROJECT_ANNOTATION = "ctrlplane.dev/plan-project"
 
 

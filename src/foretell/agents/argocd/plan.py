@@ -158,7 +158,8 @@ class Planner:
         diff_config = DiffConfig(
             target.context.compare, frozenset(target.side.placeholders), "the Application"
         )
-        # Parameters end up in the objects, so both diffs must mask the same secrets.
+        # A Helm parameter, for example, shows in the Application and in the rendered objects. So a
+        # secret that is found in either diff must be masked in the other one too.
         parameters = tuple(map(json.dumps, _list_parameters(target)))
         manifest_diff = await self._compare_manifests(
             target, before, after, query, replace(diff_config, related=parameters)
@@ -235,7 +236,8 @@ def _can_share_render(
 ) -> bool:
     """Return whether one render of the live Application is enough for both sides.
 
-    It isn't after a rename, because `.argocd-source-<name>.yaml` applies to one name only.
+    A renamed Application needs two renders, because Argo CD reads overrides from a file that has
+    the Application's name in it: `.argocd-source-<name>.yaml`.
     """
     if current is None or proposed is None or target.is_renamed:
         return False
@@ -284,7 +286,8 @@ def _describe_side_effects(target: Target, before: RenderedApplication | None) -
     if target.is_renamed and has_cascade_finalizer(live_app.metadata.finalizers):
         yield (
             f"deleting {live_app.name} also deletes its objects, including volumes, unless the new "
-            "Application has synced them first: remove its finalizer before you rename it"
+            f"Application has synced them first: remove the finalizer of {live_app.name} before "
+            "you rename it"
         )
 
 
@@ -308,7 +311,11 @@ def _has_random_change(result: KindResult, revisions: Sequence[str]) -> bool:
 
 
 def _may_have_random_name(result: KindResult) -> bool:
-    """Return whether an added object may be a deleted one with another random name."""
+    """Return whether an object may get a new random name in each render.
+
+    For example, the diff deletes the Job `migrate-x7k2p` and adds the Job `migrate-9qd4f`. The hash
+    that kustomize appends to a name doesn't count, because it depends only on the content.
+    """
     deleted = {
         (change.kind, change.namespace)
         for change in result.resources

@@ -48,10 +48,11 @@ _WRITE_BACK_ANNOTATION = "argocd-image-updater.argoproj.io/write-back-method"
 class Target:
     """The Application that one invocation plans, and its server.
 
-    `side` is the proposed one, or the current one if the target is being removed. `live_app` is the
-    live Application, None if there is none yet. If it contains secrets from the inventory,
-    they're replaced with placeholders and `has_placeholders` is set. In that case, a temporary
-    Application renders it.
+    `side` is the proposed side, or the current side if the target is being removed. `live_app` is
+    the Application on the server, or None if it doesn't exist yet.
+
+    If `live_app` contained secrets from the inventory, they were replaced with placeholders and
+    `has_placeholders` is set. The current side is then rendered with a temporary Application.
     """
 
     context: DispatchContext
@@ -102,7 +103,8 @@ async def find_target(
 def _require_same_project(live_app: Application, desired: DesiredApplication) -> None:
     """Raise AgentRejected if the previous Application is in another project.
 
-    Its name isn't trusted: it comes from the recorded version, which the `planner` role can set.
+    The previous name comes from the recorded version, which the `planner` role can set. Without
+    this check, a planner could name an Application of another project and see its manifests.
     """
     if live_app.project != desired.project:
         raise AgentRejected(
@@ -185,9 +187,10 @@ class LiveApplicationRef:
 def can_render_revision(spec: JsonMap) -> bool:
     """Return whether Argo CD can safely render a live Application at another revision.
 
-    Two bugs prevent that, at least up to Argo CD 3.6. With multiple sources, it writes the
-    requested revisions into its cached Application, where other users see them. It also expands
-    `$ARGOCD_APP_SOURCE_TARGET_REVISION` to the requested revision instead of `targetRevision`.
+    At least up to Argo CD 3.6, it can't in two cases. If the Application has multiple sources, Argo
+    CD writes the requested revisions into its cached Application, where other users see them. If a
+    source uses `$ARGOCD_APP_SOURCE_TARGET_REVISION`, Argo CD expands it to the requested revision
+    instead of `targetRevision`.
     """
     return not has_multiple_sources(spec) and TARGET_REVISION_VARIABLE not in str(
         list_sources(spec)
@@ -255,7 +258,7 @@ def _make_query(
 
     `types` has each source's type, such as Helm, or "" if unknown. Without `live_ref`, the query
     uses a temporary Application, whose name is derived from `render_name`. Queries of different
-    plans never share a render, because a branch may move between them.
+    plans never share a render, because a branch may get new commits between two plans.
     """
     sources = use_original_name(target.live_app, application, sources, types)
     project = application.project  # not `planProject`, which doesn't change the manifests
@@ -264,7 +267,7 @@ def _make_query(
     return ManifestQuery(
         digest("argocd-render", *inputs),
         live_ref or _make_temporary_application(target, application, sources, render_name),
-        # For several sources, the server reports no commit or only one.
+        # With several sources, the commits can't be verified: the server reports at most one.
         commit=str(sources[0].get("targetRevision") or "") if len(sources) == 1 else "",
         # A repository may have overrides for one name in `.argocd-source-<name>.yaml`.
         depends_on_name=live_ref is not None or any(type in (PLUGIN, "") for type in types),
@@ -285,7 +288,7 @@ def use_original_name(
 ) -> list[JsonMap]:
     """Write the name of `application` into the sources, so a temporary copy renders the same.
 
-    Outside its own namespace, Argo CD uses `<namespace>_<name>` as the Application's name.
+    For an Application outside Argo CD's own namespace, `$ARGOCD_APP_NAME` is `<namespace>_<name>`.
     """
     name, namespace = application.name, application.namespace
     is_qualified = namespace not in ("", get_server_namespace(live_app))
@@ -309,7 +312,10 @@ def _make_temporary_application(
 
 
 def make_current_query(target: Target) -> ManifestQuery | None:
-    """Return the query for the live Application as it is synced, or None without one."""
+    """Return the query for the live Application, or None if it doesn't exist.
+
+    If the Application is synced, the query renders the synced revisions.
+    """
     live_app = target.live_app
     if live_app is None:
         return None
@@ -408,9 +414,10 @@ def _make_desired_query(
 def _make_live_query(target: Target, types: Sequence[str]) -> ManifestQuery | None:
     """Return a query that renders the live Application at the proposed revision, or None.
 
-    None means that a temporary Application is used, which is the default. The live one is used only
-    with `withoutTemporary`, or if the render depends on its name (plug-ins, Image Updater). Even
-    then, nothing but the revision may change.
+    With None, the caller renders a temporary Application, which is the usual case. The live
+    Application is used only if both conditions hold:
+    - `withoutTemporary` is set, or the render depends on the name (plug-ins, Image Updater).
+    - Nothing that affects the render changes, other than the revision.
     """
     without_temporary = target.side.config.without_temporary
     if not (without_temporary or PLUGIN in types or _has_image_updater_file(target.live_app)):
@@ -462,7 +469,10 @@ def describe_proposed(target: Target, query: ManifestQuery | None, revision: str
 
 
 def _follows_branch(target: Target) -> bool:
-    """Return whether the sources follow a branch, and no proposed commit is known for it."""
+    """Return whether the proposed side renders a branch's latest commit, not a specific one.
+
+    That's the case if both sides have the same `targetRevision`s, and one of them is a branch.
+    """
     if target.live_app is None:
         return False
     sources = target.desired.sources

@@ -38,9 +38,9 @@ _COMMIT = re.compile(r"(?![0-9]{7,39}\Z)[0-9a-f]{7,64}")
 class RenderedApplication(Manifests):
     """The manifests of an Application.
 
-    `error` says why it can't be rendered. The manifests then come from its status.
-    `objects_with_temporary_name` has the titles of the objects that still contain the name of the
-    temporary Application.
+    If Argo CD can't render the Application, `error` says why, and the manifests are stubs of
+    objects that its status lists. `objects_with_temporary_name` has `KIND/NAME` of each object that
+    still contains the name of the temporary Application.
     """
 
     error: str = ""
@@ -87,10 +87,10 @@ class Renderer:
             raise InvalidRequest(prefix_with_source(error.message, sources)) from error
 
     def cancel(self, invocation_id: InvocationId) -> None:
-        """Stop this invocation's temporary Applications from being rendered once they're created.
+        """Cancel this invocation's renders that are still creating their temporary Application.
 
-        Requests for manifests that were already sent continue. Other invocations may start the
-        stopped renders again.
+        Each deletes its Application again, without requesting the manifests. Renders that have
+        already requested them continue. Another invocation may start a canceled render again.
         """
         if self._active_renders[invocation_id]:
             self._canceled.add(invocation_id)
@@ -125,7 +125,7 @@ class Renderer:
             RENDERS.labels(of="temporary").inc()
             response = await _get_checked_manifests(client, application, query.commit)
         except NotFound as error:
-            # `abandon` or a sweep deleted it first.
+            # `abandon` or a sweep deleted the Application before it was rendered.
             raise AgentUnavailable(f"the temporary Application {name} was deleted") from error
         finally:
             await delete_temporary(client, name, project, namespace)
@@ -140,7 +140,7 @@ class Renderer:
     def _track_task(self, invocation_id: InvocationId | None = None) -> Iterator[None]:
         """Let `close` cancel the current task and wait for it.
 
-        With `invocation_id`, also count the block as an active render of it, for `cancel`.
+        With `invocation_id`, also record that this invocation is rendering, which `cancel` checks.
         """
         task = asyncio.current_task()
         assert task is not None, "called in a task"

@@ -4,6 +4,6 @@ from pydantic import BaseModel, Field
 
 
 class ArgoCdSettings(BaseModel):
-    """The limit applies to each Argo CD server, across all workers."""
+    """The rate limit for renders. Each Argo CD server has its own, which all workers share."""
 
     argocd_renders_per_second: float = Field(default=50.0, gt=0)

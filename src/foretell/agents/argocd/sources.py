@@ -2,7 +2,7 @@
 
 Argo CD names a Helm release after the Application unless `releaseName` is set, and replaces build
 variables such as `$ARGOCD_APP_NAME` in some parameters. A temporary Application has a different
-name, so both have to be written into its sources.
+name, so the original's release name and variable values have to be written into its sources.
 """
 
 import re
@@ -25,7 +25,7 @@ _REF_ONLY = "Ref"
 _IDENTIFYING_FIELDS = ("targetRevision", "path", "chart", "repoURL")
 
 TARGET_REVISION_VARIABLE = "ARGOCD_APP_SOURCE_TARGET_REVISION"
-# Argo CD replaces variables only here (reposerver/repository, util/kustomize).
+# Argo CD expands variables only in these fields. See its reposerver/repository and util/kustomize.
 _SUBSTITUTED_PATHS = (
     "helm.parameters.*.value",
     "helm.fileParameters.*.path",
@@ -88,8 +88,9 @@ def _get_repository_and_path(source: Mapping[str, Any]) -> tuple[Any, ...]:
 def prefix_with_source(message: str, sources: Sequence[Mapping[str, Any]]) -> str:
     """Prefix an error with the source that caused it, because Argo CD doesn't name the source.
 
-    Guesses the source with the most field values, such as its path, in `message`. If there is a
-    tie, the prefix lists every source. With only one source, there is no prefix.
+    The source is a guess: the one whose URL, path, chart and revision have the most matches in
+    `message`. If there is a tie, the prefix lists every source. With only one source, there is no
+    prefix.
     """
     if len(sources) < 2:
         return message
@@ -115,7 +116,8 @@ def _describe_source(index: int, source: Mapping[str, Any]) -> str:
 class BuildEnvironment:
     """The values of Argo CD's build variables for the original Application.
 
-    `sources` are the original's, whose revisions may differ from those to render.
+    `sources` provide `$ARGOCD_APP_SOURCE_TARGET_REVISION`. They have the original `targetRevision`,
+    such as `main`, even if a specific commit is rendered.
     """
 
     app_name: str

@@ -1,8 +1,8 @@
 """The temporary Application: its name, its content, and how it is deleted.
 
-It has only those fields of the original that affect rendering. A finalizer would delete the
-original's objects, an owner reference would let an ApplicationSet prune it, and automated sync
-would deploy it.
+It copies only the fields of the original Application that affect rendering. Other fields are
+dangerous: a finalizer would delete the original's objects along with the copy, an owner reference
+would let an ApplicationSet prune the copy, and automated sync would deploy it.
 """
 
 import asyncio
@@ -28,8 +28,8 @@ CREATED_AT_ANNOTATION = "ctrlplane.dev/plan-created-at"
 ORIGINAL_ANNOTATION = "ctrlplane.dev/plan-original"
 INVOCATION_ANNOTATION = "ctrlplane.dev/plan-invocation"
 SKIP_RECONCILE = "argocd.argoproj.io/skip-reconcile"
-"""Since Argo CD 2.7: the controller doesn't compare the Application with live objects, so it warns
-nobody about resources that two Applications share. The server still renders it."""
+"""Makes the controller of Argo CD 2.7 and newer skip the temporary Application, which the server
+still renders. Otherwise, the controller would warn that two Applications share the same objects."""
 CURRENT, PROPOSED, REPEATED = RENDER_NAMES = "current", "proposed", "again"
 """The renders of a target. Each may need its own temporary Application."""
 _RENDERED_FIELDS = ("destination", "ignoreDifferences", "project", "source", "sources")
@@ -162,7 +162,8 @@ def _is_orphaned(
 ) -> bool:
     """Return whether a finished invocation left this Application behind.
 
-    Checks the label again, in case the server ignores the selector.
+    The caller lists Applications by `PLAN_LABEL`. The label is checked here too, in case the server
+    ignores the label selector.
     """
     metadata = application.metadata
     age = _compute_age(application, now)
@@ -191,7 +192,11 @@ def _get_names(applications: Iterable[Application]) -> set[str]:
 
 @dataclass(frozen=True, slots=True)
 class _Renames:
-    """New values for tracking annotations and labels. Label values are shortened to the limit."""
+    """Maps a temporary Application's name to the original name, for Argo CD's tracking metadata.
+
+    `annotations` has the full names. `labels` has the names truncated to the length limit of
+    labels.
+    """
 
     annotations: Mapping[str, str]
     labels: Mapping[str, str]

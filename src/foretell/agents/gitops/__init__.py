@@ -1,5 +1,6 @@
-"""The agents `kustomize` and `manifests`, which also follow objects of Flux and Argo CD.
+"""The agents `kustomize` and `manifests`, which also render what Flux and Argo CD objects deploy.
 
-`flux`, `argo` and `application_set` translate such objects into `specs`. `render` renders one
-source. `follow` repeats both steps until no new object appears.
+The modules `flux`, `argo` and `application_set` translate such objects into the sources that
+`specs` defines. The module `render` renders one source. The module `follow` repeats both steps
+until no new object appears.
 """

@@ -47,10 +47,12 @@ from foretell.kit.sources import SourceTree
 from foretell.ports import AgentTools
 
 UNRENDERED = Kind("unrendered")
-"""The kind that tells rules about gaps, even if other objects change."""
+"""The kind of an extra result that is added if there are gaps. It lets rules detect gaps even if
+the main result has changes, and so isn't unknown."""
 _INDEPENDENT_HINT = (
-    "the pinned sources that weren't fetched get the same inputs as before. If they don't refer to "
-    "files of this repository, set `independentRemotes: true` to count them as unchanged"
+    "some pinned sources weren't fetched, but their versions and inputs are unchanged. If they "
+    "don't refer to files of this repository, set `independentRemotes: true` to count them as "
+    "unchanged"
 )
 
 
@@ -150,7 +152,8 @@ class ManifestsAgent(ManifestAgent[FolderConfig]):
             unresolved_variables,
         )
         try:
-            # Targets share this render, so it outlives their own timeouts.
+            # Targets share this render, and it continues if they time out. So it needs its own
+            # timeout.
             async with asyncio.timeout(self.timeout.total_seconds()):
                 tree = await render_tree(renderer, self._make_deploy_spec(config, checkout.path))
         except TimeoutError:
@@ -213,7 +216,8 @@ class ManifestsAgent(ManifestAgent[FolderConfig]):
         scope = select_scope([side.tree for side in sides], context.parts, context.part)
         gaps = [gap for gap in _list_gaps(sides) if gap.owner in scope.titles]
         if scope.is_application:
-            # The report's row already names the application. Omit it, so identical notes merge.
+            # The report's row already names the application. Leave the name out of the notes, so
+            # that the report can merge identical notes of several applications.
             non_errors = {gap for side in sides for gap in side.tree.gaps if not gap.is_error}
             gaps = [replace(gap, owner="") if gap in non_errors else gap for gap in gaps]
         mask = Secrets(get_name_patterns(context.compare), placeholders).mask_text
@@ -282,7 +286,8 @@ def _hash_source_ignore(root: Path, names: Iterable[str]) -> str:
 async def _align_variables(side: TreeRender, other: TreeRender) -> TreeRender:
     """Render `side` again, without substituting the Flux variables that `other` can't resolve.
 
-    Otherwise, a variable would show as a change although its value may be the same.
+    Otherwise, the diff would show a change between `${NAME}` on one side and its value on the
+    other, although the value may be the same.
     """
     unresolved_variables = other.tree.unresolved_variables
     is_aligned = not unresolved_variables or unresolved_variables == side.tree.unresolved_variables
@@ -298,7 +303,8 @@ def _select_comparable(
 ) -> Manifests | None:
     """Return the objects of one cluster that can be compared with the other side.
 
-    Other objects whose secrets this target must mask are returned in `related`.
+    The result's `related` has objects that aren't compared, but whose secrets must be masked in
+    the diff.
     """
     if side is None:
         return None
@@ -319,7 +325,8 @@ def _select_comparable(
     )
     return Manifests(
         text,
-        text if second_render == text else second_render,  # one object is pickled once
+        # Reuse the same string if both are equal, so that pickle serializes it only once.
+        text if second_render == text else second_render,
         name=side.name,
         values=[values for owner, values in side.tree.values if scope.masks_secrets_of(owner)],
         related=related,
@@ -331,7 +338,7 @@ def _list_gaps(sides: Sequence[TreeRender]) -> Iterator[RenderGap]:
     for side in sides:
         yield from side.tree.gaps
     if len({side.source_ignore_digest for side in sides}) > 1:
-        yield RenderGap(".sourceignore changes, and only Flux applies it")
+        yield RenderGap("a .sourceignore file changed, and only Flux can evaluate it")
     trees = [side.tree for side in sides]
     yield from list_duplicate_gaps(trees)
     if len(trees) == 2:

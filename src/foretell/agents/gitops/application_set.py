@@ -113,7 +113,10 @@ def _is_selected(rules: Sequence[Fields], matches: Callable[[str], bool]) -> boo
 
 
 def _matches_folder(folder: PurePosixPath, pattern: str) -> bool:
-    """Match as Go's `path.Match`, where `*` matches no slash. Hidden folders never match."""
+    """Return whether the folder matches the pattern. Hidden folders never match.
+
+    As in Go's `path.Match`, `*` doesn't match a slash.
+    """
     patterns = pattern.replace("[^", "[!").split("/")
     return len(patterns) == len(folder.parts) and all(
         fnmatchcase(part, part_pattern) and not part.startswith(".")

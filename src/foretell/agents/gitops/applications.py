@@ -1,4 +1,4 @@
-"""Divide the objects of a root among targets: one per application, and one for all others.
+"""Divide rendered objects among targets: one per application, and one for all other objects.
 
 An application is an Argo CD Application or a Flux Kustomization, identified by its name.
 """
@@ -14,8 +14,10 @@ from foretell.agents.gitops.objects import RenderedObject
 class TargetScope:
     """The part of a render that one target shows.
 
-    `keys` identifies its objects. `titles` names them, their Flux or Argo CD owners, and the root
-    (""). `is_application` is false for the target that shows all remaining objects.
+    `keys` has the key of each object that the target shows. `titles` has `KIND/NAMESPACE/NAME` of
+    these objects and of the Flux or Argo CD objects that deploy them. It also has "", which stands
+    for the configured `path`. `is_application` is false for the cluster's target, which shows all
+    remaining objects.
     """
 
     keys: Collection[tuple[str, ...]]
@@ -49,7 +51,8 @@ def select_scope(
     keys = {key for key, application in application_by_key.items() if application == name}
     titles = {title for item in objects if item.key in keys for title in (*item.owners, item.title)}
     if name and not keys:
-        # Any source that couldn't be rendered may define the application.
+        # The application wasn't found. It may be in any source that couldn't be rendered, so this
+        # target reports all gaps.
         titles = {gap.owner for tree in trees for gap in tree.gaps}
     return TargetScope(keys, {"", *titles}, is_application=bool(name))
 

@@ -1,4 +1,7 @@
-"""Translate Argo CD's Applications (its docs, "Application Specification Reference")."""
+"""Translate Argo CD's Applications and ApplicationSets into the sources to render.
+
+See "Application Specification Reference" in Argo CD's docs.
+"""
 
 import posixpath
 from collections.abc import Mapping, Sequence
@@ -22,7 +25,8 @@ from foretell.agents.gitops.specs import (
 
 _IN_CLUSTER_NAMES = ("https://kubernetes.default.svc", "in-cluster")
 _MAX_GENERATORS = 200
-"""Per ApplicationSet. The worker itself loops over them, so no child process limits the cost."""
+"""The limit for one ApplicationSet. The loop over its generators runs in the worker process, where
+the resource limits of child processes don't apply."""
 
 
 def read_application_set(owner: RenderedObject, objects: Sequence[RenderedObject]) -> DeploySpec:

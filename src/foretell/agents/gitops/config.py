@@ -11,7 +11,7 @@ from foretell.inventory.validation import STRICT, Duration
 
 
 class ReleaseConfig(BaseModel):
-    """The key `helm`, for a `path` that is a chart."""
+    """The `helm` section of the config, which is used if `path` is a Helm chart."""
 
     model_config = STRICT
 

@@ -13,9 +13,10 @@ T = TypeVar("T")
 
 @dataclass(frozen=True, slots=True)
 class Fields:
-    """A map whose missing fields are empty. A field of the wrong type raises AgentRejected.
+    """Typed access to a YAML map.
 
-    `prefix` comes before a key in messages, as in `spec.source.`.
+    A missing field reads as an empty value, such as "" or False. A field of the wrong type raises
+    AgentRejected. Error messages show `prefix`, such as `spec.source.`, before the key.
     """
 
     value: Mapping[str, Any] = field(repr=False)
@@ -59,7 +60,7 @@ class Fields:
             raise NotRenderable(f"{self.prefix}{unsupported[0]} isn't supported")
 
     def _get_list_items(self, key: str) -> "Fields":
-        """Return a list's items under keys such as `images[0]`, which errors then show."""
+        """Return a list as a map with keys such as `images[0]`, so that errors name the item."""
         items: list[Any] = self._get(key, [], "a list")
         return Fields({f"{key}[{index}]": item for index, item in enumerate(items)}, self.prefix)
 

@@ -25,7 +25,10 @@ _MAX_RELEASE_NAME = 53
 
 
 def can_be_referenced(candidate: RenderedObject) -> bool:
-    """Return True for Flux sources and ConfigMaps. Secrets are excluded: charts could leak them."""
+    """Return whether references in Flux objects, such as `valuesFrom`, may resolve to this object.
+
+    True for Flux sources and ConfigMaps. Secrets are excluded, because a chart could print them.
+    """
     return candidate.kind == "ConfigMap" or candidate.group.startswith("source.")
 
 
@@ -84,8 +87,9 @@ class _ReferenceResolver:
 def _find_copied_folder(artifact: Fields, path: str) -> str:
     """Return the source `@alias/folder/` from which a Flux ArtifactGenerator copies `path`.
 
-    Return "" unless every `copy` entry copies `@alias/folder/SUB/**` to `@artifact/SUB/`, all from
-    the same folder, and one `SUB` contains `path`.
+    For example, if the artifact copies `@repo/apps/base/**` to `@artifact/base/`, the result for
+    the path `base/web` is `@repo/apps/`. Return "" unless all `copy` entries have this form, all
+    copy from the same folder, and one of them includes `path`.
     """
     folders, has_path = set(), False
     for copy in artifact.get_maps("copy"):
@@ -140,7 +144,7 @@ def read_helm_release(owner: RenderedObject, objects: Sequence[RenderedObject]) 
     references = spec.get_maps("valuesFrom")
     values = [_read_values(reference, resolver) for reference in references]
     values.append(spec.get_map("values").value)
-    # Flux sets values with a targetPath last, over the inline values.
+    # Flux applies `valuesFrom` entries with a `targetPath` last, so they override inline values.
     values += [_read_values(entry, resolver) for entry in references if "targetPath" in entry]
     post_renderers = [entry.get_map("kustomize") for entry in spec.get_maps("postRenderers")]
     for post_renderer in post_renderers:

@@ -27,7 +27,7 @@ class RepositoryReader:
     root: Path
     gaps: list[RenderGap] = field(default_factory=list)
     usage: Counter[str] = field(default_factory=Counter)
-    """The `bytes` and `files` read so far. A copy for a remote base shares it."""
+    """The `bytes` and `files` read so far. Readers for remote bases share this counter."""
 
     def record_gap(self, reason: str) -> None:
         """Record why some objects are missing."""
@@ -130,6 +130,9 @@ def is_chart(folder: Path) -> bool:
 
 
 def reject_parameter_overrides(folder: Path) -> None:
-    """Raise NotRenderable if a file in the folder changes the source of an Application."""
+    """Raise NotRenderable if the folder has an `.argocd-source*.yaml` file.
+
+    Argo CD uses such a file to override the parameters of an Application's source.
+    """
     if file := next(folder.glob(".argocd-source*.yaml"), None):
         raise NotRenderable(f"the overrides in {file.name} aren't supported")

@@ -30,7 +30,7 @@ SPEC_READERS = {
     ("argoproj.io", "ApplicationSet"): argo.read_application_set,
 }
 _BATCH_SIZE = 8
-"""How many objects are followed at the same time."""
+"""How many Flux or Argo CD objects have their sources rendered at the same time."""
 _MAX_DEPTH = 20
 
 
@@ -38,9 +38,13 @@ _MAX_DEPTH = 20
 class ObjectTree:
     """All objects of one side. `second_render` is used to detect random values.
 
-    `values` has the values of charts and variables, and `generators` the names of Kustomize's
-    generators, each paired with the title of its owner. `unresolved_variables` has the Flux
-    variables that only the cluster knows, by the title of their Kustomization.
+    An object's *title* is `KIND/NAMESPACE/NAME`. Its *owner* is the Flux or Argo CD object that
+    deploys it. Objects that come directly from the configured `path` have the owner "".
+
+    `values` has pairs of an owner's title and its Helm values or Flux variables. `generators` has
+    pairs of an owner's title and the name of a ConfigMap or Secret generator.
+    `unresolved_variables` maps the title of a Flux Kustomization to the variables whose values only
+    the cluster knows.
     """
 
     objects: list[RenderedObject] = field(default_factory=list)
@@ -65,8 +69,9 @@ class ObjectTree:
 async def render_tree(renderer: SourceRenderer, deploy_spec: DeploySpec) -> ObjectTree:
     """Return the objects of the spec, and everything that its Flux and Argo CD objects deploy.
 
-    Raises ForetellError if the spec itself fails. Nested failures are recorded in `gaps`, except
-    AgentUnavailable. NotRenderable always becomes a gap.
+    A source that can't be rendered is recorded in `gaps`. These errors are raised instead:
+    AgentUnavailable from any source, and any ForetellError other than NotRenderable from the
+    sources of `deploy_spec` itself. Also raises AgentRejected if the tree is too large.
     """
     try:
         tree = await _render_spec(renderer, deploy_spec, None)
@@ -76,7 +81,8 @@ async def render_tree(renderer: SourceRenderer, deploy_spec: DeploySpec) -> Obje
     while renderer.config.follow and (owners := _list_unvisited_owners(tree, visited)):
         referable = list(filter(flux.can_be_referenced, tree.objects))
         deploy_specs = await renderer.tools.isolation.run(_read_deploy_specs, owners, referable)
-        # Render complete specs first: they may define the sources that the others need.
+        # An owner may refer to a GitRepository or ConfigMap that another owner deploys. So render
+        # the owners with the most complete specs first, and read the others again in the next pass.
         best_rank = min(map(_rank_completeness, deploy_specs))
         ready = [
             (owner, spec)

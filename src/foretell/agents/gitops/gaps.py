@@ -1,4 +1,4 @@
-"""Compare two sides of which one or both are incomplete, without inventing or hiding a change."""
+"""Compare two sides although one or both have gaps, without inventing or hiding a change."""
 
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
@@ -40,8 +40,11 @@ def find_incomparable(tree: ObjectTree, other: ObjectTree) -> set[RenderedObject
 def _find_replaced_generators(tree: ObjectTree, other: ObjectTree) -> set[tuple[str, str]]:
     """Find ConfigMap and Secret generators that a plug-in such as ksops may replace in `other`.
 
-    Return (owner, generator name) pairs, where the owner is the deploying Flux or Argo CD object. A
-    generator qualifies if `other` lacks it, and has a new or edited plug-in with the same owner.
+    For example, `tree` has a `secretGenerator` entry, and `other` has a new ksops plug-in instead.
+    Foretell doesn't run the plug-in, so the Secret would wrongly show as deleted.
+
+    Return (owner, generator name) for each generator that is only in `tree`, if its owner has a new
+    or edited plug-in in `other`. The owner is the deploying Flux or Argo CD object.
     """
     plugins = {(gap.owner, gap.plugin_digest) for gap in tree.gaps}
     owners = {
@@ -59,8 +62,9 @@ def align_references(
     """Return `proposed` with references to `incomparable` objects named as in `current`.
 
     Kustomize adds a prefix, suffix or hash to a reference only if it built the referenced object.
-    If only one side could build it, the references differ. That could also be a real edit, so each
-    object with a reverted reference is reported as unknown.
+    So a Deployment may refer to `db-7h2k5m9c4t` on the side that built this Secret, and to `db` on
+    the other side. This function reverts that difference. It could also be a real edit, so each
+    object with a reverted reference gets a gap and is reported as unknown.
     """
     current_objects = {item.key: item for item in current.objects}
     gaps = list(proposed.gaps)
@@ -124,7 +128,7 @@ def list_incomparable_gaps(current: ObjectTree, proposed: ObjectTree) -> Iterato
         keys = {item.key for item in other.objects}
         for item in find_incomparable(tree, other):
             change = "modified" if item.key in keys else action
-            yield RenderGap(f"may be {change}, but one side is incomplete", item.title)
+            yield RenderGap(f"may be {change}, but one side isn't fully rendered", item.title)
 
 
 def list_duplicate_gaps(trees: Sequence[ObjectTree]) -> Iterator[RenderGap]:

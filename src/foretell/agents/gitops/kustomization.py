@@ -1,8 +1,8 @@
-"""Prepare the input of kustomize, so that it reads nothing but checked files.
+"""Prepare the input of kustomize, so that it reads only files that Foretell has checked.
 
-Kustomize opens any folder and URL that a kustomization names, and has no option against that.
-So it gets copies: each kustomization is rewritten into a numbered folder, and each reference in
-it points to a copy. See docs/adr/0019-kustomize-builds-a-checked-copy.md.
+Kustomize opens any folder and URL that a kustomization names, and has no option to prevent that. So
+Foretell runs it on copies: each kustomization is copied into a numbered folder, and each of its
+references is rewritten to point to a copy. See docs/adr/0019-kustomize-builds-a-checked-copy.md.
 """
 
 import posixpath
@@ -58,8 +58,9 @@ _BUILTIN_KIND = re.compile(
 class KustomizeBuild:
     """The input of one run of kustomize, which starts in the folder `k0`.
 
-    `files` maps each path in the build to its content. `charts` maps further paths to the Helm
-    release whose output goes there. `folders` has the original names of `k0`, `k1` and so on.
+    `files` maps each path in the build to its content. `charts` lists the files that Helm still has
+    to render, as a map from path to release. `folders` has the original names of `k0`, `k1` and so
+    on.
     """
 
     files: dict[str, bytes] = field(default_factory=dict, repr=False)
@@ -132,7 +133,10 @@ def _track_origins(kustomization: Fields, reader: RepositoryReader) -> Fields:
 
 
 def prepare_post_renderer(release: Release) -> KustomizeBuild:
-    """Return the build that applies a HelmRelease's last post-renderer after the earlier ones."""
+    """Return the build that applies a HelmRelease's last post-renderer.
+
+    The input of the build is the same release with all earlier post-renderers applied.
+    """
     *earlier, last = release.post_renderers
     fields = Fields(last)
     kustomization = {
@@ -195,7 +199,11 @@ def _apply_overrides(kustomization: Fields, overrides: Fields) -> Fields:
 
 
 class _KustomizationCopier:
-    """Copies one kustomization into a build. `include_stack` ends with its own folder."""
+    """Copies one kustomization into a build.
+
+    `include_stack` has the folders of the kustomizations that include this one, outermost first,
+    and then this kustomization's own folder.
+    """
 
     def __init__(
         self,
@@ -245,7 +253,8 @@ class _KustomizationCopier:
 
     def _rewrite_field(self, fields: Fields, key: str) -> Any:
         """Copy the files that a field refers to, and return its value with the new paths."""
-        # Kustomize ignores the case of keys, and matches some Unicode letters as ASCII.
+        # Kustomize ignores the case of keys, and treats some Unicode letters as ASCII letters. Such
+        # a key could name a file without being recognized below, so reject it.
         if not (key.isascii() and key.isalnum()):
             raise AgentRejected(f"{fields.prefix}{key}: unknown field")
         name = key.lower()
@@ -268,7 +277,7 @@ class _KustomizationCopier:
             self._reader.consume_quota(len(content))
             return self._add_file(f"download-{list(self._fetched).index(remote)}.yaml", content)
         path = self._resolve_local(reference)
-        # Reports link a change to its file only if that is in `files/`.
+        # Reports link a change to its source file only if the file's copy is in `files/`.
         folder = "remote" if self._is_remote else "files"
         return self._add_file(
             f"{folder}/{self._reader.relative_path(path)}", self._reader.read(path)
@@ -307,7 +316,8 @@ class _KustomizationCopier:
         If it couldn't be fetched, record a gap and return "".
         """
         remote = parse_remote(reference)
-        # Kustomize prefers a local file with that name, except for an HTTP URL.
+        # A reference that looks like a remote may also be the path of a local file. Kustomize then
+        # uses the file, unless the reference is an HTTP URL.
         may_be_file = remote and not reference.lower().startswith(("http://", "https://"))
         if may_be_file and safe_join(self._reader.root, f"{self._path}/{reference}").is_file():
             return self.copy_file(f"./{reference}")
@@ -428,7 +438,8 @@ _PATH_LIST_COPIERS: Mapping[str, Callable[[_KustomizationCopier, str], str]] = {
     "transformers": _KustomizationCopier.copy_plugin,
     "validators": _KustomizationCopier.copy_plugin,
 }
-"""Each method returns the new entry, or "" to leave it out."""
+"""The fields that hold a list of paths, each with the method that copies one entry. The method
+returns the rewritten entry, or "" to leave it out."""
 _NESTED_LIST_FIELDS = frozenset(
     {"patches", "patchesjson6902", "replacements", "configmapgenerator", "secretgenerator"}
 )
