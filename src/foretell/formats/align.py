@@ -12,20 +12,28 @@ NAME_FIELDS: Final = ("id", "name", "key", "sid", "Sid", "device_name")
 IDENTITY_FIELDS: Final = (*NAME_FIELDS, "cidr_block", "port")
 """Fields that identify an object in a list."""
 _MIN_RENAME_SIMILARITY: Final = 0.75
-"""The fraction of other fields that objects with different names must have in common."""
+"""Two objects with different names match only if this fraction of their other fields is equal."""
 _MAX_COMPARISONS: Final = 10_000
 """Matching by similarity is skipped if it would compare more pairs of elements than this."""
 _MAX_LINES: Final = 2000
-"""To compare two texts, only this many lines are split off. The rest counts as one line."""
+"""When two texts are compared, everything after this many lines counts as a single line."""
 
 
 def align(before: list[Any], after: list[Any]) -> Pairing:
     """Return pairs (index before, index after), with None on the side that lacks the element.
 
-    Equal elements are matched first, then objects with the same identity, then the most similar
-    ones. If both sides have the same number of elements left, those at the same position match if
-    they have anything in common. Objects with different names only match if nearly everything else
-    is equal.
+    For `["a", "b"]` and `["x", "a", "b"]`, the pairs are `(None, 0), (0, 1), (1, 2)`.
+
+    Elements are matched in four steps:
+
+    1. Equal elements.
+    2. Objects with the same value in an identifying field, such as `id` or `name`.
+    3. The most similar elements.
+    4. If both lists have equally many elements left: the first with the first, and so on, but only
+       if the two have a field or a line in common.
+
+    Steps 3 and 4 match objects with different names only if most of their other fields are equal.
+    Two lists of one element each skip these steps: their elements usually match.
     """
     if not before or not after:
         return [*((i, None) for i in range(len(before))), *((None, j) for j in range(len(after)))]
@@ -129,7 +137,11 @@ def _pair_by_position(
 
 
 def _may_match(first: Any, second: Any) -> bool:
-    """Return False for objects with different names, unless nearly everything else is equal."""
+    """Return whether two elements can be the old and the new version of the same element.
+
+    They can't if they are objects with different names, and too few of their other fields are
+    equal.
+    """
     if not (isinstance(first, dict) and isinstance(second, dict)):
         return True
     name_key = next((key for key in NAME_FIELDS if first.get(key) and second.get(key)), None)
@@ -190,7 +202,10 @@ def _measure_text_similarity(first: str, second: str) -> float:
 
 
 def _measure_field_similarity(first: dict[str, Any], second: dict[str, Any]) -> float:
-    """Return the fraction of equal non-empty fields. Similar ones count partially."""
+    """Return the fraction of non-empty fields that are equal in both objects.
+
+    A field whose two values are only similar, such as two partly equal maps, counts as a fraction.
+    """
     first, second = _remove_empty_fields(first), _remove_empty_fields(second)
     score = sum(
         1 if is_same_value(value, second[key]) else _measure_similarity(value, second[key])
@@ -205,7 +220,10 @@ def _remove_empty_fields(mapping: dict[str, Any]) -> dict[str, Any]:
 
 
 def _list_pairs(old_length: int, new_length: int, matches: dict[int, int]) -> Pairing:
-    """Return the pairs in the order of the new list. Removed elements keep their position."""
+    """Return all pairs (index before, index after), in the order of the new list.
+
+    A removed element comes before the first matched element that followed it in the old list.
+    """
     removed = deque(sorted(set(range(old_length)) - set(matches.values())))
     pairs: Pairing = []
     for j in range(new_length):

@@ -59,13 +59,13 @@ class TargetReport:
         return list_table_rows(self.target.resources)
 
     def list_diffs(self) -> list[DiffGroup]:
-        """Return the diffs by risk, with repeated changes collapsed."""
+        """Return the diffs, the most dangerous first, with repeated changes collapsed."""
         return [replace(group, target_names=()) for group in group_diffs(self.edits)]
 
     def list_notes(self, limit: int | None = None) -> list[str]:
-        """Return the first `limit` warnings, followed by notes that count what isn't shown.
+        """Return the first `limit` warnings, followed by counts of what the report doesn't show.
 
-        These count the other warnings, and the objects with only suppressed or unknown changes.
+        For example: `and 3 more warnings`, `2 objects with only suppressed changes`.
         """
         notes = list(self.warnings[:limit])
         if count := len(self.warnings) - len(notes):
@@ -103,7 +103,7 @@ def make_target_report(comparison: Comparison) -> TargetReport:
 
 
 def _list_warnings(comparison: Comparison) -> tuple[str, ...]:
-    """Return the comparison's warnings, after a note if a side has no objects."""
+    """Return the comparison's warnings. If a side has no objects, the first warning says so."""
     notes = []
     if comparison.deletes_everything:
         notes.append("deletes everything: none of the current objects remain")

@@ -20,7 +20,10 @@ NewDiffs = Mapping[tuple[str, ...], tuple[str, ...]]
 
 
 def find_results_to_fetch(report: PlanReport) -> Iterator[ResultId]:
-    """Yield the results that `with_context_lines` needs in full, one for each distinct diff."""
+    """Yield the ids of the results to fetch, with `before` and `after`, for `with_context_lines`.
+
+    If several results have identical diffs, only the first is yielded.
+    """
     seen: set[tuple[str, ...]] = set()
     for target in report.targets:
         for result in target.results:
@@ -64,7 +67,10 @@ def _replace_diffs(target: TargetState, new_diffs: NewDiffs) -> TargetState:
 
 
 def _replace_result_diffs(result: ResultState, new_diffs: NewDiffs) -> ResultState:
-    """Replace the diffs of the changes, and the combined diff if it's their concatenation."""
+    """Return the result with the new diff of each changed object.
+
+    `result.diff` is updated too, but only if it consists of the objects' diffs.
+    """
     before = _get_diffs(result)
     after = new_diffs.get(before, before)
     resources = tuple(

@@ -29,14 +29,17 @@ from foretell.domain.versions import (
 from foretell.domain.wording import format_count
 
 _MAX_UNMERGED_DIFFS = 3
-"""Above this number, similar updates share one diff. Updates of labels always share one."""
+"""Up to this many objects with the same change each get their own diff. More share one diff.
+
+If the change affects only metadata, such as labels, the objects always share one diff.
+"""
 _MAX_LISTED_NAMES = 10
 _MAX_SORTED_DIFFS = 200
-"""The maximum number of diffs whose hunks are sorted.
+"""The maximum number of diffs whose hunks are sorted by risk.
 
-Sorting has to parse them, and a pull request comment has no room for more.
+Sorting requires parsing each diff, and a pull request comment has no room for more diffs anyway.
 """
-_VALUE = re.compile(r"(?:: | = ).*")
+_FIELD_VALUE = re.compile(r"(?:: | = ).*")
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,7 +63,12 @@ class DiffGroup:
 
 @dataclass(frozen=True)
 class _RankedChange:
-    """A distinct change. `change` is the part of it that the report describes."""
+    """The change of one object, with the targets that get it and its risk rank.
+
+    `shared` has the full change. `change` is the same, except that in a plan with many targets it
+    can omit the hunks that the common edit has too. `collapsed` is the diff of `change` without
+    repeated version bumps. A lower `rank` is more dangerous.
+    """
 
     shared: SharedChange
     change: ResourceChange
@@ -76,8 +84,9 @@ class _RankedChange:
 def group_diffs(edits: Sequence[Edit]) -> list[DiffGroup]:
     """Return each distinct change once, the most dangerous first.
 
-    Objects that change in the same way on the same targets share one diff. With many targets, a
-    variant of a common change shows only the hunks that differ.
+    Objects that change in the same way on the same targets share one diff. In a plan with many
+    targets, if an object changes differently than in the common edit, its diff shows only the
+    hunks that the common edit doesn't have.
     """
     similar: dict[Hashable, list[_RankedChange]] = {}
     api_versions: dict[str, set[str]] = {}
@@ -147,7 +156,7 @@ def _make_similarity_key(entry: _RankedChange) -> Hashable:
     if impact is Impact.SCHEMA:
         return change.tags, impact
     if impact is Impact.METADATA:
-        return change.tags, tuple(_VALUE.sub("", line) for line in _list_changed_lines(entry))
+        return change.tags, tuple(_FIELD_VALUE.sub("", line) for line in _list_changed_lines(entry))
     return change.tags, change.kind, remove_context(remove_header(collapsed.diff))
 
 
@@ -223,7 +232,10 @@ def _format_notes(
 
 
 def _describe_outliers(common: _RankedChange, ungrouped: Sequence[_RankedChange]) -> Iterator[str]:
-    """Yield a note if objects like `common` change more fields: `web also changes timeout.`"""
+    """Yield a note such as `web also changes timeout.` for the group that `common` stands for.
+
+    The note names objects of the same kind that change the group's fields and other fields too.
+    """
     if common.collapsed.has_only_bumps or get_impact(common.change) is Impact.SCHEMA:
         return
     key = common.change.kind, Action.MODIFY, common.target_names

@@ -22,7 +22,10 @@ _HEREDOC = re.compile(r'( +(?:[-+~] )?)(?:(?:[\w-]+|"(?:[^"\\]|\\.)*") = )?<<-EO
 
 @dataclass(frozen=True, slots=True)
 class DiffLine:
-    """One line with its sign; `changed` is the part that differs from its counterpart."""
+    """One line of a diff, including its leading sign, such as `+` or `-`.
+
+    If a `+` line replaces a `-` line, `changed` is the range of characters in which they differ.
+    """
 
     text: str
     changed: range = range(0)
@@ -47,8 +50,9 @@ def list_diff_lines(diff: str) -> list[DiffLine]:
 def truncate_diff_lines(lines: list[str], limit: int) -> list[str]:
     """Return at most `limit` lines of a diff: the first hunks that fit completely.
 
-    If the first hunk is too long, it's cut. If the cut falls in a replacement, the result has some
-    of both its removed and its added lines, or neither. Removed lines alone look like a deletion.
+    If even the first hunk is too long, it's cut. Where `+` lines replace `-` lines, keeping only
+    the `-` lines would look like a deletion. So the result keeps some lines of each kind, or drops
+    the whole replacement.
     """
     if len(lines) <= limit:
         return lines
@@ -75,11 +79,11 @@ def _split_body(diff: str) -> list[str]:
 
 
 def move_signs_to_first_column(text: str) -> str:
-    """Return a diff with every sign in the first column, where GitHub looks for it to color lines.
+    """Move the `+`, `-` and `~` of a Terraform diff to the first column, so GitHub colors the line.
 
-    A unified diff already has them there. Terraform writes them after the indentation, and its `~`
-    becomes `!`. Inside a heredoc, only a character in Terraform's sign column is a sign, so content
-    that starts with `-` or `+` isn't moved.
+    Terraform writes these signs after the indentation. `~` is also replaced by `!`. In a heredoc,
+    the text itself can start with `-` or `+`, as in a YAML list, so only a sign in the column that
+    Terraform uses is moved. A unified diff is returned unchanged.
     """
     if text.startswith(("--- ", "@@ ")):
         return text
@@ -159,9 +163,10 @@ def _shorten_line(line: DiffLine) -> DiffLine:
 def pair_changed_lines(
     removed: Sequence[str], added: Sequence[str]
 ) -> Iterator[tuple[int | None, int | None]]:
-    """Yield the indices of each removed line and the added line that it became, or None.
+    """Yield pairs (index of a removed line, index of the added line that replaces it).
 
-    They are paired by their keys, because manifests are mostly `key: value`.
+    If a line has no partner, the other index is None. Lines are paired by the text before the first
+    colon, because manifests are mostly `key: value`.
     """
     old_keys = [line.partition(":")[0] for line in removed]
     new_keys = [line.partition(":")[0] for line in added]

@@ -26,15 +26,15 @@ _GZIP_PREFIX: Final = "H4sI"
 _GZIP_MAGIC: Final = b"\x1f\x8b"
 _MAX_SEARCHED_BYTES: Final = 4 * 1024 * 1024
 MAX_SEARCHED_EXPANSION: Final = 100
-"""The maximum length of text to search for secrets, as a multiple of the length of its base64 form.
+"""Gzipped text is searched for secrets only if it's at most this many times as long as its base64.
 
-It keeps the time of a search linear in the size of the input.
+This limit keeps the time of a search linear in the size of the input.
 """
 _MAX_DECOMPRESSED_BYTES: Final = 1024 * 1024
 _MAX_EXPANSION: Final = 20
-"""The maximum length of displayed text, as a multiple of the length of its base64 form.
+"""Gzipped text is displayed only if it's less than this many times as long as its base64.
 
-It keeps a small input from flooding a report.
+This limit keeps a small input from flooding a report.
 """
 _URL_SAFE_CHARACTERS: Final = "/:=,;+"
 
@@ -55,7 +55,7 @@ class EncodedText:
 
 
 def gunzip_text(value: str, max_expansion: float = MAX_SEARCHED_EXPANSION) -> str | None:
-    """Return the text in gzipped base64, or "" for any other value.
+    """Decode and decompress a value that is gzipped base64. Return "" for any other value.
 
     Returns None if the text can't be read in full: it exceeds 4 MiB or `max_expansion` times the
     value's length, or continues in a second gzip stream. Invalid UTF-8 becomes U+FFFD.
@@ -91,11 +91,12 @@ def decode_text(value: str) -> EncodedText | None:
 def find_encoded_texts(
     text: str, max_expansion: float
 ) -> Iterator[tuple[tuple[int, int], str | None]]:
-    """Yield (span, decoded text) for each part that is text in base64, gzipped base64 or hex.
+    """Yield (span, decoded text) for each part of `text` that is base64, gzipped base64 or hex.
 
-    The text is None if `gunzip_text` can't read it in full.
+    The decoded text is None if the part is gzipped and `gunzip_text` can't read it in full.
     """
-    # A word is searched on its own too, because `/` and `-` also separate the parts of a path.
+    # `/` and `-` can be base64 characters or separators. So for `users/c2VjcmV0`, try both the
+    # whole string and `c2VjcmV0` alone.
     candidates = {
         match.span(): match[0]
         for pattern in (_BASE64_TEXT, _ENCODED_WORD)
@@ -110,10 +111,10 @@ def find_encoded_texts(
 
 
 def find_base64_blocks(text: str, *, gunzip: bool) -> Iterator[tuple[tuple[int, int], str | None]]:
-    """Yield (span, decoded text) for each file in base64 within a text, as in a cloud-init config.
+    """Yield (span, decoded text) for each base64 block in `text`, such as a file in cloud-init.
 
-    A file may be wrapped and indented. With `gunzip`, it may be gzipped; its text is None if
-    `gunzip_text` can't read it in full.
+    A block can span several indented lines. With `gunzip`, gzipped blocks are decoded too. Their
+    decoded text is None if `gunzip_text` can't read it in full.
 
     Yields nothing if `text` is a single word, without white space or a colon.
     """
@@ -138,9 +139,11 @@ def _decode_hex_or_base64(candidate: str) -> str:
 def decode_for_display(masked: str) -> str | None:
     """Decode and decompress a value whose secrets are masked. Return None if it isn't encoded.
 
-    Also returns None for gzipped data that is binary or too large to show in full. The same goes
-    for gzipped JSON, base64 or a `data:` URL: masking doesn't decode that inner layer, so it may
-    still have secrets.
+    Also returns None for gzipped data whose content can't be shown:
+
+    - It's binary, or too large to show in full.
+    - It's JSON, base64 or a `data:` URL. Masking doesn't decode such content after decompressing
+      it, so it may still have secrets.
     """
     if encoded := decode_text(masked):
         return encoded.text

@@ -76,7 +76,10 @@ def parse_json_container(text: str) -> Any:
 
 
 def _check_depth(value: Any, source: str) -> None:
-    """Reject deep nesting once, so that recursive functions need no limits."""
+    """Raise InvalidRequest if `value` is nested too deeply.
+
+    Because of this check, functions that recurse into parsed JSON need no depth limit of their own.
+    """
     level = [value] if isinstance(value, (dict, list)) else []
     for _ in range(_MAX_DEPTH):
         # `type` is faster than `isinstance`, and the parser creates no subclasses.
@@ -96,7 +99,11 @@ def _decode_text(document: bytes) -> str:
 
 
 def _parse(text: str) -> Any:
-    """Parse JSON, with the slower integer parser only for `-0` and very long integers."""
+    """Parse JSON, and keep the original text of its numbers.
+
+    `int` turns `-0` into `0` and rejects very long integers. `_parse_integer` handles both, but is
+    slower, so it's used only if the text needs it.
+    """
     can_use_int = _MINUS_ZERO.search(text) is None
     try:
         return _decode(text, int if can_use_int else _parse_integer)

@@ -10,13 +10,14 @@ INVISIBLE = re.compile(
 )
 """Control characters except tab and newline, lone surrogates, and zero-width characters.
 
-Joiners match only next to ASCII, because some scripts and emoji need them.
+The zero-width joiner and non-joiner (U+200D, U+200C) match only next to an ASCII character.
+Elsewhere they are normal: emoji and languages such as Persian need them.
 """
 
 
 def escape_invisible(text: str) -> str:
     """Return `text` with invisible characters escaped as in JSON, such as `\\u202e`.
 
-    JSON text keeps its meaning, because only its strings have such characters.
+    If `text` is JSON, it keeps its meaning: these characters occur only inside its strings.
     """
     return INVISIBLE.sub(lambda match: json.dumps(match[0])[1:-1], text)

@@ -149,7 +149,7 @@ def _find_child(value: Any, segment: str) -> Iterator[tuple[str | int, Any]]:
 
 
 def find_by_name(value: Any, names: frozenset[str], path: FieldPath = ()) -> Iterator[FieldPath]:
-    """Find the fields with one of `names`, at any depth. Matches aren't searched further."""
+    """Yield the paths of the fields with one of `names`, at any depth, but not inside a match."""
     for segment, item in _iter_children(value):
         if segment in names:
             yield (*path, segment)
@@ -176,7 +176,7 @@ def format_path(path: FieldPath) -> str:
 
 
 def describe_type(value: Any) -> str:
-    """Name the JSON type of a value, for an error. The value itself may be a secret."""
+    """Return a value's JSON type, such as "a list", for errors that must not quote a secret."""
     match value:
         case None:
             return "null"

@@ -20,8 +20,8 @@ MANIFEST_KINDS: Final = frozenset({"manifest", "cr", "values"})
 def make_policy_input(context: DispatchContext, results: Sequence[KindResult]) -> JsonObject:
     """Return the input of policy rules for one invocation.
 
-    Raises InvalidRequest, without quoting a value, if manifests can't be parsed: a rule that looks
-    for objects would find none and pass.
+    Raises InvalidRequest if manifests can't be parsed. Otherwise, a rule that looks for objects
+    would find none and pass. The error doesn't quote any values from the manifests.
     """
     document = build_rule_input(context, {result.kind: _parse_result(result) for result in results})
     resource = document["resource"]

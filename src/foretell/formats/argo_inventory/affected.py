@@ -1,8 +1,8 @@
 """Find the Applications that changed files can affect.
 
-An Application is rendered from folders, files and patterns in its repository. Listing too many is
-harmless, but missing one would hide a change. If they can't be determined, the Application counts
-as affected.
+This module lists the paths that each Application reads, and compares them with the changed files.
+An extra path is harmless, but a missing path would hide a change. So if the paths can't be
+determined, the Application counts as affected.
 """
 
 import posixpath
@@ -36,9 +36,10 @@ _MAX_PATHS = 10_000
 
 @dataclass(frozen=True, slots=True)
 class Change:
-    """A change to plan: `files` that differ between two commits, and the newer one's `tree`.
+    """The difference between two commits of a repository, such as a pull request's base and head.
 
-    `files` is None if unknown. `branch` is where the change is going to be merged, "" if unknown.
+    `files` are the changed files, or None if they are unknown. `tree` has all files of the newer
+    commit. `branch` is the branch that the change will be merged into, or "" if it's unknown.
     """
 
     files: tuple[str, ...] | None = None
@@ -87,7 +88,8 @@ def _remove_excluded(
 ) -> Sequence[str]:
     """Remove the files that `directory.include` and `directory.exclude` leave out.
 
-    Keep all if another source, a symbolic link or Jsonnet could still read them.
+    Removes nothing if the Application could read an excluded file in another way, such as through
+    a second source, a symbolic link or a Jsonnet import.
     """
     source, *other_sources = application.sources
     directory = source.get_tool_options("directory")
@@ -101,7 +103,8 @@ def _remove_excluded(
 
     def is_excluded(file: str) -> bool:
         subpath = file.removeprefix(folder)
-        is_file = subpath.endswith((".yaml", ".yml", ".json", ".md"))  # others may be submodules
+        # A path with any other ending may be a submodule, which can contain included files.
+        is_file = subpath.endswith((".yaml", ".yml", ".json", ".md"))
         if not is_file or not file.startswith(folder) or subpath.startswith(".argocd-source"):
             return False
         matches = partial(fnmatchcase, subpath)  # as in Argo CD, `*` also matches a slash
@@ -131,13 +134,19 @@ def _describe_first_match(source_files: "SourceFiles", changed: Sequence[str]) -
 
 
 def _affects_path(file: str, path: str) -> bool:
-    """Return whether a changed file affects `path`. A submodule affects all paths inside it."""
+    """Return whether a changed file affects `path`, which is a file, a folder or a pattern.
+
+    Git lists a changed submodule as one file, so `vendor` also affects `vendor/charts/web`.
+    """
     is_inside = not path or file == path or file.startswith(f"{path}/")
     return is_inside or path.startswith(f"{file}/") or _matches_pattern(file, path)
 
 
 def _matches_pattern(file: str, pattern: str) -> bool:
-    """Match like Go's `filepath.Match`, where no part of a pattern matches a slash."""
+    """Return whether `file` matches a pattern with wildcards.
+
+    As in Go's `filepath.Match`, a wildcard never matches a slash.
+    """
     if not any(character in pattern for character in "*?["):
         return False
     file_parts, pattern_parts = file.split("/"), pattern.replace("[^", "[!").split("/")
@@ -148,9 +157,10 @@ def _matches_pattern(file: str, pattern: str) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class SourceFiles:
-    """The folders, files and Go patterns that an Application reads. "" is the root folder.
+    """The folders, files and glob patterns that an Application reads. "" is the root folder.
 
-    `incomplete_reason` explains why it may read other files too, and is "" if `paths` is complete.
+    `incomplete_reason` says why the Application may read other files too, such as "a plugin may
+    read any file". It's "" if `paths` is complete.
     """
 
     paths: frozenset[str] = frozenset()
@@ -183,11 +193,11 @@ def _find_files_of_source(
     referenced_files = _find_paths_in_options(application, source)
     if not source.is_local or not source.fields.get("path"):
         return referenced_files
-    declared = _read_generate_paths(application)
-    incomplete_reason = "" if declared else _explain_unknown_files(source, source_type, tree)
-    paths = declared or {source.path}
-    overrides = (".argocd-source.yaml", f".argocd-source-{application.name}.yaml")
-    paths |= {normalize_path(posixpath.join(source.path, name)) for name in overrides}
+    generate_paths = _read_generate_paths(application)
+    incomplete_reason = "" if generate_paths else _explain_unknown_files(source, source_type, tree)
+    paths = generate_paths or {source.path}
+    override_files = (".argocd-source.yaml", f".argocd-source-{application.name}.yaml")
+    paths |= {normalize_path(posixpath.join(source.path, name)) for name in override_files}
     if tree is not None:
         # Argo CD renders the chart or overlay in the folder, regardless of manifest-generate-paths.
         paths |= set(_find_references(tree, source.path))
@@ -199,7 +209,8 @@ def _find_files_of_source(
 def _read_generate_paths(application: Application) -> set[str]:
     """Return the paths in the `manifest-generate-paths` annotation.
 
-    A path with a leading slash is relative to the repository root, and any other to each source.
+    A path with a leading slash is relative to the repository root. Any other path is relative to
+    the folder of each source in this repository.
     """
     text = str(application.annotations.get(GENERATE_PATHS) or "")
     paths = set()
@@ -329,5 +340,6 @@ def _read_yaml(tree: FileTree, path: str) -> Any:
     try:
         documents = load_documents(text, source=path)
     except InvalidRequest:
-        return None  # its references don't matter: rendering fails until this file changes
+        # Rendering fails until this file is fixed, so the paths that it refers to don't matter.
+        return None
     return documents[0].value if documents else None

@@ -1,7 +1,7 @@
 """An Argo CD Application: its sources, and where it is defined.
 
-Source: `v1alpha1Application` in `assets/swagger.json` of argoproj/argo-cd. Names in backticks are
-functions in its pkg/apis/application/v1alpha1/types.go.
+The fields are those of `v1alpha1Application` in `assets/swagger.json` of argoproj/argo-cd. The Go
+functions that docstrings name, such as `GetSources`, are in pkg/apis/application/v1alpha1/types.go.
 """
 
 import json
@@ -26,10 +26,11 @@ _SERVER_ANNOTATIONS = (
 )
 _SOURCE_FIELDS = ("sourceHydrator", "sources", "source")
 _KEPT_WHEN_EMPTY = frozenset({"enabled"})
-"""Pointers in Go's types, for which false differs from absent."""
+"""Fields that Argo CD saves even if they are false, because false and unset differ for them."""
 _SERVER_ADDED_MAPS = frozenset({"jsonnet"})
 """The server adds these fields, with an empty map."""
 _FREE_FORM_FIELDS = frozenset({"valuesObject"})
+"""Fields with arbitrary user data, in which Argo CD keeps empty and false values."""
 
 NamespacedName = tuple[str, str]
 """Namespace and name of an Application or an ApplicationSet."""
@@ -71,7 +72,7 @@ class Application:
     namespace: str
     spec: JsonObject
     sources: tuple[Source, ...]
-    """With a hydrator, the dry source comes first."""
+    """With Argo CD's source hydrator, the first is `drySource`, which has the unrendered files."""
     source_types: tuple[str, ...] = ()
     """The detected type of each source (`Helm`, `Plugin`, …), if the server returned it."""
     labels: JsonObject = field(default_factory=dict)
@@ -80,7 +81,7 @@ class Application:
     creator: str = ""
     """The ApplicationSet or Application that creates it, "" if there is none."""
     definition_change: str = ""
-    """How the change affects the Application itself, "" if it doesn't."""
+    """How the planned commit changes the Application object, such as "renamed to web", or ""."""
     is_removed: bool = False
     former_name: str = ""
     """Its name before the change, "" if it isn't renamed."""
@@ -109,9 +110,12 @@ class Application:
     def path(self) -> str:
         """Return the folder by which an inventory groups the Application.
 
-        That is the first folder that it renders from this repository. If there is none, it's the
-        folder of its first values file in this repository, or the folder or chart that it renders
-        from elsewhere.
+        This is the first of the following that exists:
+
+        1. The `path` of a source in this repository.
+        2. The folder of a Helm values file in this repository.
+        3. ".", if a source is in this repository.
+        4. The `path` or `chart` of a source in another repository.
         """
         for source in self.local_sources:
             if source.fields.get("path"):
@@ -206,7 +210,10 @@ def list_sources(spec: Mapping[str, Any]) -> list[Any]:
 
 
 def list_dry_sources(spec: Mapping[str, Any]) -> list[Any]:
-    """Return the source that is hydrated, or [] (Argo CD's `GetDrySource`)."""
+    """Return a list with `sourceHydrator.drySource`, or [] if the spec has no hydrator.
+
+    The dry source has the unrendered files. See Argo CD's `GetDrySource`.
+    """
     return [get_map(spec["sourceHydrator"], "drySource")] if is_hydrated(spec) else []
 
 
@@ -232,9 +239,10 @@ def _get_sync_source(hydrator: Any) -> dict[str, Any]:
 
 
 def normalize_spec(value: Any) -> Any:
-    """Return a spec without the fields that the server omits or adds when it saves one.
+    """Return a spec in a form that is the same before and after Argo CD saves the Application.
 
-    It omits fields that are empty or false, and adds an empty `jsonnet`.
+    Argo CD drops fields that are empty or false, and adds `jsonnet: {}`. This function removes
+    both kinds of field.
     """
     if isinstance(value, Mapping):
         items = {

@@ -44,15 +44,16 @@ def apply_definitions(
 ) -> list[Application]:
     """Return all Applications as the commit defines them, including the removed ones.
 
-    A parent is an ApplicationSet or app of apps. Only the definitions that the commit changes
-    replace `existing` ones, because people and controllers also edit Applications on the server.
+    `existing` has the Applications on the server. A parent is an ApplicationSet or app of apps.
+    If the commit doesn't change an Application's definition, the server's version is kept, because
+    people and controllers may have edited it there.
     """
     applications = dict(existing)
     for definitions in parents:
         reason = f"removed by its parent {definitions.parent}"
         for key in (definitions.before.keys() - definitions.after.keys()) & existing.keys():
             applications[key] = replace(existing[key], definition_change=reason, is_removed=True)
-    # After the removals, because an Application may move to another parent.
+    # Add only after all removals, so that an Application that moves to another parent is kept.
     for definitions in parents:
         for key, document in definitions.after.items():
             if document != definitions.before.get(key):
@@ -67,9 +68,10 @@ def apply_definitions(
 def merge_renamed(
     applications: Sequence[Application], existing: Mapping[NamespacedName, Application]
 ) -> list[Application]:
-    """Merge a removed and a new Application that deploy the same folder to the same destination.
+    """Return the Applications, with each rename as one entry instead of a removal and an addition.
 
-    If there are more than two such Applications, none of them counts as renamed.
+    A removed and a new Application count as a rename if they deploy the same folder to the same
+    destination, and no other removed or new Application does.
     """
     merged = {application.key: application for application in applications}
     candidates = defaultdict[tuple[str, ...], list[Application]](list)

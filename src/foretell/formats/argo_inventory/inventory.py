@@ -19,10 +19,10 @@ from foretell.formats.yaml import dump
 
 AGENT = "argo-cd"
 TOKEN_VARIABLE = "ARGOCD_AUTH_TOKEN"
-"""The name that Argo CD's own command line uses."""
+"""The environment variable with the API token. The `argocd` CLI reads the same variable."""
 _COMMIT_TEMPLATE = "{{ version.metadata.commit | default(version.tag) }}"
 BASE_BRANCH = "github/base"
-"""The metadata of a version that names the branch it is going to be merged into."""
+"""The key in a version's metadata for the branch that the version will be merged into."""
 _BRANCH_TEMPLATE = f"{{{{ version.metadata['{BASE_BRANCH}'] | default('') }}}}"
 _EMPTY_TREE = FileTree((), lambda _: None)
 _PATTERN_CHARACTERS = frozenset("*?[")
@@ -43,7 +43,9 @@ def build_inventory(
     """Return the inventory of `applications`, which are all in `repository`, as one document.
 
     Each AppProject becomes an environment. The Argo CD token comes from an environment variable.
-    Without `tree`, chart dependencies and Kustomize bases are missing from `github/reads`.
+
+    A deployment lists the paths that it's rendered from in its metadata, under `github/reads`.
+    Without `tree`, that list lacks chart dependencies and Kustomize bases.
     """
     ordered = sorted(applications, key=lambda app: (app.path, app.name, app.namespace))
     paths = sorted({application.path for application in ordered})

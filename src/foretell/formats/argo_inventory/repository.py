@@ -14,7 +14,7 @@ _COMMIT_OR_TAG = re.compile(
     r"[0-9a-f]{40}(?:[0-9a-f]{24})?|refs/tags/.+|v?[0-9]+\.[0-9]+\.[0-9]+(?:[-+].*)?", re.DOTALL
 )
 _CONSTRAINT = re.compile(r"[\s*~^<>=]")
-"""Characters of version constraints, most of which no branch name can contain."""
+"""Characters that mark a revision as a version constraint, such as `>=1.2` or `1.*`."""
 
 
 def is_same_repository(repository: str, url: str) -> bool:
@@ -51,10 +51,10 @@ def is_pinned(revision: str) -> bool:
 
 
 def tracks_branch(revision: str, branch: str) -> bool:
-    """Return whether a merge into `branch` may move `revision`.
+    """Return whether a source with this `targetRevision` may get what is merged into `branch`.
 
-    HEAD always matches, because any branch could be the default. If `branch` is "", every revision
-    that looks like a branch matches.
+    Always true for HEAD, because any branch could be the default branch. If `branch` is ""
+    (unknown), true for every revision that looks like a branch name.
     """
     if branch:
         name = revision.removeprefix("refs/heads/")
@@ -101,7 +101,11 @@ class FileTree:
         return self._read(path) if path in self._files else None
 
     def find_links(self, path: str) -> Iterable[str]:
-        """Yield the targets of symbolic links at `path`, inside it, or among its parents."""
+        """Yield the paths that `path` leads to through symbolic links.
+
+        The link can be `path` itself, a file inside it, or a parent folder. For example, if `apps`
+        links to `shared`, then `apps/web` yields `shared/web`.
+        """
         folder = f"{path}/" if path else ""
         for link, relative_target in self._links.items():
             target = posixpath.join(posixpath.dirname(link), relative_target)

@@ -1,7 +1,8 @@
 """Format checks, commit statuses and annotations for GitHub.
 
-The check of a target has a section for each agent, and in it a block for each kind. The check of a
-plan has the same sections, but targets with identical results share them.
+The check of a target has a section for each agent. The section has a block for each kind of diff,
+such as `manifest` or `values`. The check of a plan has the same sections, but targets with
+identical results share them.
 
 Annotations point to files in the repository. A rule can return `file` and `line` next to its `msg`,
 and an agent can report the file that an object comes from.
@@ -60,7 +61,7 @@ DESCRIPTION_LIMIT = 140
 """The maximum length of a commit status's description."""
 
 _HASH_LENGTH = 8
-_OMISSION_LENGTH = len("# … 1,000,000 more lines\n")
+_OMISSION_NOTE_LENGTH = len("# … 1,000,000 more lines\n")
 ANNOTATIONS_LIMIT = 500
 """The maximum number of annotations per check. GitHub accepts 50 per request."""
 MESSAGE_LIMIT = 8_000
@@ -102,7 +103,7 @@ class Check:
 
 
 def make_target_check(report: PlanReport, rollup: TargetRollup, limit: int = CHECK_LIMIT) -> Check:
-    """Return the check of one target. It completes with the target, even if the plan hasn't."""
+    """Return the check of one target. Once the target is settled, the check has a conclusion."""
     summary = summarize([rollup])
     return Check(
         title=_format_target_title(rollup, summary),
@@ -211,7 +212,7 @@ def _format_summary(
 def _list_sections(edits: Sequence[Edit]) -> Iterator["_AgentSection"]:
     """Yield one section per agent. Targets with identical results share their sections.
 
-    With many targets, only the common edit is shown in full. The others show how they differ.
+    With many targets, an edit that shares changes with the common edit shows only its differences.
     With few targets, the most dangerous edit comes first.
     """
     target_count = sum(len(edit.targets) for edit in edits)
@@ -271,7 +272,10 @@ def _format_sections(sections: Sequence["_AgentSection"], limit: int) -> str:
 
 @dataclass(frozen=True, slots=True)
 class _AgentSection:
-    """The results of one agent. If `targets` is set, a heading names them, and `note` follows."""
+    """The section of a check that shows the results of one agent.
+
+    If `targets` isn't empty, the section starts with a heading of their names, followed by `note`.
+    """
 
     targets: tuple[TargetRollup, ...]
     agent: AgentRollup
@@ -313,13 +317,13 @@ class _AgentSection:
         omitted = len(results) + 1 - len(parts)
         if omitted:
             note = f"*{format_count(omitted, 'kind')} left out to fit.*"
-            fitting = list(_take_fitting(parts, budget - len(note)))
+            fitting = list(_take_fitting_paragraphs(parts, budget - len(note)))
             # Without its heading, a section would seem to belong to another agent.
             parts = [*fitting, note] if fitting else []
         return "\n\n".join(parts)
 
 
-def _take_fitting(parts: Sequence[str], budget: int) -> Iterator[str]:
+def _take_fitting_paragraphs(parts: Sequence[str], budget: int) -> Iterator[str]:
     """Yield the first paragraphs that fit in `budget` characters, each with a blank line."""
     for part in parts:
         budget -= len(part) + len("\n\n")
@@ -354,8 +358,8 @@ def _format_result(result: ResultState, budget: int) -> str:
 def _join_object_diffs(result: ResultState, budget: int) -> str | None:
     """Return the diffs of a result's objects, the most dangerous first, shortened to `budget`.
 
-    The text can still exceed `budget`: it isn't shortened if no hunk fits, or if the result has no
-    unified diffs, as with a Terraform plan.
+    In two cases the text isn't shortened, and the caller must cut it: if not even one hunk fits,
+    and if the result has no unified diffs, as with a Terraform plan.
     """
     if not _has_object_diffs(result):
         return result.diff
@@ -366,9 +370,10 @@ def _join_object_diffs(result: ResultState, budget: int) -> str | None:
     if len(full_diff) + len("```diff\n```") <= budget:
         return full_diff
     diffs = (
-        RankedDiff(group.diff, group.ranks, len(note) + _OMISSION_LENGTH) for group, note in pairs
+        RankedDiff(group.diff, group.ranks, len(note) + _OMISSION_NOTE_LENGTH)
+        for group, note in pairs
     )
-    excerpts = select_hunks(diffs, budget - 2 * _OMISSION_LENGTH)
+    excerpts = select_hunks(diffs, budget - 2 * _OMISSION_NOTE_LENGTH)
     parts = [
         excerpt.text + _format_omission(excerpt.omitted_lines, "more line") + note
         for excerpt, note in zip(excerpts, notes, strict=False)

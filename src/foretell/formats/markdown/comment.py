@@ -1,7 +1,7 @@
 """Format the comment on a pull request, within GitHub's limit.
 
-If not everything fits, diffs are cut and left out first, then rows of the table and findings. The
-comment says how much was left out.
+If the comment is too long, diffs are shortened or left out first. Table rows and findings are left
+out next. The comment says how much is missing.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
@@ -39,7 +39,7 @@ from foretell.formats.report import Section, collect_findings
 COMMENT_LIMIT = 65_536
 """The maximum length of a comment on GitHub, in characters. Longer ones get a 422."""
 RESERVED_DIFF_COUNT = 20
-"""The number of diffs to reserve space for if the table has to be truncated anyway."""
+"""If the table of targets doesn't fit in full, it's cut further to fit up to this many diffs."""
 MAX_ALERT_TARGETS = 3
 MAX_SCOPE_LENGTH = 500
 """The maximum number of characters shown of the plan's environment and resource selectors."""
@@ -101,7 +101,7 @@ def _format_show_command(report: PlanReport) -> str:
 
 
 def describe_failure(report: PlanReport) -> str:
-    """Return why a plan failed: `internal: resourceSelector: …`, unescaped."""
+    """Return why a plan failed, as `REASON: MESSAGE`. The text isn't escaped for Markdown."""
     reason = report.reason or "internal"
     return f"{reason}: {report.message}" if report.message else f"{reason}"
 
@@ -175,7 +175,7 @@ def _make_collapsible(group: DiffGroup) -> CollapsibleDiff:
 
 
 def _format_alert(targets: Sequence[TargetRollup], sections: Sequence[Section]) -> str:
-    """Format the most important findings as a GitHub alert: their number and their targets.
+    """Return a `[!CAUTION]` box that counts the most important findings and names their targets.
 
     Returns "" if there are no blocking violations, errors or destructive changes.
     """

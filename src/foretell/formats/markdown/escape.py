@@ -11,7 +11,7 @@ from foretell.formats.invisible import INVISIBLE
 TEXT_LIMIT = 500
 """The maximum length of a name or message. Longer ones end with an ellipsis."""
 
-# Markup anywhere, and markup at the beginning of a line: headings and lists.
+# Characters that are markup anywhere, and those that start a heading or a list item.
 _MARKUP = re.compile(r"([\\`*_\[\]|~$]|^[-+#]|^\d+(?=[.)](?:\s|$)))")
 # Text that GitHub converts even if it's escaped: mentions, issue references, URLs, and emoji, as in
 # `arn:aws:key:…`. On GitLab, `!12` is a merge request.
@@ -53,7 +53,7 @@ def escape_inline(text: str) -> str:
 
 
 def _escape_match(match: re.Match[str]) -> str:
-    # In a numbered list, the period after the number is escaped.
+    # A digit can't be escaped, so `1.` becomes `1\.` to keep it from starting a list.
     return f"{match[0]}\\" if match[0].isdigit() else f"\\{match[0]}"
 
 

@@ -9,7 +9,7 @@ from foretell.domain.impact import MINOR_RANK
 from foretell.formats.diff_lines import shorten_lines, truncate_diff_lines
 
 _TRUNCATION_THRESHOLD = 4_000
-"""Up to this length, a hunk of an update is shown either completely or not at all."""
+"""A hunk of a modified object is never cut if it has at most this many characters."""
 _MIN_OBJECT_LENGTH = 200
 """The minimum number of characters shown of an added or deleted object."""
 _ELLIPSIS = "# …\n"
@@ -41,7 +41,11 @@ class Excerpt:
 
 
 class _Hunk(NamedTuple):
-    """One hunk. Only the first hunk of a diff has a `markup_length`, including the header."""
+    """One hunk, and the excerpt that it's added to if it fits.
+
+    For the first hunk of a diff, `markup_length` is the length of the diff's header and of the
+    markup around the diff. For later hunks, it's 0.
+    """
 
     excerpt: Excerpt
     rank: float
@@ -64,8 +68,8 @@ class _Hunk(NamedTuple):
 def select_hunks(diffs: Iterable[RankedDiff], budget: int) -> list[Excerpt]:
     """Return excerpts of the first diffs, in `budget` characters including their markup.
 
-    The least risky hunks are omitted first. Only very long hunks, and added or deleted objects,
-    are shortened, because they would displace all others.
+    The least risky hunks are omitted first. Most hunks are shown in full or not at all. Very long
+    hunks and added or deleted objects can be cut, so that they leave room for the other hunks.
     """
     excerpts: list[Excerpt] = []
     hunks: list[_Hunk] = []
@@ -134,7 +138,8 @@ def _take_first_lines(lines: list[str], budget: int) -> list[str]:
 def _compute_max_lengths(hunks: Sequence[_Hunk], budget: int) -> Iterator[int]:
     """Divide `budget` characters among the hunks, and yield the limit of each.
 
-    Updates have priority. Added and deleted objects share the rest, but get at least a quarter.
+    Hunks of modified objects get their space first. Added and deleted objects share what is left,
+    or a quarter of `budget` if that is more.
     """
     update_lengths = [len(hunk.text) for hunk in hunks if not hunk.is_whole_object]
     object_lengths = [len(hunk.text) for hunk in hunks if hunk.is_whole_object]
@@ -153,7 +158,10 @@ def _compute_max_lengths(hunks: Sequence[_Hunk], budget: int) -> Iterator[int]:
 
 
 def compute_fair_share(sizes: Sequence[int], budget: int) -> int:
-    """Return the largest length to which `sizes` can be capped so that they fit in `budget`."""
+    """Return the maximum length per item at which the items together fit in `budget`.
+
+    For sizes 10, 100 and 200 and a budget of 110, that's 50, because 10 + 50 + 50 = 110.
+    """
     remaining, count = budget, len(sizes)
     for size in sorted(sizes):
         if size * count > remaining:

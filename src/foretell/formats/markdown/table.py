@@ -87,9 +87,11 @@ def format_target_table(
 ) -> str:
     """Return the table of targets in at most `budget` characters, or "" if no row fits.
 
-    With many targets, the table is collapsed below a table that has a row for each edit. If not all
-    rows fit, the least urgent are left out and counted, and `reserved` characters are left for the
-    diffs.
+    With many targets, a table with a row per edit comes first, and the table of targets is inside
+    a collapsed `<details>` element.
+
+    If not all targets fit, the least urgent are left out, and a last row counts them. In that case,
+    `reserved` characters of the budget stay free for the diffs.
     """
     prefix, suffix = "", ""
     if len(targets) > MANY_TARGETS:
@@ -140,7 +142,7 @@ def _rank_urgency(rollup: TargetRollup) -> tuple[bool, int]:
 def format_finding_lists(sections: Sequence[Section], budget: int) -> Iterator[str]:
     """Yield each section with as many of its lines as fit, and a count of the others.
 
-    The sections share `budget` characters, so that no long one displaces the others.
+    Each section gets a fair share of `budget` characters, so a long list can't crowd out the rest.
     """
     lists = {
         f"**{section.title}**\n": [_format_finding_line(*item) for item in section.findings.items()]

@@ -1,7 +1,7 @@
 """Fit diffs into a text of limited length.
 
-A cut diff says how many lines are missing, and diffs left out are counted. Only the parts that fit
-are rendered, so that the time depends on the limit and not on the plan.
+Notes say how many lines of a diff, and how many whole diffs, are left out. Only the parts that fit
+are rendered, so rendering time depends on the length limit and not on the size of the plan.
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -19,7 +19,7 @@ from foretell.formats.markdown.escape import escape_html, format_code_block, tru
 from foretell.formats.markdown.hunks import RankedDiff, compute_fair_share, select_hunks
 
 MIN_SECTION_LENGTH = 1_000
-"""The minimum number of characters per section. If space runs out, the last ones are omitted."""
+"""The minimum share of characters per section. If space runs out, later sections are omitted."""
 
 _DETAILS_LENGTH = len("<details>\n<summary></summary>\n\n\n\n</details>")
 _FENCE_LENGTH = len("```diff\n\n```")
@@ -68,8 +68,8 @@ def format_collapsible(section: CollapsibleDiff, omitted_lines: int = 0) -> str:
 def format_truncated_diff(diff: str, budget: int) -> str:
     """Format a diff as a code block of at most `budget` characters, and count omitted lines.
 
-    If not all fit, long lines are shortened to their changed part, so that a change in a one-line
-    JSON dashboard stays visible. Returns "" if nothing fits.
+    If the diff doesn't fit, long lines are first shortened to their changed part, so that a change
+    in a one-line JSON dashboard stays visible. Returns "" if nothing fits.
     """
     if len(diff) <= budget and len(block := _format_diff_block(diff)) <= budget:
         return block
@@ -153,10 +153,11 @@ def join_lines_within_limit(
     total: int,
     describe_omitted: Callable[[int], str],
 ) -> str:
-    """Join `header` and as many of `total` lines as fit in `budget` characters.
+    """Join `header` and as many of `lines` as fit in `budget` characters.
 
-    `lines` maps positions to lines, the most important first. If any are omitted,
-    `describe_omitted(count)` is the last line. Returns "" if none of `lines` fits.
+    `lines` maps each line's position in the output to its text, and has the most important lines
+    first. `total` is the number of all lines, including any that the caller didn't pass. If lines
+    are omitted, the text ends with `describe_omitted(count)`. Returns "" if none of `lines` fits.
     """
     full_text = "\n".join([header, *(lines[position] for position in sorted(lines))])
     if len(lines) == total and len(full_text) <= budget:

@@ -77,7 +77,7 @@ class PullRequestEvent:
 class PlanComment:
     """A comment that requests plans. The author's permission hasn't been checked yet.
 
-    Empty `deployments` means all.
+    If `deployments` is empty, the comment requests plans for all deployments.
     """
 
     host: str
@@ -95,7 +95,7 @@ class PlanComment:
 class CheckRerequested:
     """A request to run a check again, which GitHub only accepts from people with write access.
 
-    `external_id` is that of the check run, or "" for all checks of the commit.
+    `external_id` identifies the check run. It's "" if all checks of the commit should run again.
     """
 
     host: str
@@ -110,7 +110,7 @@ Event: TypeAlias = PullRequestEvent | PlanComment | CheckRerequested
 
 @dataclass(frozen=True, slots=True)
 class Command:
-    """The command `foretell plan [-d NAME]…` of a comment. Empty `deployments` means all."""
+    """The command `foretell plan [-d NAME]…` of a comment. Without `-d`, `deployments` is empty."""
 
     deployments: tuple[str, ...] = ()
     has_valid_options: bool = True
@@ -238,7 +238,7 @@ def parse_pull_request(payload: Mapping[str, Any]) -> PullRequest:
 def parse_command(comment: str) -> Command | None:
     """Return the command in the first line of a comment, or None.
 
-    It must be at the start of the line, so that quotes and code blocks aren't commands.
+    The command must start the line, so that a command in a quote or a code block is ignored.
     """
     line = comment.lstrip("\r\n")[:_MAX_COMMAND_LENGTH].partition("\n")[0].rstrip()
     command = _COMMAND.match(line)

@@ -32,7 +32,7 @@ _EXPRESSION_START = "{{"
 _REPO_URL = re.compile(r"""\brepoURL["']?\s*:\s*["']?(?P<url>[^\s"',}]+)""")
 """The `repoURL` in an Argo CD Application that is written as YAML or JSON text."""
 _ONE_EXPRESSION = re.compile(r"\s*\{\{[^{}]*\}\}\s*")
-"""An Argo CD Application that comes from a variable, such as a resource's config."""
+"""A template that is only one expression, such as `{{ resource.config.application }}`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,9 +85,9 @@ def refers_to(config: Any, repository: Repository) -> bool:
 def find_url_templates(config: Any) -> list[dict[str, str]]:
     """Return the templates in a config that could render to a repository's URL.
 
-    Each is in a map with its key, so that you can render it and pass it to `refers_to`. For a
-    multiline template, only the lines with a URL are returned, because other lines may use unknown
-    variables.
+    Each template is returned with its key, such as `{"url": "{{ resource.config.repo }}"}`, so that
+    you can render the map and pass it to `refers_to`. Of a multiline template, only the `repoURL`
+    lines are returned, because other lines may use unknown variables.
     """
     return [template for node in _find_maps(config) for template in _find_templates(node)]
 
@@ -124,8 +124,8 @@ def _find_templates(mapping: Mapping[str, Any]) -> Iterator[dict[str, str]]:
 def _find_templates_in_text(key: str, text: str) -> Iterator[dict[str, str]]:
     """Yield {key: template} for each part of `text` that could render to a repository URL.
 
-    That is the whole text if it's the value of a URL key, or a `template` with only one expression.
-    Otherwise, it's each `repoURL` line with an expression.
+    Yields the whole text if `key` is one of `_URL_KEYS`, or if `key` is `template` and the text is
+    a single `{{ … }}`. Otherwise, yields each line that has both `repoURL` and `{{`.
     """
     if key.lower() in _URL_KEYS or (key == "template" and _ONE_EXPRESSION.fullmatch(text)):
         yield {key: text}
