@@ -24,7 +24,7 @@ NOT_OVERRIDABLE = OverrideRequirement()
 
 @dataclass(frozen=True, slots=True)
 class Override:
-    """The override of one person. `by` is the name of their token."""
+    """One person's decision to override a denial. `by` is the name of their token."""
 
     by: str
     reason: str

@@ -24,7 +24,7 @@ ResultId = NewType("ResultId", str)
 JsonObject = Mapping[str, Any]
 """A JSON object."""
 WEBHOOK_KEY_PREFIX = "webhook:"
-"""The start of the idempotency key of each plan that GitHub's webhook manages."""
+"""Marks the idempotency keys of plans that a GitHub webhook started, and of their retries."""
 
 
 class PlanStatus(StrEnum):
@@ -61,9 +61,10 @@ class WebhookContext:
     `other_deployment_count` is the number of other deployments that use the repository. It's None
     if the repository wasn't verified to belong to the workspace, and then nothing is reported.
 
-    `is_silent` is set if several deployments are planned and this one wasn't requested by name.
-    Then a new comment is only created for changes, possible changes and failures. If
-    `is_untouched`, none of the deployment's files changed.
+    With `is_silent`, the plan gets a new comment only for changes, possible changes and failures.
+    It's set if several deployments are planned and no comment asked for this one by name.
+
+    `is_untouched` means that the pull request changes none of the deployment's files.
     """
 
     other_deployment_count: int | None = None
@@ -73,10 +74,10 @@ class WebhookContext:
 
 @dataclass(frozen=True, slots=True)
 class PlanRequest:
-    """A version that doesn't exist yet, and the targets to plan it for.
+    """The proposed version, and the targets to plan it for. Empty selectors select all targets.
 
-    Empty selectors select all targets. `retry_of` is the plan whose errored targets are planned
-    again: all of them, or those with the same error as its target `retry_target`.
+    For a retry, `retry_of` is the earlier plan, whose errored targets are planned again. If
+    `retry_target` is set too, only the targets with the same error as that target are retried.
     """
 
     tag: str
@@ -98,7 +99,7 @@ class Plan:
 
     `fanned_out_at` is set in the transaction that saves the targets. After that, the plan is
     completed when every invocation is settled. `message` explains a failure. `overrides` counts the
-    overrides of its denials, each of which changes the report.
+    overrides of the plan's denials. Each new override changes the report.
     """
 
     id: PlanId
@@ -135,14 +136,14 @@ class Plan:
 
 
 def make_supersede_key(deployment_id: DeploymentId, request: PlanRequest) -> str | None:
-    """Return the key that a plan shares with those it supersedes. None without a pull request.
+    """Return a key for the deployment, pull request and selectors. None without a pull request.
 
-    Only plans of the same pull request and the same selectors supersede each other.
+    A new plan supersedes the older plans that have the same key.
     """
     github = request.github
     if github is None or github.pr_number is None:
         return None
-    # The key is indexed, and PostgreSQL limits an index entry to 2,704 bytes.
+    # Hash the selectors: the key is indexed, and PostgreSQL limits an index entry to 2,704 bytes.
     selector_hashes = [
         selector and sha256(selector.encode()).hexdigest()
         for selector in (request.environment_selector, request.resource_selector)

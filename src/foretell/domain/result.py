@@ -14,7 +14,7 @@ from foretell.domain.context import DispatchContext
 from foretell.domain.plan import InvocationId, JsonObject, PlanId, PlanReason, PlanStatus, TargetId
 
 Kind = NewType("Kind", str)
-"""The name of one diff of an invocation, chosen by the agent. It's empty in old rows."""
+"""The type of a diff, such as `manifest` or `values`. It's empty in old database rows."""
 
 
 class Status(StrEnum):
@@ -43,7 +43,7 @@ class Impact(StrEnum):
     """Deletes or replaces objects that hold data: volumes, databases, namespaces, CRDs."""
     DELETION = "deletion"
     RECREATION = "recreation"
-    """Changes a field that can't be updated in place, or leaves an object without an owner."""
+    """Changes an immutable field, or stops managing an object without deleting it."""
     ACCESS = "access"
     """Changes permissions or network access."""
     IMAGE = "image"
@@ -62,9 +62,9 @@ KEPT_TAG = "kept"
 FORGET_TAG = "forget"
 """Tag of an object that Terraform removes from its state without destroying it."""
 RECREATE_TAG_PREFIX = "recreate: "
-"""Prefix of a tag with the name of a field that can't be updated in place."""
+"""In a tag, this prefix is followed by a field that can't be updated in place."""
 HOOK_TAG_PREFIX = "hook: "
-"""Prefix of a tag with a phase in which a hook runs."""
+"""In a tag, this prefix is followed by the phase in which a hook runs: `hook: pre-install`."""
 KUSTOMIZE_HASH = re.compile(r"-[2456789bcdfghkmt]{10}$")
 """The content hash that kustomize appends to the name of a generated ConfigMap or Secret."""
 
@@ -148,7 +148,10 @@ class ResourceChange:
 
 @dataclass(frozen=True, slots=True)
 class PolicySides:
-    """The masked policy input of a result whose content isn't YAML or JSON."""
+    """The masked data that rules get in place of a result's `current` and `proposed` text.
+
+    For example, a Terraform result gives them the prior state and the plan's JSON.
+    """
 
     current: Any
     proposed: Any
@@ -158,8 +161,9 @@ class PolicySides:
 class KindChanges:
     """The changes in one kind of result, such as `manifest` or `values`.
 
-    `plan_key_id` identifies the key of `content_hash`. `diff` is None if the agent can't show a
-    diff. `suppressed` counts the objects whose changes all match ignore rules.
+    `plan_key_id` identifies the secret key that `content_hash` was computed with. `diff` is None if
+    the agent can't show a diff. `suppressed` counts the objects whose changes all match ignore
+    rules.
     """
 
     content_hash: str = ""
@@ -175,8 +179,8 @@ class KindChanges:
 class KindResult(KindChanges):
     """The result of one kind. `current` and `proposed` are stored and shown, so mask them first.
 
-    `has_changes` None means unknown. `policy` is the input for rules. If it's None, they get
-    the parsed `current` and `proposed`.
+    `has_changes` is None if Foretell can't tell. `policy` is the input for rules. Without it, the
+    rules get the parsed `current` and `proposed`.
 
     `secrets` are the values that the agent masked. The engine masks them on the plan's other
     targets too, and never stores them.
@@ -200,10 +204,10 @@ class Phase:
 
 @dataclass(frozen=True, slots=True)
 class Done:
-    """The results of all kinds. They complete together.
+    """A finished agent's results, one for each kind.
 
-    `failure` says why this plan can't be applied. The results are still shown, and the target is
-    errored with this message.
+    If set, `failure` says why this plan can't be applied. The results are still shown, and the
+    target is errored with this message.
     """
 
     results: tuple[KindResult, ...]

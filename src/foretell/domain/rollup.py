@@ -1,6 +1,6 @@
 """Aggregate states: from results to agents, and from agents to targets.
 
-"Has changes" has three values, because unknown doesn't mean no.
+`has_changes` is True, False or None (unknown). Unknown must never be reported as "no changes".
 """
 
 from collections.abc import Iterable, Sequence
@@ -82,7 +82,8 @@ def strip_before_after(changes: Iterable[ResourceChange]) -> tuple[ResourceChang
 class InvocationState:
     """One invocation. `results` is empty until the agent has finished.
 
-    `seconds` is the time from its first attempt until the agent finished. Only the store knows it.
+    `seconds` is the time from its first attempt until the agent finished. It's set only if the
+    invocation was loaded from the database.
     """
 
     id: InvocationId
@@ -133,7 +134,7 @@ class AgentRollup:
 class TargetRollup:
     """The state of one target over all its agents.
 
-    `is_stopped`: its plan ended before it settled.
+    `is_stopped` means that the plan failed or was canceled before this target had settled.
     """
 
     target: TargetState
@@ -187,7 +188,7 @@ def aggregate_agent(invocation: InvocationState) -> AgentRollup:
 
 
 def aggregate_target(target: TargetState) -> TargetRollup:
-    """Aggregate the agents of one target. The worst status supplies the reason and message."""
+    """Aggregate a target's agents. Use the reason and message of the one with the worst status."""
     agents = tuple(aggregate_agent(invocation) for invocation in target.invocations)
     status = find_worst_status(agent.status for agent in agents)
     has_changes = aggregate_has_changes(agent.has_changes for agent in agents)

@@ -1,6 +1,7 @@
 """Secret references: `{env: NAME}` and `{file: PATH}`. `inventory/secrets.py` resolves them.
 
-Charts get a generated text instead of the secret. A reference's `placeholder` sets its format.
+Charts get a generated placeholder instead of the secret. A reference can set the placeholder's
+format: `{env: DATABASE_URL, placeholder: "postgres://app:????????@db/app"}`.
 """
 
 from collections.abc import Iterator, Mapping
@@ -35,7 +36,7 @@ def reject_secret_references(fields: Mapping[str, Any]) -> None:
 
 def _find_reference_paths(value: Any, path: str) -> Iterator[str]:
     if isinstance(value, Mapping):
-        # Merging configs removes keys with null, so ignore them here.
+        # Ignore null values: merging configs turns `{env: X, other: null}` into `{env: X}`.
         if read_secret_reference({key: item for key, item in value.items() if item is not None}):
             yield path
         for key, item in value.items():

@@ -47,7 +47,10 @@ class Conclusion(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class ResourceCounts:
-    """Changed objects. A replacement is an add and a delete, a kept object is neither."""
+    """Counts of changed objects. A replacement counts as one `add` and one `delete`.
+
+    An object that is removed from the deployment but stays in the cluster counts only as `kept`.
+    """
 
     add: int = 0
     modify: int = 0
@@ -75,9 +78,9 @@ class LineCounts:
 class Summary:
     """Counts over all targets of a plan; each target is in exactly one category.
 
-    `violations` counts the denials of all rules, `blocking` those that fail the check and
-    `overridden` those that would if people hadn't overridden them. `validation_errors` counts rules
-    that failed to evaluate, which fail the check too.
+    `violations` counts the denials of all rules. Of these, `blocking` counts the ones that fail the
+    check, and `overridden` the ones that enough people have overridden. `validation_errors` counts
+    rules that failed to evaluate, which fail the check too.
     """
 
     total: int = 0
@@ -99,9 +102,9 @@ class Summary:
 
 @dataclass(frozen=True, slots=True)
 class PlannedCommit:
-    """The completed plan of a commit, as a digest for each target name.
+    """A commit that was planned, with a digest of each target's result, by target name.
 
-    It's computed from masked content only, so it may be kept after the plan is deleted.
+    The digests are computed from masked content only, so they may outlive the plan.
     """
 
     commit: str
@@ -153,7 +156,7 @@ class PlanReport:
     url: str = ""
 
     def __post_init__(self) -> None:
-        # The unsettled targets of a failed plan keep the status `computing`.
+        # A failed plan's unsettled targets still have the status `computing`, so mark them stopped.
         if self.status is PlanStatus.FAILED:
             targets = (replace(rollup, is_stopped=not rollup.settled) for rollup in self.targets)
             object.__setattr__(self, "targets", tuple(targets))
@@ -260,7 +263,7 @@ _COUNTS_BY_ACTION = {
 
 
 def count_distinct_changes(targets: Sequence[TargetRollup]) -> ResourceCounts:
-    """Count the same change on several targets once, because it's reviewed once."""
+    """Count the changed objects. A change that is the same on several targets counts once."""
     normalize = cache(remove_context)
     changes = dict(
         pair for rollup in targets for pair in iter_keyed_changes(rollup.resources, normalize)
@@ -269,16 +272,16 @@ def count_distinct_changes(targets: Sequence[TargetRollup]) -> ResourceCounts:
 
 
 ChangeKey = tuple[str, str, Action, tuple[str, ...], str, int]
-"""Kind, name, action, tags, changed lines, and which occurrence on its target this is: 1, 2, …"""
+"""Kind, name, action, tags, changed lines, and a number (1, 2, …) for repeats within a target."""
 
 
 def iter_keyed_changes(
     changes: Iterable[ResourceChange], normalize: Callable[[str], str]
 ) -> Iterator[tuple[ChangeKey, ResourceChange]]:
-    """Yield each change of a target with a key that the same change has on every target.
+    """Yield each change of one target with a key. Equal changes on other targets get the same key.
 
     Environments often have a namespace of their own, so the namespace isn't part of the key. If a
-    target has the same change in several namespaces, each of them counts. `normalize` is
+    target has the same change in two namespaces, the keys end in 1 and 2. `normalize` is
     `remove_context` with a cache that all targets share.
     """
     counts: dict[object, int] = {}
@@ -311,8 +314,9 @@ def build_selector(
 ) -> str | None:
     """Return a CEL expression for the targets that match `predicate`, or None if it's too long.
 
-    `targets` are all targets of one plan, in the order of `aggregate_targets`. If the plan
-    `is_partial` (it selects only some resources), the expression always lists the resources.
+    `targets` are all targets of one plan, in the order of `aggregate_targets`. If all targets in
+    an environment match, the expression names only the environment. Pass `is_partial` if the plan
+    selects only some resources: then the expression always lists the resources.
     """
     clauses = []
     for environment, group in groupby(targets, key=lambda rollup: rollup.target.environment_name):
@@ -335,7 +339,7 @@ def build_selector(
 
 
 def _quote_cel(value: str) -> str:
-    # With ASCII only, JSON would write an emoji as two surrogates, which CEL refuses.
+    # With `ensure_ascii`, JSON would write an emoji as two surrogates, which CEL refuses.
     return json.dumps(value, ensure_ascii=False)
 
 
@@ -371,9 +375,9 @@ def needs_comment(
 ) -> bool:
     """Return whether a pull request needs a comment: for changes, possible changes and failures.
 
-    Unsupported targets, deployments without targets and advisory denials are only shown by the
-    check, because the pull request doesn't cause them. The same is true for unknown changes if the
-    pull request changes no file of the deployment (`is_untouched`).
+    Unsupported targets, deployments without targets and advisory denials alone need no comment,
+    because the pull request doesn't cause them. The check still shows them. An unknown result is a
+    possible change, unless the pull request changes no file of the deployment (`is_untouched`).
     """
     if status is PlanStatus.FAILED:
         return choose_conclusion(status, reason, summary) is Conclusion.FAILURE

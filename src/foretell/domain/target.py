@@ -13,12 +13,12 @@ from foretell.domain.inventory import AgentSpec, Deployment, Environment, Invent
 from foretell.domain.plan import PlanRequest
 
 SelectorMatcher = Callable[[str, Mapping[str, Any]], bool]
-"""A function of a selector and its variables (`deployment`, `environment`, …). "" matches all."""
+"""Evaluates a selector with the given variables, such as `resource`. An empty selector matches."""
 T = TypeVar("T")
 Selection = Callable[[Deployment, Inventory, PlanRequest, SelectorMatcher], T]
 """A function that evaluates the selectors of a request."""
 PART_OF = "foretell/part-of"
-"""The key of a resource's metadata that makes it a part of the resource with that identifier."""
+"""A resource's metadata key for its parent's identifier, such as the cluster of an application."""
 MAX_TARGET_LIST_BYTES = 128 * 1024
 _TARGET_LIST = re.compile(
     r"""(?:[ ]?(?: environment\.name | resource\.identifier | == | in | && | \|\| | [()\[\],]
@@ -160,8 +160,8 @@ def select_agents(
 class AgentPair:
     """A target's job agent in the proposed inventory, and its counterpart in the current one.
 
-    `current` is None for a new agent, and `proposed` for a removed one. `unpaired` names the agents
-    of both sides if it's unclear which one replaces which.
+    `current` is None for a new agent, and `proposed` is None for a removed one. If it's unclear
+    which agent replaces which, `unpaired` lists the candidates: "web (helm) -> app (kustomize)".
     """
 
     proposed: AgentSpec | None
@@ -174,10 +174,14 @@ def pair_agents(
 ) -> tuple[AgentPair, ...]:
     """Match the agents of a target in two revisions of an inventory.
 
-    An agent is paired with the one that has the same type and config, or else with a remaining one
-    of the same type and name, or else with the only remaining one of its type. So renaming,
-    splitting or merging agents isn't a change. If both revisions have unmatched agents, it's
-    unclear which replaces which, so they're marked `unpaired` instead of new and removed.
+    Each proposed agent is paired with a current agent of the same type. In order of preference:
+
+    1. The agent with the same config.
+    2. Among the remaining agents, the one with the same name.
+    3. The only agent of that type that is left, if only one is left in each revision.
+
+    So renaming, splitting or merging agents isn't a change. If both revisions still have unmatched
+    agents, it's unclear which replaces which: they're marked `unpaired` instead of new and removed.
     """
     config_matches = [_find_by_config(agent, current) for agent in proposed]
     remaining = {(old.type, old.name): old for old in current if old not in config_matches}

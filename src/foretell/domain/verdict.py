@@ -47,7 +47,7 @@ class VerdictStatus(StrEnum):
 class Rule:
     """A rule of a policy. A denial of a `mandatory` rule fails the check.
 
-    `error` says why the rule can't be evaluated.
+    If `error` is set, the rule isn't evaluated, and gets an errored verdict with that message.
     """
 
     policy: str
@@ -121,8 +121,8 @@ def find_rules(
 ) -> tuple[Rule, ...]:
     """Return the rules of policies whose selector matches `scope`, sorted by policy and name.
 
-    `matches` must return True if a selector needs a key that is absent. If a selector fails, its
-    policy applies, and its rules are errored.
+    `matches` must return True if a selector reads a key that `scope` doesn't have. If a selector
+    can't be evaluated, the policy's rules are returned with that error.
     """
     rules = [rule for policy in policies for rule in _find_policy_rules(policy, scope, matches)]
     return tuple(sorted(rules, key=lambda rule: (rule.policy, rule.name)))
@@ -155,7 +155,7 @@ def list_rules(policy: Policy, error: str = "") -> tuple[Rule, ...]:
 
 @dataclass(frozen=True, slots=True)
 class KindDocument:
-    """One kind in the input of rules, with both sides parsed."""
+    """One result, such as the manifests, with `current` and `proposed` parsed for policy rules."""
 
     current: Any
     proposed: Any

@@ -1,4 +1,4 @@
-"""Find the versions that a release replaces, and collapse the hunks that change nothing else."""
+"""Find version bumps in diffs, and collapse the hunks that only bump a version."""
 
 import re
 from collections import Counter
@@ -9,7 +9,7 @@ from foretell.domain.diff import split_hunks
 from foretell.domain.diff.outline import find_changed_fields
 
 _VERSION = re.compile(r"(?<![\d.])(\d{1,9}(?:\.\d{1,9}){2}(?!\.?\d)|\b[0-9a-f]{7,40}\b)")
-"""Three numbers or a commit. `2` and `1.5` aren't matched, because they could be quantities."""
+"""Matches `1.2.3` or a commit hash, but not `2` or `1.5`, which could be quantities."""
 _VERSION_FIELD = re.compile(
     r"\n([-+])[ -]*(?:image|chart|helm\.sh/chart|app\.kubernetes\.io/version): (.*)"
 )
@@ -24,11 +24,11 @@ class VersionBump(NamedTuple):
 
 
 class CollapsedDiff(NamedTuple):
-    """A diff without the hunks that only bump versions.
+    """A diff from which most hunks that only bump a version were removed.
 
-    Some of these hunks stay: those that change an image, or the first one if the diff would
-    otherwise be empty. `shown_lines` counts their bumped lines, and `collapsed_lines` those of the
-    removed hunks. `has_only_bumps` says that the original diff changes nothing but versions.
+    Such a hunk stays if it changes an image, or if it's the first hunk and no other would be left.
+    `shown_lines` counts the changed lines in the bump hunks that stay, and `collapsed_lines` in the
+    removed ones. `has_only_bumps` says that the original diff changes nothing but versions.
     """
 
     diff: str
@@ -78,7 +78,10 @@ def _changes_image(hunk: str) -> bool:
 
 
 def _count_bumped_lines(hunk: str, bumps: Set[VersionBump]) -> Counter[VersionBump]:
-    """Count the lines of each bump. Empty if the hunk changes a selector or anything else."""
+    """Count the hunk's changed lines, by version bump.
+
+    Returns no counts if the hunk has any change besides `bumps`, or if it changes a selector field.
+    """
     counts = Counter[VersionBump]()
     for block in _CHANGED_LINES.finditer(hunk):
         lines = block[0].split("\n")

@@ -150,9 +150,10 @@ class _Revision:
 class _TargetBuilder:
     """Builds the targets of one plan.
 
-    The proposed side comes from the inventory's *head*. The current side is the record of
-    the last deployment. If the plan compares two revisions of an inventory, it comes from the
-    *base*, and a target can be in only one of them.
+    The proposed side comes from the inventory that is being planned, the *head*. The current side
+    comes from the version that is recorded as deployed. If the plan compares two revisions of an
+    inventory, the current side comes from the older one, the *base*. A target may then be missing
+    from either revision.
     """
 
     def __init__(
@@ -176,7 +177,8 @@ class _TargetBuilder:
         """Return the selected targets, followed by those that only the base revision has."""
         head = {target.key: target for target in selected}
         base = self._base.select_targets(self._plan.request) if self._base else {}
-        # If an application loses its own target, its cluster's target reports its objects again.
+        # Don't report a part (an application in a cluster) as removed if only the base lists it.
+        # Its objects then appear in the cluster's target.
         base = {key: target for key, target in base.items() if key in head or not target.parent_key}
         split_targets = self._build_split_targets(selected)
         return tuple(
@@ -187,10 +189,11 @@ class _TargetBuilder:
     def _build_split_targets(
         self, selected: Sequence[Target]
     ) -> Mapping[tuple[str, str], PlannedTarget]:
-        """Build the targets of clusters that are reported per application, by `Target.key`.
+        """Build the targets of applications that have their own row, and of their clusters.
 
-        Each application is a "part" of its parent cluster, and gets the same agent input.
-        Raises InvalidRequest for an invalid part.
+        Such an application is a "part" of its cluster. Its agent gets the cluster's input, but
+        reports only the application's objects. Returns the targets by `Target.key`. Raises
+        InvalidRequest for an invalid part.
         """
         parts_by_parent = defaultdict(list)
         for target in selected:
@@ -232,7 +235,7 @@ class _TargetBuilder:
     def _build_invocations(
         self, head: Target | None, base: Target | None
     ) -> tuple[PlannedInvocation, ...]:
-        """Return an invocation for each of the target's agents, or one that says why not."""
+        """Return an invocation for each agent. Without agents, return one that explains why."""
         try:
             pairs = self._pair_agents(head, base)
         except InvalidRequest as error:
@@ -274,7 +277,7 @@ class _TargetBuilder:
                 f"Can't compare: the job agents of this target change ({pair.unpaired}), and it's "
                 "unclear which one replaces which. Change them in a separate commit."
             )
-            # Completed without a result: whether anything changes is unknown.
+            # An invocation that is completed but has no result is reported as unknown.
             return PlannedInvocation(id, ref, timeout, None, Status.COMPLETED, "", message)
         try:
             context = DispatchContext(
@@ -350,13 +353,14 @@ class _TargetBuilder:
 def _check_part(part: Target, parent: Target | None, base: Target | None) -> None:
     """Raise InvalidRequest unless `part`, one application of a cluster, has a valid `parent`.
 
-    `base` is the same target before the change. It must not be a standalone target.
+    `base` is the same target in the base revision. If it exists, it must be a part there too.
     """
     subject = f"resource {part.resource.identifier!r}"
     if parent is None or parent.parent_key:
         raise InvalidRequest(
-            f"{subject} is a part of {part.resource.metadata[PART_OF]!r}, which isn't a target of "
-            f"this deployment in {part.environment.name}, or sets {PART_OF} itself"
+            f"{subject} is a part of {part.resource.metadata[PART_OF]!r}, but that resource either "
+            f"isn't a target of this deployment in {part.environment.name}, or is itself a part "
+            f"({PART_OF})"
         )
     if base and not base.parent_key:
         raise InvalidRequest(
@@ -384,7 +388,7 @@ def _restrict_to_part(
 
 
 def _find_base_revision(inputs: PlanInputs, matches: SelectorMatcher) -> _Revision | None:
-    """Return the revision to compare with, None if there is none or it lacks the deployment."""
+    """Return the base revision. None if the plan has no base, or the deployment isn't in it."""
     if inputs.base is None:
         return None
     for deployment in inputs.base.deployments:

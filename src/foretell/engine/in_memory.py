@@ -56,7 +56,7 @@ _EVALUATION_ATTEMPTS = 3
 
 @dataclass(frozen=True, slots=True)
 class FinishedPlan:
-    """A report, the invocations that have results, and those results in full."""
+    """A plan's report, the invocations that have results, and the results with their content."""
 
     report: PlanReport
     invocations: Mapping[InvocationId, Invocation] = field(default_factory=dict)

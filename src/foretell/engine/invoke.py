@@ -24,7 +24,7 @@ _LIST_SECRETS_TIMEOUT = timedelta(seconds=15)
 class Requeue:
     """The agent has no result yet, and is called again after `delay`.
 
-    `pending` is None if the agent was unavailable. The invocation then keeps its state.
+    `pending` is None if the agent was unavailable. The next call then gets the same `state` again.
     """
 
     delay: timedelta
@@ -156,7 +156,7 @@ def _fail_if_stopped_or_overdue(invocation: Invocation, now: datetime) -> FinalS
         verb = "canceled" if reason == PlanReason.CANCELED else reason
         return FinalStatus(Status.ERRORED, reason, f"the plan was {verb} before the agent finished")
     if now >= invocation.compute_deadline(now):
-        # This attempt is counted already, but the agent isn't called.
+        # Leave this attempt out of the message's count, because it doesn't call the agent.
         return _make_timeout_status(replace(invocation, attempts=invocation.attempts - 1))
     return None
 

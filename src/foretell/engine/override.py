@@ -30,7 +30,7 @@ class OverrideRequest:
 
 @dataclass(frozen=True, slots=True)
 class Person:
-    """The person who overrides. `has_role` returns whether they have a role."""
+    """The person who overrides. `has_role` returns whether they have the given role."""
 
     name: str
     token_id: str
@@ -97,7 +97,7 @@ async def override(
 
 
 async def _read_completed_plan(tx: Tx, plan_id: PlanId) -> tuple[Plan, PlanReport]:
-    # Lock the plan, so that the report includes both of two concurrent overrides.
+    # Lock the plan, so that two simultaneous overrides both end up in the saved report.
     plan = await tx.get_plan(plan_id, lock=True)
     report = await tx.get_report(plan_id) if plan else None
     if plan is None or report is None:
@@ -196,7 +196,10 @@ def _describe_denials(report: PlanReport, denials: Sequence[_TargetVerdict]) -> 
 def _summarize_override(
     record: OverrideRecord, report: PlanReport, target_ids: set[TargetId]
 ) -> OverrideResult:
-    """Summarize the override. The counts are for the denial that lacks the most overrides."""
+    """Return how many people have overridden the rule, and whether it still blocks.
+
+    With several targets, the counts are those of the denial that still needs the most people.
+    """
     rule = (record.plan_override.policy, record.plan_override.rule)
     verdicts = [
         verdict

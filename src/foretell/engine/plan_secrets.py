@@ -37,7 +37,7 @@ async def mask_saved_results(tx: Tx, installation_key: bytes, plan_id: PlanId) -
     masker = PlanMasker(hashes)
     for id, message in (await tx.list_messages(plan_id)).items():
         if not hashes.has_secrets_not_in(by_invocation.get(id, b"")):
-            continue  # its agent has already masked all secrets
+            continue  # this invocation's agent knew all of the plan's secrets, and masked them
         results = await tx.list_results(id)
         masked, masked_message = await asyncio.to_thread(masker.mask_results, results, message)
         if (masked, masked_message) != (results, message):
@@ -47,7 +47,7 @@ async def mask_saved_results(tx: Tx, installation_key: bytes, plan_id: PlanId) -
 async def check_results_are_masked(tx: Tx, plan: Plan) -> None:
     """Raise Conflict if the plan's results may still have another target's secrets."""
     if plan.status is PlanStatus.COMPUTING:
-        # Read it again: `plan` may be cached, while the client has already seen it completed.
+        # `plan` may be an outdated copy from a cache, so check whether it has completed since.
         plan = await tx.get_plan(plan.id) or plan
     if plan.status is PlanStatus.COMPLETED:
         return
@@ -122,7 +122,10 @@ def _mask_random_words(text: str) -> str:
 
 
 def _withhold_verdict(verdict: Verdict) -> Verdict:
-    """Hide the verdict's messages. Drop its file locations too: GitHub annotations are final."""
+    """Hide the verdict's messages, and drop its file locations.
+
+    A location would become a check annotation, which GitHub can't replace later.
+    """
     return replace(
         verdict,
         denials=(Denial(WITHHELD),) * len(verdict.denials),

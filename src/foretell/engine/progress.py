@@ -1,7 +1,8 @@
 """Schedule the progress reports of a plan: the first one soon, then at growing intervals.
 
-Only one report of a plan waits at a time, so many settled targets cause one update. A plan of half
-an hour gets about seven updates, to stay within the rate limits of GitHub.
+The queue holds at most one waiting report job per plan, so one update covers all targets that
+settled since the last. To stay within GitHub's rate limits, a plan that runs for half an hour gets
+only about seven updates.
 """
 
 from datetime import datetime, timedelta

@@ -1,4 +1,4 @@
-"""Step 6: show the plan on other systems. An error here doesn't change the plan."""
+"""Step 6: publish the plan, for example on GitHub. An error here doesn't change the plan."""
 
 from collections.abc import Sequence
 

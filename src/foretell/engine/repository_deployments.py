@@ -34,7 +34,7 @@ Deployments = Sequence[tuple[WorkspaceId, Deployment]]
 """Deployments with their workspaces."""
 _UNFILTERED_REQUEST = PlanRequest(tag="")
 _ANY_VERSION = Version("HEAD")
-"""The repository of a deployment must not depend on the requested version."""
+"""A stand-in version for rendering URLs. The repository must not depend on the version."""
 _log = structlog.get_logger()
 
 
@@ -46,7 +46,7 @@ class RepositoryDeployments:
     that isn't listed has no workspace. If `owners` is empty, a repository belongs to the
     workspace whose inventory refers to it, or to none if there are several.
 
-    Without `templates`, URLs with templates refer to no repository.
+    If `templates` is None, URLs that contain `{{ … }}` aren't rendered before they're compared.
     """
 
     selectors: Selectors
@@ -99,17 +99,18 @@ class RepositoryDeployments:
         deployments = await self.find(tx, make_repository(host, owner, name))
         if workspace not in {id for id, _ in deployments}:
             message = (
-                f"this workspace can't write to the repository {owner}/{name}: it must be the only "
-                "workspace with a deployment that refers to it. If there are several, a server "
-                "admin can choose one with FORETELL_GITHUB_REPOSITORIES. Once that is set, it must "
-                "list every repository"
+                f"this workspace can't write to the repository {owner}/{name}. One of its "
+                "deployments must refer to the repository. If deployments of other workspaces do "
+                "too, a server admin must assign the repository to this workspace in "
+                "FORETELL_GITHUB_REPOSITORIES. If that setting is used, repositories that it "
+                "doesn't list belong to no workspace"
             )
             raise InvalidRequest(message, [Problem("body", "github", message)])
         if deployment not in {other.id for _, other in deployments}:
             message = (
-                f"this deployment can't write to the repository {owner}/{name}: it must refer to "
-                f"it, for example with the metadata {OWNER_LABEL} and {REPO_LABEL}, and have plans "
-                "turned on"
+                f"this deployment can't write to the repository {owner}/{name}. The deployment "
+                "must have plans turned on and refer to the repository, for example with the "
+                f"metadata {OWNER_LABEL} and {REPO_LABEL}"
             )
             raise InvalidRequest(message, [Problem("body", "github", message)])
         return replace(request, webhook=WebhookContext(len(deployments) - 1))
@@ -143,8 +144,8 @@ def find_referring_deployments(
 ) -> Iterator[Deployment]:
     """Yield the deployments that refer to the repository, ignoring templated URLs.
 
-    Skips those whose plans are turned off. `candidate_ids` identifies the inventory items that
-    contain the repository's name. No others can match.
+    Skips deployments whose plans are turned off. `candidate_ids` are the ids of the inventory items
+    that contain the repository's name. Only these items can refer to the repository.
     """
     candidate_agents = [agent for agent in inventory.agents if agent.id in candidate_ids]
     for deployment in inventory.deployments:
@@ -169,9 +170,9 @@ def _refers_directly(deployment: Deployment, repository: Repository) -> bool:
 
 
 def _merge_shared_config(agent: AgentSpec, deployment: Deployment) -> dict[str, Any]:
-    """Merge the deployment's values into an agent's config, for keys that the agent has.
+    """Return the agent's config with the deployment's `jobAgentConfig` merged in.
 
-    `owner` and `repo` are merged even if the agent lacks them.
+    Merges only `owner`, `repo`, and the keys that the agent's config already has.
     """
     keys = {*agent.config, "owner", "repo"}
     overrides = {key: value for key, value in deployment.job_agent_config.items() if key in keys}
@@ -188,7 +189,7 @@ def _uses_any_agent(
     try:
         return any(_selects_agent(deployment, agent, matches) for agent in agents)
     except InvalidRequest:
-        # The selector needs an environment or a resource, or it is invalid.
+        # The agent selector reads `environment` or `resource`, or is invalid. Try it per target.
         return _has_plannable_target(deployment, agents, inventory, matches)
 
 
@@ -213,10 +214,10 @@ def _has_plannable_target(
 
 @dataclass(frozen=True, slots=True)
 class _UrlTemplates:
-    """Renders the repository URLs of an inventory that are templates.
+    """Renders an inventory's templated URLs, to find out which repository they refer to.
 
-    `candidate_ids` identifies the items that contain the repository's name. A template can only
-    render to that name if it uses one of them.
+    `candidate_ids` are the ids of the inventory items that contain the repository's name. A URL is
+    rendered only if its deployment, environment, resource or agent is among them.
     """
 
     templates: Templates | None

@@ -10,9 +10,9 @@ from foretell.ports import Agents
 def check_request_config(config: JsonObject, spec: AgentSpec, agents: Agents) -> None:
     """Raise InvalidRequest unless a request may override the agent's config with `config`.
 
-    A request chooses what to plan. The inventory alone chooses where the server connects, what it
-    reads and which credentials it sends, so a request can only set the keys that the agent declares
-    and the inventory allows.
+    A request must not control where the server connects, what it reads or which credentials it
+    sends. So it can only set keys that the agent declares and the inventory allows, such as Helm's
+    `revision` and `values`.
     """
     agent = agents.find(spec.type)
     if agent is None:

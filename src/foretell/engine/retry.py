@@ -1,6 +1,6 @@
 """Retries: plan the errored targets again, and reuse the results of the other targets.
 
-A retry has all targets, so it replaces the earlier plan in the comment and the checks.
+A retry's report covers all targets, so it replaces the earlier plan in the comment and the checks.
 """
 
 from collections.abc import Collection, Iterator, Sequence
@@ -18,9 +18,10 @@ _DOUBLE_CLICK_TIME = timedelta(seconds=2)
 
 
 async def make_retry_key(tx: Tx, plan: Plan, target_id: TargetId | None, now: datetime) -> str:
-    """Return the idempotency key of a retry. It keeps the webhook prefix of the original key.
+    """Return the idempotency key for a retry of `plan`.
 
     The key stays the same until shortly after the retry ends, so a double click makes one plan.
+    If `plan`'s own key starts with `webhook:`, so does the new key.
     """
     previous_key = await tx.get_idempotency_key(plan.id)
     prefix = WEBHOOK_KEY_PREFIX if previous_key.startswith(WEBHOOK_KEY_PREFIX) else ""
@@ -46,7 +47,8 @@ async def reuse_results(
     previous_plan_id = plan.request.retry_of
     if previous_plan_id is None or not await tx.is_masked(previous_plan_id):
         return ()
-    # Read the hashes first: if the previous plan expires midway, no result is copied without them.
+    # Read the secret hashes before the results. Otherwise, if the previous plan expired in between,
+    # the retry would get results without the hashes of their secrets.
     await tx.set_root_plan_id(plan.id, await tx.get_root_plan_id(previous_plan_id))
     hashes_by_invocation = await tx.list_secret_hashes(previous_plan_id)
     contexts = {
@@ -72,9 +74,10 @@ async def reuse_results(
 def _find_reusable(
     targets: Sequence[TargetState], retry_target: TargetId | None
 ) -> Iterator[tuple[TargetState, InvocationState]]:
-    """Yield the invocations that a retry doesn't repeat.
+    """Yield the invocations whose outcome a retry can copy instead of running them again.
 
-    It repeats those with the same error as `retry_target`. If that is None, it repeats all errors.
+    A retry runs all errored invocations again. With `retry_target`, it does so only on targets that
+    have the same error message as that target.
     """
     rollups = aggregate_targets(targets)
     retried_errors = {

@@ -42,7 +42,7 @@ async def settle(store: Store, clock: Clock, installation_key: bytes, plan_id: P
 
 
 async def _stop_if_overdue(tx: Tx, clock: Clock, plan_id: PlanId, error: Exception) -> bool:
-    """Fail a plan that is past its deadline and has no running agent. Return whether it was."""
+    """Fail the plan and return True if it's past its deadline and no agent is still running."""
     await tx.lock_results(plan_id)
     plan, now = await tx.get_plan(plan_id), clock.now()
     if plan is None or plan.status is PlanStatus.COMPLETED:

@@ -66,7 +66,8 @@ async def submit(
         try:
             return await _save_plan(store, limits, submission, plan)
         except Conflict:
-            # Saved by a simultaneous request with the same key, or by the previous attempt.
+            # A simultaneous request with the same key, or the previous attempt, may have saved the
+            # plan already. The next attempt then finds and returns it.
             if attempt == _SAVE_ATTEMPTS - 1:
                 raise
         except OutcomeUnknown as error:
@@ -160,7 +161,7 @@ async def _check_plan_limits(tx: Tx, plan: Plan, limits: PlanLimits) -> None:
 async def _supersede_older_plans(tx: Tx, plan: Plan, retention: timedelta) -> None:
     """Stop earlier plans of the same pull request and selectors, and schedule their expiry.
 
-    A retry supersedes nothing. It raises Conflict unless the plan that it retries is the newest.
+    A retry supersedes nothing. Raises Conflict if `plan` retries a plan that isn't the newest.
     """
     key = make_supersede_key(plan.deployment_id, plan.request)
     if key is None:

@@ -10,7 +10,7 @@ from foretell.domain.result import Leftovers
 from foretell.ports import Agents, Clock, Secrets, Store, Tx
 
 DEFAULT_PLAN_TTL = timedelta(minutes=10)
-"""The default age at which leftovers of a plan on other systems are deleted."""
+"""The default age at which a plan's leftovers, such as temporary Applications, are deleted."""
 
 
 async def sweep(

@@ -56,8 +56,8 @@ def select_rules(
 ) -> tuple[Rule, ...]:
     """Return the rules of every policy that applies to the invocation.
 
-    A policy also applies if its selector depends on a key that is absent, so that a missing key
-    can't disable a policy.
+    A policy also applies if its selector depends on a missing key, such as one that a resource's
+    metadata doesn't have. Otherwise, leaving out the key would disable the policy.
     """
     scope = make_selector_scope(invocation.context)
     return find_rules(policies, scope, selectors.make_matcher(on_missing_key=True))

@@ -26,7 +26,10 @@ from foretell.ports import (
 )
 
 SubmitPlan = Callable[[WorkspaceId, DeploymentId, PlanRequest, str], Awaitable[Plan]]
-"""`engine.submit` with a request and its idempotency key. Steps don't import each other."""
+"""Calls `engine.submit`. It's passed in, because steps don't import each other.
+
+The last argument is the idempotency key.
+"""
 _log = structlog.get_logger()
 
 
@@ -35,9 +38,8 @@ class Services:
     """The services and settings of the step.
 
     Without `forge`, events that require a request to GitHub start no plans. `retention` is how long
-    plans are kept after their pull request is closed or has a new head. A head is planned
-    `debounce_delay` after the last push. Once the first waiting push is `max_debounce_delay` old,
-    planning isn't postponed again.
+    plans are kept after their pull request is closed or has a new head. Planning waits until there
+    has been no push for `debounce_delay`, but at most `max_debounce_delay` after the first push.
     """
 
     store: Store
@@ -100,7 +102,10 @@ async def add_reaction(services: Services, comment: PlanComment, reaction: React
 
 
 def passes_fork_filter(filters: PullRequestFilters, state: PullRequestState) -> bool:
-    """Return False for a fork, unless forks are enabled or a maintainer requested this commit."""
+    """Return whether the `forks` setting allows a plan. It affects only pull requests from forks.
+
+    With `Forks.ASKED`, somebody with write access must have requested a plan of the head commit.
+    """
     pull_request = state.pull_request
     match filters.forks:
         case Forks.OFF:

@@ -102,12 +102,14 @@ async def _authorize_commented_commit(
 
 
 def _find_commit_seen_by_commenter(state: PullRequestState, comment: PlanComment) -> str:
-    """Return the head commit if it predates the comment, else the last one allowed for planning.
+    """Return the head commit if it's older than the comment, else the last authorized commit.
 
-    The author of a fork can push as soon as the comment appears, and that event can arrive first.
+    The author of a fork can push right after a maintainer's comment, and the push event can arrive
+    before the comment event. The comment must not authorize that commit.
     """
     updated_at = state.pull_request.updated_at
-    # After a push (`state.before` is set), the same second doesn't prove that the push came first.
+    # Timestamps are in whole seconds. If there was a push (`state.before` is set) and the times are
+    # equal, assume that the push came after the comment.
     head_predates_comment = (
         updated_at < comment.created_at if state.before else updated_at <= comment.created_at
     )
@@ -138,11 +140,11 @@ def update_state(state: PullRequestState | None, event: PullRequestEvent) -> Pul
         return PullRequestState(new, event.before)
     stored = state.pull_request
     previous_sha = event.before if new.sha != stored.sha else state.before
-    # The same head can have different changes against another base branch.
+    # If the base branch changed, plan the head again, because the diff may be different.
     planned_sha = state.planned_sha if new.base == stored.base else ""
     return replace(state, pull_request=new, before=previous_sha, planned_sha=planned_sha)
 
 
 def update_unless_closed(state: PullRequestState, event: PullRequestEvent) -> PullRequestState:
-    """Apply an event that may be old: a closed pull request stays closed."""
+    """Apply an event that may be outdated. Ignore it if the pull request is closed."""
     return update_state(state, event) if state.pull_request.is_open else state

@@ -42,9 +42,9 @@ from foretell.formats.pull_request.repository import PATHS_LABEL, READS_LABEL, m
 from foretell.ports import Delivery, Job, PullRequestFilters, PullRequestState, Reaction, Step, Tx
 
 DELIVERY_RETENTION = timedelta(days=30)
-"""How long deliveries are stored to recognize repeated ones. The API ignores older events."""
+"""How long webhook deliveries are stored, to detect duplicates. The API ignores older events."""
 RETRY_TIMEOUT = timedelta(hours=1)
-"""How long submitting the plans of an event is retried. The next push submits new ones."""
+"""How long to retry an event. After that, it's dropped, and the next push starts new plans."""
 _RETRY_DELAY = timedelta(seconds=1)
 _NO_DELAY = timedelta(0)
 _log = structlog.get_logger()
@@ -213,7 +213,8 @@ async def _find_deployments_to_plan(
 ) -> Deployments:
     """Return the deployments that the changed files affect, and those with an earlier plan.
 
-    If a push reverts the change, the comment of the earlier plan must be updated.
+    A deployment with an earlier plan is included because a push may have reverted its changes. Its
+    comment would then be outdated.
     """
     changed = select_changed_deployments(services.filters, deployments, changed_files)
     # Use a separate transaction: reading locks the plans, which would block submitting new ones.
@@ -313,10 +314,10 @@ async def _rerun_plans(
 ) -> bool:
     """Submit the newest plans of a commit again. Each keeps its tag, config and selectors.
 
-    Plans of closed pull requests are skipped. Returns False if another worker handles one of
-    the pull requests: its head could be changing.
+    Plans of closed pull requests are skipped. If another worker has locked one of the pull
+    requests, its head may be changing, so this submits nothing and returns False.
     """
-    plans = await _list_check_plans(tx, event)
+    plans = await _list_plans_to_rerun(tx, event)
     numbers = {plan.request.github.pr_number for plan in plans if plan.request.github}
     pr_keys = {
         number: make_pr_key(event.host, event.owner, event.repo, number)
@@ -338,7 +339,7 @@ async def _rerun_plans(
             _with_commit(replace(plan.request, retry_of=None, retry_target=None), event.sha),
         )
         # Read again, because plans can be superseded until the pull requests are locked.
-        for plan in await _list_check_plans(tx, event)
+        for plan in await _list_plans_to_rerun(tx, event)
         if plan.request.github
         and plan.request.github.pr_number not in closed
         and plan.workspace_id in owner_workspaces
@@ -348,14 +349,14 @@ async def _rerun_plans(
 
 
 def _with_commit(request: PlanRequest, sha: str) -> PlanRequest:
-    """Point the request at `sha`, in case it was for a merge commit that no longer exists."""
+    """Return the request with `sha` as its commit, in case its merge commit no longer exists."""
     ref = request.github
     if ref is None or sha.startswith(ref.sha.lower()):
         return request
     return replace(request, github=replace(ref, sha=sha))
 
 
-async def _list_check_plans(tx: Tx, event: CheckRerequested) -> Sequence[Plan]:
+async def _list_plans_to_rerun(tx: Tx, event: CheckRerequested) -> Sequence[Plan]:
     """Return the commit's plans, limited to one deployment if the event is for one check run."""
     plans = await tx.list_plans_of_commit(event.owner, event.repo, event.sha)
     # The external id of a check run contains the id of its deployment.
@@ -426,9 +427,9 @@ async def find_changed_files(
 def select_changed_deployments(
     filters: PullRequestFilters, deployments: Deployments, files: frozenset[str] | None
 ) -> Deployments:
-    """Return the deployments that have no path patterns, or one that matches a changed file.
+    """Return the deployments whose path patterns match a changed file, and those without patterns.
 
-    Returns all if `files` is None, which means unknown.
+    Returns all deployments if the changed `files` are unknown (None).
     """
     if files is None:
         return deployments
