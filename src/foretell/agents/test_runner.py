@@ -41,7 +41,7 @@ CONFIG: Final = ConfigReader("test-runner", TestRunnerConfig)
 
 
 class TestRunner(Agent):
-    """For trials and benchmarks."""
+    """A fake agent for trying out and benchmarking Foretell without a deployment tool."""
 
     __test__ = False
     type = "test-runner"
@@ -57,7 +57,7 @@ class TestRunner(Agent):
     async def plan(self, context: DispatchContext, state: JsonObject | None) -> Outcome:
         """Return Pending `pendingRounds` times, then succeed or fail.
 
-        Each round takes `delay` seconds. Without rounds, the call itself sleeps that long.
+        Each round takes `delay` seconds. If `pendingRounds` is 0, sleep for `delay` seconds once.
         """
         config = CONFIG.read(await self._render_config(context.side))
         rounds = int((state or {}).get("round", 0))

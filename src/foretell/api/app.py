@@ -37,7 +37,7 @@ _REQUEST_MODELS: tuple[type[BaseModel], ...] = (
     *MODELS.values(),
 )
 """The routes read these bodies themselves, so FastAPI doesn't know them."""
-_ACCESS_PARAMETERS = {
+_AUTH_PATH_PARAMETERS = {
     "workspaceId": "A UUID or a slug.",
     "deploymentId": "A UUID or a slug.",
     "planId": "A UUID.",
@@ -74,7 +74,8 @@ def create_bare_app() -> FastAPI:
     )
     add_error_handlers(app)
     for module in (plans, overrides, inventory, webhook, health):
-        # include_router() would analyze all routes again, for each app and during a request.
+        # Add the routes directly. include_router() would analyze them again for each new app, and
+        # a request would have to wait for that.
         app.router.routes.extend(module.router.routes)
     app.openapi = lambda: _build_openapi_schema(app)  # type: ignore[method-assign]
     return app
@@ -98,12 +99,12 @@ def _build_openapi_schema(app: FastAPI) -> dict[str, Any]:
         schema["components"].setdefault("schemas", {}).update(_collect_schemas())
         for path, operations in schema["paths"].items():
             for operation in operations.values():
-                _add_access_parameters(path, operation)
+                _add_auth_path_parameters(path, operation)
         app.openapi_schema = schema
     return app.openapi_schema
 
 
-def _add_access_parameters(path: str, operation: dict[str, Any]) -> None:
+def _add_auth_path_parameters(path: str, operation: dict[str, Any]) -> None:
     """Add path parameters such as `workspaceId` to an OpenAPI operation.
 
     FastAPI doesn't know them, because the auth dependency reads them from the raw request.
@@ -116,7 +117,7 @@ def _add_access_parameters(path: str, operation: dict[str, Any]) -> None:
             "description": description,
             "schema": {"type": "string"},
         }
-        for name, description in _ACCESS_PARAMETERS.items()
+        for name, description in _AUTH_PATH_PARAMETERS.items()
         if f"{{{name}}}" in path
     }
     parameters |= {parameter["name"]: parameter for parameter in operation.get("parameters", ())}

@@ -53,7 +53,8 @@ class Approvals:
     async def find_matching(self, workspace: str, hashes: set[str]) -> list[StoredPlan] | None:
         """Return the unfinished plans with one of the hashes, or None after an error.
 
-        Pass the workspace's current slug. The slug in a stored plan may be outdated.
+        Pass the workspace's current slug, not the slug in a saved report: the workspace may have
+        been renamed since.
         """
         plans = await self.list_unfinished(workspace)
         if plans is None:
@@ -70,7 +71,11 @@ def get_approvals(request: Request) -> Approvals:
 async def link_terraform_plans(
     request: Request, workspace: str, document: ETaggedDocument
 ) -> ETaggedDocument:
-    """Add the current `terraformPlans` to a plan with Terraform results, and update its ETag."""
+    """Add `terraformPlans` to the JSON of a Foretell plan, and update the ETag.
+
+    The field lists the unfinished TerraformPlans in Kubernetes that have the same plan hash as one
+    of the plan's results.
+    """
     approvals = get_approvals(request)
     if workspace not in approvals.namespaces:
         return document

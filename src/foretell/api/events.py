@@ -1,8 +1,8 @@
 """Server-sent events of a plan: one for each settled target, then the summary.
 
-Targets settle in any order, so the id of an event is the set of targets that were sent: a
-hexadecimal number with a bit for each target, in the order of the plan. Any server can continue
-after any `Last-Event-ID`, and sends each missing target once.
+Targets settle in any order, so an event's id is a hexadecimal bitmap of all targets sent so far.
+For example, the id `5` (binary 101) means the first and the third target of the plan. A client can
+reconnect to any server with this id in `Last-Event-ID`, and gets each missing target once.
 """
 
 import asyncio
@@ -67,7 +67,7 @@ class _Stream:
     mode: DiffMode
     authorize: Callable[[], Awaitable[object]]
     sent_bitmap: int
-    last_state: tuple[object, ...] = ()
+    last_plan_state: tuple[object, ...] = ()
     last_write_time: float = 0.0
 
     async def stream_events(self) -> AsyncIterator[bytes]:
@@ -93,7 +93,7 @@ class _Stream:
         except (HTTPException, Forbidden, NotFound):
             return [], True  # the client connects again, and gets the error as an HTTP status
         except Unavailable:
-            self.last_state = ()  # the next update reads the report again
+            self.last_plan_state = ()  # the next update reads the report again
             report, has_ended = None, False
         events = self._make_new_events(report, has_ended=has_ended) if report else []
         is_idle = time.monotonic() - self.last_write_time >= HEARTBEAT_SECONDS
@@ -113,10 +113,10 @@ class _Stream:
             if plan is None:
                 return None, True
             state = (plan.status, plan.fanned_out_at, await tx.count_unsettled_invocations(plan.id))
-            if state == self.last_state:
+            if state == self.last_plan_state:
                 return None, False
             report = await tx.get_report(plan.id)
-        self.last_state = state
+        self.last_plan_state = state
         return report, report is None or report.status is not PlanStatus.COMPUTING
 
     def _make_new_events(self, report: PlanReport, *, has_ended: bool) -> list[bytes]:

@@ -58,11 +58,12 @@ _FILE_KEYS = {
     InventoryKind.AGENT: "jobAgents",
     InventoryKind.POLICY: "policies",
 }
-# The names of the two files that are parsed together: the body, and the workspace in the URL.
+# The inventory parser takes files, so `_parse_inventory` passes it two made-up ones: the request's
+# body, and a file that names the workspace from the URL.
 _BODY_FILE = "body.yaml"
 _URL_FILE = "url.yaml"
 _UNSAFE_IN_YAML = re.compile("[\x7f-\x9f\ud800-\udfff\ufffe\uffff]")
-"""Characters that JSON allows, and YAML only if they are escaped."""
+"""Characters that are valid in JSON, but must be escaped in YAML."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,7 +89,7 @@ class ItemLookup:
 
     @property
     def ref_field(self) -> str:
-        """Return the field that names the item in a file."""
+        """Return the key that identifies an item of this kind in an inventory file."""
         match self.kind:
             case InventoryKind.DEPLOYMENT:
                 return "slug"
@@ -227,7 +228,8 @@ def _convert_to_item_error(error: InvalidRequest, prefix: str) -> InvalidRequest
 
 async def _parse_inventory(services: Services, workspace: str, text: str) -> LoadedInventory:
     """Parse the inventory in `text`. Raises InvalidRequest if it names another workspace."""
-    # Pass the URL's workspace as a second file: the parser rejects files that disagree on it.
+    # The parser rejects files that name different workspaces. So an extra file with the URL's
+    # workspace makes it check the body's workspace.
     files = {_URL_FILE: f"workspace: {json.dumps(workspace)}\n", _BODY_FILE: text}
     try:
         return await parse_untrusted_inventory(files, services.agents, services.isolation)
@@ -260,7 +262,8 @@ def make_item_document(item: InventoryItem) -> dict[str, Any]:
         case AgentSpec():
             fields = {"name": item.name, "type": item.type, "config": dict(item.config)}
             if item.request_keys is not None:
-                fields["requestKeys"] = item.request_keys  # a tuple, so it's kept even if empty
+                # Leave it a tuple: the filter below would drop an empty list.
+                fields["requestKeys"] = item.request_keys
         case Policy():
             fields = _serialize_policy(item)
     return {

@@ -69,7 +69,7 @@ class _Response:
 async def _handle_crash(
     scope: Scope, receive: Receive, response: _Response, error: Exception
 ) -> None:
-    # Log where it failed, and not its message, which may contain secrets.
+    # Log the stack trace, but not the error's message, which may contain secrets.
     frames = traceback.extract_tb(error.__traceback__)
     _log.error(
         "request.failed",

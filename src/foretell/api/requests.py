@@ -1,6 +1,6 @@
 """Read requests: size limits, JSON, and the models of all bodies.
 
-Every problem of a body names its field. The keys are camelCase, and unknown keys are errors.
+Each validation error names the invalid field. Keys are camelCase, and unknown keys are errors.
 """
 
 import json
@@ -27,7 +27,7 @@ MAX_DEPTH = 60
 MAX_VALUES = 20_000
 """The limit for the entries of all objects and arrays in a JSON body, taken together."""
 MAX_PATH_LENGTH = 2_000
-"""The limit for a key together with its parent keys. Error messages repeat this path."""
+"""The maximum total length of a key and its parent keys, which validation errors quote."""
 DEFAULT_WAIT_SECONDS = 5
 MAX_WAIT_SECONDS = 30
 """Load balancers usually close idle connections after 60 s."""
@@ -147,7 +147,10 @@ def _check_structure(body: dict[str, Any], max_values: int) -> None:
     while pending:
         value, depth, path_length = pending.pop()
         if path_length > MAX_PATH_LENGTH:
-            raise _make_body_error(f"has a path of keys over {MAX_PATH_LENGTH:,} characters")
+            raise _make_body_error(
+                f"has a key that is longer than {MAX_PATH_LENGTH:,} characters, including its "
+                "parent keys"
+            )
         if not isinstance(value, dict | list):
             continue
         if depth > MAX_DEPTH:
@@ -188,7 +191,7 @@ def validate(value: Mapping[str, Any], model: type[M]) -> M:
 
 
 def make_validation_error(problems: list[Problem]) -> InvalidRequest:
-    """Return the error for these problems of a body."""
+    """Return an InvalidRequest that lists the invalid fields of a request body."""
     fields = ", ".join(problem.field for problem in problems if problem.field)
     return InvalidRequest(f"the body has invalid fields: {fields or 'see errors'}", problems)
 

@@ -206,7 +206,7 @@ def make_problem_response(
 
 
 def _shorten(text: str) -> str:
-    """Cut the middle of a long text. The end of a message says what to do."""
+    """Shorten a long message in the middle, because its end usually says what to do."""
     half = _MAX_MESSAGE_LENGTH // 2
     return text if len(text) <= _MAX_MESSAGE_LENGTH else f"{text[: half - 1]}…{text[-half:]}"
 
@@ -257,7 +257,10 @@ async def _handle_http_error(request: Request, error: Exception) -> Response:
 
 
 def _list_allowed_methods(request: Request) -> list[str]:
-    """Return the methods of all routes at this path. Starlette only names those of the first."""
+    """Return all methods that the request's path supports.
+
+    Starlette's own `Allow` header only lists the methods of the first route that matches the path.
+    """
     return [
         method
         for method in ("DELETE", "GET", "POST", "PUT")

@@ -15,7 +15,7 @@ from uvicorn.protocols.http.h11_impl import H11Protocol
 from foretell.domain.errors import InvalidRequest
 
 SHUTDOWN_TIMEOUT_SECONDS = 5
-"""How long running requests may take after the server starts to stop."""
+"""How long a shutdown waits for the requests in progress."""
 READ_TIMEOUT_SECONDS = 45.0
 """How long a client may take to send a request. Load balancers usually close after 60 s."""
 WRITE_TIMEOUT_SECONDS = 60
@@ -25,7 +25,7 @@ WRITE_TIMEOUT_SECONDS = 60
 class _Connection(H11Protocol):
     """A connection that is closed if a request isn't complete in time.
 
-    uvicorn has a time limit only between two requests.
+    uvicorn itself only limits how long a connection is idle between requests.
     """
 
     _read_timer: asyncio.TimerHandle | None = None
@@ -62,7 +62,7 @@ class _Connection(H11Protocol):
 
 
 class _Server(uvicorn.Server):
-    """uvicorn without its signal handlers: the program also has a worker to stop."""
+    """A uvicorn server that leaves signals to the program, which must also stop its worker."""
 
     @contextmanager
     def capture_signals(self) -> Iterator[None]:

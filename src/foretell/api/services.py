@@ -36,7 +36,7 @@ from foretell.ports import (
 MAX_CACHE_BYTES = 16 * 1024 * 1024
 """About 12 plans of 1,000 targets."""
 MAX_CACHE_ENTRIES = 256
-"""Limits the memory of the keys: a web page's key contains its query string, of up to 64 KiB."""
+"""Bounds the memory that cache keys use. A web page's key has its query string, up to 64 KiB."""
 
 
 class DocumentCache:
@@ -76,8 +76,9 @@ class DocumentCache:
 class Services:
     """The ports and settings of the application.
 
-    Without a `webhook_secret`, the webhook is disabled. `github_host` is the host on which comments
-    and checks are written. It's None without credentials, and "" if the host is unknown.
+    Without a `webhook_secret`, the webhook is disabled. `github_host` is where Foretell posts
+    comments and checks, such as github.com. It's None without GitHub credentials, and "" if the
+    host can't be derived from the URL of GitHub's API.
     """
 
     store: Store

@@ -116,8 +116,8 @@ async def _read_signed_body(chunks: AsyncIterator[bytes], secret: bytes, signatu
 def _read_delivery(id: str, event_name: str, body: bytes, now: datetime) -> Delivery | None:
     """Parse a webhook delivery. Return None if it needs no action.
 
-    An event older than `DELIVERY_RETENTION` is ignored: a replay of it can no longer be detected.
-    Raises InvalidRequest that names the field or the header.
+    Events older than `DELIVERY_RETENTION` are ignored. Deliveries are only stored for that long, so
+    an older event could be a replay. Raises InvalidRequest for an invalid field or header.
     """
     for header, value in (("X-GitHub-Delivery", id), ("X-GitHub-Event", event_name)):
         if not _HEADER_VALUE.match(value):

@@ -61,7 +61,7 @@ def _check_approver(spec: _Object, user: str) -> Iterator[Violation]:
 def _check_create(plan: _Object, user: str) -> Iterator[Violation]:
     label, approved = _get_phase_label(plan), plan["spec"].get("approved")
     if label in TERMINAL:
-        return  # `clusterctl move` creates finished plans again, with their original approver
+        return  # `clusterctl move` copies finished plans with their original approver
     if approved:
         yield from _check_approver(plan["spec"], user)
     if label not in (None, Phase.PENDING) and not (approved and label == Phase.APPROVED):
@@ -76,8 +76,9 @@ def _check_update(old: _Object, new: _Object, user: str) -> Iterator[Violation]:
     if before.get("approved"):
         if not after.get("approved") or before.get("approvedBy") != after.get("approvedBy"):
             yield Violation("spec.approved", "an approval can't be withdrawn or changed")
-        # A plan without an owner is never superseded, so attaching it again would replay the
-        # approval. Detaching stays allowed: the garbage collector needs it for `--cascade=orphan`.
+        # A plan without an owner is never superseded. If someone could remove the owner and add it
+        # back later, the operator would act on the old approval. Removing the owner is allowed,
+        # because the garbage collector does that for `--cascade=orphan`.
         if _get_controller_uid(new) not in (None, _get_controller_uid(old)):
             yield Violation("metadata.ownerReferences", "an approved plan can't get a new owner")
     elif after.get("approved"):

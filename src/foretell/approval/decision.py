@@ -27,14 +27,17 @@ class Snapshot:
     plan: Plan | None = None
     """The pending or approved plan."""
     exports: Exports | None = None
-    """Set for a pool."""
+    """Set for a machine pool, None for a cluster."""
     is_manual: bool = False
     """Whether `applyPolicy` is Manual, so that every change needs an approval."""
     is_paused: bool = False
     is_deleting: bool = False
     should_retain: bool = False
     should_restore: bool = False
-    """Part of CAPTF's decision order. The operator can't restore a state, so it never sets this."""
+    """Whether to restore the Terraform state, as Cluster API Provider Terraform can.
+
+    Foretell's operator can't restore a state, so it never sets this.
+    """
     should_remediate: bool = False
     drift_interval: timedelta = timedelta(0)
     """0 turns drift checks off."""
@@ -57,7 +60,7 @@ class Snapshot:
 
     @property
     def approval_hash(self) -> str:
-        """The hash to approve if a machine pool's apply is checked for deletions, else ""."""
+        """`Exports.approval_hash` if a pool's next apply needs approval for deletions, else ""."""
         is_guarded = self.exports_mode in (ExportsMode.GUARDED, ExportsMode.GUARDED_NO_FALLBACK)
         return self.exports.approval_hash if self.exports and is_guarded else ""
 
@@ -97,7 +100,8 @@ def decide(snapshot: Snapshot) -> Decision:
         decision = _decide_manual_apply(snapshot, reason)
     else:
         decision = _decide_automatic_apply(snapshot, reason)
-    # A drift check with changed inputs would report the unapplied change as drift.
+    # While the apply waits, check for drift only if the inputs are unchanged. Otherwise, the check
+    # would report the waiting change as drift.
     if decision.operation is None and snapshot.next_inputs_hash == snapshot.state_hash:
         return _schedule_drift_check_or_refresh(snapshot, decision)
     return _back_off(snapshot, decision)
@@ -136,7 +140,7 @@ def _decide_special_cases(snapshot: Snapshot) -> Decision | None:
         (deleting and snapshot.should_retain, Decision("Retained", removes_finalizer=True)),
         (deleting and is_destroyed, Decision("Destroyed", removes_finalizer=True)),
         (snapshot.should_restore, Decision("RestoreRequested", Operation.RESTORE)),
-        # Without this, deleting the state would create everything again, without approval.
+        # An apply without a state would create all resources again, without waiting for approval.
         (snapshot.is_state_lost, Decision("StateLost")),
         (deleting and snapshot.state_hash is None, Decision("NoState", removes_finalizer=True)),
         (deleting, _back_off(snapshot, destroy)),
@@ -188,7 +192,8 @@ def _decide_apply_or_wait(plan: Plan, reason: str, wait_reason: str) -> Decision
         return Decision(wait_reason, requeue_after=MAX_DELAY, plan=plan.name)
     apply = Decision(reason, Operation.APPLY, plan=plan.name)
     if plan.reason is Reason.EXPORTS_CHANGE:
-        # A pool's plan hash changes with its bootstrap data, so the approval covers its inputs.
+        # A pool's plan hash changes whenever its bootstrap data rotates. So the approval refers to
+        # the hash of the pool's other inputs, not to the plan hash.
         return replace(apply, allow_deletes_hash=plan.inputs_hash)
     return replace(apply, expect_plan=plan.plan_hash)
 
@@ -196,7 +201,8 @@ def _decide_apply_or_wait(plan: Plan, reason: str, wait_reason: str) -> Decision
 def _schedule_drift_check_or_refresh(snapshot: Snapshot, fallback: Decision) -> Decision:
     """Return the decision to run a drift check or refresh, if one is due.
 
-    Otherwise return `fallback` or a backoff, which waits at most until one can run.
+    Otherwise return `fallback`, with its wait shortened to end when the next check or refresh is
+    due. If one is due but failed recently, the decision can be a backoff instead.
     """
     history, decisions = snapshot.history, []
     for reason, operation, interval, last_at in (

@@ -1,7 +1,8 @@
 """Guard a machine pool against destructive changes of its cluster's exports.
 
 While such a change waits for approval, the pool is *held*: it keeps applying with the previous
-exports, so that its bootstrap data doesn't expire.
+exports. Applies must go on because Cluster API rotates the pool's bootstrap data, which new
+machines need to join the cluster.
 """
 
 from dataclasses import dataclass
@@ -17,18 +18,18 @@ class Exports:
 
     hash: str
     approval_hash: str
-    """The inputs hash without the bootstrap data, which rotates."""
+    """The hash that an approval refers to: all inputs except the bootstrap data, which rotates."""
     held_inputs_hash: str = ""
-    """The inputs hash with the applied exports, or "" if they weren't recorded."""
+    """The inputs hash if the pool keeps its previous exports, or "" if those weren't recorded."""
 
 
 class ExportsMode(Enum):
     """Which exports a pool's next apply uses, and whether it checks for deletions."""
 
     UNCHANGED = auto()
-    """The exports are the applied ones, or this is the first apply. Nothing is guarded."""
+    """The exports haven't changed, or this is the first apply. Deletions need no approval."""
     GUARDED = auto()
-    """The apply uses the new exports, and stops before it deletes without approval."""
+    """The apply uses the new exports. It stops if it would delete resources without approval."""
     HELD = auto()
     """The apply uses the previous exports."""
     GUARDED_NO_FALLBACK = auto()

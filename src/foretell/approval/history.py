@@ -32,7 +32,9 @@ class Outcome(StrEnum):
     SUCCEEDED = "succeeded"
     FAILED = "failed"
     BLOCKED = "blocked"
+    """Nothing was applied, because the plan deletes or replaces resources without approval."""
     PLAN_CHANGED = "plan_changed"
+    """Nothing was applied, because the plan's hash differs from `Job.expect_plan`."""
     INTERRUPTED = "interrupted"
     VANISHED = "vanished"
     """The Job was deleted before its result was read."""
@@ -40,7 +42,7 @@ class Outcome(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Job:
-    """The operation, inputs and approval of a Job. `attempt` counts all Jobs of the target."""
+    """The operation, inputs and approval of a Job. `attempt` numbers all Jobs of the target."""
 
     name: str
     operation: Operation
@@ -54,7 +56,7 @@ class Job:
     is_remediation: bool = False
     exports_hash: str = ""
     approval_hash: str = ""
-    """The inputs hash without bootstrap data. Set if a pool's apply is checked for deletions."""
+    """`Exports.approval_hash` if this is a pool's apply whose deletions need approval."""
     is_held: bool = False
     """Whether a pool's Job uses the previous exports, because the new ones wait for approval."""
 
@@ -101,15 +103,18 @@ class History(msgspec.Struct, frozen=True):
     applied: Job | None = None
     """The newest successful apply."""
     failed: Run | None = None
-    """The newest apply since then that failed, was interrupted or vanished."""
+    """The newest apply after `applied` that failed, was interrupted or vanished."""
     stopped_apply: Run | None = msgspec.field(default=None, name="stopped")
-    """The newest apply that wasn't held, if it was blocked or its plan changed."""
+    """The newest apply that ended as BLOCKED or PLAN_CHANGED.
+
+    An apply with another outcome clears it, unless that apply uses a pool's previous exports.
+    """
     needs_retry: bool = False
-    """Whether an apply is due even if the inputs are reverted."""
+    """Whether an apply didn't succeed and must run again, even if the inputs match the state."""
     vanished_apply: Job | None = msgspec.field(default=None, name="vanished")
     """An apply that was deleted while it ran. The next successful apply clears it."""
     partial_apply: Job | None = msgspec.field(default=None, name="partial")
-    """A pool's guarded apply that may have applied a part of its changes."""
+    """A pool's apply with an `approval_hash` that may have applied only some of its changes."""
 
     refreshed_at: datetime | None = None
     """When the newest successful apply, drift check or refresh ended."""
@@ -135,7 +140,8 @@ def record_run(history: History, run: Run) -> History:
         history = replace(history, drift_checked_at=run.finished_at, remediation_failures=0)
         return replace(history, has_drift=run.has_drift)
     if operation in (Operation.PLAN, Operation.APPLY):
-        # An apply reports its plan if that differs from the approved one.
+        # Remember whether the newest plan is empty. It comes from a plan Job, or from an apply Job
+        # that computed a different plan than expected.
         plan_outcome = Outcome.SUCCEEDED if operation is Operation.PLAN else Outcome.PLAN_CHANGED
         is_empty = run.outcome is plan_outcome and run.plan_hash == EMPTY_HASH
         history = replace(history, empty_plan_inputs_hash=run.job.inputs_hash if is_empty else "")

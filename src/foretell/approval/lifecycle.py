@@ -41,7 +41,8 @@ def sync_plans(
         if all(plan.name != name for plan in plans):
             inputs_hash = run.job.approval_hash or run.job.inputs_hash
             synced.insert(0, Plan(name, reason, run.plan_hash, inputs_hash, run.summary))
-        # An existing plan of this run may not be first: creation times have only whole seconds.
+        # Move this run's plan to the front. If it already existed, it can be behind an older plan
+        # that was created in the same second.
         synced.sort(key=lambda plan: plan.name != name)
     unfinished = find_unfinished_plan(synced)
     return [plan if plan is unfinished else supersede(plan) for plan in synced]

@@ -58,7 +58,8 @@ def describe_run(target: Target, run: Run, plan: Plan | None) -> Event:
             return Event("PlanChanged", note, is_warning=True)
         case Outcome.SUCCEEDED if run.job.operation is Operation.PLAN:
             instructions = instructions or "No changes, so no approval is needed"
-            return Event("PlanReady", f"{job} planned inputs {run.job.inputs_hash}. {instructions}")
+            note = f"{job} computed a plan for inputs {run.job.inputs_hash}. {instructions}"
+            return Event("PlanReady", note)
         case Outcome.SUCCEEDED:
             return Event("JobSucceeded", f"{job} succeeded")
         case Outcome.FAILED:
@@ -165,7 +166,6 @@ def _describe_last_apply(history: History, *, needs_apply: bool) -> Condition:
         return Condition(None, "ApplyPending")
     message = f"Job {history.applied.name} succeeded"
     if history.stopped_apply:
-        message += (
-            f". The change that stopped Job {history.stopped_apply.job.name} is no longer needed"
-        )
+        stopped_job = history.stopped_apply.job.name
+        message += f". Job {stopped_job} applied nothing, but its change is no longer needed"
     return Condition(True, "ApplySucceeded", message)

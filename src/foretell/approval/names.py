@@ -9,7 +9,7 @@ POOL: Final = "TerraformMachinePool"
 _SHORT_KINDS: Final = {CLUSTER: "c", POOL: "mp"}
 _MAX_NAME: Final = 253
 _MAX_LABEL: Final = 63
-_MAX_JOB_NAME: Final = 57  # the names of its pods are 6 characters longer
+_MAX_JOB_NAME: Final = 57  # Kubernetes adds 6 characters for a pod's name, which makes 63
 
 
 def short_hash(text: str, length: int = 16) -> str:

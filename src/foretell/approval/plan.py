@@ -52,7 +52,7 @@ class Condition(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """A TerraformPlan. With the reason ExportsChange, `inputs_hash` is the pool's approval hash."""
+    """A TerraformPlan. If `reason` is ExportsChange, `inputs_hash` is `Exports.approval_hash`."""
 
     name: str
     reason: Reason

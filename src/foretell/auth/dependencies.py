@@ -31,7 +31,10 @@ class Authentication:
     oidc: Oidc | None = None
 
     async def read_context(self, *refs: str, is_session: bool = False) -> RequestContext:
-        """Look up a request's token, workspace and plan. See `Tx.get_request_context`."""
+        """Look up a request's token, workspace and plan. See `Tx.get_request_context`.
+
+        `refs` are the digest of the token or session, followed by the URL's `PathRefs`.
+        """
         return await self.store.read_cached(
             ("request context", refs, is_session),
             lambda tx: tx.get_request_context(*refs, is_session=is_session),
@@ -93,7 +96,7 @@ class _RequireAccess(_RequireRole):
 
 
 class _RequireCaller(_RequireRole):
-    """The dependency for routes outside workspaces."""
+    """The dependency for routes that need no existing workspace, such as `/metrics`."""
 
     async def __call__(self, request: Request) -> Caller:
         authentication: Authentication = request.app.state.authentication

@@ -34,7 +34,7 @@ KEYS_TTL = timedelta(hours=1)
 STALE_KEYS_TTL = timedelta(hours=24)
 """How long the keys are used if the provider doesn't respond."""
 MIN_FETCH_INTERVAL = timedelta(seconds=10)
-"""A token with an unknown key causes a request to the provider, and anybody can send one."""
+"""Limits requests to the provider. Anybody can trigger one with a token whose key is unknown."""
 MAX_CLOCK_SKEW = timedelta(seconds=60)
 _MAX_TOKEN_LENGTH = 16_384
 _MAX_QUOTED_LENGTH = 100
@@ -56,7 +56,7 @@ class InvalidToken(Exception):
 
 @dataclass(frozen=True, slots=True)
 class OidcCaller:
-    """The owner of a valid token with a role in at least one workspace."""
+    """A CI job with a valid token, and the grants that give it a role in one or more workspaces."""
 
     name: str
     grants: tuple[OidcGrant, ...]
@@ -74,7 +74,7 @@ class OidcCaller:
         return Caller(self.id, self.name, _find_highest_role(roles), workspace.id, is_pipeline=True)
 
     def outside_workspaces(self) -> Caller:
-        """Return the caller for routes outside workspaces, as a viewer."""
+        """Return the caller as a viewer without a workspace, for routes such as `/metrics`."""
         return Caller(self.id, self.name, Role.VIEWER, _NO_WORKSPACE, is_pipeline=True)
 
     @property
@@ -99,7 +99,10 @@ def connect(url: str, network: Network) -> HttpClient:
 
 
 class Oidc:
-    """Authenticates tokens of the issuers in the grants."""
+    """Authenticates tokens from identity providers.
+
+    Each grant names a trusted issuer, and gives a role to its tokens if their claims match.
+    """
 
     def __init__(
         self, grants: Sequence[OidcGrant], clock: Clock, connect: Connect = connect
@@ -197,7 +200,8 @@ def _match_grants(claims: Mapping[str, Any], grants: Sequence[OidcGrant]) -> Oid
     mismatches = [(grant, _find_mismatched_claims(claims, grant)) for grant in for_audience]
     matching = tuple(grant for grant, names in mismatches if not names)
     if not matching:
-        # Name the claim of the closest grant, but not what the grant expects.
+        # Report a mismatched claim of the grant with the fewest mismatches. Don't reveal the value
+        # that the grant expects.
         names = min((names for _, names in mismatches), key=len)
         value = _quote(claims.get(names[0]))
         raise Forbidden(f"the token's `{names[0]}` is {value}, which matches no grant")
@@ -302,7 +306,8 @@ class IssuerKeys:
 
     async def _fetch_json(self, url: str) -> Mapping[str, Any]:
         parts = parse_url(url)
-        # The URL of the keys comes from a response, so any other host must be public.
+        # Only the issuer's own host may be private. The URL of the keys comes from a response, so
+        # it could point to another host in our network.
         is_same_host = parts.host == parse_url(self._issuer).host
         network = UNRESTRICTED if is_same_host else Network(())
         async with self._connect(str(replace(parts, path="")), network) as http:

@@ -112,10 +112,10 @@ def main(arguments: Sequence[str] | None = None) -> None:
         restart_with_system_allocator()
     # Files that we and our child processes create may contain secrets or private source code.
     os.umask(0o077)
-    # Fewer garbage collections: imports create many objects and leave no garbage.
+    # Run the garbage collector less often. Imports create many objects, but no garbage.
     gc.set_threshold(100_000, 20, 20)
     code = run(arguments)
-    # Otherwise, Python searches all objects for garbage when it exits, for about 0.1 s.
+    # Skip Python's garbage collection at exit, which takes about 0.1 s.
     gc.freeze()
     sys.exit(code)
 
@@ -123,7 +123,7 @@ def main(arguments: Sequence[str] | None = None) -> None:
 def run(arguments: Sequence[str] | None = None) -> int:
     """Run one command line and return its exit code. Prints errors on standard error.
 
-    Errors, including usage errors, return 1. Commands that return 2 or 3 document their meaning.
+    Errors, including usage errors, return 1. Some commands also return 2 or 3 as a result.
     """
     try:
         app(args=arguments)

@@ -14,8 +14,8 @@ from foretell.domain.errors import InvalidRequest
     [
         (dict.fromkeys(map(str, range(20_001))), "more than 20,000 values"),
         ({"config": [[0] * 200] * 200}, "more than 20,000 values"),
-        ({"k" * 2_001: 0}, "path of keys over 2,000 characters"),
-        ({"k" * 1_001: [{"k" * 1_000: 0}]}, "path of keys over 2,000 characters"),
+        ({"k" * 2_001: 0}, "key that is longer than 2,000 characters"),
+        ({"k" * 1_001: [{"k" * 1_000: 0}]}, "key that is longer than 2,000 characters"),
     ],
 )
 def test_many_values_and_long_keys_are_refused(body: dict[str, Any], message: str) -> None:

@@ -8,7 +8,7 @@ from typing import Final
 from foretell.agents.terraform_cloud.json_api import Identifier, Resource
 
 MESSAGE_MARKER: Final = "foretell"
-"""The first word of each message of our runs. The installation and the invocation follow."""
+"""The message of each run that we create starts with `foretell INSTALLATION/INVOCATION:`."""
 
 
 _COUNT_ATTRIBUTES: Final = {
@@ -86,8 +86,9 @@ class RunPlan:
 class Run:
     """A run, as the API returned it.
 
-    `is_canceling` is true if the run was canceled but is still running. After a cool-off it is
-    `force_cancelable`. `queue_position` is 0 if the run isn't queued or the server doesn't say.
+    `is_canceling` is true if the run was canceled but is still running. Such a run becomes
+    `force_cancelable` after a waiting period. `queue_position` is 0 if the run isn't queued or the
+    server doesn't report a position.
     """
 
     id: str
@@ -120,10 +121,10 @@ class Run:
 
 
 def make_message_prefix(installation_id: str, invocation_id: str) -> str:
-    """Return the beginning of the message of each run of an invocation.
+    """Return the prefix for the `message` of the runs that an invocation creates.
 
-    It identifies this Foretell installation, because several installations may plan in the same
-    organization.
+    The prefix identifies this Foretell installation, because several installations may plan in
+    the same organization.
     """
     return f"{MESSAGE_MARKER} {installation_id}/{invocation_id}:"
 

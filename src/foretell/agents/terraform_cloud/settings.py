@@ -4,6 +4,6 @@ from pydantic import BaseModel
 
 
 class TerraformCloudSettings(BaseModel):
-    """A server sends tokens only to these hosts."""
+    """On a Foretell server, the agents send their API token only to `terraform_cloud_hosts`."""
 
     terraform_cloud_hosts: tuple[str, ...] = ("app.terraform.io", "app.eu.terraform.io")

@@ -47,7 +47,7 @@ from foretell.ports import InventoryKind, Tx, Workspace
 router = APIRouter(prefix="/v1/workspaces")
 
 MAX_DEPLOYED_VERSIONS_BYTES = 128 * 1024**2
-"""The limit for all recorded versions of a deployment together, because each plan loads them."""
+"""The maximum total size of a deployment's recorded versions. Every plan loads all of them."""
 _MIN_BYTES_PER_TARGET = 16 * 1024
 _YAML_TYPES = ("application/yaml", "application/x-yaml", "text/yaml", "text/x-yaml")
 _INVENTORY_MEDIA_TYPES = {
@@ -92,7 +92,10 @@ async def put_workspace(request: Request, ref: WorkspaceRef, caller: AnyAdmin) -
 
 
 async def _find_workspace(tx: Tx, ref: str, caller: Caller) -> Workspace | None:
-    """Return the workspace. If it's missing, return None only to a caller who may create it."""
+    """Return the workspace, or None if it doesn't exist and the caller may create it.
+
+    Raises NotFound for other callers, and if the caller may not see the workspace.
+    """
     workspace = await tx.find_workspace(ref)
     if workspace is None and caller.workspace_id is None:
         return None
@@ -100,7 +103,10 @@ async def _find_workspace(tx: Tx, ref: str, caller: Caller) -> Workspace | None:
 
 
 def _check_new_slug(request: Request, caller: Caller, slug: str) -> None:
-    """Raise Forbidden if a workspace admin picks a slug that grants access to TerraformPlans."""
+    """Raise Forbidden if a workspace admin picks a slug listed in FORETELL_APPROVAL_NAMESPACES.
+
+    With that slug, the workspace could read the TerraformPlans in the listed namespaces.
+    """
     if caller.workspace_id is not None and slug in get_approvals(request).namespaces:
         raise Forbidden(
             f"the slug {slug!r} is reserved by FORETELL_APPROVAL_NAMESPACES. Choose another one, "

@@ -60,7 +60,8 @@ async def override_rule(request: Request, access: Viewer) -> Response:
 def require_person(caller: Caller) -> Person:
     """Return the caller as a person who can override denials.
 
-    Raises Forbidden for a pipeline, because each of its branches would count as another person.
+    Raises Forbidden for a pipeline. A pipeline is identified as `repository@ref`, so one person
+    could override a denial from two branches and count as two people.
     """
     if caller.is_pipeline:
         raise Forbidden("pipelines can't override denials; use the token of a person")

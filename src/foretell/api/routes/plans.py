@@ -148,7 +148,10 @@ async def create_plan(request: Request, access: Planner, key: IdempotencyKey = N
 
 
 def _add_page_link(services: Services, access: Access, plan: Plan, response: Response) -> Response:
-    """Link to the plan's page in a header. A URL in the stored document could become stale."""
+    """Add a `Link` header with the URL of the plan's web page.
+
+    The URL isn't in the body, because the body is stored and the URL can change later.
+    """
     if services.public_url and access.deployment_slug:
         path = make_page_path(access.workspace.slug, access.deployment_slug, plan.id)
         response.headers["Link"] = f'<{services.public_url}{path}>; rel="alternate"'
@@ -158,7 +161,7 @@ def _add_page_link(services: Services, access: Access, plan: Plan, response: Res
 def _make_fallback_document(access: Access, deployment: Deployment, plan: Plan) -> ETaggedDocument:
     """Return the plan's JSON without targets, for use when the database is unavailable."""
     names = (deployment.slug, deployment.name)
-    plan = replace(plan, fanned_out_at=None)
+    plan = replace(plan, fanned_out_at=None)  # omits the summary, which would count 0 targets
     return add_etag(encode_report(make_report(plan, access.workspace.slug, names, ())))
 
 
@@ -179,7 +182,7 @@ async def _check_config(
 ) -> None:
     """Raise InvalidRequest unless all agents of the deployment accept the config of the request.
 
-    The fan-out checks again: the inventory may change in between.
+    The fan-out step repeats this check, because the inventory may change before that step runs.
     """
     if not request.job_agent_config:
         return
@@ -283,7 +286,10 @@ async def list_plans(
 
 
 async def _check_cursor(tx: Tx, deployment: Deployment, cursor: str) -> None:
-    """Raise InvalidRequest if the cursor's plan is gone. An empty page would look like the end."""
+    """Raise InvalidRequest unless `cursor` is the id of an existing plan of the deployment.
+
+    Otherwise the client would get an empty page, and conclude that there are no more plans.
+    """
     id = parse_uuid(cursor)
     plan = await tx.get_plan(PlanId(id)) if id else None
     if plan is None or plan.deployment_id != deployment.id:
