@@ -140,7 +140,8 @@ def migrate(
         bool,
         typer.Option(
             "--new-secret-key",
-            help="Replace a lost secret key with this machine's. Asks, then deletes all plans.",
+            help="Replace a lost secret key with this machine's key. "
+            "Deletes all plans after you confirm.",
         ),
     ] = False,
 ) -> None:

@@ -5,9 +5,9 @@ import signal
 
 
 def stop_on_signal(*, on_hangup: bool = False) -> asyncio.Event:
-    """Return an event that SIGTERM and Ctrl-C set, instead of ending the process.
+    """Make SIGTERM and Ctrl-C set an event instead of ending the process, and return the event.
 
-    With `on_hangup`, closing the terminal sets it too, except under `nohup`.
+    With `on_hangup`, closing the terminal also sets the event, except under `nohup`.
     """
     stopping = asyncio.Event()
     loop = asyncio.get_running_loop()

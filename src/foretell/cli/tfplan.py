@@ -55,7 +55,7 @@ _COLORS: Final = {
     "<=": 36,  # cyan
     "#": 1,  # bold
 }
-"""ANSI colors by sign."""
+"""The ANSI color for each symbol that can start a line of a plan, such as `+` for create."""
 app = typer.Typer(
     help="Show, hash and compare Terraform and OpenTofu plans.",
     no_args_is_help=True,
@@ -146,7 +146,7 @@ def read_file(path: Path, description: str) -> bytes:
 
 
 def _read_binary_plan(path: Path, executable: str) -> bytes:
-    """Return the plan as JSON, from `show -json` of `executable`, or else of terraform or tofu."""
+    """Convert a plan to JSON with `show -json`. If `executable` is "", try terraform and tofu."""
     executables = (
         [executable] if executable else [name for name in EXECUTABLE_NAMES if shutil.which(name)]
     )

@@ -1,4 +1,5 @@
-"""The Kubernetes operator: read objects, decide with `approval`, and write the result.
+"""The Kubernetes operator: the code that reads and writes objects in the cluster.
 
-`manager` watches and queues targets. `reconcile` has the order of reads and writes for one target.
+The package `foretell.approval` decides what to do. `manager` watches the cluster and queues the
+targets that a change affects. `reconcile` processes one target.
 """

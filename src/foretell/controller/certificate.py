@@ -30,7 +30,7 @@ _log = structlog.get_logger()
 
 
 class Certificate:
-    """Keeps `tls` and the webhook's `caBundle` up to date."""
+    """Keeps the certificate up to date in the server's SSL context (`tls`) and in `caBundle`."""
 
     def __init__(self, client: Client, clock: Clock, namespace: str) -> None:
         self.tls = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
@@ -55,7 +55,8 @@ class Certificate:
             data = await self._sync_webhook_certificate()
         except Conflict:  # another replica was faster
             return await self.refresh()
-        # Don't serve a new certificate until the next refresh, when API servers have its caBundle.
+        # Serve a new certificate only from the next refresh on, so that the API servers have time
+        # to load the new `caBundle`.
         served = self._last_secret_data or data
         self._last_secret_data = data
         load_key_pair(self.tls, served["tls.crt"].decode(), served["tls.key"].decode())
@@ -77,7 +78,10 @@ class Certificate:
         return data
 
     async def _renew_if_needed(self, host: x509.GeneralName) -> dict[str, bytes]:
-        """Return the TLS Secret's data, reissued if missing, expiring, or for another host."""
+        """Return the TLS Secret's data.
+
+        Issues a new certificate first if there is none, it expires soon, or it's for another host.
+        """
         secret, now = await self._client.get("Secret", self._namespace, NAME), self._clock.now()
         data = decode_secret_data(secret)
         if previous := data.get("tls.crt", b""):

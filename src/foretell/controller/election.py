@@ -20,7 +20,10 @@ _log = structlog.get_logger()
 
 
 class Election:
-    """One candidate. A leader that can't renew the lease stops before another one starts."""
+    """Makes this replica compete for the Lease.
+
+    If the leader can't renew the Lease, it stops leading before another replica can take over.
+    """
 
     renew_deadline_seconds = 10.0
     retry_seconds = 2.0
@@ -79,7 +82,8 @@ class Election:
             metadata = {"name": LEASE, "namespace": self._namespace}
             await self._client.create("Lease", {"metadata": metadata, "spec": spec})
             return True
-        # The leader's clock may differ, so measure how long the lease hasn't changed.
+        # Don't trust `renewTime`, because the leader's clock may differ from ours. Instead, measure
+        # on our own clock how long the Lease has been unchanged.
         if (version := lease["metadata"]["resourceVersion"]) != self._seen_version:
             self._seen_version, self._seen_at = version, now
         is_taken = get_field(lease, "spec", "holderIdentity") not in (None, self._identity)

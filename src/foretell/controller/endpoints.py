@@ -39,14 +39,14 @@ def make_webhook_app(manager: str) -> FastAPI:
     return app
 
 
-def _find_rejection(admission: Object, manager: str) -> Object | None:
+def _find_rejection(admission: Object, operator_username: str) -> Object | None:
     """Return the Status that denies an AdmissionRequest, or None to allow it."""
     if not (user := get_field(admission, "userInfo", "username")):
         return {"code": 500, "reason": "InternalError", "message": "the request has no user"}
     causes = [
         {"field": field, "reason": f"FieldValue{error_type}", "message": f"{error_type}: {message}"}
         for field, message, error_type in validate_admission(
-            admission.get("oldObject"), admission["object"], user, manager
+            admission.get("oldObject"), admission["object"], user, operator_username
         )
     ]
     if not causes:

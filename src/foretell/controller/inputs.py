@@ -1,4 +1,4 @@
-"""Collect the inputs of a target, and render the root module that passes them to its module."""
+"""Collect a target's inputs, and render a Terraform root module that passes them to its module."""
 
 import json
 import re
@@ -37,7 +37,7 @@ async def build_inputs(scope: Scope) -> Inputs:
 
 
 def render_root_module(inputs: Inputs) -> dict[str, bytes]:
-    """Return the files for the runner's `--config`."""
+    """Return the files of the Terraform root module by name. The runner gets them as `--config`."""
     values = inputs.values | inputs.variables
     sensitive = {*inputs.sensitive, "bootstrap_data"}
     arguments = {name: f"${{var.{name}}}" for name in values}
@@ -112,7 +112,7 @@ async def _read_machine_pool(scope: Scope) -> dict[str, Any]:
     owners = scope.document["metadata"].get("ownerReferences", ())
     name = next((owner["name"] for owner in owners if owner["kind"] == "MachinePool"), None)
     if name is None:
-        raise InvalidRequest("waiting for a MachinePool to become the owner")
+        raise InvalidRequest("waiting for an owner reference to a MachinePool")
     pool = await _get_required_object(scope, "MachinePool", name)
     machine = get_field(pool, "spec", "template", "spec")
     secret_name = get_field(machine, "bootstrap", "dataSecretName")

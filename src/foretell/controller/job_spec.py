@@ -54,7 +54,7 @@ def needs_plan_key(scope: Scope, job: Job) -> bool:
 
 
 def format_annotations(values: dict[str, str | bool]) -> dict[str, str]:
-    """Return `captf.io/` annotations for the values that are set."""
+    """Turn `{"interrupted": True}` into `{"captf.io/interrupted": "true"}`. Skips "" and False."""
     return {
         f"captf.io/{name}": "true" if value is True else value
         for name, value in values.items()
@@ -125,7 +125,7 @@ def _build_init_container(scope: Scope) -> Object:
 
 
 def _is_guarded(scope: Scope, job: Job) -> bool:
-    """Return whether the runner must check the Terraform plan before it applies it."""
+    """Return whether the runner must refuse to apply a plan with unapproved deletions."""
     is_cluster_apply = job.operation is Operation.APPLY and scope.target.kind == CLUSTER
     return is_cluster_apply or bool(job.approval_hash)
 

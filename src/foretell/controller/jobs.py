@@ -33,7 +33,7 @@ _OUTCOMES: Final = {
 
 
 class Jobs:
-    """The Jobs of a target. `documents` has them by name, oldest first."""
+    """The Jobs of a target. `documents` maps their names to the Job objects, oldest first."""
 
     def __init__(self, scope: Scope, documents: list[Object]) -> None:
         self._scope = scope
@@ -57,6 +57,7 @@ class Jobs:
 
     @property
     def last_attempt(self) -> int:
+        """The sequence number of the newest Job, or 0. Every Job of a target is an "attempt"."""
         return max((_parse_job(job).attempt for job in self.documents.values()), default=0)
 
     async def read_run(self, job: Job) -> Run | None:
@@ -105,7 +106,11 @@ class Jobs:
         await self._scope.client.delete(self.documents.pop(name))
 
     async def prune(self, failed_jobs_limit: int) -> None:
-        """Delete old finished Jobs. Refresh Jobs are frequent, so they have their own limits."""
+        """Delete the oldest finished Jobs, and keep a few successful and a few failed ones.
+
+        Jobs with the operation `refresh` are counted separately, because they run so often that
+        they would push out all other Jobs.
+        """
         limits = {"Complete": _SUCCESSFUL_JOBS_LIMIT, "Failed": max(failed_jobs_limit, 1)}
         groups: defaultdict[tuple[str, bool], list[str]] = defaultdict(list)
         for name, document in self.documents.items():
@@ -127,7 +132,7 @@ class Jobs:
 
 
 def find_final_condition(job: Object) -> Object | None:
-    """Return the condition Complete or Failed of a finished Job."""
+    """Return a finished Job's `Complete` or `Failed` condition, or None if it hasn't finished."""
     conditions = (find_condition(job, name) for name in ("Complete", "Failed"))
     return next((condition for condition in conditions if condition.get("status") == "True"), None)
 
@@ -183,9 +188,12 @@ def _describe_init_failure(pod: Object | None) -> str:
 
 
 def _add_result(run: Run, result: RunResult) -> Run:
-    """Add the runner's result to `run`. Raises InvalidRequest if its plan or drift is missing."""
-    # `steps` can lack an apply that ran, because the runner drops steps from a result that is too
-    # large. Only an error in another step shows that nothing was applied.
+    """Return `run` with the result that the runner reported.
+
+    Raises InvalidRequest if a plan Job or drift Job reported neither its findings nor an error.
+    """
+    # The runner drops steps from a result that is too large, so "apply" may be missing from `steps`
+    # although it ran. We only know that nothing was applied if another step failed.
     steps = {step.name for step in result.steps}
     failed_in_other_step = result.error and result.error.step not in (None, "apply")
     run = replace(run, may_have_applied="apply" in steps or not failed_in_other_step)
@@ -205,5 +213,5 @@ def _add_result(run: Run, result: RunResult) -> Run:
     lacks_plan = run.job.operation is Operation.PLAN and not run.plan_hash
     lacks_drift = run.job.operation is Operation.DRIFT and not result.drift
     if lacks_plan or lacks_drift:
-        raise InvalidRequest(f"the runner's result has no {run.job.operation}")
+        raise InvalidRequest(f"the runner's result is missing the `{run.job.operation}` data")
     return replace(run, has_drift=bool(result.drift and result.drift.detected))

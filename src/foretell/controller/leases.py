@@ -15,10 +15,11 @@ _MARGIN_SECONDS = 300
 
 
 async def acquire_leases(scope: Scope, job: Job) -> str:
-    """Acquire a Job's leases. Return "" on success, or the name of the Job that holds one.
+    """Acquire a Job's leases and return "". If another Job holds any of them, return its name.
 
-    Every Job takes its target's run lease. A Job that changes a cluster also takes the cluster's
-    lease, and Jobs that change its pools wait until that lease is free.
+    Every Job takes its target's lease, so a target runs one Job at a time. An apply or destroy of a
+    cluster also takes the cluster's lease. An apply or destroy of a machine pool waits until the
+    cluster's lease is free, but doesn't take it.
     """
     run_lease = f"captf-run-{scope.target.state_suffix}"
     names = [run_lease]
@@ -51,7 +52,8 @@ async def _find_holding_job(scope: Scope, lease: Object) -> str:
         return ""
     age = scope.now - datetime.fromisoformat(lease["spec"]["acquireTime"])
     job = await scope.get("Job", job_name)
-    # A lease is acquired before its Job is created, so a missing Job holds it for one minute.
+    # A lease is acquired before its Job is created. If the Job doesn't exist, it may be about to be
+    # created, so the lease counts as held for its first minute.
     is_running = (find_final_condition(job) is None) if job else (age <= MINUTE)
     is_expired = age.total_seconds() > lease["spec"]["leaseDurationSeconds"]
     return str(job_name) if is_running and not is_expired else ""

@@ -74,8 +74,8 @@ class Manager:
                 failures = 0
             except (ForetellError, ValueError) as error:
                 resource_version, failures = "", failures + 1
-                # Don't log a first failure, which is often HTTP 429, or a kind that is missing
-                # because Cluster API isn't installed.
+                # Don't warn about the first failure in a row, which is often HTTP 429. Don't warn
+                # about NotFound for a kind such as MachinePool: Cluster API may not be installed.
                 if failures > 1 and not (isinstance(error, NotFound) and kind in _INPUT_KINDS):
                     _log.warning("watch.failed", kind=kind, error=str(error))
             await asyncio.sleep(_BACKOFF.compute_delay(failures))
@@ -87,7 +87,9 @@ class Manager:
         targets = self._subscribers.pop((kind, namespace, name), set())
         if kind in _TARGET_KINDS:
             targets.add(Target(kind, namespace, name))
-        if kind == CLUSTER:  # its pools need its exports, and they subscribe to the Cluster
+        # Machine pools need the exports of their TerraformCluster. They subscribe to the Cluster,
+        # so look up the Cluster's subscribers.
+        if kind == CLUSTER:
             cluster = metadata.get("labels", {}).get(CLUSTER_LABEL)
             targets |= self._subscribers.pop(("Cluster", namespace, cluster), set())
         if (

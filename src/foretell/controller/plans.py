@@ -48,11 +48,14 @@ class Plans:
         return [stored.plan for stored in reversed(self._stored.values())]
 
     async def sync(self, run: Run | None, *, is_manual: bool) -> None:
-        """Update the phases after approvals and after `run`, and create the plan of `run`."""
+        """Update each plan's phase to reflect approvals and `run`, the Job that just finished.
+
+        If that Job produced a plan that needs approval, create a TerraformPlan for it.
+        """
         plans = sync_plans(self._scope.target, self._newest_first, run, is_manual=is_manual)
         unfinished = find_unfinished_plan(plans)
         cause = f"the current plan is {unfinished.name}" if unfinished else "no plan is waiting"
-        # An applied or failed plan is saved before the new one, and a superseded plan after it.
+        # Save in this order: applied or failed plans, then the new plan, then superseded plans.
         with structlog.contextvars.bound_contextvars(job=run.job.name if run else ""):
             for plan in sorted(reversed(plans), key=lambda plan: plan.phase is Phase.SUPERSEDED):
                 await self._save(plan, cause)
@@ -75,8 +78,8 @@ class Plans:
         else:
             document = await self._create(plan)
         document = await self._scope.write_status(document, {"phase": plan.phase}, plan.conditions)
-        # `document` may have an approval that arrived meanwhile. Keep `plan`, which lacks it, so
-        # that the next reconcile handles the approval and emits its event.
+        # If someone approved the plan since we read it, `document` has the approval and `plan`
+        # doesn't. Keep `plan`, so that the next reconcile handles the approval and emits its event.
         self._stored[plan.name] = replace(parse_plan(document), plan=plan)
 
     async def _create(self, plan: Plan) -> Object:

@@ -1,7 +1,8 @@
 """Reconcile one target: read everything, record results, decide, and start at most one Job.
 
-The process may be killed between any two writes. Saving the record commits a Job's result: the
-writes before it are idempotent, and the writes after it are derived from the record.
+The process may be killed between any two writes. A Job's result counts as saved once it's in the
+target's `storage.Record`. The writes before that point are safe to repeat, and a later reconcile
+can redo the writes after that point from the record.
 """
 
 from dataclasses import dataclass, replace
@@ -46,7 +47,8 @@ async def reconcile(scope: Scope) -> timedelta:
     store = await storage.RecordStore.load(scope)
     if scope.target.kind == POOL:
         await scope.load_terraform_cluster()
-        if scope.terraform_cluster is None:  # it may be deleted before its pools are destroyed
+        # The cluster may be deleted before its pools are destroyed. Then use the saved defaults.
+        if scope.terraform_cluster is None:
             scope.defaults = store.record.defaults
     return await _Reconciler(scope, store, await Jobs.load(scope), await Plans.load(scope)).run()
 
@@ -59,7 +61,10 @@ class _Reconciler:
     plans: Plans
     inputs: Inputs | None = None
     held_inputs: Inputs | None = None
-    """A pool's inputs with the exports of its last successful apply instead of the current ones."""
+    """The inputs that a machine pool uses while its cluster's new exports wait for approval.
+
+    They equal `inputs`, but with the exports of the pool's last successful apply.
+    """
     blocker: Condition | None = None
     """Why no Job can start."""
 
@@ -156,7 +161,8 @@ class _Reconciler:
         """
         record = self.store.record
         try:
-            # When a target is deleted, the sources of its inputs are often gone already.
+            # A destroy uses the saved inputs, because the Secrets, ConfigMaps or MachinePool that
+            # they came from are often deleted already.
             recorded = record.inputs if snapshot.is_deleting else None
             inputs = recorded or await build_inputs(self.scope)
             snapshot = replace(snapshot, inputs_hash=hash_inputs(inputs))
@@ -219,7 +225,10 @@ class _Reconciler:
         return None
 
     async def _emit_start_event(self, job: Job, snapshot: Snapshot, decision: Decision) -> None:
-        """Emit an event if the Job corrects drift, or if changed inputs directly caused it."""
+        """Emit an event if the Job starts to correct drift, or because the inputs changed.
+
+        A Job that applies a previously computed plan gets no `InputsChanged` event.
+        """
         scope, history = self.scope, snapshot.history
         if job.is_remediation:
             event = Event("DriftRemediationStarted", f"Job {job.name} corrects the drift")
@@ -245,7 +254,8 @@ class _Reconciler:
                 record, inputs=inputs, previous_inputs=record.inputs, identity=identity
             )
         elif job.operation is not Operation.PLAN:
-            # If the last successful apply used this tag, run the same digest: the tag may move.
+            # If the last successful apply used this image tag, run the digest that the tag had
+            # then. The tag may point to another image by now.
             image = record.image_digests.get(image, image)
         last_run = record.history.last_run
         lock_was_released = last_run and last_run.outcome is Outcome.SUCCEEDED
@@ -275,7 +285,8 @@ class _Reconciler:
         """Set or remove the finalizer, and the annotation that blocks `clusterctl move`."""
         scope, metadata = self.scope, self.scope.document["metadata"]
         finalizers = current = metadata.get("finalizers")
-        # Don't restore the finalizer while paused: `clusterctl move` removes it to delete a target.
+        # Leave the finalizers of a paused target alone. `clusterctl move` removes them in order to
+        # delete the target from the old management cluster, and we must not add ours back.
         if not snapshot.is_paused:
             finalizers = make_finalizers(scope.document, has_finalizer=has_finalizer)
         annotation = "true" if blocks_move else None

@@ -41,7 +41,7 @@ class Scope:
     terraform_cluster: Object | None = None
     """The TerraformCluster of a pool."""
     defaults: Object = field(default_factory=dict)
-    """The values for fields that the target's spec omits."""
+    """The settings that a pool inherits from its TerraformCluster, unless its spec sets them."""
 
     @property
     def cluster_name(self) -> str:
@@ -103,8 +103,9 @@ class Scope:
         self.subscribe("Cluster", self.cluster_name)
         if self.cluster_name and (cluster := await self.get("Cluster", self.cluster_name)):
             return bool(get_field(cluster, "spec", "paused"))
-        # During `clusterctl move` or a restore, the Terraform state may be missing too. An apply
-        # would then count as the first one, which needs no approval.
+        # Treat a missing Cluster as a pause. During `clusterctl move` or a restore, the Terraform
+        # state may be missing too. An apply would then look like the target's first apply, and
+        # would run without approval.
         owners = {owner["kind"] for owner in metadata.get("ownerReferences", ())}
         return "Cluster" in owners and not self.is_deleting
 
@@ -135,7 +136,7 @@ class Scope:
     def _format_conditions(
         self, stored: Object, conditions: Mapping[str, Condition]
     ) -> list[Object]:
-        """Return `status.conditions`. A transition time changes only with the status."""
+        """Return `status.conditions`. `lastTransitionTime` changes only if `status` changes."""
         formatted = []
         for name, condition in conditions.items():
             status = "Unknown" if condition.status is None else str(condition.status)

@@ -1,7 +1,8 @@
-"""The Secrets that move with a target: its record, its Terraform state and its plan key.
+"""Read and write a target's Secrets: its `Record`, its Terraform state and its plan key.
 
-The record and the state have a finalizer. Without it, deleting the target in the foreground, or
-deleting its namespace, would remove them before the destroy.
+The target owns these Secrets, so `clusterctl move` moves them with it. The record and the state
+have a finalizer. Without it, `kubectl delete --cascade=foreground` or deleting the namespace would
+remove them before `terraform destroy` has run.
 """
 
 import gzip
@@ -49,11 +50,11 @@ class Record:
     inputs: Inputs | None = None
     """The inputs of the newest apply, which a destroy uses."""
     previous_inputs: Inputs | None = None
-    """The `inputs` from before the running apply, to restore if it stops before any change."""
+    """The `inputs` from before the running apply. Restored if that apply stops without a change."""
     applied_exports: dict[str, Any] | None = field(default=None, repr=False)
     """The cluster's exports that a pool's newest successful apply used."""
     image_digests: dict[str, str] = field(default_factory=dict)
-    """The image of the newest successful apply, and what the kubelet resolved it to."""
+    """Maps the image of the newest successful apply to the digest that the kubelet pulled."""
     identity: str = ""
     """The name of the Secret with the credentials of the newest apply."""
     defaults: dict[str, Any] = field(default_factory=dict, repr=False)
@@ -80,7 +81,10 @@ class Record:
         return replace(record, applied_exports=inputs.values.get(EXPORTS), image_digests=digests)
 
     def cancel_job(self, attempt: int) -> Self:
-        """Return the record without the active Job, which never ran but counts as an attempt."""
+        """Return the record without the active Job, which could never start.
+
+        `attempt` is that Job's sequence number. It's saved, so that the next Job doesn't reuse it.
+        """
         history = msgspec.structs.replace(self.history, active=None, attempt=attempt)
         inputs = self.previous_inputs or self.inputs
         return replace(self, history=history, inputs=inputs, previous_inputs=None)
@@ -175,7 +179,7 @@ class RecordStore:
 
 
 async def ensure_plan_key(scope: Scope) -> None:
-    """Create the key of the target's plan hashes, unless it exists."""
+    """Create the Secret with the key for hashing the target's plans, unless it exists."""
     name = scope.target.make_secret_name("plankey")
     if await _read_secret(scope, name) is None:
         # The key is hex text, so that it also works as the `planKey` of an agent.
@@ -187,7 +191,10 @@ async def ensure_plan_key(scope: Scope) -> None:
 
 
 async def read_state(scope: Scope) -> Object | None:
-    """Return the first Secret of the state, or None if Terraform hasn't written one."""
+    """Return the Secret with the Terraform state, or None if Terraform hasn't written a state.
+
+    If a large state is split into several Secrets (chunks), return the first.
+    """
     secret = await _read_secret(scope, _make_state_name(scope))
     return secret if get_field(secret, "data", "tfstate") else None
 
@@ -220,11 +227,12 @@ def is_adopted(scope: Scope, state: Object) -> bool:
 async def adopt_state(scope: Scope, inputs_hash: str = "") -> None:
     """Add the owner reference and the finalizer to the state, and set `inputs_hash` if given.
 
-    No Job may be running: Terraform fails to save a state that changes at the same time.
+    Call this only while no Job runs: Terraform fails to save its state if we change the Secrets at
+    the same time.
     """
     chunks = await _list_state_chunks(scope)
-    # When a state shrinks, Terraform deletes the unused chunks. Remove their finalizers, because
-    # it can't read the state until they are gone.
+    # When a state shrinks, Terraform deletes the unused chunks, but our finalizer keeps them.
+    # Remove it from those chunks, because Terraform can't read the state until they are gone.
     used_count = _count_used_chunks(chunks) if any(map(is_terminating, chunks[1:])) else len(chunks)
     changes = {"annotations": {_INPUTS_HASH_ANNOTATION: inputs_hash}} if inputs_hash else {}
     # Update the first chunk last, because `is_adopted` checks only that one.
@@ -262,9 +270,10 @@ async def read_exports(scope: Scope) -> Any:
 
 
 async def find_stale_lock(scope: Scope) -> str:
-    """Return the id of a state lock that a killed Job left, or "". No Job may be running."""
+    """Return the id of a state lock left by a killed Job, or "". Call only while no Job runs."""
     lock = await scope.get("Lease", f"lock-{_make_state_name(scope)}")
-    # Terraform records its user and host. Keep locks from hosts that aren't a Job's pod.
+    # The lock info names the holder as `user@host`, and the pods of our Jobs are named `captf-…`.
+    # A lock from any other host, such as a laptop, may still be in use.
     details = get_field(lock, "metadata", "annotations", "app.terraform.io/lock-info") or ""
     return (get_field(lock, "spec", "holderIdentity") or "") if "@captf-" in details else ""
 
@@ -284,7 +293,10 @@ async def _list_state_chunks(scope: Scope) -> list[Object]:
 
 
 def _count_used_chunks(chunks: list[Object]) -> int:
-    """Count the state Secrets up to the end of the gzip stream, or all if it's unreadable."""
+    """Return how many chunks the state fills. Chunks after the end of its gzip stream are unused.
+
+    If the stream is unreadable, all chunks count as used.
+    """
     stream = zlib.decompressobj(_GZIP_WINDOW_BITS)
     with suppress(zlib.error):
         for count, chunk in enumerate(chunks, 1):
@@ -320,7 +332,7 @@ async def _read_secret(scope: Scope, name: str) -> Object | None:
     secret = await scope.get("Secret", name)
     if secret and find_controller(secret["metadata"]) and not scope.owns(secret):
         raise InvalidRequest(
-            f"Secret {name} belongs to an earlier {scope.target.kind} of this name. To keep it, "
-            "remove its owner reference. To discard it, remove its finalizer and delete it"
+            f"Secret {name} belongs to an earlier {scope.target.kind} of this name. To keep the "
+            "Secret, remove its owner reference. To discard it, remove its finalizer and delete it"
         )
     return secret

@@ -74,9 +74,9 @@ class Deployed:
 class Side:
     """The input for one side of the comparison.
 
-    If `variables` come from the record of a deployment, `inventory_variables` has those of the
-    inventory. URLs may only use variables of the inventory, so that a deployment record can't
-    change where the server connects.
+    If `variables` come from a recorded version, which a client reported as deployed, then
+    `inventory_variables` has the values that the inventory defines. Otherwise it's None. URLs only
+    use the inventory's values, so that a client can't change where the server connects.
 
     `request_config` is merged over `agent_config`. Templates and secret references in
     `request_config` aren't resolved.
@@ -93,7 +93,11 @@ class Side:
     request_config: JsonObject = field(default_factory=dict)
 
     def build_template_variables(self) -> dict[str, Any]:
-        """Return the variables for templates. `release` repeats two of them for Go templates."""
+        """Return the variables for templates.
+
+        `version` and `variables` also appear under `release`, for templates in Go's style such as
+        `{{ .release.version.tag }}`.
+        """
         version = self.version.to_dict()
         return {
             "deployment": dict(self.deployment),
@@ -122,11 +126,12 @@ class DispatchContext:
     removed. One of them is always set. `head` is the commit of the request. `compare` has the
     settings for comparing Kubernetes objects.
 
-    `attempt` counts the calls of `plan`, including this one. It's saved before the call, so an
-    agent can detect that the last call was interrupted. 0 means unknown.
+    `attempt` counts the calls of the agent's `plan` method, including this one, or is 0 if unknown.
+    It's saved before each call, so an agent can detect that the previous call was interrupted.
 
-    `parts` names the applications of a cluster that have their own row in reports. All of them get
-    the cluster's two sides. `part` is the one to compare, or "" for the objects outside all parts.
+    `parts` names the Argo CD Applications and Flux Kustomizations of a cluster that have their own
+    row in reports. Each part gets the `current` and `proposed` of the whole cluster. `part` names
+    the part to compare in this call, or is "" for the objects that belong to no part.
     """
 
     invocation_id: InvocationId
@@ -210,7 +215,7 @@ def _pick_highest_priority(
 
 @dataclass(frozen=True, slots=True)
 class SideBuilder:
-    """Builds the input of agents for one deployment, as it's defined at `source`."""
+    """Builds the `Side` objects of one deployment. `source` is the commit that defines it."""
 
     deployment: Deployment
     matches: SelectorMatcher
@@ -225,8 +230,9 @@ class SideBuilder:
         variables: JsonObject | None = None,
         request_config: JsonObject | None = None,
     ) -> Side:
-        """Return the input of an agent for `version`. `variables` replace those of the inventory.
+        """Return the input of an agent for `version`.
 
+        If `variables` is given, the agent gets these instead of the inventory's variables.
         Raises InvalidRequest for a variable without a value.
         """
         resolved = resolve_variables(self.deployment.variables, target.resource, self.matches)

@@ -4,8 +4,10 @@ Two values have the same bytes if and only if they are the same JSON value. The 
 doesn't matter, and tuples count as lists. 1, 1.0 and true are different, and so are null and a
 missing key.
 
-Each value is written as a tag, a length and the content, so no text can imitate a boundary:
-`n` None, `t` `f` bool, `#` number by its text, `s` text in UTF-8, `b` bytes, `l` list, `m` mapping.
+Each value is written as a type tag, a length and the content: "ab" becomes `s2:ab`. Because of the
+length, a string can't be mistaken for several values. The tags are `s` (UTF-8 text), `b` (bytes),
+`#` (a number, written as text), `l` (list) and `m` (mapping). None, True and False are just `n`,
+`t` and `f`.
 """
 
 import hashlib
@@ -107,7 +109,7 @@ def _append_encoded(chunks: list[bytes], value: object) -> None:
 
 
 def _encode_scalar(value: object) -> bytes:
-    """Encode a scalar for hashing. Its first byte is a tag for the type, or for a constant."""
+    """Encode a scalar for hashing: "ab" becomes `s2:ab`, 12 becomes `#2:12`, and None `n`."""
     match value:
         case None:
             return b"n"

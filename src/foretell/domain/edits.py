@@ -45,11 +45,14 @@ _MAX_COMPARED_LENGTH = 32_000
 
 @dataclass(eq=False)
 class SharedChange:
-    """One change of an object, and the targets that get it. Edits share the same instance.
+    """One change of an object, and the targets that get it.
 
-    `variants` has the change as each of `targets` gets it: namespace and context may differ. The
-    diff of a result without objects is a change with an empty `kind`, named after the result.
+    All edits that contain this change refer to the same instance. `variants` has one entry for each
+    of `targets`, because the namespace and the diff's context lines may differ between targets.
     `baseline` is the common edit's change of the same object, if it differs from this one.
+
+    A diff that lists no objects, such as one of Helm values, also counts as a change. Its `kind` is
+    empty, and its name is the kind of the result, such as `values`.
     """
 
     key: ChangeKey
@@ -64,9 +67,10 @@ class SharedChange:
 
     @cached_property
     def digest(self) -> str:
-        """Return a digest that is equal in another plan only if the change is the same.
+        """Return a digest to recognize the same change in another plan.
 
-        If the diff hides something, such as a secret, the digest covers all content of the targets.
+        If the diff hides something, such as a secret, two different changes can have the same diff.
+        The digest then also includes the hashes of the targets' full content.
         """
         diffs = sorted({(change.namespace, change.diff) for change in self.variants})
         contents = sorted(map(_make_content_key, self.targets)) if self.has_incomplete_diff else ()
@@ -84,7 +88,8 @@ class SharedChange:
     def difference(self) -> ResourceChange:
         """Return the part of this change that differs from `baseline`, the common edit's change.
 
-        The summary also names fields that only `baseline` changes: `without replicas 2 → 3`.
+        If `baseline` changes a field and this change doesn't, the summary says so:
+        `without replicas 2 → 3`.
         """
         if self.baseline is None:
             return self.change
@@ -122,11 +127,14 @@ class SharedChange:
 class Edit:
     """All changes of a group of targets, compared with the common edit.
 
-    The common edit is the one that changes the most targets.
-    `specific` are the changes that the common edit lacks, and `common` those that it has too.
-    `missing` are the common edit's changes for which this edit has no change with the same object
-    and action. Each is sorted, most dangerous first. In the common edit itself, all changes are
-    `specific`.
+    The common edit is the one that changes the most targets. Each list of changes is sorted, most
+    dangerous first:
+
+    - `specific`: changes that this edit has and the common edit doesn't. In the common edit
+      itself, all changes are listed here.
+    - `common`: changes that both edits have.
+    - `missing`: changes that the common edit has and this edit doesn't. An object that both edits
+      modify, but in different ways, is listed in `specific` and not here.
     """
 
     targets: tuple[TargetRollup, ...]
@@ -144,7 +152,8 @@ class Edit:
     def digest(self) -> str:
         """Return a digest of the targets and changes, to recognize this edit in another plan.
 
-        It covers the content hashes, and so also masked and suppressed values.
+        It includes the hashes of the full content, so it changes even if only a masked or
+        suppressed value does.
         """
         keys = sorted(shared.key for shared in (*self.specific, *self.common))
         contents = sorted(map(_make_content_key, self.targets))
@@ -154,9 +163,12 @@ class Edit:
     def review_digest(self) -> str:
         """Return the digest for "Reviewed" marks. A mark is valid while the digest is the same.
 
-        Normally it covers only the changes and failed rules, so targets can join or leave the edit.
-        If an object is deleted or replaced, it also covers each target and its content hashes. If
-        the diffs hide content, such as a secret, it covers each environment's content hashes.
+        Normally it includes only the changes and the failed rules, so a mark stays valid when
+        targets join or leave the edit. It includes more in two cases:
+
+        - If an object is deleted or replaced: each target, and the hashes of its full content.
+        - If the diffs hide something, such as a secret: each environment, and the hashes of its
+          targets' full content.
         """
         changes, first = (*self.specific, *self.common), self.targets[0]
         content_keys = set(map(_make_content_key, self.targets))
@@ -345,7 +357,7 @@ def _list_changes(rollup: TargetRollup) -> Iterator[ResourceChange]:
 
 
 def _has_unlisted_changes(rollup: TargetRollup) -> bool:
-    """Return whether a target may have changes that neither a diff nor an object shows."""
+    """Return whether a target may have changes that reports don't show, such as suppressed ones."""
     return any(
         result.suppressed or not (result.has_changes is False or result.diff or result.resources)
         for result in rollup.results
@@ -370,9 +382,11 @@ def _make_edit(group: _TargetGroup, common_changes: Sequence[SharedChange]) -> E
     )
 
 
-def _assign_baselines(changes: Iterable[SharedChange], candidates: Iterable[SharedChange]) -> None:
-    """Set the `baseline` of each update to the candidate that updates the same object."""
-    by_object = {_make_object_key(shared): shared for shared in candidates}
+def _assign_baselines(
+    changes: Iterable[SharedChange], common_changes: Iterable[SharedChange]
+) -> None:
+    """Set the `baseline` of each update to the common edit's update of the same object, if any."""
+    by_object = {_make_object_key(shared): shared for shared in common_changes}
     for shared in changes:
         if shared.baseline is None and shared.change.is_object_update:
             shared.baseline = by_object.get(_make_object_key(shared))
@@ -388,7 +402,11 @@ def _make_object_key(shared: SharedChange) -> Hashable:
 
 
 def _make_status_key(rollup: TargetRollup) -> tuple[object, ...]:
-    """Return a key for what reports show about a target, except for changes and passed rules."""
+    """Return what targets must have in common, besides their changes, to share an edit.
+
+    That is their status and its message, the kinds of results that may have changes, and the
+    verdicts of the rules that didn't pass.
+    """
     kinds = tuple(
         (result.kind, result.has_changes)
         for result in rollup.results
@@ -412,6 +430,9 @@ def _make_status_key(rollup: TargetRollup) -> tuple[object, ...]:
 
 
 def _make_content_key(rollup: TargetRollup) -> tuple[str, ...]:
-    """Return a key for the target and its content. A result without a hash gets a unique key."""
+    """Return the target's environment and resource, followed by the content hash of each result.
+
+    If a result has no hash, its id is used, so that it never equals another result.
+    """
     hashes = (result.content_hash or result.id for result in rollup.results)
     return rollup.target.environment_name, rollup.target.resource_identifier, *hashes

@@ -1,4 +1,4 @@
-"""All errors that cross a layer, and what to do about them.
+"""The errors that Foretell's layers raise to each other, and what to do about them.
 
 ForetellError
 ├── InvalidRequest        change the request or the file                      HTTP 422

@@ -1,6 +1,7 @@
-"""Rank changes by their impact. Reports sort by it, and omit the lowest ranks if space is short.
+"""Rank changes by their impact. If space is short, reports omit the least dangerous changes.
 
-`Impact` lists the ranks. To rank more, extend `_KIND_PATTERNS` or `_FIELD_PATTERNS`.
+`Impact` lists the impacts in order. To assign an impact to another kind or field, extend
+`_KIND_PATTERNS` or `_FIELD_PATTERNS`.
 """
 
 import re
@@ -31,7 +32,7 @@ _KIND_PATTERNS: tuple[tuple[Impact, re.Pattern[str]], ...] = tuple(
         ),
     )
 )
-"""Words in the name of a kind, written like `aws_security_group` or `network_policy`."""
+"""Impacts by the words in an object's kind. Kinds are matched in snake case: `network_policy`."""
 
 _STATEFUL_KIND = re.compile(
     r"(?:^|_)(?:bucket|custom_resource_definition|database|db|disk|dynamodb_table|efs|file_system"
@@ -43,7 +44,7 @@ _STORAGE_SETTING_KIND = re.compile(
     r"_(?:acl|alarm|association|attachment|binding|class|group|iam_\w{1,60}|member|notification|policy"
     r"|rule|user|versioning|configuration|grant|role|public_access_block)$"
 )
-"""Settings of a resource that holds data, such as `aws_s3_bucket_policy`."""
+"""Kinds that only configure storage and hold no data themselves, such as `aws_s3_bucket_policy`."""
 
 _IMAGE = re.compile(r"(?:^|\.)(?:image|ami|image_id|image_uri)$")
 _NEW_IMAGE_LINE = re.compile(r"\n\+[ -]*(?:image|ami)")
@@ -80,7 +81,7 @@ _FIELD_PATTERNS: tuple[tuple[Impact, re.Pattern[str]], ...] = tuple(
         (Impact.IMAGE, _IMAGE.pattern),
     )
 )
-"""Impacts by the path of a field. The first match counts; without one, the kind decides."""
+"""Impacts by the path of a field. The first match wins. The default is the kind's impact."""
 _WORD_START = re.compile(r"(?<=[a-z0-9])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z])")
 _SEGMENT = re.compile(r'\["?((?:[^"\]\\]|\\.){0,300})"?\]|([^.\[]+)')
 _GENERIC_KEYS = frozenset(
@@ -104,9 +105,9 @@ PAST_TENSE = {
 RANKS = {impact: rank for rank, impact in enumerate(Impact)}
 """The position of each impact in a report, the worst first."""
 DENIAL_RANK = RANKS[Impact.ACCESS] - 0.25
-"""Denials and errors come after updates that can't be applied in place, and before access."""
+"""The position of denials and errors in a report: between `RECREATION` and `ACCESS` changes."""
 MINOR_RANK = RANKS[Impact.SCHEMA]
-"""Reports collapse changes from this rank on, and truncate them first."""
+"""`SCHEMA` and all less dangerous changes are minor: reports collapse and truncate them first."""
 
 
 def get_impact(change: ResourceChange) -> Impact:
@@ -192,8 +193,9 @@ def rank_hunks(change: ResourceChange) -> list[tuple[float, str]]:
 
 
 def describe_outliers(common: Set[str], paths_by_object: Mapping[str, Set[str]]) -> str:
-    """Describe objects that change more than the `common` fields: `web also changes timeout`.
+    """Describe objects that change all `common` fields and others too: `web also changes timeout`.
 
+    `common` are the paths of the fields that a group of similar objects changes.
     Returns "" if there are no such objects, or more than three.
     """
     outliers = {name: paths - common for name, paths in paths_by_object.items() if paths > common}
@@ -221,7 +223,10 @@ def list_new_images(change: ResourceChange) -> Iterator[str]:
 
 
 def _describe_image(before: str, after: str) -> str:
-    """Name the image and both versions. Use the full references if that would hide a change."""
+    """Return a short form such as `prometheus v3.8.0 → v3.14.0`.
+
+    Return both references in full if the registry or path differs, or if the versions are equal.
+    """
     before, after = before.strip('"'), after.strip('"')
     (old_name, old_version), (new_name, new_version) = _split_image(before), _split_image(after)
     if old_version == new_version or before.rpartition("/")[0] != after.rpartition("/")[0]:
@@ -232,7 +237,7 @@ def _describe_image(before: str, after: str) -> str:
 
 
 def _split_image(image: str) -> tuple[str, str]:
-    """Return the last part of the name, and the tag or the start of the digest."""
+    """Split `quay.io/acme/web:v1` into `web` and `v1`. Without a tag, use the shortened digest."""
     repository, _, digest = image.partition("@")
     name, _, tag = repository.rpartition("/")[2].partition(":")
     return name, shorten(tag or digest or "latest", _MAX_VERSION_LENGTH)
@@ -279,7 +284,10 @@ def _classify_kind(kind: str) -> Impact:
 
 @lru_cache(maxsize=1024)
 def is_metadata(path: str) -> bool:
-    """Return whether a field is a label, annotation, tag or description without a known effect."""
+    """Return whether a field is only a label, annotation, tag or description.
+
+    Labels and annotations with a known effect, such as `istio-injection`, don't count.
+    """
     return _classify_field(FieldChange(path, None, None), Impact.CONFIGURATION) is Impact.METADATA
 
 
@@ -337,7 +345,10 @@ def _shorten_path(path: str) -> str:
 
 
 def _shorten_value(value: str | None) -> str | None:
-    """Format a value for a summary: "none" if absent, None if it's masked, escaped or too long."""
+    """Format a value for a summary. An absent value becomes the word "none".
+
+    Returns None if the value can't be shown: it's a placeholder, has a backslash, or is too long.
+    """
     if value is None:
         return "none"
     text = value.replace('", "', ", ").strip('"') or '""'

@@ -33,8 +33,9 @@ class Variable:
 
 @dataclass(frozen=True, slots=True)
 class IgnoreEntry:
-    """Fields that are ignored in a comparison, in the objects that match the four globs.
+    """Fields to ignore when comparing objects.
 
+    The globs `group`, `kind`, `namespace` and `name` select the objects.
     `pointers` are JSON pointers, `names` are fields at any depth, and `jq` are path expressions.
     """
 
@@ -51,8 +52,9 @@ class IgnoreEntry:
 class CompareSettings:
     """How Kubernetes objects are compared.
 
-    `mask_names` and `show_names` are case-insensitive globs for names whose values are masked or
-    shown, whether or not they look like secrets. Reports count the ignored changes.
+    `mask_names` and `show_names` are case-insensitive globs for field names. The values of matching
+    fields are masked or shown, whether or not they look like secrets. Changes that `ignore` hides
+    are still counted in reports.
     """
 
     ignore: tuple[IgnoreEntry, ...] = ()
@@ -174,7 +176,8 @@ class AgentSpec:
 class Policy:
     """Rules for the targets that match the selector.
 
-    `overrides_count` people with `overrides_role` can override a denial; "" means nobody can.
+    Overriding a denial takes `overrides_count` people with the role `overrides_role`. If that role
+    is "", nobody can override.
     """
 
     id: str

@@ -4,7 +4,9 @@ import re
 
 _RANGES = re.compile(r"@@ -\S+ \+\S+ ")
 _CONTEXT_VALUE = re.compile(r"(?<!name)(?:: | = |=).*")
+"""The `: 80` of `port: 80`. Doesn't match after `name`, whose value identifies a list item."""
 _UNNAMED_INSERTION = re.compile(r'\+(?! *(?:- name|[\w"][\w./"-]*)(?::| =))')
+"""An added line that starts with neither a key nor `- name:`, such as `+ - --verbose`."""
 _SIGNS = ("+", "-", "\\")
 
 
@@ -22,7 +24,7 @@ def has_hunks(diff: str) -> bool:
 
 
 def remove_header(diff: str) -> str:
-    """Remove the `---` and `+++` lines, which name the object with its namespace."""
+    """Remove the `---` and `+++` lines, which contain the object's name and namespace."""
     return diff.split("\n", 2)[-1] if diff.startswith("--- ") else diff
 
 
@@ -49,6 +51,7 @@ def _remove_hunk_context(hunk: str) -> str:
         header_line += f" {changed[0]}"
     else:
         header_line = _RANGES.sub("", header_line, count=1)
-    # Keep the keys of context lines between changes: the header has only the first change's path.
+    # The header has only the path of the first change. The unchanged lines between changes show
+    # where the later changes are, so keep their keys and remove only their values.
     body = (line if line.startswith(_SIGNS) else _CONTEXT_VALUE.sub("", line) for line in lines)
     return "\n".join([header_line, *body])

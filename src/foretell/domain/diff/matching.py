@@ -11,8 +11,12 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 
 _CELLS_PER_PAIR = 2500
-"""rapidfuzz compares this many cells in the time that Python needs for one pair of equal lines.
-Measured: 5 billion cells and 2 million pairs per second."""
+"""The cost ratio of the two exact algorithms, used to choose the faster one.
+
+rapidfuzz fills a table with one cell for each combination of an old and a new line, at a measured
+5 billion cells per second. `_find_longest_increasing` visits only the pairs of equal lines, at
+2 million pairs per second.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -20,10 +24,10 @@ class DiffLimits:
     """Limits for one diff. The defaults were measured on one core.
 
     - `max_bytes`, `max_lines`: for both texts together. Above them there is no diff, only a note
-      that the texts differ. 16 MiB of empty lines are 16 million lines.
-    - `max_cells`: for the exact search, which compares each line of one side with each line of the
-      other, except for a common prefix or suffix and lines that only one side has. The default
-      takes 0.25 seconds and 128 MiB.
+      that the texts differ. `max_bytes` alone would allow 16 million empty lines.
+    - `max_cells`: limits the exact search, which costs up to (old lines * new lines) cells. The
+      common prefix and suffix don't count, nor do lines that only one side has. A search of the
+      default size takes 0.25 seconds and 128 MiB.
     - `block_lines`: above `max_cells`, texts are compared in blocks of this size. One block takes
       15 ms and 8 MiB.
     """
@@ -83,7 +87,8 @@ def _find_exact_runs(old: Sequence[int], new: Sequence[int], max_cells: int) -> 
     old_shared = [i for i, line in enumerate(old) if line in new_counts]
     new_shared = [j for j, line in enumerate(new) if line in old_counts]
     old_lines, new_lines = [old[i] for i in old_shared], [new[j] for j in new_shared]
-    if old_lines == new_lines:  # the most common case: no line moves, and the changed ones are new
+    # The most common case: the lines that both sides have are in the same order, so they all match.
+    if old_lines == new_lines:
         return [(i, j, 1) for i, j in zip(old_shared, new_shared, strict=True)]
     # Use the cheaper algorithm: rapidfuzz fills an old-by-new table; ours visits only equal lines.
     table_cells = len(old_shared) * len(new_shared)
@@ -116,7 +121,7 @@ def _find_equal_pairs(old: Sequence[int], new: Sequence[int]) -> Iterator[tuple[
 
 
 _Link = tuple[int, int, "_Link | None"]
-"""A pair and the link to the pair before it."""
+"""A node of a linked list of matching lines: old index, new index, previous node."""
 
 
 def _find_longest_increasing(pairs: Iterable[tuple[int, int]]) -> list[tuple[int, int]]:
@@ -148,7 +153,7 @@ def _find_longest_increasing(pairs: Iterable[tuple[int, int]]) -> list[tuple[int
 def _find_approximate_runs(
     old: Sequence[int], new: Sequence[int], block_lines: int
 ) -> Iterator[Run]:
-    """Match the lines that occur once on each side, and then the blocks between them."""
+    """Match the lines that occur exactly once on each side, then the lines between those."""
     old_counts, new_counts = Counter(old), Counter(new)
     unique = {line for line, count in old_counts.items() if count == 1 == new_counts[line]}
     anchors = _find_longest_increasing(
@@ -164,7 +169,7 @@ def _find_approximate_runs(
 
 
 def _match_blocks(old: Sequence[int], new: Sequence[int], block_lines: int) -> Iterator[Run]:
-    """Split both sides into equally many blocks, and yield the equal lines of each pair."""
+    """Split both sides into blocks, and match the nth old block only with the nth new block."""
     if set(old).isdisjoint(new):
         return
     count = math.ceil(max(len(old), len(new)) / block_lines)
@@ -220,7 +225,10 @@ def _find_best_shift(lines: Sequence[str], block: range, max_up: int, max_down: 
 
 
 def _score_start_line(line: str) -> int:
-    """Score a line as the start of a change: `---` is best, then least indented, blank last."""
+    """Return how well a line reads as the first line of a change. Higher is better.
+
+    `---` scores highest and a blank line lowest. Other lines score higher with less indentation.
+    """
     if line.startswith("---"):
         return 1
     indentation = len(line) - len(line.lstrip(" "))

@@ -28,8 +28,9 @@ _NAME_SEARCH_LINES = 60
 class FieldChange(NamedTuple):
     """A field with its value before and after, None on a side that doesn't have it.
 
-    Elements of lists are in brackets: `spec.containers[web].image`. If `is_partial`, the values are
-    only the changed lines of a list or a string. If lines only move, `before` equals `after`.
+    Elements of lists are in brackets: `spec.containers[web].image`. For a list or a multiline
+    string, `before` and `after` have only the changed lines, and `is_partial` is set. If a line
+    only moved, `before` equals `after`.
     """
 
     path: str
@@ -49,7 +50,11 @@ class _ChangedLine(NamedTuple):
 
 
 class _Segment(NamedTuple):
-    """One key or list item of a path. An item's name is read lazily, from its `start_line`."""
+    """One key or list item of a path, such as `containers` or `[web]`.
+
+    `column` is its indentation. If a list item has a `start_line`, its `text` is empty, and
+    `_format_path` looks up the item's name from that line on.
+    """
 
     column: int
     text: str
@@ -96,8 +101,8 @@ def find_changed_fields(diff: str) -> Iterator[FieldChange]:
 def _join_values(lines: list[_ChangedLine], path: str, other_paths: Iterable[str]) -> str | None:
     """Join a field's changed lines on one side of a diff. Return None if it has no value.
 
-    An empty `{}` or `[]` counts as no value if the field has children on the other side, whose
-    changed paths are `other_paths`.
+    `other_paths` are the changed paths on the other side. If `resources: {}` gains the child
+    `resources.limits`, only the child should be reported, so `{}` or `[]` then counts as no value.
     """
     text = ", ".join(line.value for line in lines)
     children = (other for other in other_paths if other.startswith((f"{path}.", f"{path}[")))
@@ -137,7 +142,11 @@ def _group_lines_by_path(
 
 
 def _parse_header_path(path: str, lines: Sequence[str]) -> list[_Segment]:
-    """Parse the path in a hunk's header. Columns are inferred from the first changed line."""
+    """Parse the path in a hunk's header, such as `spec.containers[web]`.
+
+    The header doesn't say how far each key is indented, so count back from the indentation of the
+    first changed line.
+    """
     if not (path and lines):
         return []
     first_line = lines[0][1:]

@@ -1,7 +1,7 @@
 """Format the difference between two texts as a unified diff.
 
 The format is that of GNU diffutils ("Detailed Description of Unified Format"). Lines end with "\\n"
-only. As in git and `patch`, "\\r" and U+2028 are content.
+only. As in git and `patch`, "\\r" and U+2028 are ordinary characters within a line.
 """
 
 from collections import Counter
@@ -32,7 +32,7 @@ class TextDiff:
 
 @dataclass(frozen=True, slots=True)
 class Block:
-    """A range of lines on each side. They're equal, or the proposed lines replace the current.
+    """A range of lines on each side. Unless `equal`, the proposed lines replace the current ones.
 
     An insertion has no current lines, and a deletion has no proposed ones.
     """
@@ -161,7 +161,7 @@ def _format_hunk(blocks: Sequence[Block], old: Sequence[str], new: Sequence[str]
 def _format_range(start: int, stop: int) -> str:
     """Format a zero-based line range for a hunk header: `START,COUNT`, counted from 1."""
     match stop - start:
-        case 0:  # names the line before the change
+        case 0:  # an empty range is written with the number of the line before it
             return f"{start},0"
         case 1:
             return f"{start + 1}"
