@@ -129,7 +129,7 @@ async def run_attempt(agents: Agents, clock: Clock, invocation: Invocation) -> A
     except Exception as error:
         if deadline.expired():
             await abandon_invocation(agents, invocation)
-            return _make_timeout_status(invocation)
+            return _make_timeout_status(invocation, clock.now())
         # Report only the type, because the error's text may contain secrets.
         message = f"the agent failed with {type(error).__name__}, which is a bug in the agent"
         return FinalStatus(Status.ERRORED, "internal", message)
@@ -157,17 +157,17 @@ def _fail_if_stopped_or_overdue(invocation: Invocation, now: datetime) -> FinalS
         return FinalStatus(Status.ERRORED, reason, f"the plan was {verb} before the agent finished")
     if now >= invocation.compute_deadline(now):
         # Leave this attempt out of the message's count, because it doesn't call the agent.
-        return _make_timeout_status(replace(invocation, attempts=invocation.attempts - 1))
+        return _make_timeout_status(replace(invocation, attempts=invocation.attempts - 1), now)
     return None
 
 
-def _make_timeout_status(invocation: Invocation) -> FinalStatus:
-    seconds = int(invocation.timeout.total_seconds())
+def _make_timeout_status(invocation: Invocation, now: datetime) -> FinalStatus:
+    limit = f"after {int(invocation.timeout.total_seconds())} s"
+    if invocation.compute_deadline(now) < (invocation.started_at or now) + invocation.timeout:
+        limit = "at the plan's deadline"
     attempts = pluralize(invocation.attempts, "attempt")
     last_error = f". Last error: {invocation.message}" if invocation.message else ""
-    return FinalStatus(
-        Status.ERRORED, "timeout", f"timed out after {seconds} s ({attempts}){last_error}"
-    )
+    return FinalStatus(Status.ERRORED, "timeout", f"timed out {limit} ({attempts}){last_error}")
 
 
 async def _call_agent(agent: Agent, clock: Clock, invocation: Invocation) -> AgentResponse:

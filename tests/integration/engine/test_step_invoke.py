@@ -167,7 +167,9 @@ async def test_the_deadline_of_the_plan_ends_its_invocations(harness: EngineHarn
     await harness.save_inventory()
     started_at = harness.clock.now()
     plan, _ = await harness.run_plan()
-    assert (await harness.get_invocation(plan)).reason == "timeout"
+    state = await harness.get_invocation(plan)
+    assert state.reason == "timeout"
+    assert state.message.startswith("timed out at the plan's deadline (")
     assert harness.clock.now() - started_at == harness.limits.deadline
 
 
