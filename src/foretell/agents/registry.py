@@ -17,9 +17,9 @@ _log = structlog.get_logger()
 
 
 class Registry:
-    """Loads each agent when it is first needed: some take a second to import.
+    """The installed agents. Each is loaded on first use, because some take a second to import.
 
-    An agent that can't be loaded is a problem to report. The others still work.
+    If an agent fails to load, `list_problems` returns its error, and the other agents still work.
     """
 
     def __init__(self, tools: AgentTools, installed: Iterable[EntryPoint] | None = None) -> None:
@@ -91,6 +91,7 @@ def _make_agent(entry_point: EntryPoint, tools: AgentTools) -> Agent:
         raise TypeError(f"{entry_point.value} is not a subclass of foretell.ports.Agent")
     if agent.type != entry_point.name:
         raise TypeError(
-            f"its type is {agent.type!r}, but its entry point is {entry_point.name!r}: use one name"
+            f"its type is {agent.type!r}, but its entry point is {entry_point.name!r}: "
+            "use the same name for both"
         )
     return agent

@@ -35,9 +35,9 @@ def test_all_keys_are_read() -> None:
     [
         ({"organisation": "acme"}, "organisation: unknown key; did you mean 'organization'?"),
         ({"organization": None}, "organization: expected a string"),
-        ({"organization": "a/b"}, "organization: expected at most 90 letters"),
+        ({"organization": "a/b"}, "organization: expected a name of at most 90 letters"),
         ({"template": {}}, "template.workspace: missing"),
-        ({"template": {"workspace": "a b"}}, "template.workspace: expected at most 90"),
+        ({"template": {"workspace": "a b"}}, "template.workspace: expected a name of at most 90"),
         ({"template": {"workspace": "a", "variable": {}}}, "did you mean 'variables'"),
         ({"repository": {"url": "x", "ref": "main"}}, "repository.ref: unknown key"),
         ({"repository": {"path": "x"}}, "repository.url: missing"),

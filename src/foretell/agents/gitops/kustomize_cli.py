@@ -1,4 +1,4 @@
-"""Run kustomize with the limits of helm, and parse its output."""
+"""Run kustomize with the same memory and output limits as helm, and parse its output."""
 
 import asyncio
 import re
@@ -26,7 +26,7 @@ from foretell.ports import AgentTools
 _ORIGIN = "config.kubernetes.io/origin"
 _COPIED_FILE = re.compile(r"^path: (?:\.\./k\d+/)?files/(.+)$", re.MULTILINE)
 _QUOTED_INPUT = re.compile(r"`.*`|(?:\{|(?<=map)\[|(?<= )\[(?!noNs)).*", re.DOTALL)
-"""Kustomize quotes whole patches, objects and literals in errors, with their secrets."""
+"""Matches the patches, objects and literals that kustomize's errors quote. They may be secret."""
 _NOISE = re.compile(
     r"^# Warning.*\n|^[Ee]rror: |accumulating resources: |accumulation err='.{0,999}?file': ",
     re.MULTILINE,
@@ -36,7 +36,10 @@ _NOISE = re.compile(
 async def run_kustomize(
     tools: AgentTools, build: KustomizeBuild, timeout: timedelta
 ) -> tuple[YamlDocument, ...]:
-    """Return each object with its file. Raises AgentRejected with kustomize's message."""
+    """Run kustomize, and return each rendered object with the path of its source file.
+
+    If the build fails, raises AgentRejected with kustomize's message.
+    """
     argv = _find_command(tools.settings.get(KustomizeSettings).kustomize)
     limits = Limits(
         timeout, MAX_MEMORY_BYTES, MAX_OUTPUT_BYTES, network=False, stop_signal=signal.SIGKILL

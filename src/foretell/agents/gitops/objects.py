@@ -26,10 +26,11 @@ class YamlDocument:
 
 @dataclass(frozen=True, slots=True)
 class RenderResult:
-    """The objects of a source. `second_render` differs only in random values.
+    """The objects rendered from one folder, Helm release or ApplicationSet.
 
-    `values` are the values of its charts. `generators` has the names of its ConfigMap and Secret
-    generators.
+    Charts may be rendered twice to detect random values, such as generated passwords. If the two
+    renders differ, `second_render` has the objects of the second one. `values` are the charts'
+    Helm values. `generators` has the names of Kustomize's ConfigMap and Secret generators.
     """
 
     documents: tuple[YamlDocument, ...] = ()
@@ -44,8 +45,9 @@ class RenderResult:
 class RenderedObject:
     """A Kubernetes object.
 
-    `owners` has the titles of the Flux and Argo CD objects that deploy it, outermost first, after
-    "" for the root.
+    `owners` is the chain of Flux and Argo CD objects that deploy it, such as
+    `("", "Kustomization/flux-system/apps", "HelmRelease/shop/web")`. The first entry, "", stands
+    for the path in the agent's config.
     """
 
     group: str
@@ -71,7 +73,7 @@ class RenderedObject:
         return "/".join(filter(None, (self.kind, self.namespace, self.name)))
 
     def parse(self) -> Fields:
-        """Return the object's fields. Their errors name only the field's path, not the object."""
+        """Parse the YAML. An error about a field shows the field's path, not the object's title."""
         return Fields(Fields.parse(self.text, self.title).value)
 
 
@@ -81,7 +83,7 @@ def join_documents(documents: Iterable[YamlDocument | RenderedObject]) -> str:
 
 
 def parse_objects(text: str, source: str) -> list[dict[str, Any]]:
-    """Return the objects of a YAML stream. Raises InvalidRequest if it has something else."""
+    """Parse a YAML stream. Raises InvalidRequest if a document isn't a Kubernetes object."""
     (render,) = parse_renders([RawRender(text, source, "")])
     return [manifest.value for manifest in render.manifests]
 

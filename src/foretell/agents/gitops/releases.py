@@ -36,7 +36,10 @@ def parse_set_value(name: str, text: str, *, force_string: bool = False) -> dict
 def read_inputs(
     release: Release, config: HelmConfig, chart: Chart, checkouts: Mapping[GitPath, Path]
 ) -> HelmInputs:
-    """Return the inputs of helm. `checkouts` has the repository root of each values file."""
+    """Read the release's values, and return everything that `helm template` needs.
+
+    `checkouts` maps each values file to the local checkout of its repository.
+    """
     layers = []
     for layer in release.values:
         if not isinstance(layer, GitPath):
@@ -58,7 +61,10 @@ def read_values_bytes(checkouts: Mapping[GitPath, Path]) -> list[bytes | None]:
 
 
 def read_release_output(text: str, release: Release, chart: Chart) -> tuple[YamlDocument, ...]:
-    """Return the objects that the release deploys, each with its template if that is in git."""
+    """Parse helm's output into the objects that the release deploys.
+
+    If the chart is in a git repository, each object gets the path of its template file.
+    """
     files: Mapping[tuple[str, str], str] = {}
     if isinstance(release.chart, GitPath):
         files = find_template_files(text, chart, release.chart.path)

@@ -27,7 +27,7 @@ _NAME = r"\w[\w.-]*"
 _REMOTE = re.compile(r"(?i)[\w+:]+://|git::|[\w-]+@[^/]+:|github\.com[:/]")
 _INVALID_IN_QUERY = re.compile(r";|%(?![0-9a-fA-F]{2})")
 _BRANCH_SEGMENTS = frozenset({"main", "master", "HEAD", "heads", ".."})
-"""Path segments that suggest a branch. In `main/v1.2.3/app.yaml`, the version is just a folder."""
+"""URL segments that suggest a branch: `main/v1.2.3/app.yaml` is on `main`, not at a tag."""
 
 Remote = GitPath | RemoteFile
 
@@ -43,8 +43,10 @@ def parse_remote(reference: str) -> Remote | None:
     pairs = parse_qsl(query, keep_blank_values=True)
     parameters = dict(pairs)
     if "#" in reference or len(parameters) < len(pairs) or _INVALID_IN_QUERY.search(query):
-        # Kustomize would fetch another revision or file than the one that is planned.
-        raise NotRenderable("a URL has a `#`, or a repeated or invalid parameter. Remove it")
+        # Kustomize parses such URLs differently, and could deploy another revision or file.
+        raise NotRenderable(
+            "a URL has a `#`, or a repeated or invalid parameter. Remove that part of the URL"
+        )
     if raw_url.lower().startswith(("github.com/", "github.com:")):
         raw_url = f"https://github.com/{raw_url[len('github.com/') :]}"
     url = _require_url(raw_url)
@@ -67,9 +69,9 @@ def _find_folder_in_url(path: str) -> str:
 
 
 def is_immutable(source: Remote | RemoteChart) -> bool:
-    """Return whether the source is pinned for certain.
+    """Return whether the source is pinned to a commit, tag, digest or exact chart version.
 
-    A git revision such as `v1.2.3` doesn't count, because it could be a branch.
+    A git tag counts only if written as `refs/tags/v1.2.3`, because `v1.2.3` could be a branch.
     """
     match source:
         case RemoteFile():
@@ -81,7 +83,7 @@ def is_immutable(source: Remote | RemoteChart) -> bool:
 
 
 def _looks_pinned(source: Remote) -> bool:
-    """Guess from its name whether the source is at a commit or a tag."""
+    """Guess from the revision or URL whether the source is pinned to a commit or a tag."""
     if isinstance(source, GitPath):
         return bool(_PINNED.fullmatch(source.revision))
     segments = _require_url(source.url).path.split("/")[:-1]
@@ -98,9 +100,9 @@ def authorize_file(file: RemoteFile, config: FolderConfig, *, trusted: bool) -> 
 def choose_repository(location: GitPath, config: FolderConfig, *, trusted: bool) -> str | None:
     """Return the URL to check out, or None if `location` is in the revision being planned.
 
-    Raises NotRenderable unless the config allows the repository. If `trusted` (a local plan),
-    commits and tags of unlisted repositories are allowed too. Their branches aren't, because the
-    URL may be an alias of the planned repository.
+    Raises NotRenderable for a repository that the config doesn't list. A local plan (`trusted`)
+    can use such a repository, but only at a commit or tag. With a branch, the URL could be an alias
+    of the planned repository, and checking out that branch would miss the planned changes.
     """
     if not location.url:
         return None
@@ -113,7 +115,8 @@ def choose_repository(location: GitPath, config: FolderConfig, *, trusted: bool)
         if _looks_pinned(location):
             return own_urls[0]
         raise NotRenderable(
-            f"it tracks {location.revision}. If you merge into that branch, set it as `branch`"
+            f"it tracks {location.revision}. If you merge into that branch, set `branch` in the "
+            "agent's config to its name"
         )
     for candidate in config.allowed_sources:
         if is_same_repository(url, candidate):
@@ -121,8 +124,8 @@ def choose_repository(location: GitPath, config: FolderConfig, *, trusted: bool)
     if trusted and _looks_pinned(location):
         return location.url
     raise NotRenderable(
-        f"its files are in {url}. Add that to repoAliases if it's this repository, or else to "
-        "allowedSources"
+        f"its files are in {url}. If that is the repository being planned, add the URL to "
+        "repoAliases. Otherwise, add it to allowedSources"
     )
 
 
@@ -161,7 +164,9 @@ def authorize_chart(
         if isinstance(allowed, Url) and str(allowed).rstrip("/") == str(url).rstrip("/"):
             return replace(chart, url=allowed if chart.chart else allowed.add_path(name))
     if not trusted:
-        raise NotRenderable(f"a server pulls chart {name} only if allowedSources has {url}")
+        raise NotRenderable(
+            f"a Foretell server pulls chart {name} only if you add {url} to allowedSources"
+        )
     return chart
 
 

@@ -67,8 +67,8 @@ T = TypeVar("T", Path, bytes)
 class SharedRenderState:
     """The concurrency limits and the fetch cache that all targets share.
 
-    Fetches have their own cache. If renders evicted one, the other side of the plan would resolve
-    the branch again, and might get another commit.
+    Fetches don't share the render cache, where new renders could evict a checkout. The other side
+    of the plan would then resolve the branch again, and might get another commit.
     """
 
     fetches: MemoryCache = field(default_factory=lambda: MemoryCache(_MAX_CACHED_FETCHES))
@@ -82,8 +82,8 @@ class SharedRenderState:
 class SourceRenderer:
     """Renders the sources of one side. `root` is the checkout of the planned repository.
 
-    `unresolved_variables` has the Flux variables to leave as they are, by the title of their
-    Kustomization.
+    `unresolved_variables` maps the title of a Flux Kustomization to the variables that must stay
+    `${NAME}` in its objects, because the other side can't resolve them.
     """
 
     tools: AgentTools
@@ -135,7 +135,7 @@ class SourceRenderer:
         return choose_repository(location, self.config, trusted=self.tools.settings.trusted)
 
     async def _fetch_source(self, source: Remote | RemoteChart) -> Path | bytes | RenderGap:
-        """Return a checkout, a packed chart or the content of a file, or else why it's missing."""
+        """Return a checkout, a packed chart or a file's content, or a gap if the fetch fails."""
         try:
             match source:
                 case GitPath():
@@ -151,7 +151,10 @@ class SourceRenderer:
     async def _make_unavailable_result(
         self, source: Folder | Release, origin: GitPath | RemoteChart, gap: RenderGap
     ) -> RenderResult:
-        """Return an empty result for an unavailable source, with a digest of its inputs."""
+        """Return a result with only `gap`, for a source that couldn't be fetched.
+
+        If the gap has an input digest, add the source's settings and values files to that digest.
+        """
         release = source.release if isinstance(source, Folder) else source
         # Hash the values files too, except those inside the unavailable repository.
         checkouts = {}
@@ -259,7 +262,7 @@ class SourceRenderer:
         return RenderResult(documents, second_render, values=tuple(inputs.values_to_mask))
 
     def _make_helm_config(self, release: Release) -> HelmConfig:
-        """Validate everything that becomes an argument of helm."""
+        """Return the release's config for helm, after validating its command-line arguments."""
         arguments = {
             "chart": ".",
             "releaseName": release.name,
@@ -364,7 +367,8 @@ class SourceRenderer:
         """Call `fetch` once per plan and `key`, so both sides get the same commit of a branch.
 
         A failure raises NotRenderable, which makes the result unknown instead of errored: the
-        cluster may have access that Foretell lacks. On a server, AgentUnavailable passes through.
+        cluster may have access that Foretell lacks. On a Foretell server, a temporary failure
+        raises AgentUnavailable instead, so that the invocation is retried.
         """
 
         async def try_fetch() -> T | str:

@@ -1,4 +1,4 @@
-"""Folders, releases and ApplicationSets to render, in one form for Flux, Argo CD and Kustomize."""
+"""Describe what to render, with the same classes for Flux, Argo CD and Kustomize."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
@@ -16,12 +16,16 @@ class NotRenderable(AgentRejected):
 class RenderGap:
     """Why a render is incomplete.
 
-    `owner` is the title of the Flux or Argo CD object that deploys the missing objects, or "" for
-    the root. If an object can't be compared, it's the title of that object. `is_error` means that
-    the deployment would fail too. If `lacks_objects` is false, only field values are unknown.
+    `owner` is the Flux or Argo CD object that deploys the missing objects, such as
+    "Application/argocd/web", or "" if they come directly from the path in the agent's config. If
+    the gap is about one object that can't be compared, `owner` is that object.
 
-    If the objects come from an immutable remote source, `input_digest` covers everything that they
-    depend on. If they come from a generator plug-in, `plugin_digest` covers its configuration.
+    `is_error` means that the real deployment would fail too. If `lacks_objects` is false, all
+    objects were rendered, but some of their field values are unknown.
+
+    The digests show whether the inputs of the missing objects differ between the two sides.
+    `input_digest` is set for an immutable remote source, and hashes everything that its objects
+    depend on. `plugin_digest` is set for a Kustomize generator plug-in, and hashes its config.
     """
 
     reason: str
@@ -81,8 +85,8 @@ class RemoteChart:
 class Release:
     """A Helm release. `values` are files and maps: later ones override earlier ones.
 
-    `post_renderers` are kustomizations without resources. `capabilities` has `kubeVersion` and
-    `apiVersions`.
+    `post_renderers` has the Kustomize `patches` and `images` to apply to helm's output.
+    `capabilities` has `kubeVersion` and `apiVersions`.
     """
 
     chart: GitPath | RemoteChart
@@ -99,11 +103,12 @@ class Release:
 
 @dataclass(frozen=True, slots=True)
 class Folder:
-    """A kustomization, or else plain manifests.
+    """A folder to render: with kustomize if it has a kustomization, otherwise as plain manifests.
 
     `overrides` are fields to set in the kustomization. `include` and `exclude` are patterns for
     plain manifests. `release` is rendered instead if the folder turns out to be a chart.
-    `has_directory_options`: an Argo CD source sets `directory`, so it has only plain manifests.
+    `has_directory_options` means that an Argo CD source sets options under `directory`. A
+    kustomization in the folder is then not built.
     """
 
     location: GitPath

@@ -44,7 +44,7 @@ _NO_STATE_NOTE: Final = (
 
 @dataclass(frozen=True, slots=True)
 class SelectedVariables:
-    """The variables, and those of their values that are masked."""
+    """The environment variables to pass to Terraform. `secrets` has the values to mask."""
 
     variables: dict[str, str] = field(repr=False)
     secrets: frozenset[str] = field(repr=False)
@@ -58,7 +58,7 @@ def select_env_variables(
 ) -> SelectedVariables:
     """Read the environment variables `names` for Terraform, and note which values are secret.
 
-    Raises AgentRejected if one is unset or isn't in `allowed`. If that is None, all are allowed.
+    Raises AgentRejected if a variable is unset or isn't in `allowed`. `allowed=None` allows all.
     """
     forbidden = [] if allowed is None else [name for name in names if name not in allowed]
     if forbidden:
@@ -74,7 +74,7 @@ def select_env_variables(
 
 
 def _is_secret(name: str, value: str, secret_names: SecretNames) -> bool:
-    """Return whether a variable is secret: `AWS_REGION=eu-west-1` isn't."""
+    """Return whether the name or the value may be secret. False for `AWS_REGION=eu-west-1`."""
     return secret_names.is_secret(name, is_variable=True) or not is_harmless(value)
 
 
@@ -82,8 +82,8 @@ def _is_secret(name: str, value: str, secret_names: SecretNames) -> bool:
 class _PreparedSide:
     """The config of one side, with its plan key, environment variables and secrets.
 
-    `config_secrets` are the secrets that the config refers to. `secrets` also has those of the
-    environment.
+    `config_secrets` are the secrets that the config refers to. `secrets` has the same values, plus
+    the secret values of the environment variables.
     """
 
     config: TerraformConfig
@@ -140,17 +140,17 @@ class TerraformAgent(Agent):
         return Done((plan_result.result,), join_notes(plan_result.notes), phases.list_phases())
 
     async def list_secrets(self, context: DispatchContext) -> frozenset[str]:
-        """Return the config's and environment's secrets, which other targets' plans may contain."""
+        """Return the secrets in the config and environment, to mask in other targets' plans too."""
         return (await self._prepare(context, context.side)).secrets
 
     async def abandon(self, context: DispatchContext, state: JsonObject | None) -> None:
-        """Stop the plan if it runs on this machine, and remove the files of a dead worker."""
+        """Stop the plan if it runs on this machine. If its worker died, remove its folder."""
         await self._plans.stop(context.invocation_id)
 
     async def sweep(
         self, config: JsonObject, older_than: timedelta, live: frozenset[InvocationId]
     ) -> Leftovers:
-        """Remove the folders of dead invocations on this machine, and unused providers."""
+        """Remove the folders that abandoned plans left on this machine, and unused providers."""
         removed = await asyncio.to_thread(self._plans.sweep, older_than, live)
         await asyncio.to_thread(self._providers.prune, _PROVIDER_RETENTION.total_seconds())
         return Leftovers(removed)
@@ -169,7 +169,10 @@ class TerraformAgent(Agent):
         return _PreparedSide(config, key, env.variables, resolved.secrets, secrets)
 
     async def _find_cli(self, binary: str | None) -> TerraformCli:
-        """Find the executable. A Foretell server allows only the configured one or one on PATH."""
+        """Find the executable: the config's `binary`, else FORETELL_TERRAFORM, else search PATH.
+
+        On a Foretell server, `binary` must be `terraform`, `tofu` or equal to FORETELL_TERRAFORM.
+        """
         configured = str(self._settings.terraform or "")
         executable = binary or configured
         if not self._trusted and executable not in ("", configured, *EXECUTABLE_NAMES):

@@ -41,8 +41,8 @@ _NO_WORKSPACE: Final = b"doesn't exist"
 _REMOTE_BACKENDS: Final = frozenset({"remote", "cloud"})
 _REMOTE_BLOCK: Final = re.compile(r'(?m)^[ \t]*(?:cloud\s*\{|backend\s*"(?:remote|cloud)"\s*\{)')
 _REMOTE_PLAN_ERROR: Final = (
-    "the configuration plans remotely, with a cloud block or the backend remote: use an agent of "
-    "type terraform-cloud"
+    "the configuration plans remotely, because it has a cloud block or uses the `remote` backend: "
+    "use an agent of type terraform-cloud"
 )
 _RESERVED_PREFIXES: Final = (
     "TF_CLI_ARGS",
@@ -54,7 +54,7 @@ _RESERVED_PREFIXES: Final = (
 
 
 def is_reserved_variable(variable: str) -> bool:
-    """Return whether a config must not pass this variable, which controls how Terraform runs."""
+    """Return whether the variable controls how Terraform runs. A config's `env` can't list it."""
     is_search_path = variable in ("PATH", "LD_PRELOAD", "LD_LIBRARY_PATH")
     return is_search_path or variable.startswith(_RESERVED_PREFIXES)
 
@@ -87,7 +87,7 @@ class Commands:
         """Run `init`. Pass the backend's config in a file, because `ps` shows arguments.
 
         `providers` is a shared plugin cache, or None for a private one. Raises AgentRejected if
-        there is no backend block for `backend`, or if the configuration plans remotely.
+        `backend` is set but the configuration has no backend block, or if it plans remotely.
         """
         options = ["-input=false", "-no-color", "-lock=false", "-reconfigure"]
         if backend:
@@ -102,7 +102,7 @@ class Commands:
             if any(map(_REMOTE_BLOCK.search, self.folder.read_configuration())):
                 raise AgentRejected(_REMOTE_PLAN_ERROR) from error
             raise
-        self._check_backend(expected=bool(backend))
+        self._check_backend(has_backend_config=bool(backend))
 
     async def select_workspace(self, workspace: str) -> None:
         """Select an existing workspace, or raise AgentRejected. Creating one would write state."""
@@ -134,7 +134,11 @@ class Commands:
         return PlanOutput(completed.returncode, document.stdout)
 
     async def _make_plan_error(self, completed: CompletedProcess) -> AgentError:
-        """Return the error of a failed `plan`. If it left a plan file, mask that file's secrets."""
+        """Return the error of a failed `plan`.
+
+        The message may quote sensitive values. If Terraform wrote a plan file before it failed,
+        read those values from the file, and mask them in the message.
+        """
         error = self._make_exit_error("plan", completed)
         if not self.folder.plan_file.exists():
             return error
@@ -150,10 +154,13 @@ class Commands:
         """Return whether there is neither a backend nor a state file in the folder."""
         return not self._read_backend() and not (self.folder.module / "terraform.tfstate").exists()
 
-    def _check_backend(self, *, expected: bool) -> None:
-        """Raise AgentRejected if the backend plans remotely, or is `expected` but missing."""
+    def _check_backend(self, *, has_backend_config: bool) -> None:
+        """Raise AgentRejected if the backend plans remotely.
+
+        Also raise it if `backendConfig` is set, but the configuration has no backend block.
+        """
         backend = self._read_backend()
-        if expected and not backend:
+        if has_backend_config and not backend:
             raise AgentRejected(
                 "backendConfig is set, but the configuration has no backend block: add "
                 'terraform { backend "…" {} }'
@@ -204,7 +211,9 @@ class Commands:
             case TimedOut():
                 timeout = f"{self.timeout.total_seconds():g} s"
                 message = f"{command} timed out: the whole plan took longer than {timeout}"
-                return AgentRejected(f"{message}. Increase timeout", reason="timeout")
+                return AgentRejected(
+                    f"{message}. Increase `timeout` in the agent's config", reason="timeout"
+                )
             case OutputTooLarge() | ExecutableNotFound():
                 return AgentRejected(error.message)
             case _:
@@ -225,7 +234,10 @@ class Commands:
         return replace(limits, output_bytes=MAX_PLAN_JSON_BYTES) if subcommand == "show" else limits
 
     def _make_environment(self) -> dict[str, str]:
-        """Return the variables that separate this run from others. A configured HOME is kept."""
+        """Return environment variables that disable prompts and give this plan its own folders.
+
+        If the config's `env` passes HOME, it isn't replaced.
+        """
         root = self.folder.root
         git = {"GIT_TERMINAL_PROMPT": "0", "GIT_SSH_COMMAND": "ssh -o BatchMode=yes"}
         home = {"HOME": str(self.folder.home)} if "HOME" not in self.environment else {}

@@ -1,8 +1,8 @@
 """Share downloaded providers between plans.
 
 Terraform's own plugin cache isn't safe for that: `init` overwrites providers that another plan is
-running. Here the first plan with a lock file downloads its providers. They are then kept,
-read-only, under the digest of the lock file.
+running. Instead, the first plan that uses a given `.terraform.lock.hcl` downloads the providers.
+Later plans with the same lock file use a read-only copy of them.
 """
 
 import asyncio

@@ -144,8 +144,9 @@ def create_working_directory(
     """Create the folder of one plan below `base_dir`, and delete it at the end.
 
     The root module (`module_path` below `tree`) is copied, and the rest of the repository is
-    linked. That way, Terraform finds sibling modules, and no plan can change the files of another.
-    A file lock shows that the process is alive. Raises AgentRejected if the module is missing.
+    hard-linked. That way, Terraform finds sibling modules, and no plan can change the files of
+    another. This process holds a file lock in the folder, so that other processes can tell that
+    the folder is in use. Raises AgentRejected if the module is missing.
     """
     source = safe_join(tree, module_path)
     if not source.is_dir():
@@ -169,11 +170,11 @@ def _prepare_directory(root: Path, tree: Path, source: Path) -> WorkingDirectory
 
 
 def _link_tree(folder: str, destination: str, *, module: str) -> None:
-    """Copy the folder tree, with links to the files outside `module`.
+    """Recreate `folder` at `destination`: copy the files in `module`, and hard-link the others.
 
-    Folders are created, not linked: a plan may write beside a module (`archive_file`), and
-    `fileset` doesn't follow links. Paths are strings for speed, because repositories may have
-    thousands of files.
+    Folders are created, not symlinked: Terraform's `archive_file` may write next to a module, and
+    its `fileset` function doesn't follow symlinks. Paths are strings for speed, because
+    repositories may have thousands of files.
     """
     os.mkdir(destination)
     is_in_module = folder == module or folder.startswith(f"{module}{os.sep}")
@@ -194,7 +195,8 @@ def _link_tree(folder: str, destination: str, *, module: str) -> None:
 def remove_if_orphaned(root: Path, *, stop: bool = True) -> bool:
     """Remove a plan's folder if the process that owns it is dead, and kill its leftover children.
 
-    With `stop`, ask a living owner to stop the plan. Return whether the folder is gone.
+    If that process is alive and `stop` is set, ask it to stop the plan. Return whether the folder
+    was removed.
     """
     try:
         with open(root / OWNER_LOCK_FILE, "w") as lock_file:
@@ -224,14 +226,14 @@ def list_plan_folders(
 
 
 class RunningPlans:
-    """The running plans of this process, and the folders of all processes below `base_dir`."""
+    """Tracks this process's plans, and cleans up the plan folders of any process in `base_dir`."""
 
     def __init__(self, base_dir: Path) -> None:
         self._base_dir = base_dir
         self._tasks: dict[InvocationId, set[asyncio.Task[Any]]] = {}
 
     async def run(self, invocation_id: InvocationId, coroutine: Coroutine[Any, Any, T]) -> T:
-        """Run `coroutine` as a task that `stop` can cancel. Raises AgentRejected if it does."""
+        """Run `coroutine` as a task. If `stop` cancels the task, raise AgentRejected."""
         task = asyncio.ensure_future(coroutine)
         tasks = self._tasks.setdefault(invocation_id, set())
         tasks.add(task)

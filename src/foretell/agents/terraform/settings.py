@@ -9,6 +9,6 @@ class TerraformSettings(BaseModel):
     """The executable that the agent runs, and the variables that a server may pass to it."""
 
     terraform: Path | None = None
-    """The executable. Without it, the agent uses the first `terraform`, then `tofu`, on PATH."""
+    """The executable. Default: `terraform` on PATH, else `tofu`."""
     terraform_env: tuple[str, ...] = ()
     """Environment variables that a server may pass to the executable."""

@@ -57,9 +57,9 @@ async def sweep_organization(
     created_before: datetime,
     live: frozenset[InvocationId],
 ) -> Leftovers:
-    """Cancel the active runs of this installation whose invocation isn't `live`.
+    """Cancel the active runs that this Foretell installation started and no longer needs.
 
-    Runs that are newer than `created_before` are left alone.
+    Skips the runs of the invocations in `live`, and runs that are newer than `created_before`.
     """
     path = f"organizations/{org_config.organization}"
     orphans = [
@@ -82,7 +82,7 @@ async def sweep_organization(
 
 
 def _is_orphaned(run: Run, installation_id: str, live: frozenset[InvocationId]) -> bool:
-    """Return whether the run belongs to a dead invocation and can be canceled now."""
+    """Return whether the run is ours, its invocation isn't in `live`, and it can be canceled."""
     invocation_id = parse_invocation_id(run.message, installation_id)
     if invocation_id is None or InvocationId(invocation_id) in live or run.ended:
         return False
@@ -137,12 +137,13 @@ class TerraformCloudAgent(Agent):
             invocation = self._make_invocation(context, side, resolved)
             progress = read_progress(state)
             step = follow_run if progress.run else create_run
-            # Once a run exists, the host was reachable, so connection errors are retried.
+            # A local plan fails at once on an unreachable host, because the URL is probably wrong.
+            # But if a run exists, the URL has worked before, so the error is retried.
             with reject_unreachable_hosts(self._tools.settings.trusted and not progress.run):
                 return await step(invocation, progress)
 
     async def list_secrets(self, context: DispatchContext) -> frozenset[str]:
-        """Return the config's secrets, which other targets' plans may contain."""
+        """Return the secrets in the config, to mask in other targets' plans too."""
         return (await self._resolve_config(context, context.side)).secrets
 
     async def abandon(self, context: DispatchContext, state: JsonObject | None) -> None:
@@ -160,7 +161,7 @@ class TerraformCloudAgent(Agent):
     async def sweep(
         self, config: JsonObject, older_than: timedelta, live: frozenset[InvocationId]
     ) -> Leftovers:
-        """Cancel the active runs of the organization whose invocation isn't `live`."""
+        """Cancel our active runs in the organization, except those of the invocations in `live`."""
         resolved = self._tools.secrets.resolve(dict(config)).value
         try:
             org_config = ORGANIZATION_CONFIG.read(resolved)
@@ -180,7 +181,7 @@ class TerraformCloudAgent(Agent):
     def _try_start_sweep(self, org_config: OrganizationConfig) -> bool:
         """Record that a sweep starts, or return False if one started within `SWEEP_INTERVAL`.
 
-        The API allows only 30 requests per minute to list runs.
+        A sweep lists runs, and the API allows only 30 such requests per minute.
         """
         now = self._tools.clock.now()
         key = digest("tfc-sweep", org_config.address, org_config.organization, org_config.token)

@@ -40,7 +40,7 @@ _MAX_IGNORE_FILE_BYTES: Final = 256 * 1024
 
 @dataclass(frozen=True, slots=True)
 class _Rule:
-    """One line of the file. `segments` has a pattern for each part of a path, None for `**`."""
+    """One line of `.terraformignore`. `segments` has a pattern per path segment, None for `**`."""
 
     segments: tuple[re.Pattern[str] | None, ...]
     directory_only: bool
@@ -57,7 +57,8 @@ class _Rule:
     def _match_parts(self, parts: Sequence[str]) -> bool:
         """Match the path in one pass, without backtracking.
 
-        `positions` has each index in `segments` that the path's parts so far can lead to.
+        `**` can match any number of folders, so several matches can be in progress at once.
+        `positions` has, for each of them, the index of the next entry of `segments` to match.
         """
         end = len(self.segments)
         positions = self._skip_globstars({0})
@@ -80,7 +81,7 @@ class _Rule:
         return (position + 1,) if segment.match(part) else ()
 
     def _skip_globstars(self, positions: set[int]) -> set[int]:
-        """Extend `positions` past each `**` that it points at: `**` can match zero folders."""
+        """For each position at a `**`, add the next position too: `**` can match zero folders."""
         for position in range(len(self.segments)):
             if position in positions and self.segments[position] is None:
                 positions.add(position + 1)
@@ -149,7 +150,7 @@ class Archive:
     def check_module(self, folder: str) -> None:
         """Raise AgentRejected if `folder` has no Terraform files.
 
-        A plan without any would destroy everything.
+        Planning an empty configuration would show every resource as destroyed.
         """
         name = os.path.normpath(folder.strip("/"))
         if ("" if name == os.curdir else name) not in self.modules:
@@ -182,8 +183,8 @@ class ArchiveCache:
 def choose_archive_root(tree: Path, path: str, working_directory: str) -> str:
     """Return the folder of the repository that becomes the archive's root.
 
-    That is `path`, unless it equals the workspace's working directory. Then the whole repository
-    ("") is packed, because HCP Terraform looks for the working directory inside the archive. Raises
+    Normally that is `path`. But HCP Terraform looks for the workspace's working directory inside
+    the archive. So if both are `infra`, return "" to pack the whole repository. Raises
     AgentRejected if the archive wouldn't contain the working directory.
     """
     path, workdir = path.strip("/"), working_directory.strip("/")
@@ -206,7 +207,7 @@ def choose_archive_root(tree: Path, path: str, working_directory: str) -> str:
 def pack(tree: Path, root: str) -> Archive:
     """Pack the files below `tree/root`, except for excluded ones.
 
-    Raises AgentRejected for links that point outside the archive, and if it is larger than
+    Raises AgentRejected if a link points outside the archive, or if the archive is larger than
     `MAX_BYTES`.
     """
     folder = safe_join(tree, root)

@@ -32,15 +32,16 @@ from foretell.ports import RateLimiter
 DEFAULT_RATE: Final = 30.0
 """HCP Terraform's documented limit, in requests per second. Response headers override it."""
 _RATE_LIMIT_SHARE: Final = 0.97
-"""Stay below the limit, because the server's clock differs from ours."""
+"""The share of the rate limit to use. The margin allows for drift of the server's clock."""
 _MAX_RATE: Final = 200.0
-"""Requests per second if the server has no limit, which Terraform Enterprise allows."""
+"""Requests per second if the server has no rate limit. Terraform Enterprise can turn it off."""
 _LIST_RUNS_PER_SECOND: Final = 0.5
 """HCP Terraform allows 30 requests per minute to list runs."""
 _MAX_WAIT: Final = timedelta(minutes=5)
 _MIN_WAIT: Final = timedelta(milliseconds=50)
 _MAX_BLOCKING_WAIT: Final = timedelta(seconds=30)
-"""The longest pause of the rate limiter: a waiting call occupies one of the worker's few slots."""
+"""The longest pause of the rate limiter. It's short, because a paused job still takes a slot in
+the worker, which runs only a few jobs at once."""
 TOO_MANY_REQUESTS: Final = 429
 REDIRECTS: Final = frozenset({301, 302, 303, 307, 308})
 _MAX_REDIRECTS: Final = 3
@@ -49,7 +50,8 @@ API: Final = "api/v2"
 _JSON_API: Final = "application/vnd.api+json"
 _MAX_ATTEMPTS: Final = 5
 _MAX_INLINE_WAIT: Final = timedelta(seconds=5)
-"""For a longer wait, the call fails and the engine retries it later."""
+"""The longest wait before repeating a request that got a 429. If the server asks for a longer one,
+the request fails and the engine retries later."""
 _MAX_PAGES: Final = 5
 _PAGE_SIZE: Final = "100"
 
@@ -133,7 +135,7 @@ class SignedUrlClient:
         require_https: bool,
         params: Mapping[str, str] | None = None,
     ) -> Response:
-        """Download `url`, following redirects. With `require_https`, only to https."""
+        """Download `url`, following redirects. With `require_https`, every URL must use https."""
         for _ in range(_MAX_REDIRECTS):
             response = await self._send(
                 "GET", url, operation, require_https=require_https, params=params
@@ -233,7 +235,7 @@ def make_http_client(
 class Client:
     """The API of one server, with one token. Raises only AgentErrors.
 
-    `name` identifies server and token.
+    `name` is unique for the host and token, and doesn't reveal the token.
     """
 
     def __init__(
@@ -253,10 +255,10 @@ class Client:
         body: Any = None,
         params: Mapping[str, str] | None = None,
     ) -> Response:
-        """Send a request, and return the response unless its status is 429.
+        """Send a request, and return the response. After a 429, wait and send it again.
 
-        Short waits for the rate limit happen here. Raises AgentUnavailable if no response came, and
-        TooManyRequests if the wait is too long.
+        Raises TooManyRequests if the server asks for a long wait or keeps responding with 429, and
+        AgentUnavailable if it doesn't respond.
         """
         delay = timedelta(0)
         for _ in range(_MAX_ATTEMPTS):
@@ -351,7 +353,7 @@ class Client:
             await self.request("POST", f"configuration-versions/{id}/actions/archive")
 
     async def create_run(self, body: Mapping[str, Any]) -> Run:
-        """Create a run. After a lost response the run may exist, so don't simply retry."""
+        """Create a run. If no response arrives, the run may exist: look for it before retrying."""
         operation = "creating a run"
         response = await self.request("POST", "runs", body=body)
         return _read_run(

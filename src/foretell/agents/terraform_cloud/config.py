@@ -24,7 +24,7 @@ _LOOPBACK: Final = ("127.0.0.1", "localhost", "::1")
 Name = Annotated[
     str,
     make_pattern_validator(
-        r"[A-Za-z0-9][\w-]{0,89}", "at most 90 letters, digits, - and _ (a name)"
+        r"[A-Za-z0-9][\w-]{0,89}", "a name of at most 90 letters, digits, - and _"
     ),
 ]
 
@@ -62,7 +62,7 @@ class Repository(BaseModel):
 
 
 class OrganizationConfig(BaseModel):
-    """The part of the config that a sweep needs. It has no target, so it renders no templates."""
+    """The part of the config that a sweep needs. A sweep has no target to render templates for."""
 
     model_config = {**STRICT, "extra": "ignore"}
 

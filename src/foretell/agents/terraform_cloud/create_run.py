@@ -1,4 +1,4 @@
-"""Create a plan-only run: upload the configuration, wait for a slot in the queue, start it."""
+"""Create a plan-only run: wait for a queue slot, upload the configuration, start the run."""
 
 import re
 from collections.abc import Mapping
@@ -114,9 +114,10 @@ async def create_run(invocation: Invocation, progress: Progress) -> Pending:
 
 
 async def find_lost_run(invocation: Invocation, progress: Progress) -> str:
-    """Return the id of a run that was created but not stored, or "".
+    """Return the id of a run that was created but is missing from `progress`, or "".
 
-    The API allows only 30 requests per minute to list runs, so search only if such a run can exist.
+    That happens if the API's response was lost, or the call was interrupted before it saved its
+    state. Search only if either is possible: the API allows 30 requests per minute to list runs.
     """
     created = invocation.created_runs
     if not progress.configuration_version or created.get_run_id(invocation.id):
@@ -152,12 +153,15 @@ async def _create_run_from_upload(invocation: Invocation, progress: Progress) ->
         return invocation.make_pending(replace(progress, is_run_lost=True), _RETRY_DELAY, message)
     if not run.plan_only:
         outcome = describe_cancellation(canceled=await cancel_run(invocation.client, run.id))
-        raise AgentRejected(f"run {run.id} was created as a run that can be applied. {outcome}")
+        raise AgentRejected(
+            f"requested a plan-only run, but the server created run {run.id}, which can be "
+            f"applied. {outcome}"
+        )
     return _record_run(invocation, progress, run)
 
 
 def _schedule_poll(invocation: Invocation, progress: Progress, reason: str) -> Pending:
-    """Return Pending until a run can be created. Raises AgentRejected after `queueTimeout`."""
+    """Return Pending, to try creating the run later. Raises AgentRejected after `queueTimeout`."""
     timeout = invocation.config.queue_timeout
     remaining = timeout - compute_time_since(progress.queued_at, invocation.clock.now())
     if remaining <= timedelta(0):
@@ -169,7 +173,10 @@ def _schedule_poll(invocation: Invocation, progress: Progress, reason: str) -> P
 
 
 def _retry_later(invocation: Invocation, progress: Progress, error: AgentUnavailable) -> Pending:
-    """Return Pending, which saves the progress, so the retry knows that no run was created."""
+    """Return Pending instead of raising `error`.
+
+    Pending saves the progress, so the next call knows that no run exists and doesn't search for it.
+    """
     return invocation.make_pending(progress, error.retry_after or _RETRY_DELAY, error.message)
 
 

@@ -119,7 +119,7 @@ async def _schedule_poll(invocation: Invocation, progress: Progress, run: Run) -
 async def _wait_for_decision(invocation: Invocation, progress: Progress, run: Run) -> Outcome:
     """Wait for a person to resume a paused run, for example by overriding a policy check.
 
-    On timeout, cancel the run, and return its plan if that has finished.
+    On timeout, cancel the run. If it had already finished planning, still return the plan.
     """
     now = invocation.clock.now()
     progress = replace(progress, undecided_at=progress.undecided_at or now.isoformat())
@@ -129,7 +129,7 @@ async def _wait_for_decision(invocation: Invocation, progress: Progress, run: Ru
     if run.plan is None or run.plan.status != "finished":
         note = describe_cancellation(canceled=await cancel_run(invocation.client, run.id))
         raise AgentRejected(
-            f"run {run.id} waits for a decision before it plans ({run.status}). {note}"
+            f"run {run.id} can't plan until a person resumes it ({run.status}). {note}"
         )
     outcome = await read_plan(invocation, progress, run, note="a policy check waits for a decision")
     if isinstance(outcome, Done):

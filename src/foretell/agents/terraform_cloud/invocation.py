@@ -24,13 +24,15 @@ from foretell.ports import Clock, Isolation
 CAPACITY_TTL: Final = timedelta(seconds=5)
 _FULL_QUEUE_CAPACITY_TTL: Final = timedelta(seconds=1)
 MAX_PENDING: Final = 10
-"""The queue is full at this many pending runs, or at twice the running ones if that's more."""
+"""The queue is full if at least this many runs are pending, and at least twice as many as are
+running."""
 MAX_STARTING: Final = 20
-"""The limit on runs that this process is about to create, which the server can't count yet."""
+"""How many runs this process may be preparing at once. They don't exist yet, so the server's count
+of pending runs doesn't include them."""
 GUARANTEED_QUEUE_SLOTS: Final = 4
 """This process may always queue this many runs, even if others keep the queue full."""
 _SLOT_TTL: Final = timedelta(minutes=2)
-"""Slots expire, because another process may be the one that sees the run leave the queue."""
+"""When a slot expires. If another worker polls the run, this process may never release it."""
 
 
 _UNKNOWN_RUN_ID: Final = ""
@@ -41,7 +43,7 @@ POLLS_AT_MAX_DELAY: Final = 9
 
 @dataclass(frozen=True, slots=True)
 class _Capacity:
-    """The organization's runs. `pending` is None if the server doesn't say."""
+    """How many of an organization's runs are pending and running. `pending` is None if unknown."""
 
     pending: int | None = None
     running: int = 0
@@ -52,7 +54,7 @@ class _Capacity:
 
 @dataclass(slots=True)
 class _Slot:
-    """An invocation that may create a run, or whose run is queued."""
+    """A place in an organization's run queue. An invocation reserves it before creating its run."""
 
     queue: str
     reserved_at: datetime
@@ -71,7 +73,7 @@ class RunQueue:
     async def reserve_slot(
         self, client: Client, organization: str, invocation_id: InvocationId
     ) -> int:
-        """Reserve a slot in the run queue and return 0. If it's full, return how many runs wait."""
+        """Reserve a slot and return 0. If the queue is full, return the number of runs ahead."""
         queue = f"{client.name}:{organization}"
         capacity = await self._read_capacity(client, organization, queue)
         slots = self._list_slots(queue)
@@ -133,7 +135,8 @@ class InvocationSecrets:
 class CreatedRuns:
     """The runs that this process created, or tried to create.
 
-    If the process is stopped before the state is stored, the run is only recorded here.
+    If a call to the agent is canceled after it creates a run but before its state is saved, this
+    record lets `abandon` find and cancel the run.
     """
 
     def __init__(self) -> None:
@@ -162,8 +165,11 @@ class CreatedRuns:
 class Progress:
     """The state of an invocation between two calls. It contains no secret.
 
-    `attempt` is the number of the call that stored it. The `..._at` times are ISO 8601: when the
-    run was requested, left the queue, started to wait for a decision, and ended.
+    `attempt` is the number of the call that saved this state. `is_run_lost` means that the request
+    to create the run got no response, so a run may exist whose id is unknown.
+
+    The `..._at` times are ISO 8601. `queued_at` is when the invocation first asked for a queue
+    slot. `undecided_at` is when the run was first seen waiting for a person's decision.
     """
 
     attempt: int = 0
@@ -180,8 +186,9 @@ class Progress:
     ended_at: str = ""
 
     def is_up_to_date(self, attempt: int) -> bool:
-        """Return whether the previous call saved this state, and left no created run unrecorded.
+        """Return whether it's certain that no run was created without being saved in this state.
 
+        It isn't certain if `is_run_lost` is set, or if the previous call didn't save its state.
         `attempt` is the number of the current call to the agent, or 0 if that is unknown.
         """
         return not self.is_run_lost and attempt == self.attempt + 1

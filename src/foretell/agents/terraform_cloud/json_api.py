@@ -27,8 +27,8 @@ BAD_TOKEN: Final = (
     "user token, and update the secret that `token` refers to"
 )
 NOT_FOUND_HINT: Final = (
-    "not found, or not allowed: HCP Terraform responds with 404 to both. Check the names, and that "
-    "the token may read the workspace and queue plans"
+    "not found, or not allowed: HCP Terraform responds with 404 in both cases. Check the names, "
+    "and that the token may read the workspace and queue plans"
 )
 CANNOT_QUEUE_HINT: Final = (
     "the token can't create runs in this workspace. Use a team or user token with permission to "
@@ -72,7 +72,7 @@ class Fields:
 
 
 class Resource:
-    """A resource object. Without a value, its id is "" and it has no attributes."""
+    """An API object, such as a run or a workspace. `Resource()` is empty and has the id ""."""
 
     def __init__(self, value: Any = None) -> None:
         fields = Fields(value)
@@ -86,18 +86,18 @@ class Resource:
         return self.type, self.id
 
     def list_related(self, name: str) -> tuple[Identifier, ...]:
-        """Return the identifiers that a relationship names."""
+        """Return the (type, id) of each resource in the relationship `name`."""
         resources = _read_resources(self._relationships.get_object(name).get("data"))
         return tuple(resource.identifier for resource in resources)
 
     def get_related_id(self, name: str) -> str:
-        """Return the id that a to-one relationship names, or ""."""
+        """Return the id of the related resource `name`, such as the "plan" of a run, or ""."""
         return next((id for _, id in self.list_related(name)), "")
 
 
 @dataclass(frozen=True, slots=True)
 class Document:
-    """A document: `data` in order, and the resources that were `included`."""
+    """An API response. `data` has the requested resources, and `included` has related ones."""
 
     data: tuple[Resource, ...]
     included: Mapping[Identifier, Resource]

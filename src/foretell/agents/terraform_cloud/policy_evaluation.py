@@ -44,7 +44,7 @@ _Parser = Callable[[Resource, Document], Iterator[Evaluation]]
 async def read_evaluations(client: Client, run: Run) -> tuple[Evaluation, ...]:
     """Return the run's finished policy checks, run tasks and cost estimate, in the API's order.
 
-    Unreadable ones have the status "unreadable".
+    If a check can't be fetched, it's returned with the status "unreadable".
     """
     evaluations: list[Evaluation] = []
     if run.has_policy_checks:
@@ -74,7 +74,7 @@ async def _add_policy_names(client: Client, evaluation: Evaluation) -> Evaluatio
     if not evaluation.failed or not evaluation.id:
         return evaluation
     path = f"policy-evaluations/{evaluation.id}/policy-set-outcomes"
-    outcomes = await _fetch_evaluations(client, path, _read_outcomes, name="")
+    outcomes = await _fetch_evaluations(client, path, _read_failed_policies, name="")
     names = [outcome.name for outcome in outcomes if outcome.name]
     return replace(
         evaluation, detail=_join_details(evaluation.detail, ", ".join(names[:_MAX_POLICY_NAMES]))
@@ -95,7 +95,7 @@ async def _fetch_evaluations(
     return [evaluation for resource in document.data for evaluation in parse(resource, document)]
 
 
-def _read_outcomes(policy_set: Resource, _: Document) -> Iterator[Evaluation]:
+def _read_failed_policies(policy_set: Resource, _: Document) -> Iterator[Evaluation]:
     """Yield the policies of a policy set that didn't pass."""
     for outcome in policy_set.attributes.list_objects("outcomes"):
         if _get_status(outcome) not in _PASSED_STATUSES:
@@ -129,7 +129,7 @@ def _find_failed_policies(sentinel: Any) -> Iterator[str]:
 
 
 def _read_cost(estimate: Resource, _: Document) -> Iterator[Evaluation]:
-    """Read a cost estimate: the monthly difference."""
+    """Read how much the plan changes the estimated monthly cost."""
     change = estimate.attributes.get_string("delta-monthly-cost")
     sign = "" if change.startswith("-") else "+"
     difference = f"{sign}{change} USD a month" if change else ""

@@ -198,7 +198,7 @@ def _read_diagnostics(events: list[Mapping[str, Any]]) -> Iterator[str]:
 
 
 def make_log_result(log: PlanLog, plan: RunPlan, secrets: InvocationSecrets) -> PlanResult:
-    """Return a result with addresses and counts only. A log may contain unmarked secrets."""
+    """Return a result with only addresses and counts: the rest of a log may contain secrets."""
     resources = tuple(_make_resource_changes(log, secrets))
     text = "".join(change.after for change in resources)
     result = KindResult(
@@ -215,7 +215,10 @@ def make_log_result(log: PlanLog, plan: RunPlan, secrets: InvocationSecrets) -> 
 
 
 def _has_changes(log: PlanLog, plan: RunPlan) -> bool | None:
-    """Return True if anything shows a change, False only if the server says so, else None."""
+    """Return whether the plan has changes, or None if that is unknown.
+
+    A log without changes proves nothing, so only the server's `has_changes` can make this False.
+    """
     if log.changes or log.changed_outputs or any(count for _, count in plan.counts):
         return True
     return plan.has_changes
@@ -270,7 +273,8 @@ _FAILURE_BY_STATUS = {
 class PlanOutput:
     """The plan's JSON, empty if it's unreadable. `note` explains any missing details.
 
-    It can be large, so it's parsed only in a child process. `is_full` is false for redacted JSON.
+    The JSON can be large, so it's parsed only in a child process. `is_full` is false for HCP
+    Terraform's redacted form of the plan, which is all that a token without admin access can read.
     """
 
     document: bytes = field(default=b"", repr=False)
@@ -483,7 +487,10 @@ async def describe_differing_variables(
 def _find_differing_variables(
     values: Mapping[str, Any], workspace_variables: Mapping[str, Fields]
 ) -> Iterator[str]:
-    """Yield the variables that the workspace lacks, or sets to another readable value."""
+    """Yield the variables that the workspace lacks, or sets to a different value.
+
+    The values of sensitive variables can't be read, so they aren't compared.
+    """
     for key, value in sorted(values.items()):
         variable = workspace_variables.get(key)
         if variable is None or (
