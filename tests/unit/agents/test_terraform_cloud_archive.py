@@ -178,6 +178,8 @@ def test_contradictory_working_directories_are_an_error(
         ("/a/**/z", "a/b/c/z", True),
         ("**/test", "a/b/test/x", True),
         ("a/**", "a/b/c", True),
+        ("/**", "secret.txt", True),
+        ("/**", "a/b", True),
         ("?.tf", "a.tf", True),
         ("?.tf", "ab.tf", False),
         ("[ab].tf", "b.tf", True),

@@ -117,6 +117,8 @@ class IgnoreRules:
 
 def _parse_rule(line: str) -> _Rule:
     pattern = line.removeprefix("!")
+    if pattern == f"/{_GLOBSTAR}":  # also matches the files in the root folder
+        pattern = _GLOBSTAR
     directory_only = pattern.endswith(("/", f"/{_GLOBSTAR}"))
     pattern = pattern.removesuffix(f"/{_GLOBSTAR}")
     segments = [segment for segment in pattern.split("/") if segment]
