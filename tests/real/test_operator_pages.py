@@ -45,7 +45,7 @@ async def test_a_workspace_sees_its_own_waiting_plans_in_order(cluster, manager_
     page = (await browser.get("/approvals/shop")).text
     assert re.findall(r"<h2>(\w+)", page) == ["replaces", "harmless", "approved"]
     assert "&lt;b&gt;a.b (update)" in page
-    assert "more resources than it lists" in page
+    assert "Only some of the changed resources are listed" in page
     commands = {name: format_approve_command(namespace.name, name) for name in plans}
     assert [name for name in plans if commands[name] in unescape(page)] == ["harmless", "replaces"]
     for workspace in ("shop", "rival"):

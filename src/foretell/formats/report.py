@@ -1,7 +1,7 @@
 """The tables, highlights and findings of a report, for all output formats.
 
-Terminal, HTML, comment, check and `foretell diff` are all written from these. A new column is a new
-entry of `TARGET_COLUMNS`, `EDIT_COLUMNS` or `CHANGE_COLUMNS`.
+The terminal output, HTML pages, pull request comments, checks and `foretell diff` all use them. To
+add a column, add an entry to `TARGET_COLUMNS`, `EDIT_COLUMNS` or `CHANGE_COLUMNS`.
 """
 
 from collections import Counter
@@ -49,7 +49,10 @@ DESTRUCTIVE_ACTIONS = frozenset({Action.DELETE, Action.REPLACE})
 
 
 class Style(StrEnum):
-    """The formatting of a part of a cell. `TEXT` must be escaped, unlike `VERBATIM`."""
+    """How to format a part of a table cell.
+
+    In Markdown, `TEXT` is escaped, `VERBATIM` is written as is, `NAME` is code and `ALERT` is bold.
+    """
 
     TEXT = "text"
     VERBATIM = "verbatim"
@@ -69,7 +72,10 @@ class CellPart(NamedTuple):
 
 
 class Cell(NamedTuple):
-    """A table cell of comma-separated parts. `status`, a category or action, sets its color."""
+    """A table cell of comma-separated parts.
+
+    `status` sets the cell's color. It's a target's category or a change's action, such as `delete`.
+    """
 
     parts: Sequence[CellPart]
     status: str = ""
@@ -87,9 +93,10 @@ class Column(Generic[R]):
 
 
 def _make_target_details_cell(rollup: TargetRollup) -> Cell:
-    """Name the changed objects, or say why there is no result."""
+    """Return a cell that names the target's changed objects, or says why it has no result."""
     changes = list_notable_changes(rollup)
-    # The counts omit no-ops, so show their tags, such as `moved from x`, to explain them.
+    # The Changes column doesn't count no-ops. Their tags, such as `moved from x`, tell the reader
+    # why they're listed here.
     parts = [
         CellPart(
             change.short_title,
@@ -133,7 +140,7 @@ TARGET_COLUMNS: tuple[Column[TargetRollup], ...] = (
 
 
 def _make_edit_details_cell(edit: Edit) -> Cell:
-    """Return the table cell with the title and violations of changes that targets share."""
+    """Return a cell with the edit's title and its number of violations."""
     note = "common edit" if edit.is_common and len(edit.targets) > 1 else ""
     # Without changes or a message, the title would only repeat the Changes column.
     has_title = edit.category is TargetCategory.CHANGED or explain_missing_result(edit.targets[0])
@@ -162,7 +169,7 @@ EDIT_COLUMNS: tuple[Column[Edit], ...] = (
 
 
 class ChangeRow(NamedTuple):
-    """A change with a name that is unique in the report.
+    """A row of the table of changed objects. `name` is unique in the report.
 
     `other_count` is the number of other objects with a similar change that share this table row.
     `action`, such as `update, import`, is shown instead of the phrase from `describe_action`.
@@ -234,8 +241,8 @@ def count_violations(rollup: TargetRollup) -> int:
 def list_notable_changes(rollup: TargetRollup) -> list[ResourceChange]:
     """Return the changes to list in a target's table row, the most dangerous first.
 
-    If no object of the target changes, these are other changes, such as outputs and moves. There
-    are none for a target with an error, whose row shows the error.
+    If the target has changes but none to an object, return those, such as Terraform outputs and
+    moves. Return [] for an errored target, because its row shows the error message instead.
     """
     if rollup.status is Status.ERRORED and rollup.message:
         return []
@@ -274,7 +281,8 @@ _MINOR_SUMMARIES = {
 def list_table_rows(changes: Iterable[ResourceChange]) -> list[ChangeRow]:
     """Return the rows of the table of objects, the most dangerous first.
 
-    Many equal updates share one row. So do many updates of schemas, of hooks and of labels.
+    If more than `_MAX_UNMERGED_ROWS` objects get the same update, they share one row. Updates of
+    schemas, of hooks, and of labels and annotations each count as the same, whatever their diffs.
     """
     groups: dict[Hashable, list[ChangeRow]] = {}
     for row in make_change_rows(changes):
@@ -310,7 +318,7 @@ def _merge_rows(rows: Sequence[ChangeRow]) -> ChangeRow:
 
 
 def list_highlights(edits: Sequence[Edit]) -> dict[str, list[CellPart]]:
-    """Return the short lists at the top of a report by their titles: replacements and images."""
+    """Return the lists "Replaced" and "Images" for the top of a report, as {title: items}."""
     replaced = (
         CellPart(change.title, Style.NAME, ", ".join(change.tags))
         for change in sorted((item.change for item in list_shared_changes(edits)), key=rank_by_risk)
@@ -336,10 +344,11 @@ def _limit_parts(parts: list[CellPart], limit: int) -> list[CellPart]:
 
 
 class Finding(NamedTuple):
-    """A message about some targets.
+    """Something that a report points out, such as a denial, an error or a deleted object.
 
-    `subject` names a rule or an object, and is "" for an agent's message. `severity` is `denied`,
-    `errored`, `warning` or `note`. It only affects the display: a deletion is `denied` too.
+    `subject` is the name of a rule, or of an object if `is_object` is set. It's "" for an agent's
+    message. `severity` is `denied`, `errored`, `warning` or `note`, and only affects the display.
+    For example, a deletion has the severity `denied` even if no rule denies it.
     """
 
     subject: str
@@ -350,7 +359,11 @@ class Finding(NamedTuple):
 
 
 class Section(NamedTuple):
-    """Findings of one kind, with their targets. `template` formats a finding's subject."""
+    """A section of a report, such as "Warnings".
+
+    `findings` maps each finding to the names of its targets. `template`, such as `denied by {}`,
+    formats a finding's subject.
+    """
 
     title: str
     template: str

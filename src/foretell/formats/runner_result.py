@@ -47,7 +47,7 @@ class Runtime(_Document, frozen=True):
 
 
 class Step(_Document, frozen=True):
-    """One command of the runtime. A negative `exit` is the signal that ended it."""
+    """One `terraform` or `tofu` command. `exit` is its exit code, or -N if signal N ended it."""
 
     name: str
     exit: int
@@ -55,7 +55,11 @@ class Step(_Document, frozen=True):
 
 
 class RunError(_Document, frozen=True):
-    """The failure of a run. `tail` is its masked message, and `resources` are addresses."""
+    """The failure of a run.
+
+    `tail` is the error message, with secrets masked. `resources` are the addresses of the Terraform
+    resources that failed.
+    """
 
     kind: ErrorKind
     step: str | None
@@ -82,7 +86,7 @@ class PlanSummary(_Document, frozen=True):
 class Drift(_Document, frozen=True):
     """The changes needed to bring resources back to the configuration.
 
-    `resources` are addresses.
+    `resources` are their Terraform addresses.
     """
 
     detected: bool

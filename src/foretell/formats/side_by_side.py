@@ -1,7 +1,7 @@
 """Format two texts next to each other, in a limited number of columns.
 
-Within a changed block, lines are paired by their keys, because manifests are mostly `key: value`.
-Long lines are wrapped, not cut.
+Manifests are mostly `key: value` lines, so a removed line is shown next to the added line with the
+same key. Long lines are wrapped, not cut.
 """
 
 import unicodedata
@@ -30,7 +30,11 @@ class Cell:
 
 @dataclass(frozen=True, slots=True)
 class Row:
-    """One row; `mark` is as in sdiff: ` ` equal, `|` changed, `<` and `>` on one side only."""
+    """One row of the output, with a `mark` between its two sides.
+
+    As in sdiff, the mark is a space for equal lines, `|` for changed, `<` for removed and `>` for
+    added lines.
+    """
 
     left: Cell
     mark: str
@@ -46,7 +50,7 @@ class Row:
 class Layout:
     """How to lay out both sides in `width` columns, with `context` unchanged lines around a change.
 
-    `escape` spells out control characters.
+    `escape` replaces the control characters in a line with visible text.
     """
 
     width: int = 160
@@ -80,7 +84,10 @@ def format_side_by_side(before: str, after: str, layout: Layout) -> Iterator[Row
 
 
 def _shorten_blocks(blocks: Sequence[Block], context: int) -> Iterator[Block | int]:
-    """Yield the blocks, with unchanged ones trimmed to the context. An int counts omitted lines."""
+    """Yield the blocks, keeping only `context` unchanged lines before and after each change.
+
+    Where lines are omitted, yield the number of those lines.
+    """
     if all(block.equal for block in blocks):
         return
     for index, block in enumerate(blocks):
@@ -127,7 +134,7 @@ class _RowBuilder:
         return Row(cell, " ", cell)
 
     def make_rows(self, pair: _Pair, *, equal: bool) -> Iterator[Row]:
-        """Yield the rows of a pair of lines, as many as the longer one needs."""
+        """Yield the row for a left and a right line, or several rows if either line wraps."""
         left, right = pair
         left_text, right_text = self._prepare_text(left), self._prepare_text(right)
         left_range = right_range = range(0)
@@ -166,7 +173,7 @@ class _RowBuilder:
 
 
 def _wrap_text(text: str, width: int) -> Iterator[str]:
-    """Yield pieces of at most `width` columns, at least one."""
+    """Split the text into pieces of at most `width` columns. Empty text yields one empty piece."""
     start, used = 0, 0
     for index, character in enumerate(text):
         needed = measure_display_width(character)

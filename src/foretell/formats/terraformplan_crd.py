@@ -11,7 +11,7 @@ from foretell.approval.plan import PHASE_LABEL, Phase, Plan, Reason, describe_co
 
 @dataclass(frozen=True, slots=True)
 class StoredPlan:
-    """A plan with its target, and the object that it was read from."""
+    """A parsed TerraformPlan object. `document` is the object as the Kubernetes API returned it."""
 
     plan: Plan
     target: Target
@@ -20,7 +20,7 @@ class StoredPlan:
 
     @property
     def details(self) -> dict[str, str]:
-        """The summary fields that are shown above the changed resources, by label."""
+        """The fields to show above the list of changed resources, as {label: text}."""
         plan, target = self.plan, self.target
         return {
             "Target": f"{target.kind} {target.namespace}/{target.name}",
@@ -36,7 +36,9 @@ class StoredPlan:
         """Warnings that an approval covers more than the listed resources."""
         caveats = []
         if self.plan.summary.get("truncated"):
-            caveats.append("The plan changes more resources than it lists. The counts include all.")
+            caveats.append(
+                "Only some of the changed resources are listed. The counts are complete."
+            )
         if self.plan.reason is Reason.EXPORTS_CHANGE:
             caveats.append(
                 "An approval covers the pool's inputs, not this exact plan. "

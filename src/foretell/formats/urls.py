@@ -18,7 +18,7 @@ DEFAULT_PORTS: Final = {"http": 80, "https": 443, "oci": 443, "ssh": 22, "git": 
 """The supported schemes and their default ports. A `file://` URL is parsed as a path."""
 _SCHEME: Final = re.compile(r"[A-Za-z][A-Za-z0-9+.-]{0,20}")
 _REMOTE_HELPER: Final = re.compile(r"[\w+.-]{1,100}::")
-"""Remotes such as `ext::COMMAND` start a program (gitremote-helpers(7))."""
+"""Matches remotes such as `ext::COMMAND`, for which git runs a program (gitremote-helpers(7))."""
 _INVALID_IN_PATH: Final = re.compile(r"[\0-\x1f\x7f]")
 _INVALID_IN_URL: Final = re.compile(r"[^!-~]|[\\\"<>^`{|}]")
 """Characters that different URL parsers handle differently."""
@@ -78,8 +78,8 @@ def parse_url_or_path(text: str) -> UrlOrPath:
     """Parse a path or a URL by the rules of git-clone(1), "GIT URLS".
 
     `scheme://…` is a URL, and so is `host:path` if no slash comes before the colon. Everything else
-    is a path, and so is `file://…`. Raises InvalidRequest, without quoting `text`, if it's invalid
-    or ambiguous.
+    is a path, and so is `file://…`. Raises InvalidRequest if `text` is invalid or ambiguous. The
+    error message doesn't include `text`, which may contain a password.
     """
     if (
         not text

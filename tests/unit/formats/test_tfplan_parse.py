@@ -42,9 +42,15 @@ def test_parses_text_bytes_and_dicts_alike() -> None:
         ('{"format_version": "0.0"}', "not supported"),
         ('{"format_version": "1.0", "values": {}}', "a state, not a plan"),
         (b"PK\x03\x04zip", "binary plan file"),
-        ('{"format_version": "1.0", "provider_schemas": {}}', "what `providers schema -json` prin"),
-        ('{"format_version": "1.0", "valid": true, "diagnostics": []}', "what `validate -json` pr"),
-        ('{"format_version": "1.0", "function_signatures": {}}', "what `metadata functions -json`"),
+        ('{"format_version": "1.0", "provider_schemas": {}}', "output of `providers schema -json`"),
+        (
+            '{"format_version": "1.0", "valid": true, "diagnostics": []}',
+            "output of `validate -json`",
+        ),
+        (
+            '{"format_version": "1.0", "function_signatures": {}}',
+            "output of `metadata functions -json`",
+        ),
         (
             '{"version": 4, "lineage": "x", "resources": []}',
             "a state file, not a plan; pass the whole",

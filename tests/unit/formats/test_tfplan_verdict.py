@@ -199,7 +199,7 @@ def test_no_changes_needs_proof() -> None:
     [
         (plan(applyable=True), "needs an apply, but lists no changes"),
         (parse('{"format_version": "1.0"}'), "lists no resources: pass the output of"),
-        (parse('{"plan_format_version": "1.2", "resource_changes": []}'), "the redacted form"),
+        (parse('{"plan_format_version": "1.2", "resource_changes": []}'), "redacted JSON"),
     ],
 )
 def test_an_unproven_plan_has_a_note(parsed: Plan, reason: str) -> None:

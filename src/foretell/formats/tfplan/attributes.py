@@ -68,9 +68,9 @@ class Attribute:
 
 
 def list_attributes(change: Change) -> list[Attribute]:
-    """Return the attributes of a change, sorted by name, without those that neither side has.
+    """Return the attributes of a change, sorted by name. Omit those that are null on both sides.
 
-    A value that isn't an object is one attribute with the name "".
+    For an output, or a value that isn't an object, return a single attribute with the name "".
     """
     after = add_unknowns(change.after, change.after_unknown)
     before = change.before
@@ -162,7 +162,7 @@ def changes_sensitivity(
 
 
 def find_changed_tags(change: Change) -> tuple[str, ...]:
-    """Return the tags and labels that an update changes, () if it changes anything else."""
+    """Return the paths of the changed tags and labels, or () if anything else changes too."""
     paths = list_changed_paths(change)
     return paths if is_metadata_only(change, paths) and "description" not in paths else ()
 
@@ -212,7 +212,10 @@ def is_update_without_difference(change: Change, attributes: list[Attribute]) ->
 
 
 def format_body(attributes: list[Attribute], *, collapse_unknown: bool) -> Iterator[Line]:
-    """Yield the diff of a resource body. `collapse_unknown` lists unknown values on one line."""
+    """Yield the diff lines between the braces of a resource block.
+
+    If `collapse_unknown` is set, attributes that are known only after apply share one comment line.
+    """
     collapsed = [
         item.name
         for item in attributes
@@ -240,7 +243,10 @@ def summarize_unknowns(names: list[str]) -> str:
 
 
 def format_attribute(attribute: Attribute) -> Iterator[Line]:
-    """Yield an attribute's diff. Its notes go on the first line, unless a nested line has them."""
+    """Yield an attribute's diff lines.
+
+    Notes such as "forces replacement" go on the first line, unless a nested line already has them.
+    """
     prefix = attribute.assignment_prefix
     lines = diff_values(prefix, attribute.before, attribute.after, attribute.replace_paths)
     first, *others = lines or [Line(f"{prefix}{format_scalar_or_size(attribute.after)}", "~")]

@@ -1,4 +1,4 @@
-"""Compare what two plans do. Differences name addresses and paths, but no values."""
+"""Compare the changes of two plans. The result has addresses and attribute paths, but no values."""
 
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -30,7 +30,7 @@ VALUES_DIFFER: Final = "different values"
 
 @dataclass(frozen=True, slots=True)
 class Difference:
-    """An address where two plans differ. `paths` are for example `a.b[0]`."""
+    """An address where two plans differ. `paths` are the differing attributes, such as `a.b[0]`."""
 
     address: str
     description: str
@@ -44,7 +44,7 @@ class Difference:
 def compare(
     first: Plan, second: Plan, rules: MaskingRules = DEFAULT_RULES
 ) -> tuple[Difference, ...]:
-    """Return all differences by address, or () if both plans do the same.
+    """Return the differences sorted by address, or () if both plans make the same changes.
 
     Besides what the plan hash covers, this compares deferred changes, provider actions, and whether
     the plans are complete. Raises InvalidRequest for redacted plans.
@@ -95,7 +95,10 @@ def _compare_changes_at_address(
 
 
 def _find_differing_paths(old: Change, new: Change) -> Iterator[str]:
-    """Yield the attribute paths where two changes differ, without keys inside sensitive values."""
+    """Yield the attribute paths where two changes differ.
+
+    The keys of a sensitive map are secret too: if `data` is sensitive, yield `data`, not `data.x`.
+    """
     if dump_canonical(old.importing) != dump_canonical(new.importing):
         yield "(import)"
     if old.previous_address != new.previous_address:
@@ -148,17 +151,19 @@ def _compare_actions_and_deferred_changes(first: Plan, second: Plan) -> Iterator
 
 
 @dataclass(frozen=True, slots=True, repr=False)
-class _Entry:
+class _ActionOrDeferredChange:
     address: str
     effect: Any
 
 
-def _list_actions_and_deferred_changes(plan: Plan) -> Iterator[_Entry]:
+def _list_actions_and_deferred_changes(plan: Plan) -> Iterator[_ActionOrDeferredChange]:
     for item in (*plan.action_invocations, *plan.deferred_action_invocations):
-        yield _Entry(f"action {item.address}", item.effect)
+        yield _ActionOrDeferredChange(f"action {item.address}", item.effect)
     for deferred in plan.deferred:
         change = deferred.change
-        yield _Entry(f"deferred {change.address}", [deferred.reason, serialize_change(change)])
+        yield _ActionOrDeferredChange(
+            f"deferred {change.address}", [deferred.reason, serialize_change(change)]
+        )
 
 
 def _compare_completeness(first: Plan, second: Plan) -> Iterator[Difference]:

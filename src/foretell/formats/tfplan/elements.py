@@ -13,7 +13,7 @@ from foretell.formats.secrets.masking import MASKED_VALUE_PATTERN
 from foretell.formats.tfplan.values import UNKNOWN, format_key, format_scalar_or_size
 
 _MAX_CANDIDATE_PATHS: Final = 8
-"""Only this many values of an element are tried in combination."""
+"""If no single field identifies an element, try combinations among this many of its fields."""
 _MAX_COMBINED_PATHS: Final = 3
 _MAX_VALUE_LENGTH: Final = 80
 
@@ -21,7 +21,7 @@ Path = tuple[str | int, ...]
 
 
 class Siblings:
-    """The elements of a list, to identify each by values that no other element has."""
+    """The elements of a list. Finds the fields that tell one from the others, such as `name`."""
 
     def __init__(self, elements: list[Any]) -> None:
         self.elements = elements
@@ -29,10 +29,11 @@ class Siblings:
         self._value_counts: dict[tuple[Path, ...], Counter[tuple[str | None, ...]]] = {}
 
     def find_key_fields(self, index: int, fields: Collection[str]) -> dict[Path, Any]:
-        """Return the fewest fields that identify an element, as {path: value}, or {}.
+        """Return the fewest fields that identify an element, as {path: value}.
 
-        Only paths under the top-level `fields` are considered. If the list has one element, return
-        its identity field, such as `name`.
+        Only the top-level fields named in `fields`, and those nested in them, are considered.
+        Return {} if they don't identify the element. If the list has only one element, return a
+        field such as `id` or `name`, if there is one.
         """
         values = self._flattened[index]
         paths = sorted((path for path in values if path[0] in fields), key=_rank_identifying_path)

@@ -27,7 +27,7 @@ _DIGEST_LENGTH: Final = 16
 
 @dataclass(frozen=True, slots=True)
 class ChangeFingerprint:
-    """One change: a keyed digest of all that it does, and one for each changed attribute."""
+    """The HMAC digests of one change: `digest` for the whole change, `attributes` by attribute."""
 
     address: str
     actions: str
@@ -64,7 +64,7 @@ def make_fingerprint(
 
 
 def compare_fingerprints(approved: Fingerprint, current: Fingerprint) -> list[Difference]:
-    """Return the differences by address. Both fingerprints must use the same HMAC key."""
+    """Return the differences, sorted by address. Both fingerprints must use the same HMAC key."""
     differences = _find_differences(approved.changes, current.changes)
     return sorted(differences, key=lambda difference: make_natural_sort_key(difference.address))
 

@@ -115,7 +115,7 @@ def _dump_leaf_if_changed(
 
 
 def _are_different(before: Any, after: Any) -> bool:
-    """Compare as text: `1` and `1.0` are different values here."""
+    """Return whether two values differ as JSON text. For example, `1` differs from `1.0`."""
     if isinstance(before, str) and isinstance(after, str):
         return before != after
     return _dump_value(before) != _dump_value(after)
@@ -191,8 +191,9 @@ def _list_lines_to_hash(plan: Plan, key: bytes) -> Iterator[str]:
 def choose_plan_key(configured: str | None, secret_key: bytes, context: DispatchContext) -> Key:
     """Return the key for a target's plan hashes, and its id.
 
-    `configured` is the text of `planKey`. Other programs with the same key get the same hashes.
-    Without it, each target has its own key, so equal changes of two targets can't be recognized.
+    `configured` is the agent's `planKey` setting. Anyone with that key can compute the same hashes,
+    for example with `foretell apply`. If it's None, a key for this target is derived from
+    `secret_key`, so two targets with the same changes get different hashes.
     Raises InvalidRequest if `configured` is shorter than 32 bytes.
     """
     if configured is not None:

@@ -1,6 +1,6 @@
 """The inputs of a Terraform module under Cluster API, and their `h2:` hashes.
 
-The scheme is that of Cluster API Provider Terraform (https://captf.io).
+The hashes are computed as in Cluster API Provider Terraform (https://captf.io).
 """
 
 import hashlib
@@ -36,7 +36,7 @@ class Inputs:
 def hash_inputs(inputs: Inputs) -> str:
     """Return the hash of a Terraform module's image, Cluster API values and variables.
 
-    Raises InvalidRequest for unknown roles and fractional values.
+    Raises InvalidRequest if the role is unknown, or if `inputs.values` has a number such as 1.5.
     """
     if inputs.role not in _ROLES:
         raise InvalidRequest(f"unknown role {inputs.role!r}: expected {', '.join(_ROLES)}")

@@ -23,20 +23,20 @@ _VERSION: Final = re.compile(r"(\d+)\.(\d+)(?:\D.*)?\Z")
 _FAILED_STATUSES: Final = frozenset({"fail", "error"})
 _USAGE: Final = "pass the whole output of `terraform show -json PLANFILE`"
 _ONE_AT_A_TIME: Final = "pass one plan at a time (with terragrunt, use --json-out-dir)"
-_OTHER_DOCUMENTS: Final = {
+_DOCUMENT_KIND_BY_FIELD: Final = {
     "planned_values": "",
     "resource_changes": "",
     "values": "a state",
-    "provider_schemas": "what `providers schema -json` prints",
-    "diagnostics": "what `validate -json` prints",
-    "function_signatures": "what `metadata functions -json` prints",
+    "provider_schemas": "the output of `providers schema -json`",
+    "diagnostics": "the output of `validate -json`",
+    "function_signatures": "the output of `metadata functions -json`",
     "lineage": "a state file",
     "remote_plan_format": "a link to a plan in HCP Terraform",
     "encrypted_data": "an encrypted file",
 }
-"""Other JSON documents of Terraform, by a field that identifies them.
+"""Maps a top-level field to the kind of Terraform JSON that has it, to explain wrong input.
 
-The first match counts. The entries with "" identify a plan.
+The fields are checked in this order. "" means that the document is a plan.
 """
 _MAX_PREAMBLE_LENGTH: Final = 100_000
 """The JSON has to start within this many characters."""
@@ -78,10 +78,13 @@ def _extract_json(text: str | bytes) -> str | bytes:
 
 
 def _slice_json(text: AnyStr, start: int, trailer: AnyStr, closing_brace: AnyStr) -> AnyStr:
-    """Slice from `start` through the last brace before `trailer`, or return all if there's none."""
+    """Return the text from `start` through the last closing brace before `trailer`.
+
+    If `trailer` doesn't occur, search to the end. If there is no brace, return the whole text.
+    """
     end = text.find(trailer, start)
     last_brace = text.rfind(closing_brace, start, len(text) if end < 0 else end)
-    return text[start : last_brace + 1] or text  # one slice, because plans are large
+    return text[start : last_brace + 1] or text  # slice only once: each slice copies the plan
 
 
 def _decode_latin1(text: str | bytes) -> str:
@@ -120,7 +123,7 @@ def _check_version(document: dict[str, Any], is_hcp_redacted: bool) -> str:
     `is_hcp_redacted` means the redacted JSON of HCP Terraform.
     """
     key = "plan_format_version" if is_hcp_redacted else "format_version"
-    kind = next((kind for field, kind in _OTHER_DOCUMENTS.items() if field in document), "")
+    kind = next((kind for field, kind in _DOCUMENT_KIND_BY_FIELD.items() if field in document), "")
     if kind and not is_hcp_redacted:
         raise InvalidRequest(f"this is {kind}, not a plan; {_USAGE}")
     version = document.get(key)

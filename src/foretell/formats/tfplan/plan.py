@@ -1,4 +1,7 @@
-"""The parsed plan. No `repr` shows a value, so logging one by accident reveals no secret."""
+"""The classes of a parsed Terraform plan.
+
+Their `repr` omits attribute values, so logging a plan by accident reveals no secret.
+"""
 
 import json
 from collections.abc import Mapping
@@ -96,7 +99,7 @@ class ActionInvocation:
     address: str
     type: str
     effect: Json
-    """The whole entry, because an action has no before and after."""
+    """The action's whole entry in the plan JSON, because an action has no `before` and `after`."""
 
 
 @dataclass(frozen=True, slots=True, repr=False)

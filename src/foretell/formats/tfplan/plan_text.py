@@ -78,7 +78,10 @@ _ACTION_RANKS: Final = {
 _UNKNOWN_ACTION_RANK: Final = 2
 _MAX_LISTED: Final = 20
 _GROUPING_THRESHOLD: Final = 3
-"""Above this number, similar updates share one block. Equal updates of tags always share one."""
+"""If more resources than this get the same update, the text shows the diff only once.
+
+Resources that only change tags, with identical diffs, are grouped however few they are.
+"""
 _SIGNS: Final = {
     ("delete", "create"): "-/+",
     ("create", "delete"): "+/-",
@@ -142,7 +145,7 @@ def select_resources(plan: Plan) -> list[Change]:
 def classify_resource(change: Change) -> Impact:
     """Return the impact of a change by its action and the type of its resource.
 
-    Unknown actions and removals from the state (`forget`) count as a recreation.
+    Unknown actions and removals from the state (`forget`) get the impact `Impact.RECREATION`.
     """
     if not change.has_known_actions or "forget" in change.actions:
         return Impact.RECREATION
@@ -244,7 +247,8 @@ def split_address(address: str) -> list[str]:
 def group_moves(moves: list[Change]) -> dict[tuple[str, str], list[Change]]:
     """Group moves by the part of the address that changes, such as a renamed module.
 
-    The keys are (old part, new part), "" for the root module.
+    For example, `module.a.x.y` -> `module.b.x.y` has the key ("module.a", "module.b"). In a key,
+    "" stands for the root module.
     """
     groups: dict[tuple[str, str], list[Change]] = {}
     for move in moves:
@@ -319,7 +323,7 @@ def _format_replacements(plan: Plan) -> Iterator[Line]:
 
 
 def _format_resources(plan: Plan) -> Iterator[Iterable[Line]]:
-    """Yield a block for each change. Resources that change in the same way share one."""
+    """Yield a block of lines for each resource, or each group of resources with the same update."""
     groups = [group for group in group_resources(plan) if not is_move_only(group[0])]
     ungrouped_paths = {
         format_title(first): set(list_changed_paths(first))
@@ -351,7 +355,8 @@ def _format_similar_updates(
 ) -> Iterator[Line]:
     """Yield the first update and the total count, then the addresses of the others.
 
-    `ungrouped_paths` maps the address of each ungrouped resource to its changed paths.
+    `ungrouped_paths` maps the address of each ungrouped resource to its changed paths. It's used to
+    point out resources that change these attributes and more: `x.a also changes timeout`.
     """
     first, *others = changes
     note = f"the same change on {len(changes)} resources"
@@ -454,7 +459,7 @@ def _format_other_sections(plan: Plan) -> Iterator[Iterable[Line]]:
 
 
 def _format_drift(plan: Plan, verdict: PlanVerdict) -> Iterator[Iterable[Line]]:
-    """Yield the addresses of drifted objects, with details if the plan has nothing else."""
+    """Yield the list of drifted objects, or their diffs if the plan has drift but no changes."""
     drifted = [change for change in plan.drift if change.has_effect]
     if verdict.category is not PlanCategory.DRIFT_ONLY:
         yield _format_titled_list(
@@ -503,8 +508,8 @@ def format_counts(verdict: PlanVerdict) -> str:
 def format_actions(change: Change, separator: str = ", ") -> str:
     """Return all actions of a change, such as `replace` or `update, import, move`.
 
-    `separator` joins the entries of Terraform's `actions` list, as in `create, forget`. `import`
-    and `move` are always joined with ", ".
+    `separator` only joins the entries of Terraform's `actions` list. With "+", the result may be
+    `create+forget, move`.
     """
     action = "replace" if change.is_replace else separator.join(map(escape_text, change.actions))
     actions = [] if change.is_no_op else [action]
@@ -532,7 +537,7 @@ def _list_action_tags(change: Change) -> Iterator[str]:
 
 
 def _list_reason_tags(change: Change) -> Iterator[str]:
-    """Yield labels that say where the object comes from and why it changes."""
+    """Yield labels that explain a change, such as `moved from x.a` or `forced by ami`."""
     if change.is_moved:
         yield f"moved from {escape_text(change.previous_address)}"
     if change.is_imported:
@@ -569,10 +574,10 @@ def _is_explained_by_note(attribute: Attribute, note: str) -> bool:
 
 
 def format_sides(change: Change) -> tuple[str, str]:
-    """Return the object before and after the change as text, "" if it doesn't exist.
+    """Return the object's text before and after the change. A text is "" if there is no object.
 
-    Notes such as "forces replacement" are part of the second text, so that every change shows in
-    the diff, even if its values are masked.
+    The text after the change includes notes such as "forces replacement". This way the two texts
+    differ even if the changed values are masked.
     """
     if change.mode == "output":
         return _format_output_sides(change)
@@ -580,7 +585,7 @@ def format_sides(change: Change) -> tuple[str, str]:
         return _format_forget_sides(change)
     attributes = [_annotate_invisible_changes(item) for item in list_attributes(change)]
     if change.is_no_op:
-        return _format_unchanged_sides(change)
+        return _format_move_or_import_sides(change)
     collapse_unknown = change.is_replace or "create" in change.actions
     before = after = ""
     if change.before is not None and change.actions not in FORGET_AND_CREATE:
@@ -591,9 +596,11 @@ def format_sides(change: Change) -> tuple[str, str]:
 
 
 def _annotate_invisible_changes(attribute: Attribute) -> Attribute:
-    """Add a note if only the encoding changes, or if line endings change along with other text.
+    """Add a note to an attribute whose diff would otherwise be empty or misleading.
 
-    In the second case, also convert those line endings to LF, so that not every line differs.
+    If two encoded strings decode to the same text, note "only the encoding changes". If both the
+    text and its line endings change, note "line endings change" and convert CRLF to LF, so that the
+    diff doesn't mark every line as changed.
     """
     if (
         isinstance(attribute.before, str)
@@ -625,7 +632,7 @@ def _format_forget_sides(change: Change) -> tuple[str, str]:
     )
 
 
-def _format_unchanged_sides(change: Change) -> tuple[str, str]:
+def _format_move_or_import_sides(change: Change) -> tuple[str, str]:
     """Return both sides of the diff for a resource that is only moved or imported."""
     old = f"# {escape_text(change.previous_address)}\n" if change.is_moved else ""
     source = f" imported from {describe_import(change)}" if change.is_imported else ""
@@ -652,7 +659,10 @@ def _format_before(
 def _format_after(
     change: Change, attributes: list[Attribute], *, collapse_unknown: bool
 ) -> Iterator[str]:
-    """Yield the resource's new lines. `collapse_unknown` lists unknown values on one line."""
+    """Yield the resource's new lines.
+
+    If `collapse_unknown` is set, attributes that are known only after apply share one comment line.
+    """
     source = f" imported from {describe_import(change)}" if change.is_imported else ""
     yield f"# {format_title(change)}{source}"
     yield _format_block_header(change)

@@ -28,7 +28,7 @@ from foretell.formats.tfplan.parse import parse_document
 from foretell.formats.tfplan.plan import Plan
 
 _OMITTED_SECTIONS: Final = frozenset({"provider_schemas"})
-"""Schemas have hundreds of kilobytes and no values."""
+"""Left out of the masked plan: schemas take hundreds of kilobytes and contain no values."""
 _POLICY_SECTIONS: Final = frozenset({"planned_values", "prior_state", "configuration"})
 """Only policies read these sections. They are the largest part of most plans."""
 _CHANGE_SECTIONS: Final = (
@@ -42,7 +42,10 @@ _PUBLIC_FIELDS: Final = {
     **dict.fromkeys(("action_reason", "mode", "provider_name", "type"), PUBLIC),
     **dict.fromkeys(("address", "module_address", "previous_address"), ADDRESS),
 }
-"""Fields that identify a change. Only an address can contain a secret."""
+"""Flags for the fields that identify a change.
+
+Of these, only an address can contain a secret: in its `for_each` key.
+"""
 _FLAG_TREES: Final = dict.fromkeys(
     ("after_unknown", "before_sensitive", "after_sensitive"), CACHEABLE
 )
@@ -52,7 +55,10 @@ _SECRET_RESOURCE_TYPE: Final = re.compile(
     r"(?:^|_)(?:password|credentials?|secret(?:_v\d+|_version)?|ssm_parameter|sensitive_file|token"
     r"|(?:api|access)_key)\Z"
 )
-"""Types of resources that store a secret. Plans of format 0.1 mark nothing as sensitive."""
+"""Matches resource types that store a secret, such as `random_password`.
+
+Terraform's own marks aren't enough, because plans of format 0.1 mark nothing as sensitive.
+"""
 _SECRET_ATTRIBUTES: Final = dict.fromkeys(
     (
         *("binary_data", "bcrypt_hash", "content", "data", "data_json", "plaintext_value"),
@@ -65,11 +71,12 @@ _SECRET_ATTRIBUTES: Final = dict.fromkeys(
 
 @dataclass(frozen=True, slots=True)
 class MaskingRules:
-    """What is secret besides marked values.
+    """What to mask in addition to the values that Terraform marks as sensitive.
 
-    `secrets` are values from elsewhere, such as tokens of the config. `patterns` are regular
-    expressions. `paths` have the form `TYPE.attribute.*.field`. `schemas` is the parsed output of
-    `terraform providers schema -json`.
+    `names` decides which keys hold a secret, such as `password`. `secrets` are known secret values,
+    such as tokens in the agent's configuration. `patterns` are regular expressions that match
+    secrets. `paths` name secret attributes, in the form `TYPE.attribute.*.field`. `schemas` is the
+    parsed output of `terraform providers schema -json`, which marks attributes as sensitive.
     """
 
     names: SecretNames = DEFAULT_NAMES
@@ -85,8 +92,8 @@ DEFAULT_RULES: Final = MaskingRules()
 def redact(plan: Plan, rules: MaskingRules = DEFAULT_RULES, *, for_policies: bool = True) -> Plan:
     """Return the plan with all secrets masked. Masking twice changes nothing.
 
-    `document` of the result is the input of policies. Without `for_policies` it lacks the sections
-    that only policies read.
+    Policies get the returned plan's `document` as their input. If `for_policies` is False, the
+    document omits the large sections that only policies read, such as `prior_state`.
     """
     return redact_and_list_secrets(plan, rules, for_policies=for_policies)[0]
 
@@ -147,7 +154,10 @@ def _list_change_sides(
 
 
 def _omit_resource_changes(document: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the plan without `resource_changes`, and without `planned_values` if redundant."""
+    """Return the plan's JSON without `resource_changes` and the provider schemas.
+
+    Also omit `planned_values` if its resources only repeat the `after` values of the changes.
+    """
     after_by_address = {
         str(entry.get("address")): entry["change"].get("after")
         for entry in document.get("resource_changes") or ()
@@ -165,11 +175,15 @@ def _omit_resource_changes(document: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _find_object_names(document: Mapping[str, Any], flags: SensitiveFlags) -> Iterator[Any]:
-    """Yield the names of changed objects that nothing marks as sensitive."""
+    """Yield the names of the plan's resources, so that masking can leave them readable.
+
+    These are the names in the addresses, and attributes such as `id` that aren't sensitive.
+    """
     for entry in document.get("resource_changes") or ():
         yield entry.get("name")
         if isinstance(key := entry.get("index"), str):
-            # The prefix ensures that a password equal to the `for_each` key is still masked.
+            # Yield `name.key`, not the bare `for_each` key, so that a password that equals the key
+            # is still masked.
             yield f"{entry.get('name')}.{key}"
     for value, value_flags in _list_change_sides(document, flags):
         # The ID of a `random_string` is its result, which may be used as a password.
@@ -180,8 +194,9 @@ def _find_object_names(document: Mapping[str, Any], flags: SensitiveFlags) -> It
 def _list_nonsensitive_names(attributes: Mapping[str, Any], flags: SensitiveFlags) -> Iterator[Any]:
     """Yield a resource's names: attributes such as `id`, its `Name` tag, its Kubernetes name.
 
-    A value that equals one of these, or a part of one, may stay readable. The tag and the
-    Kubernetes name get a prefix, so they count only as parts: an equal password is still masked.
+    Masking may leave a name readable even if a secret equals or contains it. The tag and the
+    Kubernetes name are yielded with a prefix, as in `tags.billing`. The word `billing` then doesn't
+    become a secret just because a longer secret contains it, but a password `billing` is masked.
     """
     keys = filter(_NAMING_ATTRIBUTE.fullmatch, attributes)
     yield from (attributes[key] for key in keys if not get_child_flags(flags, key))

@@ -37,12 +37,12 @@ from foretell.formats.tfplan.values import Line
 from foretell.formats.tfplan.verdict import PlanVerdict
 
 _MAX_MARKDOWN_LENGTH: Final = 65_000
-"""Characters of the whole text. A comment on GitHub can have 65,536."""
+"""In characters. GitHub limits a comment to 65,536."""
 _MAX_TABLE_LENGTH: Final = 15_000
 _NOTE_LENGTH: Final = 100
 """Characters reserved for the note about omitted changes."""
 _HEADING: Final = re.compile(r"(?m)^#   [^(]")
-"""The first line of a change in the diff. Comment lines in parentheses are notes."""
+"""Matches a change's heading, `#   x.a will be created`, but not a note like `#   (tainted)`."""
 
 
 def make_summary(plan: Plan, verdict: PlanVerdict) -> dict[str, Any]:

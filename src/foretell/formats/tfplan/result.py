@@ -117,7 +117,7 @@ def _convert_to_native_numbers(document: dict[str, Any]) -> dict[str, Any]:
     """Return the document with `int` and `float` numbers, which policy rules can compare."""
     try:
         json.dumps(document)
-    except (TypeError, ValueError):
+    except (TypeError, ValueError):  # the document contains an `ExactNumber`
         plain: dict[str, Any] = json.loads(dumps(document), parse_float=_parse_float)
         return plain
     return document
@@ -141,7 +141,10 @@ def _make_resource_changes(plan: Plan) -> Iterator[ResourceChange]:
 
 
 def make_resource_change(change: Change, tags: tuple[str, ...], context: int = 3) -> ResourceChange:
-    """Return a redacted change with its diff, which has `context` lines around each hunk."""
+    """Convert a change of a redacted plan to a `ResourceChange` with a unified diff.
+
+    `context` is the number of unchanged lines that the diff shows around each changed line.
+    """
     before, after = format_sides(change)
     diff = diff_texts(before, after, current_name="before", proposed_name="after", context=context)
     is_output = change.mode == "output"

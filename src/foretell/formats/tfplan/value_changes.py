@@ -47,7 +47,11 @@ def is_reformatted(before: Any, after: Any) -> bool:
 
 
 def _expand_json_strings(value: Any) -> Any:
-    """Parse JSON strings recursively. Wrap each result so that it never equals a plain object."""
+    """Return the value with each JSON string in it parsed, at any depth.
+
+    A parsed string is wrapped as `{"": parsed}`, so that the string `"[1]"` and the list `[1]`
+    remain different.
+    """
     match value:
         case str() if value is not UNKNOWN:
             inner = parse_json_container(value)
@@ -207,8 +211,9 @@ def _diff_objects(
 ) -> list[Line]:
     """Return the diff lines of two objects.
 
-    If they're an `element` of a list, start with the fields or the index that identify it. That
-    isn't needed if a field such as `name` changes, because the diff then shows that field.
+    `element` is set if the object is in a list. The diff then starts with unchanged fields that
+    identify the element, such as `name = "web"`, or else with its index. If a field such as `name`
+    changes, the diff shows it anyway, so no such lines are added.
     """
     lines: list[Line] = []
     unchanged: list[str] = []
@@ -258,8 +263,8 @@ def _diff_entry(
 def _diff_lists(before: list[Any], after: list[Any], replace_paths: tuple[Path, ...]) -> list[Line]:
     """Compare the elements of a list.
 
-    A count replaces consecutive unchanged elements. Those next to an added or removed element are
-    shown, so that its position is clear.
+    Unchanged elements are collapsed to a comment such as `# (3 unchanged elements hidden)`. The
+    neighbors of an added or removed element stay visible, to show its position in the list.
     """
     pairs = align(before, after)
     siblings = Siblings(after)
@@ -314,7 +319,7 @@ def _diff_element(
 
 
 def _diff_multiline_strings(before: str, after: str) -> Iterator[Line]:
-    """Yield the diff of two multiline strings, with counts in place of distant unchanged lines."""
+    """Yield the diff of two multiline strings. Hide unchanged lines that aren't near a change."""
     old, new = (side.removesuffix("\n").split("\n") for side in (before, after))
     shown_until = 0
     for group in group_blocks(compare_lines(old, new), _CONTEXT_LINES):

@@ -13,16 +13,16 @@ from foretell.formats.secrets.masking import MASKED_VALUE_PATTERN
 ABSENT: Final = object()
 """A missing field, as opposed to null."""
 _DIFF_SIGNS: Final = {"~": "!"}
-"""GitHub and GitLab color lines with `!` as changed."""
+"""Terraform marks a changed line with `~`, but GitHub and GitLab only color it if it has `!`."""
 
 
 _MIN_ENCODED_LENGTH: Final = 14
-"""Shorter words may be valid base64 by chance."""
+"""Shorter strings aren't decoded, because an ordinary word may be valid base64 by chance."""
 _BARE_KEY = re.compile(r"[A-Za-z_][\w-]*\Z")
 _UNPRINTABLE = re.compile(
     r"[\x00-\x08\x0a-\x1f\x7f-\x9f\u061c\u200b-\u200f\u2028-\u202e\u2060-\u2069\ufeff\ufff9-\ufffb]"
 )
-"""Control characters, and characters that reorder text. They could fake other text."""
+"""Control, zero-width and bidirectional characters. They could hide or disguise a change."""
 
 
 class Line(NamedTuple):
@@ -155,7 +155,7 @@ def _format_text(text: str, prefix: str, sign: str, depth: int) -> Iterator[Line
 
 
 def format_scalar_or_size(value: Any) -> str:
-    """Format a value on one line, or its size if it needs several."""
+    """Format a value on one line. For a list, map or multiline string, show only its size."""
     match value:
         case dict() if value:
             return f"{{ {pluralize(len(value), 'member')} }}"

@@ -1,6 +1,7 @@
 """Count what a plan changes, and classify it.
 
-"No changes" needs proof. A plan that only seems to change nothing is "needs-attention".
+An empty list of changes isn't enough for the category "no-changes". For example, if Terraform says
+that a plan needs an apply, but the plan lists nothing to do, its category is "needs-attention".
 """
 
 import re
@@ -22,7 +23,7 @@ _COUNT_FIELD_BY_ACTIONS: Final[dict[tuple[str, ...], str]] = {
 
 
 _FIRST_VERSION_WITH_FULL_ADDRESSES: Final = (0, 13)
-"""Older versions write the state's resources without module and index."""
+"""Older Terraform versions omit the module and the index from resource addresses in the state."""
 _FIRST_VERSION_WITH_ALL_OUTPUTS: Final = (1, 6)
 
 
@@ -48,12 +49,12 @@ class Counts:
     unknown: int = 0
 
     def to_dict(self) -> dict[str, int]:
-        """Return the counts with their names in JSON (`import`)."""
+        """Return the counts by field name, with `import_` renamed to `import`."""
         return {name.rstrip("_"): value for name, value in asdict(self).items()}
 
     @property
     def changes(self) -> int:
-        """Everything that an apply would do. Reads and deferred changes don't count."""
+        """The number of changes that an apply would make, without reads and deferred changes."""
         return sum(self.to_dict().values()) - self.read - self.deferred
 
     @property
@@ -94,7 +95,7 @@ def _choose_count_field(change: Change) -> str | None:
     if change.actions == ("read",) or change.is_ephemeral:
         return "read"
     if change.mode == "data":
-        return None  # it has no object that could be created, changed or destroyed
+        return None  # a data source doesn't create, change or destroy anything
     if change.is_replace:
         return "replace"
     if change.actions in FORGET_AND_CREATE:
@@ -105,8 +106,9 @@ def _choose_count_field(change: Change) -> str | None:
 def is_partial(plan: Plan) -> bool:
     """Return whether the plan lacks resources or outputs, as after `-target` or `-exclude`.
 
-    Only Terraform 1.8 and newer sets `complete`; OpenTofu doesn't. A full plan lists every
-    resource of the prior state and every output, changed or not.
+    Terraform 1.8 and newer report this in `complete`. For older versions and OpenTofu, look for
+    missing entries: a full plan lists every resource of the prior state and every output, changed
+    or not.
     """
     if plan.complete is not None:
         return not plan.complete
@@ -143,7 +145,11 @@ def _lacks_outputs(plan: Plan) -> bool:
 
 
 def _list_expected_outputs(plan: Plan) -> object:
-    """Return the configuration's outputs, or the prior state's if it looks like a destroy plan."""
+    """Return the outputs that a full plan would list.
+
+    These are the outputs in the configuration. If the plan looks like one from `plan -destroy`,
+    they're the outputs in the prior state.
+    """
     prior_state = get_map(plan.document, "prior_state", "values")
     only_deletes = all("delete" in change.actions for change in plan.changes)
     if only_deletes and (plan.changes or not prior_state):
@@ -152,7 +158,7 @@ def _list_expected_outputs(plan: Plan) -> object:
 
 
 class PlanCategory(StrEnum):
-    """The verdict. The first one that applies wins."""
+    """The category of a plan. If several apply, the plan gets the first one in this list."""
 
     ERRORED = "errored"
     INCOMPLETE = "incomplete"
@@ -165,7 +171,7 @@ class PlanCategory(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class PlanVerdict:
-    """The verdict and its details. `notes` are for people."""
+    """A plan's category and counts. `notes` are messages to show, such as `failed checks: 2`."""
 
     category: PlanCategory
     counts: Counts
@@ -187,7 +193,8 @@ class PlanVerdict:
 def classify_plan(plan: Plan, exit_code: int | None = None) -> PlanVerdict:
     """Return the plan's category and counts.
 
-    `exit_code` is that of `plan -detailed-exitcode`, if known: 0 no changes, 1 failed, 2 changes.
+    `exit_code` is the exit code of `terraform plan -detailed-exitcode`, if known: 0 means no
+    changes, 1 an error, and 2 changes.
     """
     counts = count_changes(plan)
     reasons = _list_incomplete_reasons(plan)
@@ -237,10 +244,11 @@ def _proves_no_changes(plan: Plan, exit_code: int | None, drift_count: int) -> b
 
 
 def _has_state_only_changes(plan: Plan, drift_count: int) -> bool:
-    """Return whether the plan lists something that isn't a change, but needs an apply.
+    """Return whether the plan has drift, or reads or drops a data source.
 
-    That is drift, or a data source that is read or dropped. If a plan needs an apply and has
-    neither, it contains a change that Foretell doesn't recognize.
+    Call this only for a plan without counted changes. Drift and data sources only update the state,
+    but they explain why Terraform asks for an apply. If it asks for one without them, the plan
+    contains a change that Foretell doesn't recognize.
     """
     return drift_count > 0 or any(change.has_effect for change in plan.changes)
 
@@ -266,7 +274,7 @@ def _list_notes(plan: Plan, category: PlanCategory, counts: Counts) -> Iterator[
 def _explain_inconclusive_plan(plan: Plan) -> str:
     """Return why a plan without listed changes doesn't prove that nothing changes."""
     if plan.is_hcp_redacted:
-        return "the redacted form of a plan cannot prove that nothing changes"
+        return "the plan lists no changes, but HCP Terraform's redacted JSON is not complete"
     if _has_resource_sections(plan):
         return "the plan needs an apply, but lists no changes"
     return "this JSON lists no resources: pass the output of `terraform show -json PLANFILE`"
