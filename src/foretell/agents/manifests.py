@@ -49,13 +49,13 @@ _CURRENT_ERROR_PREFIX = "the current side: "
 class Manifests:
     """The objects that one side renders, as a stream of YAML or JSON documents.
 
-    `second_render` has the same input as `text`. Fields that differ between the two are random, and
-    don't count as changes. Pass `text` again if nothing in it is random: with None, a field that is
-    random on the other side is ignored on this one too.
+    `second_render` is the result of rendering the same input again. Fields that differ from `text`
+    are random, and don't count as changes. If you know that nothing is random, pass `text` again.
+    None means "not checked": fields that are random on the other side then count as random here.
 
     `namespace` is the default namespace. `name` identifies the render in errors. Without a
     `cache_key`, the content is hashed. `values` are the renderer's input, and `related` has other
-    objects of the same target. Secrets in both are masked in `text` too.
+    objects of the same target. Secrets found in `values` or `related` are also masked in `text`.
     """
 
     text: str = field(repr=False)
@@ -123,7 +123,7 @@ async def compare_manifests(
     """
 
     def compare_in_child_process() -> Awaitable[ManifestDiff]:
-        # Test identity here: the child process gets separate copies of the two sides.
+        # Evaluate `is` here, because the child process gets separate copies of the two sides.
         is_same_render = current is proposed
         hmac_key = derive_key_with_id(tools.secret_key, "content")
         return tools.isolation.run(
@@ -158,7 +158,8 @@ def compare_renders(
 ) -> ManifestDiff:
     """Compare both sides, and apply the `ignore` rules.
 
-    With `is_same_render`, the result is "no changes", even if redacted values can't be compared.
+    `is_same_render` means that one render was passed as both sides. The result is then "no
+    changes", even if redacted values of Secrets would otherwise make it "unknown".
     """
 
     async def compare_with_ignore_rules() -> ManifestDiff:
@@ -217,7 +218,7 @@ def _diff_manifests(
     # Don't list placeholders as secrets: each target already masks its own.
     result = replace(result, secrets=secrets.list_values() - diff_config.placeholders)
     if comparison.incomparable:
-        # Two Secrets with redacted values may differ, so they must not have the same hash.
+        # Omit the hash: different Secrets would get the same hash if their values are redacted.
         result = replace(result, content_hash="", plan_key_id="")
     warnings = map(secrets.mask_text, collect_warnings(comparison, diff_config.subject))
     return ManifestDiff(result, (*warnings, *_describe_deleted_crds(result)))
@@ -258,15 +259,15 @@ class TargetDiff:
 class ManifestAgent(Agent, Generic[C]):
     """An agent that renders the manifests of both sides and compares them.
 
-    A subclass sets `type`, `config_reader` and `subject`, and implements `render`. It leaves
-    nothing behind, so there is nothing to sweep.
+    A subclass sets `type`, `config_reader` and `subject`, and implements `render`. It creates no
+    temporary objects on the target, so there is nothing for the sweep to clean up.
     """
 
     config_reader: ConfigReader[C]
     subject: str
     """The subject of messages, as in "the chart renders no objects"."""
     unknown_current_hint = "record the current version, or compare with a base revision"
-    """What to do if it is unknown what a target has now."""
+    """Advice that is added to the warning that the deployed version is unknown."""
 
     def __init__(self, tools: AgentTools) -> None:
         self.tools = tools
@@ -332,7 +333,8 @@ class ManifestAgent(Agent, Generic[C]):
         proposed = await self._resolve_config(context.proposed, context, error_prefix="")
         current = await self._resolve_config(context.current, context, _CURRENT_ERROR_PREFIX)
         sides = [side for side in (current, proposed) if side]
-        # Don't mask strings from the request: a mask would reveal that the sender guessed a secret.
+        # Don't mask a secret that also appears in the plan request. Otherwise, someone could send a
+        # guessed secret, and learn from the `***` in an error message that the guess is right.
         request_text = str([(side.raw.version, side.raw.request_config) for side in sides])
         connection_secrets = {
             secret for side in sides for secret in side.secrets if secret not in request_text

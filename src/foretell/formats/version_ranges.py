@@ -1,4 +1,4 @@
-"""Check a version against a range of Helm: https://github.com/Masterminds/semver."""
+"""Check whether a version is in a range, as Helm does: https://github.com/Masterminds/semver."""
 
 import re
 
@@ -15,7 +15,10 @@ _SortKey = tuple[list[int], bool, list[tuple[bool, int, str]]]
 
 
 def is_in_range(version: str, version_range: str) -> bool:
-    """Return whether a range such as `>=1.2 <2 || ^3` allows `version`. False if one is invalid."""
+    """Return whether a range such as `>=1.2 <2 || ^3` allows `version`.
+
+    Return False if the version or the range is invalid.
+    """
     parsed = _VERSION.fullmatch(version)
     return parsed is not None and any(
         _meets_all_conditions(parsed, alternative) for alternative in version_range.split("||")
@@ -38,11 +41,13 @@ def _meets_condition(version: re.Match[str], condition: re.Match[str]) -> bool:
     numbers = _list_numbers(condition)
 
     def shares_numbers(count: int) -> bool:
+        """Return whether the version is at least `bound`, with the same first `count` numbers."""
         return actual >= bound and actual[0][: len(numbers[:count])] == numbers[:count]
 
     # An incomplete version, such as 1.2 or 1.2.x, equals all versions that start with it.
     is_equal = actual == bound if len(numbers) == 3 else shares_numbers(3)
-    # `^` keeps all numbers up to the first that isn't 0: ^1.2.3 allows 1.x, ^0.2.3 only 0.2.x.
+    # With `^`, the numbers up to and including the first nonzero number must match:
+    # ^1.2.3 requires 1.x, and ^0.2.3 requires 0.2.x.
     caret_count = next((count for count, number in enumerate(numbers, 1) if number), 3)
     results = {
         ("", "="): is_equal and condition["build"] in (None, version["build"]),

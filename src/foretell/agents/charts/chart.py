@@ -33,18 +33,20 @@ from foretell.ports import Isolation
 MAX_CHART_BYTES = 64 * 1024 * 1024
 """Limit for all files of a chart, unpacked. Helm's own limit is 100 MB."""
 MAX_VALUES_BYTES = 5 * 1024 * 1024
-"""Limit for a file with values. Helm reads no larger file of a chart."""
+"""Size limit for a values file. Helm has the same limit for each file of a chart."""
 _MAX_VALUES = 20_000
 _MAX_FILES = 20_000
 _CACHE_TTL = timedelta(days=7)
 _ARCHIVE_SUFFIXES = (".tgz", ".tar.gz")
 _DOCUMENTATION_SUFFIXES = (".md", "NOTES.txt")
-"""Files that aren't searched for template functions. `tpl (.Files.Get …)` can render any other."""
+"""All files except these are searched for template functions, even outside of `templates/`,
+because a chart can render them with `tpl (.Files.Get …)`."""
 _MAX_DEPTH = 8
-"""Limit for dependencies of dependencies."""
+"""How many levels deep dependencies may be nested."""
 
 _ACTION_START = rb"\{\{[^{}]*(?:(?:\{(?!\{)|\}(?!\}))[^{}]*){0,20}"
-"""A template action up to a function. Its strings may contain single braces, as JSON does."""
+"""Matches from `{{` to a function name in the same `{{ … }}`. Allows single braces in between,
+as in `{{ printf "{%s}" now }}`."""
 _RANDOM_FUNCTION = re.compile(
     _ACTION_START + rb"\b(?:now|ago|rand\w*|uuidv4|shuffle|genPrivateKey|genCA\w*|genSelfSigned\w*"
     rb"|genSigned\w*|htpasswd|bcrypt|encryptAES)\b"
@@ -54,7 +56,8 @@ LOW_ENTROPY_FUNCTION = re.compile(
     _ACTION_START + rb"(?:\b(?:randInt|shuffle|rand[A-Z]\w*\s+[1-4])\b"
     rb"|(?<![.$\w])(?:keys|values)\s(?![^{}]{0,200}\bsortAlpha\b))"
 )
-"""Random functions that often repeat a result. `keys` and `values` have a random order."""
+"""Matches random functions with so few possible results that two renders may be equal by chance,
+such as `randInt 0 2`. `keys` and `values` count too: without `sortAlpha`, their order is random."""
 _KUBERNETES_APIS = (
     rb"v1\b|(?:apps|autoscaling|batch|extensions|policy)/|(?:admissionregistration|apiextensions"
     rb"|authentication|authorization|certificates|coordination|discovery|events|networking|node"
@@ -74,7 +77,7 @@ _EXTERNAL_REFERENCE = re.compile(
     rb'|"\$schema"\s*:\s*"(?!https?://json-schema\.org/)'
     rb"|\\u"
 )
-"""A URL or a file in a schema, or an escaped character that may hide one."""
+"""Matches a schema's reference to a URL or file, or a Unicode escape that could disguise one."""
 _METADATA_FILES = (
     "Chart.yaml",
     "Chart.lock",
@@ -90,7 +93,11 @@ _PACKED_DEPENDENCY = re.compile(r"(?:^|/)charts/[^/]+\.tgz\Z")
 
 @dataclass(frozen=True, slots=True)
 class Dependency:
-    """An entry of `dependencies` in Chart.yaml. `version` is that of Chart.lock, else a range."""
+    """An entry of `dependencies` in Chart.yaml.
+
+    `version` comes from Chart.lock. If that file is missing or out of date, `version` comes from
+    Chart.yaml, and may be a range.
+    """
 
     name: str
     repository: str
@@ -135,8 +142,8 @@ class ChartInfo:
     def _is_vendored(self, dependency: Dependency) -> bool:
         """Return whether `charts/` has the dependency.
 
-        The version is checked only if the chart depends on several versions of that dependency,
-        because Helm silently skips a missing version.
+        Normally the name is enough. But if the chart needs both redis 1.0.0 and redis 2.0.0, the
+        version must match too, because Helm would silently skip the version that is missing.
         """
         name, version = dependency.name, dependency.version
         versions = {other.version for other in self.dependencies if other.name == name}
@@ -149,8 +156,8 @@ class ChartInfo:
 class Chart:
     """A chart with all its dependencies.
 
-    `path` is a folder or a packed chart. Values files are in `root`, if there is one. `name` is the
-    path or reference from the config with its revision, for messages.
+    `path` is a folder or a packed chart. The paths of values files are relative to `root`, which is
+    None if there is no repository. `name` is for messages: the chart's path or URL, and revision.
     """
 
     name: str
@@ -168,8 +175,8 @@ PulledCharts = Mapping[Dependency, Path]
 class ChartLoader:
     """Finds charts in repositories, registries and folders of this machine.
 
-    A chart names the servers that its dependencies come from. `pulls_dependencies` is false on a
-    server, where the author of a pull request must not choose the hosts to connect to.
+    `pulls_dependencies` is false on a Foretell server. Otherwise, the author of a pull request
+    could make the server connect to any host by adding a dependency to Chart.yaml.
     """
 
     sources: Sources
@@ -379,7 +386,8 @@ def _read_dependencies(metadata: dict[str, bytes]) -> tuple[Dependency, ...]:
     entries = entries or _list_dependencies(metadata, "requirements.yaml")
     locked = _list_dependencies(metadata, "Chart.lock")
     locked = locked or _list_dependencies(metadata, "requirements.lock")
-    # Compare by position: a chart may have a dependency several times, under aliases.
+    # Names aren't unique: a chart may list redis twice, under different aliases. So pair each entry
+    # with the lock file's entry at the same position. Ignore the lock file if the names differ.
     locked_names = [entry.get("name") for entry in locked]
     if locked_names != [entry.get("name") for entry in entries]:
         locked = entries
@@ -396,7 +404,7 @@ def _read_dependencies(metadata: dict[str, bytes]) -> tuple[Dependency, ...]:
 
 
 def _choose_version(constraint: str, locked: str) -> str:
-    """Return the locked version, or `constraint` if that was edited and no longer allows it."""
+    """Return the `locked` version if Chart.yaml's `constraint` allows it, else `constraint`."""
     return locked if not constraint or is_in_range(locked, constraint) else constraint
 
 
@@ -407,8 +415,9 @@ def _list_dependencies(metadata: dict[str, bytes], name: str) -> list[dict[str, 
 def _list_vendored_names(path: str, data: bytes) -> Iterator[str]:
     """Yield `NAME` and `NAME-VERSION` of the dependency that a file in `charts/` belongs to.
 
-    The name of a packed chart may contain dashes, so every prefix before a version is yielded.
-    Without a version, as in `redis-latest.tgz`, any dash may end the name.
+    The file name of a packed chart can be ambiguous, so yield each possible `NAME`: for
+    `db-2-1.0.0.tgz`, both `db` and `db-2`. If it has no version number, as in `redis-latest.tgz`,
+    yield the text before each dash.
     """
     folder = path.split("/")[1]
     yield folder
@@ -444,7 +453,7 @@ def _describe_outdated_copies(chart: Path, root: Path, visited: set[Path]) -> It
                 "run `helm dependency update` and commit charts/"
             )
         if source and source not in visited:
-            with suppress(AgentRejected):  # an invalid source isn't rendered if it has a copy
+            with suppress(AgentRejected):  # helm renders the copy, so its source may be invalid
                 yield from _describe_outdated_copies(source, root, visited)
 
 
@@ -462,7 +471,10 @@ class _ChartContent:
 def _find_mismatch(
     dependency: Dependency, copies: Sequence[_ChartContent], source: Path | None
 ) -> str:
-    """Return what the dependency's copy doesn't match, or "" if it's up to date or has no copy."""
+    """Return what the dependency's copy in `charts/` differs from, such as "its file:// source".
+
+    Return "" if the copy is up to date, or if there is no copy.
+    """
     copies = [copy for copy in copies if copy.name == dependency.name]
     if not copies:
         return ""
@@ -583,9 +595,11 @@ def _copy_with_dependencies(
         else:
             local_charts.add(_find_local_chart(chart, root, dependency))
     if local_charts and not parents:
-        # The file is already applied. Helm would apply it to the files of the dependencies too.
+        # The ignored files weren't copied, so .helmignore is no longer needed. If it stayed, Helm
+        # would also apply its patterns to the dependency folders that are added below.
         (copy / HELMIGNORE).unlink(missing_ok=True)
-    # One copy serves all aliases. Helm reads names from Chart.yaml, so any folder name will do.
+    # Copy each dependency once, even if it's listed under several aliases. The folder's name
+    # doesn't matter, because Helm reads the dependency's name from its Chart.yaml.
     for number, source in enumerate(sorted(local_charts)):
         destination = charts / f"local-{number}-{source.name}"
         _copy_with_dependencies(source, root, destination, pulled, (*parents, chart), reader)

@@ -42,11 +42,13 @@ _MINIMUM_VERSION = (3, 17)
 _DEBUG_HINT = "Use --debug flag to render out invalid YAML"
 """Removed from helm's errors, because users of Foretell can't pass that option."""
 _UNKNOWN_ANCHOR = re.compile(r"unknown anchor '[\w-]*' referenced")
-"""This error of helm quotes a value without its leading `*`, so masking would miss a password."""
+"""For the unquoted password `*abc`, helm reports "unknown anchor 'abc' referenced". Masking looks
+for `*abc` and would miss `abc`, so this error text is replaced."""
 _VERSION = re.compile(r"v?(\d+)\.(\d+)\.(\d+\S*)")
 _REPOSITORY_ALIAS = "r"
+"""The name under which the chart repository is configured in helm for a pull."""
 _ALIAS_PREFIX = re.compile(rf"(?<![\w./-]){_REPOSITORY_ALIAS}/")
-"""The name of the one chart repository that helm knows while it pulls."""
+"""Matches the `r/` of `r/web` in helm's errors. Users don't know the alias, so it's removed."""
 _PROGRESS = re.compile(r"(?:Hang tight while we grab|\.\.\.Unable to get an update from ).*\s*")
 _PERMANENT_ERRORS = (
     "not found",
@@ -112,10 +114,10 @@ async def _check_version(path: Path) -> HelmBinary:
 
 @dataclass(frozen=True, slots=True)
 class HelmClient:
-    """Runs helm commands. `folder` is a scratch directory, whose path errors omit.
+    """Runs helm commands in the scratch directory `folder`.
 
-    `network` has the servers that it may connect to, None for no server. `credentials` are sent to
-    helm's standard input: see `with_credentials`.
+    `network` decides which hosts helm may connect to. If it's None, helm has no network access.
+    `credentials` are sent to helm's standard input: see `with_credentials`.
     """
 
     binary: HelmBinary
@@ -127,7 +129,8 @@ class HelmClient:
     async def run(self, *arguments: str, stdin: bytes | None = None) -> CompletedProcess:
         """Run helm and return the result, whatever its exit status.
 
-        Raises AgentRejected for an exceeded limit, without helm's output, which may hold secrets.
+        Raises AgentRejected if helm exceeds a limit, such as the timeout. The error doesn't include
+        helm's output, which may contain secrets.
         """
         has_network = self.network is not None
         limits = Limits(
@@ -192,7 +195,8 @@ def format_helm_error(
 ) -> str:
     """Return helm's error output, shortened and without credentials.
 
-    `paths` of this machine are removed, or replaced by the given names.
+    Removes the local `paths` from the text. If `paths` is a mapping, replaces each path with the
+    name that it maps to.
     """
     text = completed.stderr.decode("utf-8", "replace").replace(_DEBUG_HINT, "")
     text = _UNKNOWN_ANCHOR.sub("unknown anchor: quote the value that starts with *", text)

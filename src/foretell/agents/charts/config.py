@@ -72,9 +72,10 @@ CONFIG: Final = ConfigReader(
 
 @dataclass(frozen=True, slots=True)
 class ChartReference:
-    """A chart in the chart repository `url`.
+    """A chart to pull.
 
-    If `chart` is "", `url` is that of a chart in an OCI registry.
+    For a chart repository, `url` is the repository's URL and `chart` is the chart's name. For an
+    OCI registry, `url` includes the name, as in `oci://ghcr.io/acme/web`, and `chart` is "".
     """
 
     url: Url
@@ -92,7 +93,7 @@ def make_chart_reference(config: HelmConfig) -> ChartReference | None:
     """Return the chart to pull, or None if `chart` is a path.
 
     An http(s) `repoURL` is a chart repository if `chart` is a bare name and the URL doesn't end
-    in .git. `./name` is the folder of that name in a git repository.
+    in .git. Otherwise it's a git repository: for example, `chart: ./web` is a folder in it.
     """
     version, chart, url = config.revision or "", config.chart, config.repository
     registry = parse_url_or_path(chart) if "://" in chart else None

@@ -21,12 +21,12 @@ class _Pattern:
 
     regex: str
     is_negated: bool
-    needs_folder: bool
+    only_matches_folders: bool
 
     def excludes(self, path: Path, chart: Path) -> bool:
         """Return whether Helm skips `path`. Unlike in git, `!a` skips everything but `a`."""
         name = os.fsencode(path.relative_to(chart)).decode(errors="replace")
-        matches = has_match(name, self.regex) and (not self.needs_folder or path.is_dir())
+        matches = has_match(name, self.regex) and (not self.only_matches_folders or path.is_dir())
         return matches != self.is_negated
 
 

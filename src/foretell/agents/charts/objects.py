@@ -1,4 +1,8 @@
-"""Predict how an upgrade treats hooks and CRDs, and find the template of each object."""
+"""Predict how an upgrade treats hooks and CRDs, and find the template of each object.
+
+Helm tracks the objects of a release in the release's manifest. These objects are called *managed*
+here. Hooks and objects from `crds/` are *unmanaged*: Helm creates them, but doesn't track them.
+"""
 
 import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
@@ -23,10 +27,11 @@ NOT_APPLIED = "not applied by Helm"
 """Tag of a change that an upgrade doesn't make."""
 _CRD = "CustomResourceDefinition"
 _PVC = "PersistentVolumeClaim"
-# Helm names the source file once, before its first document.
+# Helm prints `# Source: PATH` once per file, before the file's first document.
 _FILE_START = re.compile(r"^(?=---\n# Source: )", re.MULTILINE)
 _HOOK = re.compile(r"^    helm\.sh/hook: ", re.MULTILINE)
 _HOOK_ANNOTATION = "helm.sh/hook"
+# `helm upgrade` keeps an object only for exactly `keep`. `helm uninstall` ignores case and spaces.
 _KEPT_BY_UPGRADE = re.compile(r"^    helm\.sh/resource-policy: keep$", re.MULTILINE)
 _KEPT_BY_UNINSTALL = re.compile(
     r"^    helm\.sh/resource-policy: '? *keep *'?$", re.MULTILINE | re.IGNORECASE
@@ -40,7 +45,7 @@ _IN_CRDS_FOLDER = re.compile(r"---\n# Source: [^/\n]+/(?:charts/[^/\n]+/)*crds/"
 _SOURCE_COMMENT = "# Source: "
 
 TemplateFiles = Mapping[tuple[str, str], str]
-"""The path of the template by the kind and name of its object."""
+"""Maps an object's (kind, name) to the path of the template that renders it."""
 
 
 def remove_crds_folder(text: str) -> str:
@@ -51,10 +56,11 @@ def remove_crds_folder(text: str) -> str:
 def tag_unmanaged_changes(comparison: Comparison, current: str, proposed: str) -> Comparison:
     """Tag the changes that an upgrade of the release doesn't make.
 
-    Helm installs `crds/` only with a new release, and never changes or deletes it (Helm's docs,
-    "Custom Resource Definitions"). It leaves hooks behind too (docs, "Chart Hooks").
+    Helm installs objects from `crds/` only with a new release, and never changes or deletes them
+    (Helm's docs, "Custom Resource Definitions"). It also doesn't delete a hook that was removed
+    from the chart (docs, "Chart Hooks").
 
-    Also remove the tag `kept` from deletions that only Argo CD or Flux would skip.
+    Also remove the tag `kept` if it comes from an Argo CD or Flux annotation, which Helm ignores.
     """
     crds = {
         ObjectKey(_CRD, "", change.name) for change in comparison.changes if change.kind == _CRD
@@ -77,7 +83,7 @@ def tag_unmanaged_changes(comparison: Comparison, current: str, proposed: str) -
     deletes_everything = (
         comparison.deletes_everything
         and any(map(deletes_from_cluster, changes))
-        # The chart isn't empty if `remove_unmanaged` took objects out of its render.
+        # Don't report "renders no objects" if `remove_unmanaged` removed objects from the render.
         and _REMOVED_COMMENT not in proposed
     )
     return replace(comparison, changes=changes, deletes_everything=deletes_everything)
@@ -128,7 +134,8 @@ class OwnershipChanges:
     """
 
     leaving: frozenset[ObjectKey] = frozenset()
-    """Objects that leave the release, except those that the upgrade leaves behind as hooks."""
+    """Objects that become hooks or move to `crds/`, except hooks that the upgrade creates and
+    doesn't delete afterwards."""
     deleted: frozenset[ObjectKey] = frozenset()
     """The `leaving` objects that the upgrade deletes. A keep annotation protects the others."""
     replaced: frozenset[ObjectKey] = frozenset()
@@ -152,7 +159,7 @@ class OwnershipChanges:
         if self.conflicting:
             yield (
                 f"the hook {_join_titles(self.conflicting)} already exists, so the upgrade fails "
-                "unless it uses Helm 4's server-side apply. Keep it an ordinary object"
+                "unless it uses Helm 4's server-side apply. Don't turn this object into a hook"
             )
         if self.may_exist:
             yield (
@@ -248,11 +255,12 @@ def find_ownership_changes(
     before = _split_documents(current, current_namespace)
     after = _split_documents(proposed, namespace)
     unmanaged_before, unmanaged_after = _find_changed_unmanaged(before, after)
-    # A hook that is on both sides doesn't move, even if an ordinary object with the same name is
-    # added or removed. But adding or removing the template of a CRD in `crds/` counts as a move.
+    # A hook that is on both sides doesn't move, even if a managed object with its name is added or
+    # removed. CRDs differ: one that stays in `crds/` moves if `templates/` gains or loses a copy.
     unmoved = {key for key in unmanaged_before.keys() & unmanaged_after if key.kind != _CRD}
     entering = _find_managed_only_in(after, before, unmanaged_before.keys() - unmoved).keys()
-    # Each object that moves out of the release: as it was, and as a hook or in `crds/`.
+    # For each object that moves out of the release, `originals` has the old, managed object, and
+    # `successors` has the hook or `crds/` object that takes its place.
     originals = _find_managed_only_in(before, after, unmanaged_after.keys() - unmoved)
     successors = {key: unmanaged_after[key] for key in originals}
     conflicting = {
@@ -272,7 +280,8 @@ def find_ownership_changes(
             for key in leaving
             if successors[key].upgrade_phases or not originals[key].has_keep_policy
         ),
-        # With `keep` on both sides, a recreated object counts as an update, unless it's a PVC.
+        # If the old object and the hook both have `resource-policy: keep`, show an update although
+        # Helm recreates the object. A PVC still shows as replaced, because it may lose its data.
         replaced=frozenset(
             key
             for key in surviving_hooks - updated_in_place
@@ -288,19 +297,19 @@ def find_ownership_changes(
 
 
 def _conflicts_with_hook(existing: _HelmObject, hook: _HelmObject) -> bool:
-    """Return whether the object is still there when Helm creates the hook."""
+    """Return whether `existing` is still in the cluster when Helm creates a hook of that name."""
     if not hook.upgrade_phases or hook.is_deleted_before_creation:
         return False
     return "pre-upgrade" in hook.upgrade_phases or existing.has_keep_policy
 
 
 def _hook_survives_upgrade(hook: _HelmObject) -> bool:
-    """Return whether the upgrade creates this hook, a former release object, and leaves it behind.
+    """Return whether the upgrade creates this hook and doesn't delete it afterwards.
 
-    After the `pre-upgrade` hooks, Helm deletes objects that are no longer in the release's
-    manifest, unless the live object has `resource-policy: keep` (`update` in Helm's
-    pkg/kube/client.go). By then the hook has replaced the live object, so the hook's annotation
-    decides.
+    `hook` was a managed object before the upgrade. Helm first creates the `pre-upgrade` hooks. Then
+    it deletes the objects that are no longer in the release's manifest (`update` in Helm's
+    pkg/kube/client.go). That includes a `pre-upgrade` hook with the name of such an object, unless
+    the hook itself has `resource-policy: keep`. The `post-upgrade` hooks are created last.
     """
     if not hook.upgrade_phases or hook.is_deleted_on_success:
         return False
@@ -334,7 +343,7 @@ def _find_changed_unmanaged(
             is_affected = document in changed or (document.is_in_crds and has_crd_template)
             if is_affected and document.may_be_hook_or_in_crds:
                 objects += (item for item in document.parse() if not item.is_managed)
-        # If several hooks have one key, keep the one that an upgrade creates last.
+        # If several hooks have the same kind and name, use the hook that an upgrade creates last.
         objects.sort(
             key=lambda hook: ("post-upgrade" in hook.upgrade_phases, bool(hook.upgrade_phases))
         )

@@ -41,7 +41,7 @@ from foretell.kit.tree import safe_join
 from foretell.ports import AgentTools
 
 _LOW_ENTROPY_RENDERS = 6
-"""Renders of a chart whose random values are often equal by chance."""
+"""How many times to render a chart whose random values are often equal by chance."""
 _KUBECONFIG = "kubeconfig"
 _EXEC_KEYS = ("exec", "auth-provider")
 _FILE_KEYS = ("tokenFile", "client-certificate", "client-key", "certificate-authority")
@@ -112,7 +112,10 @@ def make_inputs(
 
 
 def _merge_values(base: dict[str, Any], override: dict[str, Any]) -> dict[str, Any]:
-    """Merge maps at any depth. Unlike `merge_config`, keep null: it removes a chart's default."""
+    """Merge maps at any depth.
+
+    Unlike `merge_config`, keep null values: helm must receive them to remove a chart's defaults.
+    """
     merged = dict(base)
     for key, value in override.items():
         existing = merged.get(key)
@@ -124,7 +127,7 @@ def _merge_values(base: dict[str, Any], override: dict[str, Any]) -> dict[str, A
 
 
 def read_values_file(chart: Chart, name: str) -> dict[str, Any]:
-    """Return the content. Raises AgentRejected if the file doesn't exist or isn't a map."""
+    """Parse a values file. Raises AgentRejected if the file doesn't exist or isn't a map."""
     if chart.root is None:
         raise AgentRejected(
             f"cannot read values file {name}: {chart.name} does not come from a repository"
@@ -258,7 +261,7 @@ async def read_live_release(
         return release
     note = (
         f"revision {latest['revision']} of the live release is {latest['status']}: the current side"
-        f" is revision {number}, and the cluster may have parts of both"
+        f" is revision {number}, but the cluster may have objects from both revisions"
     )
     return replace(release, note=note)
 

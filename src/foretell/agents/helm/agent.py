@@ -57,8 +57,8 @@ from foretell.ports import AgentTools, MaskedSecret
 VALUES = Kind("values")
 _MAX_CACHED_PULLS = 10_000
 _PLACEHOLDER_HINT = (
-    "*** may be a placeholder: charts get no secrets. If the chart needs a certain form, add "
-    "`placeholder` to the secret's reference in the inventory"
+    "*** may be a placeholder that the chart got in place of a secret. If the chart expects a "
+    "certain format, add `placeholder` to the secret's reference in the inventory"
 )
 _GITOPS_KIND = re.compile(r"\nkind: (?:Application|ApplicationSet|HelmRelease|Kustomization)\n")
 
@@ -98,13 +98,14 @@ class HelmAgent(ManifestAgent[HelmConfig]):
         self._cache_dir = tools.settings.cache_dir
         self._network = Network.from_settings(tools.settings)
         self.helm_renderer = HelmRenderer()
-        # Not `tools.cache`, where renders could evict a pull while its plan is running.
+        # A separate cache: in `tools.cache`, renders could evict a pulled chart during its plan.
         self._pulls = MemoryCache(_MAX_CACHED_PULLS)
 
     async def render(self, side: ConfiguredSide[HelmConfig]) -> Manifests:
         """Render the chart, once for all targets with equal inputs."""
         config, source = side.config, side.raw.source
-        # A pulled chart uses the planned repository too, for its values files.
+        # `source` is the repository that the plan is about. It has the chart if there is no
+        # `repoURL`, and it has the values files if the chart is pulled.
         uses_planned_repository = (
             config.repo_url is None or make_chart_reference(config) is not None
         )
@@ -112,7 +113,7 @@ class HelmAgent(ManifestAgent[HelmConfig]):
             (source.repository, source.revision) if source and uses_planned_repository else None
         )
         plan_id = side.context.plan_id
-        # One chart for both sides and all targets of a plan, even if a branch moves meanwhile.
+        # Cache the chart per plan, so that a push to its branch doesn't change it during the plan.
         chart_key = digest(
             "helm-chart", plan_id, config.chart, config.repo_url, config.revision, origin
         )
@@ -225,9 +226,12 @@ class HelmAgent(ManifestAgent[HelmConfig]):
     ) -> str | None:
         """Render again with different secret placeholders, to find values derived from secrets.
 
-        A derived value, such as a checksum, differs from the live one because the render had only a
-        placeholder. It also differs between the two renders, so the diff ignores it as random. If
-        the live release has different secrets, return the existing second render instead.
+        For example, the checksum of a password always differs from the live checksum, because the
+        chart got a placeholder instead of the password. With another placeholder, the checksum also
+        differs between the two renders, so the diff ignores it as random.
+
+        If the live release has different secrets, the checksum really changes, so return the
+        existing second render instead.
         """
         inputs, placeholders = proposed.inputs, proposed.placeholders
         assert inputs is not None, "the proposed side is rendered"
@@ -307,7 +311,7 @@ class HelmAgent(ManifestAgent[HelmConfig]):
         return attach_template_files(results, files)
 
     async def _pull_chart(self, plan_id: str, reference: ChartReference) -> Path:
-        """Pull a chart once per plan, so that a version range is one version on both sides."""
+        """Pull a chart once per plan, so that both sides resolve a range to the same version."""
         binary, cache = await get_helm(self.tools), self._cache_dir / "charts"
         return await self._pulls.get_or_create(
             digest(
@@ -384,13 +388,13 @@ def _list_chart_warnings(
             )
     if chart.info.uses_capabilities and not proposed.inputs.api_versions:
         yield (
-            "the chart reads .Capabilities.APIVersions, which has only the built-in APIs in a "
-            "plan: list the others in apiVersions, or objects may be missing on both sides"
+            "the chart reads .Capabilities.APIVersions, but a plan knows only the built-in APIs, "
+            "so objects may be missing on both sides: list the cluster's other APIs in apiVersions"
         )
     if _GITOPS_KIND.search(proposed.text):
         yield (
             "the chart has Flux or Argo CD objects. To compare what they deploy, use the agent "
-            "`manifests` with its key `helm`"
+            "`manifests` and set `helm` in its config"
         )
     if chart.info.has_external_schema:
         yield (

@@ -29,7 +29,7 @@ def mask_live_secrets(live: str, rendered: str, placeholders: Mapping[str, Maske
         for value in _parse_objects(live)
     ]
     # Replace differing Secret values on the live side only. If they were also masked in the render,
-    # the chart's author could test guesses by checking what gets masked.
+    # the chart's author could put a guessed password in the chart, and see if it gets masked.
     differing_values = dict.fromkeys(
         text
         for value in objects
@@ -51,9 +51,10 @@ def mask_live_secrets(live: str, rendered: str, placeholders: Mapping[str, Maske
 
 
 def has_same_secrets(live: Any, values: Any, placeholders: Mapping[str, MaskedSecret]) -> bool:
-    """Return whether `live` has the matching secret wherever `values` has a placeholder.
+    """Return whether the live release was deployed with the same secrets as the proposed side.
 
-    Return False if `values` has no placeholders.
+    `live` are the release's values, which contain the real secrets. `values` are the proposed
+    values, which contain placeholders. Return False if `values` has no placeholders.
     """
     proposed = _find_placeholders(values, (), placeholders)
     masked_live = mask_deployed_secrets(live, values, placeholders)

@@ -116,7 +116,7 @@ class Differ:
         )
 
     def _mask(self, before: KubeObject | None, after: KubeObject | None) -> _MaskedPair:
-        """Mask both versions, and add a note at each changed secret in the new one.
+        """Mask both versions of an object. In the new version, mark each secret that changed.
 
         `has_leak` is true if the new version contains a secret but isn't a Secret.
         """
@@ -148,11 +148,11 @@ class Differ:
         tags = classify_minor_changes(kind, before, after)
         if tags and NO_EFFECT_TAGS.issuperset(tags):
             return Action.NO_OP, tags
-        # These objects are recreated instead of updated, so immutable fields don't matter.
+        # Hooks and objects with `generateName` are created anew, so immutable fields don't matter.
         if read_hook_phases(after) or has_generated_name(pair.identity):
             return Action.MODIFY, tags
         fields = find_immutable_changes(kind, before, after)
-        if fields:  # check again, ignoring equal quantities such as `1Gi` and `1024Mi`
+        if fields:  # check again, so that `1Gi` to `1024Mi` doesn't count as a change
             fields = find_immutable_changes(
                 kind, normalize_quantities(before, kind), normalize_quantities(after, kind)
             )

@@ -47,7 +47,10 @@ class Comparison:
 
     @property
     def has_changes(self) -> bool | None:
-        """Return whether anything changes, or None if unknown. Removing a kept object counts."""
+        """Return whether anything changes, or None if unknown.
+
+        Removing an object from the manifests is a change even if the object is kept in the cluster.
+        """
         if any(change.action is not Action.NO_OP for change in self.changes):
             return True
         return None if self.incomparable else False
@@ -120,7 +123,10 @@ def _join_documents(documents: Iterable[str]) -> str:
 
 
 def deletes_from_cluster(change: ResourceChange) -> bool:
-    """Return whether an object is deleted, and not kept as by `helm.sh/resource-policy`."""
+    """Return whether the change deletes the object from the cluster.
+
+    False if the object is kept, for example because of `helm.sh/resource-policy: keep`.
+    """
     return change.action is Action.DELETE and KEPT_TAG not in change.tags
 
 
@@ -137,7 +143,7 @@ def _find_redacted_secrets(sides: Sides) -> list[str]:
 
 def _warn_about_redacted_secrets(titles: list[str]) -> Iterator[str]:
     if titles:
-        yield f"the server hides values, so they can't be compared: {', '.join(titles)}"
+        yield f"Argo CD hides the values, so they can't be compared: {', '.join(titles)}"
 
 
 def _warn_about_unknown_changes(sides: Sides) -> Iterator[str]:
@@ -156,7 +162,7 @@ def _warn_about_namespaces(pairs: list[Pair]) -> Iterator[str]:
     ]
     if moved:
         yield (
-            f"only one side names the namespace of {summarize_titles(moved)}: set the"
+            f"only one side sets the namespace of {summarize_titles(moved)}: set the"
             " default namespace (--namespace) to compare them as the same objects"
         )
 

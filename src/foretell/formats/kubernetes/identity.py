@@ -20,7 +20,7 @@ GENERATED = "<generated>"
 
 
 class Identity(NamedTuple):
-    """Sorts by group, kind, namespace and name. `number` tells hooks apart that share a name."""
+    """Identifies an object. `number` distinguishes hooks that have the same name."""
 
     group: str
     kind: str
@@ -87,7 +87,8 @@ _MIGRATED_GROUPS = {
     **dict.fromkeys(("Ingress", "NetworkPolicy"), "networking.k8s.io"),
     "PodSecurityPolicy": "policy",
 }
-"""Kubernetes 1.16 to 1.22 moved these kinds from the group `extensions`, with their objects."""
+"""The new group of each kind that Kubernetes 1.16 to 1.22 removed from the group `extensions`.
+An existing object stays the same object in its new group."""
 
 _HOOK_ANNOTATIONS = ("helm.sh/hook", "argocd.argoproj.io/hook")
 

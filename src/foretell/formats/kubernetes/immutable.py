@@ -113,7 +113,7 @@ def find_immutable_changes(kind: GroupKind, before: KubeObject, after: KubeObjec
         for field in _IMMUTABLE.get(kind, ())
         if get_dotted(before, field) != get_dotted(after, field)
         and not _only_toggles_default(before, after, field)
-        and not _is_elastic_job(after, field)
+        and not _is_allowed_completions_change(after, field)
     ]
     if get_dotted(before, "spec.type") != "ExternalName":
         fields += [
@@ -142,7 +142,7 @@ def _only_toggles_default(before: KubeObject, after: KubeObject, field: str) -> 
     return (old, new) in ((None, default), (default, None))
 
 
-def _is_elastic_job(after: KubeObject, field: str) -> bool:
+def _is_allowed_completions_change(after: KubeObject, field: str) -> bool:
     """Return whether `field` is `spec.completions` and the Job is allowed to change it.
 
     Kubernetes allows that for an indexed Job if the new value equals its parallelism.

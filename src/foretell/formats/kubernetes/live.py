@@ -41,7 +41,7 @@ def _is_config_map_or_secret(live: KubeObject) -> bool:
 
 
 def select_applied(live: KubeObject, desired: KubeObject | None) -> KubeObject:
-    """Return the fields of `live` that were applied, or that the manifest `desired` has.
+    """Return `live` with only the fields that were applied earlier, or that `desired` sets.
 
     If there is no manifest and `live` doesn't record its applied fields, remove only the status,
     the server's own metadata and empty metadata.
@@ -59,7 +59,7 @@ def select_applied(live: KubeObject, desired: KubeObject | None) -> KubeObject:
         return remove_empty_metadata(value)
     applied = [*recorded] if desired is None else [desired, *recorded]
     if not recorded and _is_config_map_or_secret(live):
-        # The server adds no defaults to their data, so all of it was applied.
+        # The server adds no defaults to a ConfigMap's or Secret's data, so all of it was applied.
         applied.append({key: value[key] for key in ("data", "binaryData") if key in value})
     pruned: KubeObject = {
         **{key: value[key] for key in ("apiVersion", "kind")},
@@ -83,8 +83,8 @@ def _parse_last_applied(text: Any) -> KubeObject | None:
 def _prune(live: Any, applied: list[Any], *, drop_injected: bool) -> Any:
     """Return the fields of `live` that are in one of the `applied` values.
 
-    With `drop_injected`, also remove named list items that are in none of these values: the cluster
-    added them, as it does the sidecar of a service mesh.
+    With `drop_injected`, also remove list items whose `name` is in none of the `applied` values.
+    The cluster added such items, for example the sidecar container of a service mesh.
     """
     drop_injected = drop_injected and all(part is not _ATOMIC for part in applied)
     if isinstance(live, dict):

@@ -50,7 +50,8 @@ class Manifest:
 class Render:
     """The objects of one render, in their order.
 
-    `overridden` are definitions that a later one with the same name replaces.
+    If an object is defined several times, `manifests` has the last definition and `overridden` has
+    the earlier ones.
     """
 
     manifests: tuple[Manifest, ...]
@@ -59,7 +60,7 @@ class Render:
 
     @property
     def identities(self) -> frozenset[Identity]:
-        """The identities of the objects. Hooks may share one."""
+        """The identities of the objects. Several hooks may have the same identity."""
         return frozenset(manifest.identity for manifest in self.manifests)
 
     def select(self, kind: GroupKind) -> "Render":
@@ -80,8 +81,8 @@ class Render:
 def parse_renders(raw_renders: Sequence[RawRender]) -> list[Render]:
     """Read the renders of one comparison.
 
-    They are read together, because a CRD in one of them defines the scope of a kind for all, and
-    because a document that several renders share is parsed only once.
+    They are read together for two reasons. A CRD in one render also tells whether its kind is
+    cluster-scoped in the others. And a document that several renders share is parsed only once.
 
     Raises InvalidRequest with the document, source and line.
     """
@@ -235,7 +236,7 @@ class _ManifestParser:
             text = text.decode()
         if isinstance(text, str) and (progress := _PULL_PROGRESS.match(text)):
             text = text[progress.end() :]
-            warnings.append(f"{source}: left out the renderer's own progress text (Pulled, Digest)")
+            warnings.append(f"{source}: ignored Helm's progress text (Pulled:, Digest:)")
         return load_documents(text, source=source, cache=self._cache)
 
 
@@ -301,10 +302,10 @@ def _get_string(mapping: Mapping[str, Any], key: str, path: str, location: str) 
 
 
 def _restore_boolean_names(document: Document, location: str, warnings: list[str]) -> Any:
-    """Return the document's value with names such as `n` as text, and add a warning for each.
+    """Return the document's value, with names that YAML read as booleans turned back into strings.
 
-    Kubernetes reads `namespace: n` as false and refuses the object. People write it nevertheless,
-    mostly in examples and tests, and it's clear what they mean.
+    Kubernetes reads `namespace: n` as false and refuses the object. People still write it, mostly
+    in examples and tests, so use the string "n" and append a warning to `warnings`.
     """
     paths = list(_find_boolean_names(document.value))
     if not paths or not document.text:
