@@ -61,7 +61,7 @@ class Response:
             return orjson.loads(self.body)
         except orjson.JSONDecodeError as error:
             raise InvalidRequest(
-                f"expected JSON, got (status {self.status}): {self.text(200)}"
+                f"expected JSON, but the response (status {self.status}) is: {self.text(200)}"
             ) from error
 
     def text(self, limit: int = 2000) -> str:
@@ -240,7 +240,10 @@ class HttpClient:
         return Response(response.status_code, dict(response.headers), bytes(body))
 
     def _build_url(self, path: str) -> str:
-        """Append `path` to the base URL. httpx's `base_url` would let it name another host."""
+        """Append `path` to the base URL.
+
+        We don't use httpx's `base_url`, because a `path` like `https://other.example` overrides it.
+        """
         return f"{self._url}/{path.lstrip('/')}"
 
     def _format_safe_url(self, path: str) -> str:

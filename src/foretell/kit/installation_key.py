@@ -55,10 +55,10 @@ def _check_length(key: bytes, source: str) -> bytes:
 
 
 async def check_shared_key(settings: Settings, store: Store) -> bytes:
-    """Return the installation's key if all workers of the database use the same one.
+    """Return the installation key, after checking that the other workers use the same key.
 
-    The first caller saves the key's id in the database. Raises Conflict if this key has another id.
-    All workers need the same key, because they compare digests that they make with it.
+    The first worker saves its key's id in the database. Raises Conflict if our key's id differs.
+    All workers need the same key, because they compare digests that are computed with that key.
     """
     key = read_installation_key(settings)
     key_id = make_installation_key_id(key)

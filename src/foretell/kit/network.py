@@ -1,4 +1,4 @@
-"""Connect only to allowed servers: public ones, and the private ones that a setting lists.
+"""Connect only to allowed servers: public ones, and private ones in FORETELL_PRIVATE_HOSTS.
 
 A name is resolved once, and the connection goes to the address that was checked. Programs such as
 git and helm connect through a proxy that does the same for every server, even after a redirect.
@@ -38,8 +38,8 @@ _SOCKS_HOST_UNREACHABLE: Final = 4
 class Network:
     """Decides which servers can be reached.
 
-    `private_hosts` are the names, IP addresses and networks that can be reached besides public
-    ones. None allows everything, as on a person's own machine.
+    Public servers are always allowed. `private_hosts` lists the host names, IP addresses and
+    networks that are allowed too. If it's None, as in a local plan, every server is allowed.
     """
 
     private_hosts: tuple[str, ...] | None = None
@@ -65,8 +65,8 @@ class Network:
             if self._allows(host, str(address[0])):
                 return str(address[0])
         raise InvalidRequest(
-            f"{host} is not a public server: add it to FORETELL_PRIVATE_HOSTS if an inventory may "
-            "use it"
+            f"{host} is not a public server: add it to FORETELL_PRIVATE_HOSTS to allow "
+            "connections to it"
         )
 
     async def check(self, host: str) -> None:

@@ -9,10 +9,10 @@ _MAX_LENGTH_TO_MASK: Final = 100_000
 
 
 def tail(output: bytes | str, limit: int = 2000) -> str:
-    """Return the last `limit` characters of a program's output, from the start of a line, masked.
+    """Return the end of a program's output, where its error usually is, with credentials masked.
 
-    Programs print their error last. The text is masked before it is cut to `limit`, so that no
-    partial token remains.
+    Keeps up to `limit` characters, and cuts at a line break if possible. The text is masked before
+    it's cut, because half of a token wouldn't be recognized.
     """
     end = output[-_MAX_LENGTH_TO_MASK:]
     text = end.decode("utf-8", "replace") if isinstance(end, bytes) else end

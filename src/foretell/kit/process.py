@@ -1,8 +1,8 @@
 """Run a program as a child process: an argument list, limits, no shell, no inherited secrets.
 
-A child gets its own session, so a limit, a cancellation or an error ends it with everything that it
-started. Memory is watched, not limited by the kernel: an address-space limit kills Go programs when
-they start.
+Each child runs in its own session (setsid). If it exceeds a limit, or the call is canceled or
+fails, we can therefore kill it together with all processes that it started. Where /proc exists, we
+poll the memory usage instead of setting RLIMIT_AS, because that limit crashes Go programs at start.
 """
 
 import asyncio
@@ -31,7 +31,7 @@ EMPTY_ENV: Final[Mapping[str, str]] = MappingProxyType({})
 
 _MEMORY_POLL_SECONDS: Final = 0.1
 _POLLS_PER_FULL_SCAN: Final = 10
-"""Only a search through all processes of the machine finds children whose parent has ended."""
+"""Every tenth memory poll scans all processes of the machine. That's slower, but finds orphans."""
 _DRAIN_SECONDS: Final = 2.0
 """How long to wait for the end of the output after the program has ended."""
 _MIN_ADDRESS_SPACE_BYTES: Final = 2 * 1024**3
@@ -60,7 +60,7 @@ os.execv(sys.argv[2], sys.argv[2:])
 
 
 class ProcessError(ForetellError):
-    """A child was stopped, or never started. Messages have the program, but not its arguments."""
+    """A child was stopped, or never started. The message names the program, not its arguments."""
 
 
 class TimedOut(ProcessError):
@@ -72,7 +72,7 @@ class MemoryExceeded(ProcessError):
 
 
 class OutputTooLarge(ProcessError):
-    """One of the streams is longer than `Limits.output_bytes`. All output is discarded."""
+    """stdout or stderr is longer than `Limits.output_bytes`. All output is discarded."""
 
 
 class ExecutableNotFound(ProcessError):
@@ -83,11 +83,15 @@ class ExecutableNotFound(ProcessError):
 class Limits:
     """Resource limits for one child process.
 
-    `output_bytes` is the limit of each of the two streams, `file_bytes` of each file that the child
-    writes. With `network` false, the child has no network if the system supports that, see
-    `describe_network_isolation`. With `allowed_port`, it can open TCP connections only to this
-    port, if the system supports that. A child is stopped with the signal `stop_signal`, and with
-    SIGKILL after `grace_period`. For example, Terraform gets SIGINT to release its state lock.
+    `output_bytes` limits stdout and stderr separately. `file_bytes` limits each file that the child
+    writes.
+
+    `network=False` disconnects the child from the network, see `describe_network_isolation`.
+    `allowed_port` restricts its TCP connections to that port. Both have no effect on a system that
+    doesn't support them.
+
+    To stop a child, we send `stop_signal`, and then SIGKILL after `grace_period`. For example,
+    Terraform gets SIGINT, so that it releases its state lock.
     """
 
     timeout: timedelta
@@ -112,10 +116,11 @@ class CompletedProcess:
 
 @dataclass(frozen=True, slots=True)
 class Supervisor:
-    """Follows a long-running child. `on_line` gets each complete line of its standard output.
+    """Lets the caller of `run` read a child's output while it runs, and stop it early.
 
-    When `stopping` is set, the child is stopped as `Limits` says, and `run` returns normally. Only
-    the child gets the stop signal: Terraform needs its providers to finish what they started.
+    `on_line` is called with each complete line of stdout. Setting `stopping` sends the child
+    `Limits.stop_signal`, and `run` then returns without an error. The child's own children don't
+    get that signal, because Terraform needs its providers to finish what they started.
     """
 
     stopping: asyncio.Event

@@ -3,9 +3,10 @@
 A child is the leader of its own session. The processes that it starts are in that session, or are
 its descendants. A daemon in a new session whose parent has ended isn't found.
 
-The script `process_tree.py VARIABLE FOLDER` waits until standard input closes. Then it kills
-all processes with the value FOLDER in this environment variable, and removes the folder and the
-staging folders that it links to. It only imports the standard library, to start fast.
+`kit.scratch` also runs this file as a cleanup script: `process_tree.py VARIABLE FOLDER`. The script
+waits until standard input closes. Then it kills all processes whose environment has
+VARIABLE=FOLDER, and deletes FOLDER and the staging folders that symlinks in FOLDER point to (see
+`scratch.make_staging_dir`). To start fast, this file imports only the standard library.
 """
 
 import os

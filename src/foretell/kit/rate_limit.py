@@ -7,7 +7,7 @@ from time import monotonic
 
 
 class InMemoryRateLimiter:
-    """The RateLimiter port for one event loop, in memory.
+    """An in-memory implementation of `ports.RateLimiter`, for use in one event loop.
 
     It uses the generic cell rate algorithm (ITU-T I.371, annex A): each call delays the next one by
     an interval. After an idle period, up to `burst` calls are allowed at once.

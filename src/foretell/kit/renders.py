@@ -15,11 +15,11 @@ T = TypeVar("T")
 class MemoryCache:
     """Deduplicates concurrent calls with the same key, and caches their results.
 
-    Results stay in the memory of this process, because they contain secrets. Every worker therefore
-    renders an input once. An error is raised in all waiting callers, but isn't cached.
+    Results stay in the memory of this process, because they contain secrets. So workers don't share
+    results with each other. An error is raised in all waiting callers, but isn't cached.
 
-    `max_results` limits the number of cached results: 20 inputs with two sides need 40. `max_bytes`
-    limits their total size when pickled.
+    `max_results` limits the number of cached results. For example, the current and the proposed
+    render of 20 charts are 40 results. `max_bytes` limits their total size when pickled.
     """
 
     def __init__(self, max_results: int = 256, max_bytes: int = 128 * 1024**2) -> None:

@@ -142,7 +142,7 @@ class Sandbox:
 
 
 class FunctionSandbox(Sandbox):
-    """Runs any of our functions: the `Isolation` of a server.
+    """A sandbox that gets the function to run with each call. Servers use it as `ports.Isolation`.
 
     Arguments and results are pickled, so a function has to be defined at module level.
     """
@@ -194,7 +194,7 @@ def reject_expensive_input(subject: str) -> Iterator[None]:
 
 
 class _DataUnpickler(pickle.Unpickler):
-    """Loads data only, and no functions: hostile content may have taken over the child."""
+    """Unpickles data but no functions, because malicious input may have compromised the child."""
 
     def find_class(self, module: str, name: str) -> Any:
         """Allow only data types in a pickle. Any other callable could run arbitrary code."""

@@ -1,8 +1,8 @@
 """The child process of `foretell.kit.sandbox`: set limits, import one function, handle calls.
 
-It starts often, so it imports few modules. A message is its length (4 bytes, big-endian) and that
-many bytes of UTF-8 JSON, or a pickle if the child runs any function. Only messages are written to
-the original stdout.
+It starts often, so it imports few modules. Parent and child exchange messages over stdin and
+stdout. Each message starts with its length (4 bytes, big-endian), followed by UTF-8 JSON.
+`FunctionSandbox` uses pickles for its calls and results instead.
 """
 
 import importlib
@@ -18,7 +18,7 @@ from typing import Any, BinaryIO
 from foretell.domain.errors import ForetellError
 
 ANY_FUNCTION = "-"
-"""The entry point of a child that gets a function with each call."""
+"""Passed in place of an entry point if each request contains the function to call, as a pickle."""
 _MAX_OPEN_FILES = 32
 """Enough for imports."""
 _LENGTH_BYTES = 4

@@ -1,7 +1,7 @@
 """Clean up temporary folders and child processes when this process exits.
 
-This works even if it's killed, because a separate process waits for its exit and cleans up. If the
-whole machine stops, the next start removes the folders.
+This works even after SIGKILL, because a separate cleanup process waits for this one to exit. If the
+whole machine goes down, Foretell removes the folders the next time it starts.
 """
 
 import fcntl
@@ -24,12 +24,12 @@ _PREFIX: Final = "foretell-process-"
 OWNER_LOCK_FILE: Final = "lock"
 """The file in a temporary folder that is locked for as long as its process lives."""
 _STAGING_PARENTS: Final = ("*", "checkouts/mirrors", "checkouts/trees/*", "terraform/*")
-"""Patterns for the cache folders that can contain staging folders.
+"""Patterns for the cache folders that can contain staging folders (see `make_staging_dir`).
 
 The search isn't recursive, because a folder in a checkout could be named like a staging folder.
 """
 _open_files: Final[list[int]] = []
-"""The system closes these when this process ends, however it ends."""
+"""File descriptors that we never close. The kernel closes them when this process exits."""
 
 
 @cache
@@ -81,7 +81,11 @@ def remove_leftovers(cache_dir: Path | None = None) -> None:
 
 
 def _lock_folder(folder: Path) -> int:
-    """Create the lock file and return its descriptor. No other process ever sees it unlocked."""
+    """Create and lock the folder's lock file, and return its descriptor.
+
+    The file gets its final name only once it's locked. Otherwise `remove_leftovers` in another
+    process could find it unlocked and delete the folder.
+    """
     descriptor, name = tempfile.mkstemp(dir=folder)
     fcntl.flock(descriptor, fcntl.LOCK_EX)
     os.rename(name, folder / OWNER_LOCK_FILE)

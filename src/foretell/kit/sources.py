@@ -1,4 +1,4 @@
-"""Find the folder that a config names: a chart, an overlay, plain manifests.
+"""Find the folder that an agent's config refers to: a chart, an overlay or plain manifests.
 
 This is the one place that decides which paths of this machine an agent may read.
 """
@@ -21,7 +21,7 @@ from foretell.ports import AgentSettings
 
 @dataclass(frozen=True, slots=True)
 class SourceTree:
-    """A folder of files that never change, and the `path` in it that a config names.
+    """A folder whose files never change, and the `path` in it that an agent's config refers to.
 
     `root` is the top of the repository, or one of the folders that a server may read.
     """
@@ -103,9 +103,9 @@ class Sources:
     ) -> SourceTree:
         """Return the checkout or local folder that contains `path`.
 
-        That is the repository `repo_url` at `revision` (HEAD by default). Without a `repo_url` it
-        is `source`, the repository being planned, or else a folder of this machine. Calls with the
-        same `plan_id` see the branches of a remote as they were at the first call.
+        With `repo_url`, checks out that repository at `revision` (HEAD by default). Otherwise uses
+        `source`, the repository being planned. Without either, looks for `path` on this machine.
+        Calls with the same `plan_id` get the same commit for a remote branch, even if it moves.
 
         Raises AgentRejected if access isn't allowed, AgentUnavailable if the remote is down.
         """

@@ -92,9 +92,9 @@ def make_private(folder: Path) -> None:
 
 
 def publish_read_only(staging_dir: Path, folder: Path) -> Path:
-    """Move `staging_dir` to `folder` and return it, read-only and private to this user.
+    """Rename `staging_dir` to `folder`, make it read-only and private, and return `folder`.
 
-    If another process has created `folder` meanwhile, it isn't changed.
+    If another process has created `folder` meanwhile, that process's files are kept.
     """
     _, *descendants = _walk(staging_dir)
     for path in descendants:

@@ -61,7 +61,8 @@ def _explain_missing_top_level_key(reference: Reference) -> str:
     """Explain an unknown `input.KEY`. Returns "" if KEY may be the result kind of a plug-in."""
     example = _make_example_input()
     _, key, *subpath = reference.path
-    # Plug-ins can name their kinds freely, so accept any KEY that is used like `input.plan`.
+    # A plug-in can add a result kind with any name. So accept `input.KEY.proposed`, and any other
+    # field that `input.plan` has too.
     may_be_kind = not subpath or subpath[0] is None or subpath[0] in example[PLAN_KIND]
     # After `x := input.KEY.field`, report the assignment, and not each use of `x`.
     is_reported_at_definition = reference.variable_path_length > 2
@@ -74,7 +75,7 @@ def _explain_missing_top_level_key(reference: Reference) -> str:
 
 
 def _select_children(value: Any, segment: Segment) -> Sequence[Any]:
-    """Return the children of `value` that a key selects, or all for an index or a variable."""
+    """Return the child that a constant key selects. An index or a variable selects all children."""
     match value:
         case dict() if isinstance(segment, str):
             return [value[segment]] if segment in value else []
@@ -87,7 +88,7 @@ def _select_children(value: Any, segment: Segment) -> Sequence[Any]:
 
 
 def _explain_missing_key(parent: RefPath, key: str, values: Sequence[Any]) -> str:
-    """Explain that `parent` has no `key`. `values` are what `parent` is in the example input."""
+    """Explain that `parent` has no `key`. `values` are its values in the example input."""
     segments = [f".{segment}" if isinstance(segment, str) else "[_]" for segment in parent[1:]]
     name = f"`input{''.join(segments)}`"
     valid_keys = {field for value in values if isinstance(value, dict) for field in value}

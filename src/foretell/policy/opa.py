@@ -33,7 +33,7 @@ class Inspection:
 
 
 class Opa:
-    """The Validator port for OPA. Use it in one event loop, and close it there."""
+    """Implements `ports.Validator` with OPA. Use it in one event loop, and close it there."""
 
     def __init__(self, runtime: Runtime) -> None:
         self._runtime = runtime
@@ -47,7 +47,7 @@ class Opa:
         await self._runtime.aclose()
 
     async def check(self, rules: Sequence[Rule]) -> Sequence[Problem]:
-        """Return warnings. Raises InvalidRequest with every error, by policy, rule and line."""
+        """Compile the rules and return their warnings. Raises InvalidRequest listing all errors."""
         inspections = await asyncio.gather(*(self.inspect(rule.rego) for rule in rules))
         errors, warnings = [], []
         for rule, inspection in zip(rules, inspections, strict=True):
@@ -67,7 +67,7 @@ class Opa:
                 module = await self.compile(rego)
             except EvaluationFailed as error:
                 inspection = Inspection(None, error.errors)
-            except ProcessError as error:  # not cached: the rule may not be the cause
+            except ProcessError as error:  # don't cache: OPA itself may have failed, not the rule
                 return Inspection(None, [RegoError(0, _describe_error(error))])
             else:
                 inspection = _inspect_module(module)
@@ -210,7 +210,11 @@ def _assign_file_names(sources: Iterable[str]) -> dict[str, str]:
 
 
 def _build_query(module: Module) -> str:
-    """Return a query for the rules' values. Each is in a list, because it may be undefined."""
+    """Return a query for the values of the module's deny and warn rules.
+
+    Each rule yields `[value]`, or `[]` if it's undefined. Without the list, one undefined rule
+    would make the whole query undefined.
+    """
 
     def format_object(rules: Sequence[str]) -> str:
         items = (

@@ -1,4 +1,7 @@
-"""Evaluate Rego with OPA's C library. Runs in a sandboxed child, so it imports no package."""
+"""Evaluate Rego with OPA's C library.
+
+This module runs in a sandboxed child process, so it imports only the standard library.
+"""
 
 import ctypes
 import json

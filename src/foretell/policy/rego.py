@@ -11,7 +11,7 @@ from dataclasses import dataclass, replace
 from typing import Any, Final
 
 Segment = str | int | None
-"""A constant key, `_ANY_INDEX` for an element of a list such as `[_]`, or None if it's computed."""
+"""One step of a path: the key for `.name`, `_ANY_INDEX` for `[_]` or `[3]`, and None for `[x]`."""
 RefPath = tuple[Segment, ...]
 _ANY_INDEX: Final = 0
 _UNKNOWN_PATH: Final[RefPath] = ()
@@ -31,10 +31,12 @@ _PACKAGE: Final = re.compile(r"\A(?:\s|#[^\n]*\n)*+package\s+")
 
 @dataclass(frozen=True, slots=True)
 class Reference:
-    """A reference in a rule. `literal_path` is what the source says, such as `change.after`.
+    """A reference in a rule, such as `change.after`.
 
-    In `path`, the leading variable is expanded: `input.manifest.changes[_].after`. It's () if the
-    variable's value isn't known. Its first `variable_path_length` segments come from the variable.
+    Suppose that the rule has `some change in input.manifest.changes`. Then `literal_path` is
+    `change.after`, as written, and `path` is `input.manifest.changes[_].after`.
+    `variable_path_length` is the number of segments that replaced the variable, here 4. If the
+    variable's value isn't known, `path` is ().
     """
 
     literal_path: RefPath
@@ -148,7 +150,7 @@ def _read_body(node: Mapping[str, Any], bindings: Mapping[str, RefPath]) -> Iter
         if path and isinstance(pattern, dict) and pattern["type"] == "var":
             scope[pattern["value"]] = _resolve_reference(path, scope).path
         if path and path[-1] == _ANY_INDEX:
-            # `some x in list` refers to the elements, though only the list is written.
+            # `some x in input.a` reads `input.a[_]`, although the source only says `input.a`.
             yield replace(_resolve_reference(path, scope), literal_path=path[:-1])
     for key, value in node.items():
         # The domain of `every` and an `else` branch are outside the body's scope.
@@ -156,7 +158,7 @@ def _read_body(node: Mapping[str, Any], bindings: Mapping[str, RefPath]) -> Iter
 
 
 def _read_declarations(terms: Any) -> list[tuple[Any, RefPath]]:
-    """Return the patterns that `some` or `:=` declares, each with the path that it's bound to."""
+    """Return what `some` or `:=` declares, such as `x` or `[a, b]`, with the path of its value."""
     match terms:
         case {"symbols": [{"type": "call", "value": [_, *keys, value, collection]}]}:
             path = _read_path(collection)

@@ -1,7 +1,7 @@
 """The two ways to run OPA: the installed executable, or its C library from a wheel.
 
 Both get the same modules and the same query, and both run in a child process with limits on time
-and memory, without network and environment.
+and memory. The child has no network and doesn't inherit our environment variables.
 """
 
 import asyncio
@@ -61,7 +61,7 @@ _ERROR_WITH_LINE: Final = re.compile(
 
 @dataclass(frozen=True, slots=True)
 class RegoError:
-    """One error at a line of a rule, counted from 1; 0 is the rule as a whole."""
+    """An error in a rule. `line` starts at 1, and is 0 if the error has no known line."""
 
     line: int
     message: str

@@ -103,7 +103,7 @@ async def _run_test_module(
             yield TestResult(test_file, test, error.message)
         else:
             value = repr(values[0]) if values else "undefined"
-            failure = "" if value == "True" else f"it is {value:.100}, expected true"
+            failure = "" if value == "True" else f"the result is {value:.100}, expected true"
             yield TestResult(test_file, test, failure)
 
 

@@ -27,9 +27,9 @@ class Agent(ABC):
     An agent is an entry point in `foretell.agents`, is created with `AgentTools`, and passes
     `foretell.testing.agents.AgentContract`:
 
-    - It finishes after a limited number of calls, even if it gets an earlier `Pending.state` again.
-    - The same context gives the same `Done`, without temporary names or times.
-    - Kinds are unique, non-empty and not reserved.
+    - `plan` finishes after a limited number of calls, even if a call repeats an earlier `state`.
+    - The same context gives the same `Done`, so results contain no temporary names or timestamps.
+    - Each result has a different kind. A kind isn't empty or one of `RESERVED_INPUT_KEYS`.
     - It raises only `AgentUnavailable` and `AgentRejected`.
     - No secret of the config is in results, messages or state.
     """
@@ -39,8 +39,9 @@ class Agent(ABC):
     opt_in: bool = False
     """Plan only deployments with `plan.enabled: true`, for example because a plan costs money."""
     request_keys: frozenset[str] = frozenset()
-    """Config keys that the `jobAgentConfig` of a request may set, unless the inventory says
-    otherwise.
+    """Config keys that a plan request may set in `jobAgentConfig` by default.
+
+    `requestKeys` in the inventory replaces this default.
 
     Never add a key that holds a URL, a host, a path or a credential, here or in
     `optional_request_keys`: anyone who can request a plan could then choose where the server
@@ -56,7 +57,8 @@ class Agent(ABC):
     async def list_secrets(self, context: DispatchContext) -> frozenset[str]:
         """Return the secret values that this invocation uses.
 
-        Called if it ends without results, so that they are still masked in other targets' results.
+        The engine calls this if the invocation ends without results, so that it can still mask
+        these secrets in the results of other targets.
         """
         return frozenset()
 
@@ -68,7 +70,7 @@ class Agent(ABC):
     async def sweep(
         self, config: JsonObject, older_than: timedelta, live: frozenset[InvocationId]
     ) -> Leftovers:
-        """Delete what invocations left on other systems. Skip those still running (`live`)."""
+        """Delete objects left on other systems, except those of running invocations (`live`)."""
         return Leftovers()
 
     async def close(self) -> None:  # noqa: B027 (most agents hold nothing)
@@ -171,8 +173,8 @@ class AgentSettings:
         """
         if model not in self.declared:
             raise LookupError(
-                f"the settings {model.__name__} are not installed: name the class in the entry "
-                "points foretell.agent_settings, and install the package again (make setup)"
+                f"the settings {model.__name__} are not installed: register the class as an entry "
+                "point in foretell.agent_settings, and install the package again (make setup)"
             )
         settings: T = self.declared[model]
         return settings

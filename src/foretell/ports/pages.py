@@ -11,7 +11,11 @@ from foretell.domain.summary import Summary
 
 @dataclass(frozen=True, slots=True)
 class BrowserSession:
-    """A sign-in with a token. `digest` is the SHA-256 of the cookie, or of a one-time code."""
+    """The session of a browser that signed in with an API token.
+
+    `digest` is the SHA-256 of the session cookie. If `is_code` is true, this is instead a one-time
+    sign-in code that can be exchanged for a session, and `digest` is the SHA-256 of the code.
+    """
 
     digest: str
     token_id: str
@@ -50,7 +54,8 @@ class PageTx(Protocol):
     ) -> Sequence[Plan]:
         """Return a page of plans, newest first. `before` is the last id of the previous page.
 
-        All `PageTx` lists include expired plans for 30 days, with only their tag and commit.
+        An expired plan stays in this list and in the other lists of plans for 30 more days, but
+        keeps only its tag and commit.
         """
 
     async def list_newest_plans(self, workspace_id: WorkspaceId) -> Sequence[DeploymentPlan]:
@@ -59,7 +64,7 @@ class PageTx(Protocol):
     async def list_newest_plans_of_pull_request(
         self, workspace_id: WorkspaceId, owner: str, repo: str, number: int
     ) -> Sequence[DeploymentPlan]:
-        """Return the newest plan of each deployment and set of selectors."""
+        """Return the pull request's newest plan for each deployment and set of selectors."""
 
     async def find_newer_plan(self, plan: Plan) -> PlanId | None:
         """Return the newest plan that supersedes `plan`."""

@@ -20,7 +20,8 @@ class Reaction(StrEnum):
 class Forge(Protocol):
     """The service that hosts the pull requests, such as GitHub.
 
-    Raises Unavailable or RateLimited if a retry helps, and Forbidden with the missing permission.
+    Methods raise Unavailable or RateLimited if a retry may help. If a permission is missing, they
+    raise Forbidden with a message that names it.
     """
 
     async def get_pull_request(self, owner: str, repo: str, number: int) -> PullRequest | None:
@@ -43,10 +44,11 @@ class Forge(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class Delivery:
-    """One received event.
+    """One received webhook event.
 
-    GitHub's signature doesn't cover the `id`. The `digest` of the signed body detects an event that
-    is replayed with another id. `pr_or_commit` is a key: `HOST/OWNER/REPO#NUMBER` or `…@SHA`.
+    GitHub signs the body but not the `id`, so an event could be replayed with a new id. `digest`, a
+    hash of the body, detects that. `pr_or_commit` identifies what the event is about:
+    `HOST/OWNER/REPO#NUMBER` or `HOST/OWNER/REPO@SHA`.
     """
 
     id: str

@@ -40,8 +40,12 @@ def test_every_example_passes_its_own_tests(capsys: pytest.CaptureFixture[str]) 
 @pytest.mark.parametrize(
     ("name", "text", "cause"),
     [
-        ("rule_test.rego", "package t\ntest_it if false\n", "it is undefined, expected true"),
-        ("rule_test.rego", "package t\ntest_it := 1\n", "it is 1, expected true"),
+        (
+            "rule_test.rego",
+            "package t\ntest_it if false\n",
+            "the result is undefined, expected true",
+        ),
+        ("rule_test.rego", "package t\ntest_it := 1\n", "the result is 1, expected true"),
         (
             "rule_test.rego",
             "package t\ntest_it if 1 + input.x == 2 with input.x as `a`\n",

@@ -94,7 +94,8 @@ class Remote:
             return await network.run(argv, limits=limits, env=env, stdin=stdin)
         if url.scheme != "ssh":
             raise InvalidRequest(f"{url}: use https or ssh, because {url.scheme} isn't encrypted")
-        if not network.is_listed(url.host):  # an allowlisted host may be an alias in ~/.ssh/config
+        # Don't resolve a host that is allowed by name: it may be an alias in ~/.ssh/config.
+        if not network.is_listed(url.host):
             # ssh doesn't use our SOCKS proxy, so pin it to the IP address that was checked.
             address = await network.resolve(url.host)
             name = url.host if url.port in (None, 22) else f"[{url.host}]:{url.port}"
@@ -112,8 +113,8 @@ async def run_git(
 ) -> CompletedProcess:
     """Run git and return the result, whatever its exit status.
 
-    Raises AgentUnavailable for a timeout or an unknown host, AgentRejected for another limit, a
-    missing git or a server that isn't allowed.
+    Raises AgentUnavailable for a timeout or an unknown host. Raises AgentRejected if git exceeds
+    its memory or output limit, git isn't installed, or the server isn't allowed.
     """
     config = _SAFE_CONFIG | (remote.make_config() if remote else {})
     limits = replace(LIMITS, timeout=timeout or LIMITS.timeout, network=remote is not None)

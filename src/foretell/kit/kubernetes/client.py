@@ -32,7 +32,7 @@ _RETRIES: Final = RetryPolicy(attempts=6)
 _FIELD_MANAGER: Final = "foretell"
 _WATCH_HEADERS: Final = {
     "Accept": "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1",
-    # With gzip, httpx yields only the initial events of Kubernetes 1.37, and no later ones.
+    # If Kubernetes 1.37 compresses a watch with gzip, httpx yields only the initial events.
     "Accept-Encoding": "identity",
 }
 _WATCH_SECONDS: Final = 300

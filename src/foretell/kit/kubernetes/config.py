@@ -70,9 +70,10 @@ def load_key_pair(tls: ssl.SSLContext, certificate: str, key: str) -> None:
 
 
 def load_context(name: str = "", environment: Mapping[str, str] = os.environ) -> Context:
-    """Return a context of KUBECONFIG or ~/.kube/config, else that of the pod's ServiceAccount.
+    """Load the context `name`, or the current context, from KUBECONFIG or ~/.kube/config.
 
-    Without `name`, use the current context. Raises InvalidRequest if there is none.
+    In a pod without a kubeconfig, an empty `name` selects the pod's ServiceAccount. Raises
+    InvalidRequest if the context isn't found.
     """
     paths = (environment.get("KUBECONFIG") or "~/.kube/config").split(os.pathsep)
     if files := [file for path in paths if (file := Path(path).expanduser()).is_file()]:
@@ -107,7 +108,10 @@ def _select_context(files: list[Path], name: str) -> Context:
 
 
 def _read_entries(file: Path) -> dict[str, Any]:
-    """Return `current-context` and entries such as `user alice`, with absolute paths."""
+    """Read a kubeconfig into one map, with keys such as "user alice" and "current-context".
+
+    Relative paths of certificates, keys and tokens are joined to the kubeconfig's folder.
+    """
     try:
         config = yaml.safe_load(file.read_bytes()) or {}
         entries = {

@@ -40,7 +40,7 @@ class TerraformCli:
 
     @property
     def reads_variables_on_apply(self) -> bool:
-        """Return whether the apply of a plan file needs the plan's `-var-file` options again.
+        """Return whether `apply PLAN_FILE` needs the same `-var-file` options that `plan` got.
 
         The plan file omits ephemeral variables, and OpenTofu checks that the other variables still
         have their planned values. Older versions reject `-var-file` with a plan file.

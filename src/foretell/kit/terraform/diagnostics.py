@@ -35,17 +35,17 @@ _TRANSIENT_ERROR: Final = re.compile(
 )
 _STATE_LOCK_ERROR: Final = "Error acquiring the state lock"
 _ADVICE: Final[tuple[tuple[str, str], ...]] = (
-    ("No value for required variable", "set it in a file of varFiles, or as TF_VAR_… in env"),
-    ("Input variable is not set", "set it in a file of varFiles, or as TF_VAR_… in env"),
+    ("No value for required variable", "set it in one of the varFiles, or as TF_VAR_… in env"),
+    ("Input variable is not set", "set it in one of the varFiles, or as TF_VAR_… in env"),
     ("Backend configuration changed", "set everything that the backend needs in backendConfig"),
     ("Backend initialization required", "set everything that the backend needs in backendConfig"),
     (
         "Failed to query available provider",
-        "check its source and version, and the network. To use a mirror, add HOME or "
+        "check the provider's source and version, and the network. To use a mirror, add HOME or "
         "TF_CLI_CONFIG_FILE to env",
     ),
-    ("Provider registry", "check its source and version, and the network"),
-    ("Could not retrieve the list of available", "check its source and version"),
+    ("Provider registry", "check the provider's source and version, and the network"),
+    ("Could not retrieve the list of available", "check the provider's source and version"),
     ("Inconsistent dependency lock file", "run init in the repository and commit the lock file"),
     ("No valid credential sources", "add the variables with the credentials to env"),
     ("Unsupported Terraform Core version", "set `binary` to a supported version"),

@@ -1,6 +1,7 @@
 """Keep the fingerprints of plans in the cache folder, one file per plan hash.
 
-They only improve a message of `foretell apply`, so a file that can't be used is not an error.
+`foretell apply` only uses them to explain why two plan hashes differ, so errors in reading or
+writing them are ignored.
 """
 
 import time

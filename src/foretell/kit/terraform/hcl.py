@@ -68,7 +68,7 @@ def _format_literal(value: Any, path: str, depth: int) -> str:
             )
             return "[" + ", ".join(items) + "]"
         case _:
-            raise AgentRejected(f"{path} is not a JSON value but {type(value).__name__}")
+            raise AgentRejected(f"{path} is not a JSON value: its type is {type(value).__name__}")
 
 
 def _quote(text: str, path: str) -> str:

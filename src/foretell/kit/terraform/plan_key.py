@@ -1,4 +1,4 @@
-"""Read the key of plan hashes. Errors never contain the key."""
+"""Read the secret key that plan hashes are computed with. Errors never contain the key."""
 
 from contextlib import suppress
 from pathlib import Path
@@ -10,8 +10,8 @@ from foretell.domain.errors import InvalidRequest
 def read_key_file(path: Path) -> bytes:
     """Return the key in a file. Raises InvalidRequest if it's unreadable or under 32 bytes.
 
-    The line break after a text key is ignored, as in the secret reference `{file: …}`, unless the
-    key would be too short without it.
+    If the file is UTF-8 text, a trailing line break is removed, as for a `{file: …}` secret
+    reference. If that would leave fewer than 32 bytes, the line break stays part of the key.
     """
     try:
         key = path.read_bytes()

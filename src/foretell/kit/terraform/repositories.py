@@ -19,7 +19,7 @@ CONFIGURATION_SUFFIXES: Final = (".tf", ".tf.json", ".tofu", ".tofu.json")
 LOCAL_REPOSITORY: Final = "."
 """The value of `repository.url` that refers to the repository of a local plan."""
 SHA_KEY: Final = "git/sha"
-"""The metadata key of a version that contains its commit."""
+"""The key in a version's metadata whose value is the commit SHA."""
 _REF_SEPARATOR: Final = "?ref="
 
 
@@ -121,7 +121,10 @@ class Repositories:
         )
 
     async def _check_commit(self, repository: UrlOrPath, sha: str) -> None:
-        """Reject commits of forks, which a forge also serves under the parent repository."""
+        """On a server, reject a commit that isn't on a branch or tag, since it may be from a fork.
+
+        GitHub, for example, also serves a fork's commits at the URL of the parent repository.
+        """
         if self.allowed.entries is None or await self.checkouts.is_on_branch_or_tag(
             repository, sha
         ):
@@ -149,10 +152,11 @@ def _match_source(url: str, source: Source | None) -> Source | None:
 
 
 def _choose_revision(repository: UrlOrPath, version: Version, head: CommitRef | None) -> str:
-    """Return the pull request's head, else the version's `git/sha`, else its tag if that's a SHA.
+    """Return the revision to plan if `repository.url` has no `?ref=`.
 
-    A pull request of another repository is ignored. Raises AgentRejected if there is no commit:
-    falling back to a branch could plan the wrong code.
+    Tries in order: the pull request's head (if the pull request is in this repository), the
+    version's `git/sha` metadata, and the version's tag (if it's a full SHA). Raises AgentRejected
+    if none applies, because falling back to a branch could plan the wrong code.
     """
     revision = _find_pull_request_sha(repository, head) or version.metadata.get(SHA_KEY)
     if isinstance(revision, str) and revision:

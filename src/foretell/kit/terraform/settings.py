@@ -7,7 +7,10 @@ from foretell.formats.urls import parse_url_or_path
 
 
 class TerraformRepositorySettings(BaseModel):
-    """URLs and folders that a server may plan, with everything in them. A plan runs their code."""
+    """The URLs and folders that a server may plan, including everything below them.
+
+    List only repositories that you trust, because a Terraform plan runs their code.
+    """
 
     terraform_repositories: tuple[str, ...] = ()
 
