@@ -1,9 +1,12 @@
 """Read the configs of job agents: check them, render their templates, resolve secret references.
 
-Templates get placeholders for all secrets. Afterward, only the keys that are needed to connect to
-another system get the secrets themselves. So a secret is never rendered as a template, and the
-output of a template, which a request for a plan can influence, is never resolved as a reference.
-Values that the request itself sets are literal: they are neither rendered nor resolved.
+Each secret reference is replaced with a placeholder first, and then the templates are rendered.
+Last, the real secrets replace the placeholders, but only in keys that are needed to connect to
+another system, such as `repoURL`.
+
+Because of this order, a secret that contains `{{` is never rendered as a template. And if a plan
+request makes a template output `{env: NAME}`, that output is never resolved as a secret reference.
+Config values that the request sets directly are neither rendered nor resolved.
 """
 
 import re
@@ -36,14 +39,19 @@ _SAFE_TAG = re.compile(r"\w(?:[\w+-]|\.(?!\.))*")
 class ConfigReader(Generic[M]):
     """Reads the config of one type of agent into a pydantic model.
 
-    `secrets`: paths that require a secret reference instead of plain text.
-    `connection_keys`: keys that are needed to connect to another system, besides those of
-    `secrets`. All other keys get a placeholder for each secret. Never add a key whose value a chart
-    or another renderer can read.
-    `version_keys`: keys whose templates can use all of `version`, which a request chooses. Never
-    add a key that holds a URL, a path or a credential, unless it's in `protected_fields`.
-    `protected_fields`: paths such as `repository.url` that can't use `version` on a server, not
-    even its tag. `secrets`, and connection keys whose value is a URL, are protected too.
+    `secrets`: paths of the fields that must hold a secret reference instead of plain text.
+
+    `connection_keys`: top-level keys that get real secrets, because the agent needs them to connect
+    to another system. The keys that contain `secrets` are added automatically. All other keys get a
+    placeholder for each secret. Never add a key whose value a chart or another renderer can read.
+
+    `version_keys`: top-level keys whose templates can use every field of `version`. On a server,
+    other keys can use only `version.tag`. The version comes from the plan request, so if a key
+    holds a URL, a path or a credential, add it only if you also list it in `protected_fields`.
+
+    `protected_fields`: paths such as `repository.url` that can't depend on `version` on a server,
+    not even on its tag. The fields in `secrets` are protected automatically. So is a connection key
+    that holds a URL and isn't in `version_keys`.
     """
 
     def __init__(
@@ -68,14 +76,14 @@ class ConfigReader(Generic[M]):
         allowed, because the config is later merged with other configs.
         """
         secret_errors = _find_plaintext_secrets(config, self._secret_paths)
-        paths = {error.path for error in secret_errors}
+        reported_paths = {error.path for error in secret_errors}
         try:
             self._model.model_validate(dict(config))
         except ValidationError as error:
             return secret_errors + [
                 field_error
                 for field_error in describe_field_errors(error, self._model)
-                if field_error.path not in paths
+                if field_error.path not in reported_paths
                 and _is_definite_error(field_error, config, partial)
             ]
         return secret_errors
@@ -90,8 +98,8 @@ class ConfigReader(Generic[M]):
     ) -> ResolvedValue:
         """Render a side's config. Only the keys for connecting to other systems get real secrets.
 
-        Raises AgentRejected, without quoting a secret, for an invalid template or reference, a
-        plain-text secret, or (on a server) a protected field that depends on the request.
+        Raises AgentRejected for an invalid template or reference, a plain-text secret, or (on a
+        server) a protected field that depends on the request. The message never contains a secret.
         """
 
         async def render(baseline_side: Side) -> JsonObject:
@@ -132,7 +140,7 @@ class ConfigReader(Generic[M]):
     def read(self, config: JsonObject) -> M:
         """Return the rendered config as the model.
 
-        Raises AgentRejected that names every invalid key and quotes no value.
+        Raises AgentRejected if it's invalid. The message lists the invalid keys, without values.
         """
         try:
             return self._model.model_validate(dict(config))
@@ -188,10 +196,10 @@ def _is_unresolved_at(config: Any, path: Sequence[str | int]) -> bool:
 class _ConfigRenderer:
     """Renders the templates of a side's config.
 
-    API callers control `version` and the `variables` that are recorded for a deployed version. So
-    on a server, only the templates in `version_keys` get those. The other keys may hold URLs, paths
-    and credentials: they get `version.tag`, if it matches `_SAFE_TAG`, and the inventory's
-    variables.
+    API callers control `version`, and the `variables` that they record for a deployed version. So
+    on a server, only templates in `version_keys` can use all of these values. The other keys may
+    hold URLs, paths and credentials. Their templates get the variables from the inventory, and no
+    field of `version` except for a tag that matches `_SAFE_TAG`.
     """
 
     def __init__(self, side: Side, tools: AgentTools, version_keys: Collection[str]) -> None:
@@ -202,7 +210,7 @@ class _ConfigRenderer:
     async def render(
         self, placeholders: Placeholders, key_filter: Callable[[str], bool]
     ) -> JsonMap:
-        """Return the selected keys with rendered templates.
+        """Return the top-level keys that `key_filter` accepts, with their templates rendered.
 
         Raises AgentRejected for an invalid template or a missing secret.
         """
@@ -220,7 +228,8 @@ class _ConfigRenderer:
         if self._tools.settings.trusted:
             config = await templates.render(config, variables)
             return config
-        # A request must not choose URLs, paths or credentials, so most keys get fewer variables.
+        # A request must not control URLs, paths or credentials. So keys outside `version_keys` get
+        # only the tag and the inventory's variables.
         tag = side.version.tag
         version = {"tag": tag} if _SAFE_TAG.fullmatch(tag) else {}
         inventory_variables = side.inventory_variables
@@ -266,7 +275,7 @@ class _ConfigRenderer:
             }
         )
         if side.version is UNKNOWN_VERSION:
-            version = None  # templates then see a random string in each of its fields
+            version = None  # `template_child.render` turns None into a random version
         release = {"version": version, "variables": inventory["variables"]}
         return {**inventory, "version": version, "release": release}
 
@@ -281,8 +290,8 @@ class _ConfigRenderer:
         except AgentRejected as error:
             await templates.render(config, variables)  # raises if the template itself is invalid
             raise AgentRejected(
-                f"{error.message}. On a server, a request's version can't choose this value, except"
-                " by a tag without slashes or spaces: write the value into the inventory"
+                f"{error.message}. On a server, this template can use only the inventory's values "
+                "and a `version.tag` without slashes or spaces: write the value into the inventory"
             ) from error
 
 

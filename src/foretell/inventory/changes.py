@@ -91,7 +91,10 @@ _FILE_KEY_BY_FIELD: Mapping[str, str] = {
 
 
 def _flatten(item: InventoryItem) -> dict[str, Any]:
-    """Return the item's values by their keys in inventory files, with maps flattened one level."""
+    """Return the item's fields, named as in inventory files.
+
+    Each entry of a map or list gets its own key, such as `metadata.region` or `variables.replicas`.
+    """
     flat: dict[str, Any] = {}
     for field in fields(item):
         if field.name == "id":

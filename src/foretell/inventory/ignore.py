@@ -41,8 +41,8 @@ LIMITS: Final = Limits(
 class IgnoreRules:
     """Reads ignore rules, and runs their jq expressions in a child process.
 
-    Use it as a context manager, in one event loop. Apply the rules in another thread: a rule with
-    jq blocks until that loop has the child's answer.
+    Use it as a context manager, in one event loop. Apply the rules in a worker thread. A jq rule
+    blocks while the event loop talks to the child process, so it would deadlock the loop's thread.
     """
 
     def __init__(self, *, limits: Limits = LIMITS) -> None:
@@ -167,7 +167,11 @@ class IgnoreRules:
 
 
 async def check_jq(expressions: Sequence[tuple[str, Problem]]) -> None:
-    """Raise InvalidRequest with the location of each invalid expression."""
+    """Raise InvalidRequest if any jq expression is invalid.
+
+    Each expression is paired with a Problem that holds its location. The error lists the Problems
+    of the invalid expressions, with their messages filled in.
+    """
     if not expressions:
         return
     async with IgnoreRules() as rules:
@@ -183,7 +187,7 @@ async def check_jq(expressions: Sequence[tuple[str, Problem]]) -> None:
 async def open_compare_options(
     settings: CompareSettings,
 ) -> AsyncIterator[tuple[CompareOptions, IgnoreRules]]:
-    """Yield the options for a comparison, and the rules with their warnings.
+    """Yield the options for a comparison, and the IgnoreRules that collect its jq warnings.
 
     Use the options inside the `async with` block and in a worker thread, because jq filters wait
     for the event loop. Raises AgentRejected for invalid jq.

@@ -1,6 +1,7 @@
 """The child process that evaluates jq path expressions for `foretell.inventory.ignore`.
 
-Unlike jq's own error messages, these never contain a value, because it may be a secret.
+jq's runtime errors can include values from the object, which may be secrets. So this module
+replaces them with NotApplicable, which has no message.
 """
 
 import json

@@ -1,7 +1,7 @@
 """Placeholders for secrets.
 
 A diff only needs to know whether a secret changed. So templates and charts get a keyed hash in
-place of each secret, and nothing that they do with it can reveal the value.
+place of each secret. They never see the real value, so they can't reveal it.
 """
 
 import re
@@ -79,7 +79,7 @@ class Placeholders:
         return value
 
     def restore(self, value: Any, restored: set[str]) -> Any:
-        """Return `value` with the secret for each placeholder, and add the secret to `restored`."""
+        """Replace the placeholders in `value` with secrets. Add those secrets to `restored`."""
 
         def restore_string(text: str) -> str:
             if self._prefix.rstrip(":") not in text:
@@ -98,7 +98,8 @@ class Placeholders:
     def _register_secret(self, secret: str, pattern: str) -> str:
         """Return the secret's placeholder, and record in `used` which secret it stands for.
 
-        Also records a second placeholder, which is used to detect values derived from the secret.
+        Also records a second placeholder. Rendering once with each placeholder shows which values
+        are derived from the secret, such as checksums.
         """
         placeholder, other_placeholder = (
             self._prefix + _format_placeholder(digest_with_key(scheme, self._key, secret), pattern)
@@ -138,9 +139,10 @@ def mask_deployed_secrets(
     A secret in a string is masked in any of these cases:
     - The same field of `proposed` has its placeholder. If the secret was rotated, the old value
       gets a different placeholder.
-    - The secret doesn't look like an ordinary word or number.
-    - The secret has at least 6 characters and isn't in the same field of `proposed`. Otherwise, a
-      request could reveal it by overriding that field.
+    - The secret has at least 8 characters, and isn't all letters or all digits. So it's unlikely
+      to appear in the string by coincidence.
+    - The secret has at least 6 characters and isn't in the same field of `proposed`. Without this
+      case, a request could override the field, and the diff would show the secret as the old value.
     """
     if isinstance(deployed, Mapping):
         counterparts = proposed if isinstance(proposed, Mapping) else {}
@@ -171,24 +173,31 @@ def _has_name(item: Any) -> bool:
 
 def _mask_string(text: str, proposed: str, placeholders: Mapping[str, MaskedSecret]) -> str:
     """Replace the secrets in a deployed string with placeholders; see `mask_deployed_secrets`."""
-    expected = [placeholder for placeholder in placeholders if placeholder in proposed]
+    proposed_placeholders = [placeholder for placeholder in placeholders if placeholder in proposed]
     for placeholder, secret in sorted(placeholders.items(), key=lambda item: -len(item[1].value)):
         is_removed = len(secret.value) >= _MIN_SECRET_LENGTH and secret.value not in proposed
-        if placeholder in expected or is_removed or _NOT_A_WORD_OR_NUMBER.fullmatch(secret.value):
+        if (
+            placeholder in proposed_placeholders
+            or is_removed
+            or _NOT_A_WORD_OR_NUMBER.fullmatch(secret.value)
+        ):
             text = text.replace(secret.value, placeholder)
-    if text == proposed or not expected:
+    if text == proposed or not proposed_placeholders:
         return text
-    # A rotated secret has an unknown value. Find it by the text that precedes its placeholder.
+    # If a secret was rotated, its old value is unknown and wasn't replaced above. So if `proposed`
+    # has the line `password=<placeholder>`, mask whatever follows `password=` in the deployed text.
     lines = proposed.split("\n")
     prefixes = {
-        line[:start] for line in lines if (start := _find_first_placeholder(line, expected)) >= 0
+        line[:start]
+        for line in lines
+        if (start := _find_first_placeholder(line, proposed_placeholders)) >= 0
     }
     if len(lines) > 1:
         prefixes.discard("")  # an empty prefix would match every line
     lengths = sorted({len(prefix) for prefix in prefixes})
     return "\n".join(
         _mask_after_prefix(line, prefixes, lengths)
-        if _find_first_placeholder(line, expected) < 0
+        if _find_first_placeholder(line, proposed_placeholders) < 0
         else line
         for line in text.split("\n")
     )

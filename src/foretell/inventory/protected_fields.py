@@ -1,8 +1,8 @@
 """Keep a plan request from controlling protected config fields, such as URLs and namespaces.
 
-These fields are rendered a second time, with a random version and the inventory's variables. The
-result must be the same. The request has no influence on that render, so each field has only one
-acceptable value.
+These fields are rendered a second time, with a random version and the inventory's variables. If a
+field differs between this *baseline* and the real render, it depends on the request and the config
+is rejected. For example, `namespace: "app-{{ version.tag }}"` is rejected.
 """
 
 import re
@@ -29,8 +29,8 @@ async def check_protected_fields(
 ) -> None:
     """Raise AgentRejected if a field depends on a version or variables that API callers send.
 
-    `config` is the result of `render(side)`. `fields` are paths such as `repository.url`. A path
-    through a list selects all its items.
+    `config` is the result of `render(side)`. `fields` are paths such as `repository.url`. If
+    `repository` is a list, that path selects the `url` of every item.
     """
     templates = _select_fields(side.agent_config, fields)
     if not _REQUEST_VARIABLES.search(" ".join(str(text) for _, text in _flatten(templates))):
@@ -46,16 +46,17 @@ async def check_protected_fields(
         baseline_config = await render(baseline_side)
     except AgentRejected as error:
         raise AgentRejected(
-            f"a template with a URL, path or namespace fails for other versions ({error.message}). "
-            "On a server, put that value in a separate field that doesn't use the version"
+            "cannot check that URLs, paths and namespaces don't depend on the version: a template "
+            f"fails with a random test version ({error.message}). On a server, put the URL, path "
+            "or namespace in a separate field that doesn't use the version"
         ) from error
     actual = _get_field_values(config, fields)
     baseline = _get_field_values(baseline_config, fields)
     if changed := actual.symmetric_difference(baseline):
         path, _ = min(changed)
         raise AgentRejected(
-            f"{path}: on a server, a request's version or recorded variables can't choose this "
-            "value: write the value into the inventory"
+            f"{path}: on a server, this value can't depend on a request's version or on recorded "
+            "variables: write the value into the inventory"
         )
 
 

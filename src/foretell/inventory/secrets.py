@@ -1,4 +1,4 @@
-"""Resolve secret references, `{env: NAME}` and `{file: PATH}`, where a plan runs.
+"""Resolve secret references, `{env: NAME}` and `{file: PATH}`, on the machine that runs a plan.
 
 The values stay in memory. Only the reference is stored, shown or logged.
 """
@@ -89,7 +89,7 @@ class SecretResolver:
             raise AgentRejected(f"the secret {{file: {name}}} isn't UTF-8 text") from None
         except OSError as error:
             raise AgentRejected(
-                f"cannot read the secret {{file: {name}}} where the plan runs: "
+                f"cannot read the secret {{file: {name}}} on the machine that runs the plan: "
                 f"{os.strerror(error.errno or 0)}"
             ) from error
         return text.removesuffix("\n").removesuffix("\r")

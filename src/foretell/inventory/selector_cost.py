@@ -2,7 +2,9 @@
 
 The CEL engine can't be interrupted and blocks the whole process, so an expensive selector has to be
 rejected before it runs. The engine doesn't give access to the syntax tree either, so this module
-reads tokens, as in the CEL specification, "Syntax".
+splits the text into tokens itself, following the section "Syntax" of the CEL specification.
+
+A *comprehension* is a CEL macro that loops over a list or map, such as `items.exists(x, x > 1)`.
 """
 
 import re
@@ -14,7 +16,7 @@ from typing import Any, Final
 from foretell.domain.errors import InvalidRequest
 
 MAX_TEXT_BYTES: Final = 4096
-# The limit on the length of each list or map that a selector with a comprehension uses.
+# If a selector has a comprehension, no list or map that the selector reads may be longer than this.
 MAX_ITEMS: Final = 1000
 # The limit on scalar comparisons across all iterations. Ten million take about a second.
 MAX_COMPARISONS: Final = 10_000_000
@@ -49,7 +51,11 @@ class Token:
 
 @dataclass(slots=True)
 class FieldMask:
-    """The fields of a value that a selector uses, as a tree."""
+    """The fields of a value that a selector uses, as a tree.
+
+    For `resource.metadata.region`, the mask of `resource` has the child `metadata`, which has the
+    child `region`. That last mask has `selects_all` set: the selector uses its whole value.
+    """
 
     selects_all: bool = False
     children: dict[str, "FieldMask"] = field(default_factory=dict)
@@ -150,13 +156,13 @@ def _raise_too_expensive(text: str, token: Token, problem: str) -> None:
 
 
 def find_bound_names(tokens: Sequence[Token]) -> frozenset[str]:
-    """Return the variables of comprehensions: the first argument of each."""
+    """Return the loop variables of the comprehensions, such as `x` in `items.all(x, x > 1)`."""
     macros = (index for index in range(len(tokens) - 2) if _is_macro(tokens, index))
     return frozenset(tokens[index + 2].text for index in macros)
 
 
 def find_used_fields(tokens: Sequence[Token], names: frozenset[str]) -> dict[str, FieldMask]:
-    """Return the fields of each variable in `names` that the selector uses, if any."""
+    """Return a mask of the used fields for each of `names` that appears in the selector."""
     field_masks: dict[str, FieldMask] = {}
     for index, token in enumerate(tokens):
         follows_dot = index > 0 and tokens[index - 1].text == "."
@@ -169,7 +175,11 @@ def find_used_fields(tokens: Sequence[Token], names: frozenset[str]) -> dict[str
 
 
 def _read_accessed_keys(tokens: Sequence[Token], index: int) -> Iterator[str]:
-    """Yield the keys after a variable: `.name` without a call, and `["name"]`."""
+    """Yield the chain of keys that starts at token `index`.
+
+    For `.config["zones"].size()`, yield `config` and `zones`. The chain ends at a method call or a
+    computed key.
+    """
     while True:
         match [token.text for token in tokens[index : index + 3]]:
             case [".", _, "("]:
@@ -197,7 +207,7 @@ def check_runtime_cost(cost: Cost, variables: Mapping[str, Any]) -> None:
     longest, size = _measure_size(variables)
     if longest > MAX_ITEMS:
         raise InvalidRequest(
-            f"it iterates over values with a list or map of {longest:,} items, "
+            f"it has a comprehension and reads a list or map of {longest:,} items, "
             f"the limit is {MAX_ITEMS:,}"
         )
     # A list literal in the selector can have at most as many items as the selector has tokens.
@@ -209,7 +219,7 @@ def check_runtime_cost(cost: Cost, variables: Mapping[str, Any]) -> None:
 
 
 def _measure_size(value: Any) -> tuple[int, int]:
-    """Return the length of the longest list or map, and the number of all values.
+    """Return the length of the longest list or map in `value`, and the count of nested values.
 
     A string counts as one more value for every 64 characters.
     """

@@ -1,8 +1,9 @@
 """Selectors: CEL expressions over `deployment`, `environment`, `resource` and `jobAgent`.
 
 If the result depends on a key that doesn't exist, the selector doesn't match, even with `!=` and
-`!`. The selector of a policy does match then: a typo must not switch a policy off. See
-docs/reference/selectors.md, which also lists the limits; `selector_cost` enforces them.
+`!`. A policy's selector is the exception: it matches, so that a typo can't switch the policy off.
+
+See docs/reference/selectors.md, which also lists the limits. `selector_cost` enforces them.
 """
 
 import re
@@ -63,7 +64,7 @@ _RE2_MATCHES: Final = "matchesWithRe2"
 """Replaces `matches`: the built-in function can take seconds to compile a pattern on each call."""
 _BUDGET_SECONDS_PER_CALL: Final = 0.001
 _MAX_SECONDS_OVER_BUDGET: Final = 1.0
-"""The CPU time by which all calls of a selector together may exceed their budget."""
+"""In total, a selector may use this much CPU time, plus `_BUDGET_SECONDS_PER_CALL` per call."""
 _SYNTAX_ERROR: Final = re.compile(r"ERROR: <input>:(\d+):(\d+): (?:Syntax error: )?([^\n]*)")
 
 
@@ -81,7 +82,9 @@ class Selector:
     _cost: Cost
 
     def __call__(self, variables: Mapping[str, Any], *, on_missing_key: bool = False) -> bool:
-        """Return whether the variables match, or `on_missing_key` if that depends on a missing key.
+        """Return whether the selector matches the variables.
+
+        Return `on_missing_key` if the result depends on a key that doesn't exist.
 
         Raises InvalidRequest if the values can't be compared, the result is neither true nor false,
         or there are too many values to iterate over.
@@ -130,9 +133,12 @@ class CelSelectors:
     def make_matcher(self, *, on_missing_key: bool = False) -> SelectorMatcher:
         """Return a function that matches selectors and caches its results.
 
-        Use it for one version of an inventory only. A selector that uses only the resource is
-        evaluated once for all environments. The function returns `on_missing_key` if a key doesn't
-        exist, and raises InvalidRequest if a selector takes too much CPU time.
+        Results are cached by the ids of the items that a selector uses. For example, a selector
+        that uses only `resource` is evaluated once per resource, not once per target. An item keeps
+        its id when it changes, so make a new matcher when the inventory changes.
+
+        The function returns `on_missing_key` if a key doesn't exist, and raises InvalidRequest if a
+        selector takes too much CPU time.
         """
         results: dict[tuple[str, ...], bool] = {}
         seconds_over_budget = defaultdict[str, float](float)
@@ -166,8 +172,8 @@ def _call_with_matcher(function: Callable[..., T], *arguments: object) -> T:
 def compile_selector(text: str | None) -> Selector:
     """Return the compiled selector. None and blank text match everything.
 
-    Raises InvalidRequest, with line and column, for a selector that doesn't parse, can't be true or
-    false, uses an unknown name, or is too expensive.
+    Raises InvalidRequest, with line and column, for a selector that doesn't parse, doesn't return a
+    boolean, uses an unknown name, or is too expensive.
     """
     if text is None or not text.strip():
         return Selector("", frozenset(), None, {}, Cost())

@@ -6,7 +6,7 @@ docs/reference/templates.md has examples of the rules:
   other string becomes text, with maps and lists as JSON and null as nothing.
 - Keys are never templates.
 - An undefined name is an error. Keys take precedence over methods: `config.items` is the key.
-- A path may begin with a dot, as in Go: `{{ .release.version.tag }}`.
+- A variable may begin with a dot, as in Go templates: `{{ .release.version.tag }}`.
 - Templates can't include or read files, and have no random functions.
 """
 
@@ -54,8 +54,8 @@ class Templates:
     async def render(self, value: Any, variables: Mapping[str, Any], *, where: str = "") -> Any:
         """Return a copy of `value` with every string in it rendered.
 
-        `where` is the path of `value` in messages. Each result is limited to 1 MiB. Raises
-        AgentRejected with the path of the template and the reason.
+        Each result is limited to 1 MiB. Raises AgentRejected with the path of the template and the
+        reason. `where` is a prefix for that path: with `values`, it becomes `values.image.tag`.
         """
         templates = {_format_path(where, path): text for path, text in _find_templates(value, ())}
         if not templates:
@@ -78,7 +78,9 @@ class Templates:
         return dict(zip(templates, values, strict=True))
 
     def _describe_exceeded_limit(self, paths: list[str]) -> str:
-        location = paths[0] if len(paths) == 1 else f"{paths[0]}, or another one of this config,"
+        location = (
+            paths[0] if len(paths) == 1 else f"{paths[0]}, or another template in this config,"
+        )
         timeout = self._limits.timeout.total_seconds()
         return (
             f"template {location} takes too much time or memory: the limits are {timeout:g} s, "

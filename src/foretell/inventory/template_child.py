@@ -24,7 +24,7 @@ MAX_VALUE_BYTES: Final = 1024**2
 _MAX_ITEMS: Final = 100_000
 _MAX_LISTED_NAMES: Final = 20
 _MAX_CACHED_LENGTH: Final = 4096
-# An expression begins after these words, so a dot there begins a Go path.
+# A dot after one of these words starts a Go-style variable, as in `{% if .version.tag %}`.
 _KEYWORDS: Final = frozenset(
     ("if", "elif", "else", "and", "or", "not", "in", "is", "set", "for", "with", "call", "filter")
 )
@@ -50,8 +50,9 @@ class InvalidTemplate(Exception):
 class _Undefined(StrictUndefined):
     """An undefined value, whose error message lists the existing keys, and never a value.
 
-    `names` are the variables. A name that isn't in `source`, the text of the template, was computed
-    from a value, so it is not shown.
+    `names` are the available variables, and `source` is the text of the template. The message shows
+    the undefined name only if it appears in `source`. In `config[variables.key]`, for example, the
+    name comes from a value, which may be sensitive.
     """
 
     names: tuple[str, ...] = ()
@@ -62,7 +63,7 @@ class _Undefined(StrictUndefined):
         if self._undefined_hint:
             return self._undefined_hint
         name = str(self._undefined_name)
-        quoted = repr(name) if name in self.source else "with a computed name"
+        quoted = repr(name) if name in self.source else "<computed name>"
         if self._undefined_obj is missing:
             return f"{quoted} is not defined; available: {_format_names(self.names)}"
         if isinstance(self._undefined_obj, dict):
@@ -133,7 +134,7 @@ class _Environment(ImmutableSandboxedEnvironment):
 
 
 def _format_value(value: Any) -> Any:
-    """Format a value for use inside a string: as JSON, except for strings and null."""
+    """Format a value inside a string: a string as it is, null as "", anything else as JSON."""
     if isinstance(value, (str, Undefined)):
         return value
     if value is None:
@@ -142,7 +143,7 @@ def _format_value(value: Any) -> Any:
 
 
 def _convert_to_json(value: Any) -> Any:
-    """Return the JSON value. Raises TypeError for anything else, such as a function."""
+    """Convert `value` to JSON types. Raises TypeError if it has no JSON form, like a function."""
     if isinstance(value, Undefined):
         str(value)  # raises UndefinedError
     if value is None or isinstance(value, (bool, int, float)):
@@ -257,7 +258,10 @@ def _render_template(path: str, source: str, variables: Mapping[str, Any]) -> An
 
 
 def _explain_error(error: Exception) -> str:
-    """Describe a template's error. Unknown exceptions may quote secrets: show only their type."""
+    """Describe a template's error.
+
+    For an unexpected exception, show only its type, because its message may contain a secret.
+    """
     match error:
         case TemplateSyntaxError():
             return f"line {error.lineno}: {error.message} ({_SYNTAX_HINT})"

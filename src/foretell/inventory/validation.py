@@ -62,7 +62,10 @@ _EXPECTED_TYPES: Mapping[str, str] = {
 }
 _MIN_PARTIAL_SIMILARITY = 70
 _MIN_WHOLE_WORD_SIMILARITY = 65
-"""Scores range from 0 to 100. A three-letter word with two swapped letters scores 67."""
+"""The minimum score, from 0 to 100, for `suggest` to offer a word.
+
+It's just below 67, the score of a three-letter word with two swapped letters (`tga` for `tag`).
+"""
 
 
 @dataclass(frozen=True, slots=True)

@@ -31,10 +31,10 @@ _UNREACHABLE_HOST = re.compile(
 
 
 class RendererError(AgentRejected):
-    """An error from a renderer, such as helm, that was given no secrets.
+    """An error from a renderer such as helm, when the renderer had no access to real secrets.
 
-    `mask_errors` doesn't mask its message. Otherwise, someone could make the renderer print a guess
-    at a secret, and learn from the mask that the guess is right.
+    `mask_errors` doesn't mask its message. Otherwise, an attacker could make a chart print a
+    guessed password: if the output is masked, the guess was right.
     """
 
 
@@ -57,7 +57,8 @@ def reject_unreachable_hosts(enabled: bool) -> Iterator[None]:
 def limit_local_attempts(attempt: int, *, is_local: bool) -> Iterator[None]:
     """Turn AgentUnavailable into AgentRejected in the third attempt of a local plan.
 
-    Somebody is waiting for a local plan. A server retries until the target times out.
+    A local plan gives up early, because the user is waiting for it. A server retries until the
+    target times out.
     """
     try:
         yield

@@ -16,12 +16,12 @@ from foretell.kit import tree
 from foretell.ports import AgentSettings
 
 MIN_EVICTION_AGE: Final = timedelta(hours=1)
-"""An entry that was used so recently is never deleted to make room."""
+"""An entry is deleted to make room only after it has been unused for this long."""
 _MIRROR_GLOB: Final = "checkouts/mirrors/*.git"
 _ENTRY_GLOBS: Final = (_MIRROR_GLOB, "checkouts/trees/*/[!.]*", "charts/[!.]*")
 """Names that start with a dot are unfinished entries."""
 _MIN_FILE_BYTES: Final = 4096
-"""Empty files count too, because they use up inodes."""
+"""Each file or folder counts as at least this size, because even an empty one uses an inode."""
 
 
 class _Entry(NamedTuple):
@@ -34,7 +34,7 @@ class _Entry(NamedTuple):
 class CacheLimit:
     """The size limit of `cache_dir`. If `max_bytes` is None, there is no limit.
 
-    The entries that are being written when the cache becomes full can exceed it.
+    The limit is checked before an entry is written, so new entries can push the cache over it.
     """
 
     cache_dir: Path

@@ -29,7 +29,7 @@ class Daemon:
         self._log = log
         self._log_start = log_start
         # Without `wait`, the ended process stays a zombie, which looks alive to other processes.
-        # A thread also works after the caller's event loop has closed.
+        # Wait in a thread, because an asyncio task would end when the caller's event loop closes.
         Thread(target=child.wait, name=f"reap-{child.pid}", daemon=True).start()
 
     @property
@@ -57,10 +57,11 @@ def spawn(
     account: Account | None = None,
     stdin: int = subprocess.DEVNULL,
 ) -> Daemon:
-    """Start a server with the environment `env` only, and append its output to `log`.
+    """Start a server, and append its output to `log`.
 
-    It gets its own session, so Ctrl-C in the terminal doesn't stop it. Raises OSError if the
-    program can't be started, or can't run as `account`.
+    The server gets only the environment variables in `env`. It runs in its own session, so Ctrl-C
+    in the terminal doesn't stop it. Raises OSError if the program can't be started, or can't run as
+    `account`.
     """
     with log.open("ab") as out:
         log_start = out.tell()

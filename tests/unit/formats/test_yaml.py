@@ -246,7 +246,7 @@ def test_empty_lines_take_hardly_more_memory_than_their_text(line: str) -> None:
 
 
 def test_size_of_a_stream_is_limited() -> None:
-    with pytest.raises(InvalidRequest, match="at most 10 are read"):
+    with pytest.raises(InvalidRequest, match="characters; the limit is 10"):
         load_documents("a: 12345678", source="here", limits=Limits(characters=10))
     with pytest.raises(InvalidRequest, match="more than 1 documents"):
         load_documents("a: 1\n---\nb: 1", source="here", limits=Limits(documents=1))

@@ -86,7 +86,7 @@ def test_an_unknown_type_is_an_error_that_suggests_the_nearest_one() -> None:
 def test_a_type_that_deploys_without_a_plan_is_a_warning() -> None:
     content = make_yaml().replace("type: picky", "type: github-actions")
     (warning,) = parse_inventory({"a.yaml": content}, agents=AGENTS).warnings
-    assert "its targets are unsupported" in str(warning)
+    assert "their targets are unsupported" in str(warning)
 
 
 def test_an_inventory_allows_only_request_keys_that_the_agent_declares() -> None:

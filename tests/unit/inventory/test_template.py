@@ -196,7 +196,9 @@ async def test_endless_templates_are_stopped_and_others_still_work(
 ) -> None:
     with pytest.raises(AgentRejected, match=r"template a takes too much time or memory"):
         await short_timeout_templates.render({"a": template}, VARIABLES)
-    with pytest.raises(AgentRejected, match=r"template a, or another one of this config, takes"):
+    with pytest.raises(
+        AgentRejected, match=r"template a, or another template in this config, takes"
+    ):
         await short_timeout_templates.render({"a": "{{ 1 }}", "b": template}, VARIABLES)
     assert await short_timeout_templates.render("{{ release.name }}", VARIABLES) == "web"
 

@@ -3,7 +3,7 @@
 Text that begins with `{` is JSON, possibly several documents in a row. Everything else is YAML. The
 last value of a repeated key wins.
 
-No message quotes a value: text that can't be parsed may be a Secret.
+Error messages never include a value from the input, because the input may be a Secret.
 """
 
 import codecs
@@ -48,9 +48,10 @@ _JSON_START = re.compile(r"(?:---(?=[ \t\n{]))?\s*(?=\{)")
 class Document:
     """One document.
 
-    `number` is its position in the stream, starting at 1. `line` is the first line. Never change
-    `value` in place: documents with the same text share it. `text` is the source text, or "" if
-    the document was parsed together with others, such as JSON objects without `---` between them.
+    `number` is its position in the stream, starting at 1. `line` is the line where it starts.
+    Never change `value` in place: documents with the same text share it. `text` is the source text,
+    or "" if the document was parsed together with others, such as JSON objects without `---`
+    between them.
     """
 
     value: Any
@@ -113,7 +114,7 @@ def _decode_text(text: str | bytes, source: str, limits: Limits) -> str:
             ) from None
     if len(text) > limits.characters:
         raise InvalidRequest(
-            f"{source} has {len(text):,} characters; at most {limits.characters:,} are read"
+            f"{source} has {len(text):,} characters; the limit is {limits.characters:,}"
         )
     if "\r" in text:
         text = text.replace("\r\n", "\n").replace("\r", "\n")
@@ -197,7 +198,8 @@ def _parse_json(text: str, start: int, limits: Limits) -> list[ParsedDocument] |
         except json.JSONDecodeError as error:
             if not documents:
                 return None
-            error_line = max(line, error.lineno - 1)  # `_reject_constant` knows no position
+            # The error for NaN or Infinity always says line 1. Use the document's first line then.
+            error_line = max(line, error.lineno - 1)
             raise ParseError(
                 error_line, f"invalid JSON: {error.msg}", documents_before=len(documents)
             ) from None

@@ -82,7 +82,7 @@ def to_json_number(value: float) -> int | float:
 
 
 def overflow_to_float(value: int) -> int | float:
-    """Return an integer beyond 64 bits as a float, as in Go."""
+    """Return `value` unchanged if it fits in 64 bits. Otherwise, round it to a float like Go."""
     if value in _INT64 or value in _UINT64:
         return value
     try:
@@ -92,7 +92,7 @@ def overflow_to_float(value: int) -> int | float:
 
 
 def format_json_key(key: Scalar) -> str | None:
-    """Return the text of a mapping's key in JSON, or None if Kubernetes refuses the key."""
+    """Convert a YAML key to a JSON key: `1` becomes `"1"`. None if Kubernetes rejects the key."""
     if isinstance(key, str):
         return key
     if isinstance(key, bool):
@@ -103,7 +103,7 @@ def format_json_key(key: Scalar) -> str | None:
 
 
 def _format_float_key(value: float) -> str:
-    """Format like Go's `strconv.FormatFloat(value, 'g', -1, 32)`, with YAML's infinities."""
+    """Format like Go's `strconv.FormatFloat(value, 'g', -1, 32)`, but write `.inf` and `.nan`."""
     float32 = _round_to_float32(value)
     if math.isnan(float32):
         return ".nan"
@@ -126,7 +126,7 @@ def _round_to_float32(value: float) -> float:
 
 
 def _expand_exponent(mantissa: str, exponent: int) -> str:
-    """Write a number without its exponent: `1.5` and 2 become `150`."""
+    """Write a number without an exponent: mantissa `1.5` with exponent 2 becomes `150`."""
     sign = "-" if mantissa.startswith("-") else ""
     digits = mantissa.removeprefix("-").replace(".", "")
     if exponent < 0:

@@ -1,4 +1,6 @@
-"""Write values as canonical YAML: equal values give equal text, and Kubernetes reads them back.
+"""Write values as canonical YAML.
+
+Equal values give equal text, and Kubernetes parses that text to the same values.
 
 The layout is that of kubectl: sorted keys, lists without indentation below their key, and multiline
 text as a literal block. Text is quoted if a YAML reader could misread it, or if it has characters
@@ -25,7 +27,7 @@ _LINE = re.compile(r"[^\n]*\n|[^\n]+")
 _LEADING_SPACE = re.compile(r"\A ")
 _MAX_SIMPLE_KEY_LENGTH = 128
 _MAX_PLAIN_LENGTH = 4096
-"""Longer text is always quoted: the pattern for plain text takes memory for each character."""
+"""Longer strings are always quoted, because matching `_PLAIN` takes memory for each character."""
 
 
 def dump(value: Any) -> str:
@@ -54,7 +56,11 @@ class Writer:
     def _write_mapping(
         self, value: dict[str, Any], lines: list[str], indent: str, first_indent: str
     ) -> None:
-        """Append the lines of a mapping. The first line may begin with the dash of a list item."""
+        """Append the lines of a mapping.
+
+        The first line starts with `first_indent`, which ends in `- ` if the mapping is a list item.
+        The other keys start with `indent`.
+        """
         line_start = first_indent
         for key in sorted(value):
             item = value[key]

@@ -1,4 +1,4 @@
-"""Check the configs of an inventory with the installed agents.
+"""Let the installed agents check their configs in an inventory.
 
 These checks are separate from parsing, because a server parses the YAML in a child process that has
 no agents.
@@ -25,8 +25,9 @@ TYPES_WITHOUT_PLAN = frozenset({"github-actions"})
 class SupportsConfigCheck(Protocol):
     """An agent that can check its config before a plan.
 
-    Templates and references may stand for values. If `partial` is set, another layer of the config
-    may still add missing keys.
+    The config isn't rendered yet, so any value may be a template or a secret reference. With
+    `partial`, missing keys are allowed, because the job agent's config and the deployment's config
+    are merged later.
     """
 
     def find_config_errors(self, config: JsonObject, *, partial: bool) -> Sequence[FieldError]: ...
@@ -43,9 +44,10 @@ class ConfigProblem:
 
 @dataclass(frozen=True, slots=True)
 class AgentConfigs:
-    """The job agents, and each deployment's config and agents.
+    """The configs that agents have to check, with their locations.
 
-    Each entry starts with its file and path.
+    `specs` has (file name, path in the file, job agent) for each job agent. `deployments` has (file
+    name, path in the file, `jobAgentConfig`, selected job agents) for each deployment.
     """
 
     specs: Sequence[tuple[str, KeyPath, AgentSpec]]
@@ -121,10 +123,10 @@ def _find_request_key_errors(
 
 
 def _find_warnings(configs: AgentConfigs, agents: Agents) -> Iterator[ConfigProblem]:
-    """Yield job agents that can't plan, and configs that lack keys after merging."""
+    """Yield a warning for each job agent that can't plan, and each error in a merged config."""
     for file, path, spec in configs.specs:
         if agents.find(spec.type) is None:
-            message = f"{spec.type} can't show plans: its targets are unsupported"
+            message = f"{spec.type} agents can't plan: their targets are unsupported"
             yield ConfigProblem(file, (*path, "type"), message)
     for file, path, config, specs in configs.deployments:
         for spec in specs:

@@ -52,18 +52,22 @@ LIMITS = Limits(characters=16 * 1024 * 1024, documents=1, depth=60, alias_nodes=
 
 @dataclass(frozen=True)
 class SourceFile:
-    """A file with its value, parsed as Kubernetes does, so that charts get the same numbers."""
+    """A file's text and its parsed value.
+
+    The YAML is parsed as Helm and Kubernetes parse it, so a number such as `1e3` means the same
+    here as in a chart's values file.
+    """
 
     name: str
     value: Any
     text: str = field(repr=False)
 
     def make_problem(self, path: KeyPath, message: str) -> Problem:
-        """Return a problem with the value at `path`, with its line."""
+        """Return a Problem that points to the file, line and field of the value at `path`."""
         return Problem(f"{self.name}:{self.find_line(path)}", format_path(path), message)
 
     def find_line(self, path: KeyPath) -> int:
-        """Return the line (from 1) of the value at `path`, or of the map where it is missing."""
+        """Return the 1-based line of the value at `path`, or of its parent if it's missing."""
         node, line = self._root, 1
         for step in path:
             if node is None:
@@ -74,7 +78,7 @@ class SourceFile:
 
     @cached_property
     def _root(self) -> yaml.Node | None:
-        """Parse the file once more, with positions. Only a file with a problem needs that."""
+        """Parse the file again, with line numbers. This runs only when a line is looked up."""
         try:
             nodes = [*yaml.compose_all(self.text, Loader=yaml.CSafeLoader)]
         except yaml.YAMLError:
@@ -106,7 +110,7 @@ def _find_child(node: yaml.Node, step: str | int, line: int) -> tuple[yaml.Node 
 Located = tuple[SourceFile, KeyPath, T]
 """A value with its file, and its path in that file."""
 ReadRule = Callable[[SourceFile, str], str]
-"""Returns the text of a rule, given the inventory file and the `file` of the rule."""
+"""Returns a rule's Rego source, given the inventory file and the path in the rule's `file` key."""
 
 
 def get_slug(model: DeploymentModel) -> str:

@@ -36,7 +36,10 @@ Targets = Mapping[str, DeploymentTargets]
 
 
 def find_targets(inventory: Inventory) -> tuple[Targets, Mapping[str, str]]:
-    """Return the targets of each deployment, and the errors of those whose selectors fail."""
+    """Return two maps by deployment slug: the targets, and the selector errors.
+
+    A deployment whose selectors fail is only in the second map.
+    """
     targets_by_slug, errors_by_slug = {}, {}
     matches = CelSelectors().make_matcher()
     for deployment in inventory.deployments:
@@ -122,7 +125,7 @@ def _find_duplicate_names(parsed: ParsedInventory) -> Iterator[Problem]:
     yield from _find_duplicates("deployment", parsed.deployments, "slug")
     for source, item_path, deployment in parsed.deployments:
         if not get_slug(deployment):
-            message = "required here: the name has no letters or digits to derive a slug from"
+            message = "required, because the name has no letters or digits to derive a slug from"
             yield source.make_problem((*item_path, "slug"), message)
         variables = [
             (source, (*item_path, "variables", i), variable)
@@ -275,7 +278,7 @@ def _matches_any_target(
 
 
 def _find_undefined_keys(parsed: ParsedInventory) -> Iterator[Problem]:
-    """Yield templates that use a key which never exists: they fail for every target."""
+    """Yield a problem for each template that uses a key that no target has: `resource.nme`."""
     for source, item_path, config, variables in _list_configs(parsed):
         variable_names = frozenset(variable.key for variable in variables)
         keys = {**KEYS, "version": _VERSION_KEYS, "variables": variable_names}

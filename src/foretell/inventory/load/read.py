@@ -42,8 +42,9 @@ ReadFile = Callable[[str], str]
 class LoadedInventory:
     """An inventory with its workspace and the results of its checks.
 
-    `workspace` is a slug. `jq` are the expressions of ignore rules with their locations, for
-    `check_jq`. `warnings` and `targets` are empty if no agents were given.
+    `workspace` is a slug. `jq` has each jq expression of the ignore rules with its location. The
+    expressions aren't checked yet: pass them to `check_jq`. `warnings` and `targets` are empty if
+    the inventory was loaded without `agents`.
     """
 
     workspace: str
@@ -114,7 +115,8 @@ async def parse_untrusted_inventory(
 def _parse_without_agents(files: Mapping[str, str]) -> tuple[LoadedInventory, AgentConfigs]:
     """Return the inventory without targets, and the configs that agents still have to check."""
     loaded, configs = _add_targets(*_parse_files(files, None))
-    return replace(loaded, targets={}), configs  # too many to send to the parent process
+    # There can be too many targets to send from this child process to the parent.
+    return replace(loaded, targets={}), configs
 
 
 def _parse_files(
@@ -135,7 +137,7 @@ def _parse_files(
 def _add_targets(
     loaded: LoadedInventory, parsed: ParsedInventory
 ) -> tuple[LoadedInventory, AgentConfigs]:
-    """Add the targets and the warnings that need no agents. Also return the configs to check."""
+    """Return `loaded` with targets and warnings, and the configs that agents have to check."""
     targets, selector_errors = find_targets(loaded.inventory)
     warnings = tuple(find_warnings(parsed, loaded.inventory, targets, selector_errors))
     configs = collect_configs(parsed, loaded.inventory, targets)
@@ -166,8 +168,8 @@ def _validate_schema(sources: Sequence[SourceFile]) -> tuple[ParsedInventory, st
             errors = describe_field_errors(error, InventoryModel)
             if len(sources) > 1 and _has_only_unknown_keys(source, errors):
                 message = (
-                    "not part of an inventory: every YAML file in the folder is read. Pass only "
-                    "inventory files, or move this file"
+                    "not an inventory file, but Foretell reads every YAML file in the folder. Pass "
+                    "only inventory files, or move this file"
                 )
                 problems.append(source.make_problem((), message))
             else:
@@ -252,7 +254,10 @@ def _walk_inventory_folder(folder: Path) -> Iterator[Path]:
 
 
 def _is_excluded(file: Path, root: Path) -> bool:
-    """Return whether the file is hidden, belongs to a chart, or is a test input beside its rule."""
+    """Return whether the file is hidden, belongs to a chart, or is a rule's test input.
+
+    A test input is named after a rule in the same folder: `limits.denied.yaml` for `limits.rego`.
+    """
     folders = [folder for folder in file.parents if folder.is_relative_to(root)]
     return (
         any(part.startswith(".") for part in file.relative_to(root).parts)

@@ -35,7 +35,7 @@ def _check_name(value: str) -> str:
 def _check_glob(value: str) -> str:
     if not value.strip("*? \t"):
         raise PydanticCustomError(
-            "glob", "expected a pattern such as *password*, with more than wildcards"
+            "glob", "expected a pattern such as *password*, not only wildcards"
         )
     return value
 

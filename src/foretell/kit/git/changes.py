@@ -15,12 +15,16 @@ from foretell.kit.tree import WORKTREE
 _LINK, _SUBMODULE = b"120000", b"160000"
 _USERINFO = re.compile(r"//[^/]*@")
 MAX_TEXT_BYTES = 1024**2
-"""A larger file doesn't count as text."""
+"""`read_commit_files` lists a larger file, but doesn't read its contents."""
 
 
 @dataclass(frozen=True, slots=True)
 class CommitFiles:
-    """The files of a commit. `links` maps symlinks to targets. Only requested files are read."""
+    """The files of a commit.
+
+    `files` has all paths, and `links` maps each symlink to its target. `contents_by_path` has only
+    the files that the caller of `read_commit_files` asked for.
+    """
 
     files: tuple[str, ...]
     links: Mapping[str, str]

@@ -1,8 +1,8 @@
 """Check out revisions of repositories into read-only folders in the cache.
 
-A local repository is read in place. A remote one has a bare mirror in the cache, with the requested
-commits only, and without their history if the server allows that. Submodules are not checked out,
-and files in Git LFS stay pointers.
+A local repository is read in place. A remote one is fetched into a *mirror*, a bare repository in
+the cache. If the git server allows it, only the requested commits are fetched, without their
+history. Submodules are not checked out, and Git LFS files are checked out as pointer files.
 """
 
 import asyncio
@@ -38,7 +38,7 @@ from foretell.kit.renders import MemoryCache
 from foretell.kit.scratch import make_staging_dir
 from foretell.kit.tree import is_inside_any, safe_join_tree
 
-# A small repository can expand to a huge tree (a "git bomb"), so both limits are needed.
+# A small repository can expand to a huge checkout (a "git bomb"), so limit its bytes and files.
 MAX_TREE_BYTES: Final = 1024**3
 MAX_FILES: Final = 200_000
 _MAX_DEPTH: Final = 200
@@ -48,7 +48,7 @@ _MAX_CACHED_REF_BYTES: Final = 16 * 1024**2
 FULL_SHA: Final = re.compile(r"[0-9a-f]{40}(?:[0-9a-f]{24})?")
 _REVISION: Final = re.compile(r"[\w.+=,#@][\w./+=,#@{}~^-]{0,254}")
 _REF_NAME: Final = re.compile(r"\A(?!.*(?:\.\.|@\{|_HEAD$))[\w+][\w./+=,#@-]{0,254}")
-"""A branch, a tag or a commit, without the operators of gitrevisions(7)."""
+"""A branch, a tag or a commit, but no expression from gitrevisions(7), such as `main~1`."""
 _PRUNE_INTERVAL: Final = timedelta(hours=1)
 _UNUSED_TTL: Final = timedelta(days=7)
 _MAX_FOLDERS: Final = 500
@@ -112,7 +112,7 @@ class Checkouts:
     async def check_out(self, repository: UrlOrPath, sha: str) -> Path:
         """Return a read-only folder with the files of commit `sha`, a full id.
 
-        Its links may lead anywhere: open files only through `safe_join` or
+        Symlinks in the folder may point outside it, so open files only through `safe_join` or
         `safe_join_tree`. Raises AgentRejected if the commit is missing or too large.
         """
         if not FULL_SHA.fullmatch(sha):
@@ -162,8 +162,8 @@ class Checkouts:
     async def prune(self, older_than: timedelta, *, max_folders: int = _MAX_FOLDERS) -> int:
         """Delete checkouts and mirrors that were unused for `older_than`, and return how many.
 
-        Copies of work trees, and all but the `max_folders` most recently used folders, are already
-        deleted when they have been unused for `MIN_EVICTION_AGE`.
+        Two kinds of folders are deleted sooner, once they have been unused for `MIN_EVICTION_AGE`:
+        copies from `copy_worktree`, and folders beyond the `max_folders` most recently used.
         """
         return await asyncio.to_thread(
             _prune, self._checkouts_dir, self._mirrors_dir, older_than, max_folders
@@ -179,7 +179,7 @@ class Checkouts:
         return await run_git(*arguments, env={**self._env, **env})
 
     async def _resolve_commit(self, repo_args: tuple[str, ...], revision: str) -> str | None:
-        """Return the full commit id, or None. `repo_args` point git to the repository."""
+        """Return the full commit id, or None. `repo_args` is `-C <path>` or `--git-dir=<path>`."""
         name = f"{revision}^{{commit}}"
         completed = await self._run_git(*repo_args, "rev-parse", "--verify", name)
         if b"not a git repository" in completed.stderr:
@@ -259,7 +259,7 @@ class Checkouts:
         """Lock and yield the repository's bare clone in the cache, creating it if needed.
 
         Other workers wait for the lock, because concurrent git commands in one clone can fail.
-        A clone that is too large, or was left by a killed fetch, is replaced with an empty one.
+        If the clone is too large, or a fetch in it was killed, it's replaced with an empty clone.
         """
         self._mirrors_dir.mkdir(parents=True, exist_ok=True)
         mirror = self._mirrors_dir / f"{_make_folder_name(repository)}.git"
@@ -301,8 +301,9 @@ class Checkouts:
     async def _find_objects_dir(self, repository: Path) -> Path:
         """Return the git object folder of a local repository.
 
-        On a server, raises AgentRejected if the folder uses alternates or leads outside the allowed
-        folders. A crafted repository could otherwise read another repository's objects.
+        On a server, raises AgentRejected if the folder borrows objects from another repository
+        (git's "alternates"), or if the folder or a symlink in it is outside the allowed roots. A
+        crafted repository could otherwise read another repository's objects.
         """
         completed = await self._run_git("-C", str(repository), "rev-parse", "--git-path", "objects")
         if completed.returncode != 0:
@@ -321,7 +322,8 @@ class Checkouts:
     ) -> Path:
         """Check out `sha` into `folder`, using a temporary repository that shares `objects_dir`.
 
-        The original repository's config and attributes could make git run arbitrary programs.
+        A checkout in the original repository would be unsafe: its config and attributes could make
+        git run arbitrary programs.
         """
         await self._prune_if_due()
         await self._cache_limit.evict_if_full()
