@@ -159,6 +159,26 @@ exit 1
     )
 
 
+@pytest.mark.parametrize(
+    ("reason", "error"),
+    [
+        ("dial tcp 10.0.0.5:40123: connection refused", AgentUnavailable),
+        ("failed to fetch https://host/web-1.404.0.tgz : 502 Bad Gateway", AgentUnavailable),
+        ("failed to fetch https://host/index.yaml : 403 Forbidden", AgentRejected),
+        ("response status code 401: log in", AgentRejected),
+    ],
+)
+async def test_only_the_http_status_makes_a_failed_pull_permanent(
+    tmp_path: Path, reason: str, error: type[Exception]
+) -> None:
+    helm = tmp_path / "helm"
+    helm.write_text(f"#!/bin/sh\necho '{reason}' >&2\nexit 1\n")
+    helm.chmod(0o755)
+    reference = ChartReference(parse_url("https://charts.example.test"), "web", "1.0.0")
+    with pytest.raises(error):
+        await pull_chart(HelmBinary(helm, "3.18.6"), reference, tmp_path / "cache", UNRESTRICTED)
+
+
 async def test_a_relative_repository_is_refused_with_a_hint(tmp_path: Path) -> None:
     sources = Sources(AgentSettings(trusted=True, cache_dir=tmp_path))
     with pytest.raises(AgentRejected, match="write a URL or an absolute path"):

@@ -50,20 +50,12 @@ _REPOSITORY_ALIAS = "r"
 _ALIAS_PREFIX = re.compile(rf"(?<![\w./-]){_REPOSITORY_ALIAS}/")
 """Matches the `r/` of `r/web` in helm's errors. Users don't know the alias, so it's removed."""
 _PROGRESS = re.compile(r"(?:Hang tight while we grab|\.\.\.Unable to get an update from ).*\s*")
-_PERMANENT_ERRORS = (
-    "not found",
-    "401",
-    "403",
-    "404",
-    "unauthorized",
-    "denied",
-    "no chart",
-    "invalid",
-    "not a valid",
-    "improper constraint",
-    "unsupported protocol",
+_PERMANENT_ERROR = re.compile(
+    r"\s40[134]\b|not found|unauthorized|denied|no chart|invalid|not a valid|improper constraint"
+    r"|unsupported protocol",
+    re.IGNORECASE,
 )
-"""Parts of helm's messages for errors that a retry doesn't fix."""
+"""Matches helm's messages for errors that a retry doesn't fix, such as HTTP 401, 403 and 404."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -267,7 +259,7 @@ def _raise_if_pull_failed(
     text = format_helm_error(output, [helm.folder])
     text = _ALIAS_PREFIX.sub("", _PROGRESS.sub("", text))
     message = f"helm could not pull chart {reference.name}: {text or 'no reason given'}"
-    if any(part in text.lower() for part in _PERMANENT_ERRORS):
+    if _PERMANENT_ERROR.search(text):
         raise AgentRejected(f"{message}; check name, version and credentials")
     raise AgentUnavailable(message)
 
