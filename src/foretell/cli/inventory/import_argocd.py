@@ -12,6 +12,7 @@ import typer
 from foretell.cli.argocd import fetch_applications, make_argo_server, read_file_tree
 from foretell.cli.options import CaFileOption, RepoOption
 from foretell.domain.errors import ForetellError, InvalidRequest
+from foretell.domain.wording import pluralize
 from foretell.formats.argo_inventory.application import Application
 from foretell.formats.argo_inventory.inventory import build_inventory, build_manifest
 from foretell.formats.argo_inventory.repository import FileTree, is_same_repository
@@ -63,7 +64,9 @@ def import_argo_cd(
     if output != STDOUT:
         folder_count = len({application.path for application in applications})
         typer.echo(
-            f"{output}: {len(applications)} Applications in {folder_count} folders", err=True
+            f"{output}: {pluralize(len(applications), 'Application')} in "
+            f"{pluralize(folder_count, 'folder')}",
+            err=True,
         )
     _warn_about_secrets(applications)
 

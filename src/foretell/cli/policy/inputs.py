@@ -18,6 +18,7 @@ from foretell.domain.result import Status
 from foretell.domain.rollup import InvocationState, TargetRollup
 from foretell.domain.summary import PlanReport, format_target_name
 from foretell.domain.verdict import Rule, VerdictStatus
+from foretell.domain.wording import pluralize
 from foretell.engine.in_memory import FinishedPlan
 from foretell.formats.document import DiffMode
 from foretell.formats.policy_input import make_policy_input
@@ -164,4 +165,4 @@ async def write_policy_inputs(plans: Iterable[FinishedPlan], folder: Path) -> No
             path = folder / f"{name}.yaml"
             path.write_text(dump({"input": policy_input.document}), encoding="utf-8")
             written.add(path)
-    typer.echo(f"wrote the policy input to {folder} ({len(written)} files)", err=True)
+    typer.echo(f"wrote the policy input to {folder} ({pluralize(len(written), 'file')})", err=True)

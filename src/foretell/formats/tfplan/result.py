@@ -10,6 +10,7 @@ from foretell.domain.diff import diff_texts
 from foretell.domain.digest import Key
 from foretell.domain.impact import assess_change
 from foretell.domain.result import PLAN_KIND, Action, KindResult, PolicySides, ResourceChange
+from foretell.domain.wording import pluralize
 from foretell.formats.exact_json import dumps
 from foretell.formats.tfplan.hash import hash_plan
 from foretell.formats.tfplan.plan import ActionInvocation, Change, Check, Deferred, Plan
@@ -95,7 +96,8 @@ def _list_notes(verdict: PlanVerdict) -> Iterator[str]:
     if verdict.category is PlanCategory.NEEDS_ATTENTION:
         yield "the plan has unknown actions, or does not prove that nothing changes"
     if verdict.drift_count:
-        yield f"{verdict.drift_count} objects were changed outside of Terraform"
+        objects_were = pluralize(verdict.drift_count, "object was", "objects were")
+        yield f"{objects_were} changed outside of Terraform"
     yield from verdict.notes
 
 

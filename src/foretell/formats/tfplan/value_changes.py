@@ -289,7 +289,8 @@ def _diff_lists(before: list[Any], after: list[Any], replace_paths: tuple[Path, 
             unchanged_count += 1
     lines += format_hidden_count(unchanged_count, "unchanged element")
     if len(moves) > _MAX_MOVES:
-        lines.append(make_comment_line(f"{len(moves) - _MAX_MOVES} more elements move"))
+        note = pluralize(len(moves) - _MAX_MOVES, "more element moves", "more elements move")
+        lines.append(make_comment_line(note))
     return lines
 
 
