@@ -97,7 +97,7 @@ def test_warns_if_applied_fields_are_not_recorded() -> None:
     deployed, desired = deployment(paused=True), deployment()
     result = diff([deployed], [desired], live=True)
     assert not result.changes
-    assert "removed fields of Deployment/n/d can't be found" in result.warnings[0]
+    assert "cannot detect removed fields of Deployment/n/d" in result.warnings[0]
 
 
 def test_removed_key_of_a_config_map_is_a_change() -> None:

@@ -39,9 +39,9 @@ _LEAST_SPECIFIC_FIRST = (
 
 
 def classify_minor_changes(kind: GroupKind, before: KubeObject, after: KubeObject) -> list[str]:
-    """Return the kinds of minor change, such as reordering, by which two objects differ.
+    """Return a tag, such as `reordered`, for each type of minor change between two objects.
 
-    Return [] if they also differ in any other way.
+    Return [] if the objects also differ in any other way.
     """
     normalizers: dict[str, Callable[[KubeObject], Any]] = {
         EQUAL_QUANTITY: lambda value: normalize_quantities(value, kind),
@@ -61,6 +61,8 @@ def classify_minor_changes(kind: GroupKind, before: KubeObject, after: KubeObjec
 
     if not is_equal_ignoring(normalizers):
         return []
+    # Drop each tag that isn't needed to explain the difference. Vague tags are dropped first, so
+    # an extra space in a label is tagged `labels` and not `white space`.
     needed_tags = list(normalizers)
     for tag in _LEAST_SPECIFIC_FIRST:
         without_tag = [other for other in needed_tags if other != tag]
@@ -92,7 +94,7 @@ def _remove_labels(value: KubeObject, kind: GroupKind) -> KubeObject:
 
 
 def _remove_pod_metadata(value: KubeObject, kind: GroupKind) -> KubeObject:
-    """Remove the metadata of a pod template. Changing it restarts the pods with the same spec."""
+    """Remove a pod template's metadata. A change there restarts pods, but keeps their spec."""
     group, _ = kind
     if group not in ("apps", "batch"):
         return value
@@ -137,7 +139,7 @@ _BUILT_IN_GROUPS = frozenset(
         "storage",
     ]
 ) | {"", "apps", "autoscaling", "batch", "policy"}
-"""Without `apiextensions.k8s.io`: in a schema, null and an empty list may be a default."""
+"""`apiextensions.k8s.io` is left out because a CRD's schema can have null or `[]` as a default."""
 MAP_FIELDS = frozenset(
     [
         "annotations",

@@ -84,7 +84,10 @@ def _replace_random_namespaces(sides: Sequence[SideRenders]) -> Sequence[SideRen
         return sides
 
     def rename_namespaces(render: Render, old: Render, new: Render) -> Render:
-        """Rename the namespaces in `render`. `old` and `new` list them before and after."""
+        """Move the objects in `render` to the renamed namespaces.
+
+        `old` and `new` are the render's Namespace objects before and after they were renamed.
+        """
         names = {
             before.identity.name: after.identity.name
             for before, after in zip(old.manifests, new.manifests, strict=True)
@@ -102,7 +105,10 @@ def _replace_random_namespaces(sides: Sequence[SideRenders]) -> Sequence[SideRen
 
 
 def _find_random_patterns(first: Render, second: Render) -> Iterator[tuple[Hashable, str]]:
-    """Yield (scope, regex) for each object whose name differs between two renders of one input."""
+    """Yield (scope, regex) for each object whose name differs between two renders of one input.
+
+    The scope is the object's group, kind and namespace. The regex matches both of its names.
+    """
     old = _group_by_scope(first, exclude=second.identities)
     new = _group_by_scope(second, exclude=first.identities)
     for scope in old.keys() & new.keys():
@@ -148,7 +154,10 @@ def _replace_random_parts(
     patterns: Mapping[Hashable, Sequence[re.Pattern[str]]],
     stable_identities: Set[Identity],
 ) -> list[Render]:
-    """Put `<random>` in the object names that match a pattern, except for `stable_identities`."""
+    """Put `<random>` in the object names that match a pattern.
+
+    `stable_identities` are in every render of both sides, so their names aren't random.
+    """
     first, *second_renders = renders
     in_both_renders = (
         first.identities & second_renders[0].identities if second_renders else frozenset()
@@ -172,7 +181,10 @@ def _replace_random_parts(
 
 
 def _replace_random_groups(match: re.Match[str]) -> str:
-    """Return the matched name with `<random>` for each group. Adjacent groups share one."""
+    """Return the matched name with `<random>` in place of each captured group.
+
+    Neighboring groups are merged: `job-(a1b)-(c2d)` becomes `job-<random>`.
+    """
     name, end = "", 0
     for group in range(1, match.re.groups + 1):
         literal = match.string[end : match.start(group)]
@@ -217,7 +229,7 @@ def _match_by_content(
         for key, content in old.items()
         if keys_by_text[content.text]
     }
-    # Hooks of the same phases belong together, even if hooks of other phases are more similar.
+    # Pair hooks that run in the same phases first, even if a hook of another phase is more similar.
     for phases in dict.fromkeys(content.phases for content in old.values()):
         old_hooks = {key: content for key, content in old.items() if content.phases == phases}
         new_hooks = {key: content for key, content in new.items() if content.phases == phases}

@@ -1,7 +1,7 @@
 """Convert equivalent manifests to the same form before they're compared.
 
-This removes only Argo CD's tracking annotations and empty metadata. Any other difference is hidden
-only by an ignore rule, and is counted.
+This removes only Argo CD's tracking annotations and empty metadata. Hiding any other difference
+takes an ignore rule, and the report counts the changes that such rules hide.
 """
 
 import re
@@ -18,7 +18,10 @@ _INSTALLATION_ID = "argocd.argoproj.io/installation-id"
 
 
 class Normalizer:
-    """Normalizes manifests. Results are cached, so a value that both sides share stays shared."""
+    """Normalizes manifests and caches the results.
+
+    If both sides use the same dict for an unchanged manifest, they also get the same dict back.
+    """
 
     def __init__(self) -> None:
         self._cache: dict[tuple[int, str], tuple[KubeObject, KubeObject]] = {}
@@ -28,7 +31,7 @@ class Normalizer:
         return {manifest.identity: self.normalize(manifest) for manifest in render.manifests}
 
     def normalize(self, manifest: Manifest) -> KubeObject:
-        """Return the object with its namespace and without tracking annotations or empty metadata.
+        """Return the object with its namespace set, and no tracking annotations or empty metadata.
 
         In a Secret, `stringData` is merged into `data`.
         """

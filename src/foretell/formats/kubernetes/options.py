@@ -14,7 +14,7 @@ ManifestInput = str | bytes | Sequence[tuple[str | bytes, str]]
 
 @dataclass(frozen=True, slots=True)
 class IgnoreRule:
-    """Differences to ignore, in the objects that the globs select.
+    """Fields to ignore in the objects that match the globs `group`, `kind`, `namespace` and `name`.
 
     `pointers` are JSON pointers (RFC 6901), in which `*` matches any one segment. `names` are field
     names at any depth. `transform` returns the object without the ignored fields, and must not
@@ -44,7 +44,7 @@ class CompareOptions:
     """How two sides are compared.
 
     - `default_namespace`: for objects that don't set a namespace.
-    - `current_namespace`: the same for the current side, if that was deployed elsewhere.
+    - `current_namespace`: the default namespace of the current side, if it's a different one.
     - `ignore`: differences that don't count.
     - `names`: the field names whose values count as secrets.
     - `current_second_render`, `proposed_second_render`: a second render of the same input.

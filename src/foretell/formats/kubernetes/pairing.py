@@ -1,7 +1,8 @@
 """Pair the objects of both sides, including those that were renamed or moved.
 
-The time grows almost linearly with the number of objects: equal content and equal name stems are
-looked up, and similar objects are found by the lines that only a few objects have.
+The time grows almost linearly with the number of objects, because only likely pairs are
+compared. Dictionary lookups find objects with the same content, with the same name apart from a
+hash or version, or with a rare line in common.
 """
 
 import re

@@ -42,7 +42,10 @@ _TOKEN = re.compile(
     rf"(?:(?:[0-9T]+|{_DAY_OR_MONTH})[-:./_+, ]{{1,2}}){{1,12}}[0-9TZ]+(?:[AP]M)?\b"
     r"|[A-Za-z0-9]{2,}|[0-9]"
 )
-"""A sequence of numbers, such as a timestamp, or a part of a word. One letter proves nothing."""
+"""A sequence of numbers, such as a timestamp, or a run of letters and digits.
+
+A single letter doesn't match, because two random values can easily have one in common.
+"""
 _DATE_OR_TIME = re.compile(
     r"\b(?:[0-9]{6}|[0-9]{4}[-/][0-9]{2}[-/][0-9]{2}|[0-9]{1,2}[-/.][0-9]{1,2}[-/.][0-9]{4}"
     r"|[0-9]{1,2}:[0-9]{2}\b)"
@@ -60,7 +63,7 @@ _KINDS_WITH_POD_TEMPLATE: frozenset[GroupKind] = frozenset(
 
 @dataclass(frozen=True, slots=True)
 class Sides:
-    """The objects of both sides. Unchanged manifests share one Python object.
+    """The objects of both sides. `old` and `new` can share the dict of an unchanged manifest.
 
     `uncertain` has the objects for which it is unknown whether they change, each with the reason.
     """
@@ -156,7 +159,10 @@ def _find_overridden_changes(
 
 
 def _warn_about_removed_fields(live: Objects, desired: Objects) -> Iterator[str]:
-    """Warn if fields removed from a manifest can't be told from the live object's defaults."""
+    """Warn about live objects that don't record which fields were applied.
+
+    In such an object, a field that was removed from the manifest looks like a server default.
+    """
     untracked = [
         identity
         for identity in sorted(live.keys() & desired)
@@ -166,8 +172,8 @@ def _warn_about_removed_fields(live: Objects, desired: Objects) -> Iterator[str]
     ]
     if untracked:
         yield (
-            f"removed fields of {summarize_titles(untracked)} can't be found, because it is"
-            " unknown which fields were applied: read the objects with kubectl get"
+            f"cannot detect removed fields of {summarize_titles(untracked)}, because the live"
+            " objects don't record which fields were applied: read the objects with kubectl get"
             " --show-managed-fields"
         )
 
@@ -179,8 +185,9 @@ def _warn_about_removed_fields(live: Objects, desired: Objects) -> Iterator[str]
 class UnstableValues:
     """Values that differ on each render, such as new passwords, certificates and timestamps.
 
-    `fields` are the paths that differ in each object. `keys` are those paths that exist in only one
-    of the two renders, and `objects` are the objects that exist in only one.
+    - `fields`: for each object, the paths that differ between two renders of the same input.
+    - `keys`: the paths in `fields` that exist in only one of the two renders, such as a random key.
+    - `objects`: the objects that exist in only one of the two renders.
     """
 
     fields: dict[Identity, frozenset[FieldPath]] = field(default_factory=dict)
@@ -212,7 +219,11 @@ class UnstableValues:
         all_renders: Sequence[dict[str, Any] | None],
         secrets: Secrets,
     ) -> dict[str, Any]:
-        """Return the object with placeholders for values and keys that vary between renders."""
+        """Return the object with placeholders for values and keys that vary between renders.
+
+        `other_renders` is the same object in the renders that `value` is compared with.
+        `all_renders` is the object in every render of both sides.
+        """
         placeholders: dict[FieldPath, Any] = {}
         for path in self.fields.get(identity, ()):
             if path == _NAME_PATH:
@@ -286,19 +297,21 @@ def _find_hidden_changes(
     for identity, paths in unstable.fields.items():
         if identity in old and is_equal(old[identity], new.get(identity)):
             before, after = ([render.get(identity) for render in side] for side in renders)
-            if path := _find_hidden_field(paths - {_NAME_PATH}, before, after):
+            if path := _find_path_with_hidden_change(paths - {_NAME_PATH}, before, after):
                 name = format_path(path)
                 reasons[identity] = f"has a random part in {name}, which may hide a change"
     return reasons
 
 
-def _find_hidden_field(
+def _find_path_with_hidden_change(
     paths: Iterable[FieldPath], old: Sequence[Any], new: Sequence[Any]
 ) -> FieldPath | None:
-    """Return a path at which a placeholder covers a real change, given each render of an object.
+    """Return the first of `paths` at which a placeholder may hide a real change, or None.
 
-    A placeholder replaces whole words, such as all of `postgres://app:RANDOM@db`. The diff can't
-    show the rest of such a word, because a part of a secret wouldn't be masked.
+    `old` and `new` are the same object in each render of the current and the proposed side.
+
+    A placeholder replaces a whole word, such as all of `postgres://app:RANDOM@db`, so it also hides
+    a change of the host. Replacing less could expose part of a secret, which masking wouldn't find.
     """
     is_secret = is_secret_manifest(old[0])
     if is_secret and len(old) != len(new):  # the values of a deployed Secret may be redacted
@@ -320,16 +333,24 @@ def _find_hidden_field(
 
 
 def _may_hide_a_change(before: Sequence[str], after: Sequence[str]) -> bool:
-    """Return whether the renders of a field may differ between the sides for a real reason."""
+    """Return whether a field may differ between the sides in more than its random parts.
+
+    `before` and `after` are the field's values in each render of the current and proposed side.
+    """
     texts = [*before, *after]
     if _have_same_words(texts):
-        # Swapping two users' roles keeps the words, and so looks like a random order of entries.
+        # Only the order differs. That's harmless in a list such as `a,b`, but in other text it may
+        # be a real change, as from `ann admin, bob viewer` to `ann viewer, bob admin`.
         return not _is_shuffled_list(texts)
-    return _has_own_stable_text(before, after) or _has_own_stable_text(after, before)
+    return _has_stable_text_not_in(before, after) or _has_stable_text_not_in(after, before)
 
 
-def _has_own_stable_text(texts: Sequence[str], other_side: Sequence[str]) -> bool:
-    """Return whether both `texts` have two adjacent tokens that the other side never has."""
+def _has_stable_text_not_in(texts: Sequence[str], other_side: Sequence[str]) -> bool:
+    """Return whether both renders of one side share text that no render of the other side has.
+
+    `texts` are a field's values in the two renders. Text that both contain isn't random, so it's a
+    real difference. To rule out chance matches, it must span two adjacent tokens (see `_TOKEN`).
+    """
     if len(texts) < 2:
         return False
     # The added words give the first and the last token a neighbor.
@@ -344,7 +365,7 @@ def _has_own_stable_text(texts: Sequence[str], other_side: Sequence[str]) -> boo
 
 
 def _list_token_pairs(text: str) -> set[str]:
-    """Return each two adjacent tokens, with the characters before, between and after them."""
+    """Return the text of each pair of adjacent tokens, plus one character on either side."""
     pairs = pairwise(_TOKEN.finditer(text))
     return {text[first.start() - 1 : second.end() + 1] for first, second in pairs}
 
@@ -362,7 +383,10 @@ def _merge_random_keys(value: dict[str, Any], paths: Iterable[FieldPath]) -> dic
 
 
 def _is_shuffled_list(values: Sequence[Any]) -> bool:
-    """Return whether the values list the same single words, as Helm's `keys | join ","` does."""
+    """Return whether all values are the same comma-separated words, in any order: `a,b` and `b,a`.
+
+    Helm's `keys | join ","` can produce a different order on each render.
+    """
     are_lists = all(isinstance(value, str) and _COMMA_LIST.fullmatch(value) for value in values)
     return are_lists and _have_same_words(values)
 

@@ -1,4 +1,4 @@
-"""Mask the secrets of all targets of a plan in the results of each (ADR 16).
+"""Mask each target's secrets in the results of all other targets of the plan (ADR 16).
 
 Results are already formatted at this point, so this masks line by line. It keeps field names and
 quotes, because rules parse the manifests.
@@ -33,7 +33,7 @@ _NUMBERED_MASK: Final = re.compile(r"\(sensitive value \d++\)")
 _QUOTES: Final = "\"'"
 _MAX_CACHED_CHARACTERS: Final = 4_000_000
 _MAX_ENCODING_DEPTH: Final = 2
-"""How often a secret may be encoded, such as base64 in base64."""
+"""How many layers of encoding are searched for secrets. Base64 inside base64 is two layers."""
 
 Mask = Callable[[str], str]
 
@@ -92,9 +92,10 @@ class PlanMasker:
 
 
 def _trim_to_values(line: str, spans: Iterable[Span]) -> Iterator[Span]:
-    """Yield the spans without field names, outer quotes and object types such as `kind`.
+    """Shrink the spans so that field names, outer quotes and types such as `kind` stay readable.
 
-    Otherwise, a secret `privileged: true` on one target would hide that field from all rules.
+    Otherwise, putting the text `privileged: true` in a Secret on one target would mask that field
+    on all targets, and no rule could see it.
     """
     key = _KEY.match(line)
     value_start = key.end() if key else len(line) - len(line.lstrip(" +~!-"))
@@ -113,7 +114,7 @@ def _trim_to_values(line: str, spans: Iterable[Span]) -> Iterator[Span]:
 
 
 def _move_before_escape(line: str, index: int) -> int:
-    """Return `index`, or that of the backslash before it if it would split an escape sequence."""
+    """Return `index`, or `index - 1` if `index` is between a backslash and what it escapes."""
     first_backslash = index
     while first_backslash > 0 and line[first_backslash - 1] == "\\":
         first_backslash -= 1
@@ -173,7 +174,7 @@ class _NumberedMasks:
 
 
 def _iter_ngrams(text: str) -> Iterator[str]:
-    """Yield every substring that is as long as the shortest secret."""
+    """Yield every substring of `MIN_SECRET_LENGTH` characters."""
     starts = range(len(text) - MIN_SECRET_LENGTH + 1)
     return (text[start : start + MIN_SECRET_LENGTH] for start in starts)
 

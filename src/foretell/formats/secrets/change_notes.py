@@ -46,7 +46,8 @@ def _annotate_list(
     masked_before: list[Any],
     masked_after: list[Any],
 ) -> list[Any]:
-    if masked_before == masked_after:  # compare by position, to detect reordered secrets
+    if masked_before == masked_after:
+        # Compare the items at the same index, so that swapping two secrets shows as a change.
         return list(
             map(partial(annotate_changes, secrets), before, after, masked_before, masked_after)
         )
@@ -112,7 +113,8 @@ def _annotate_lines(
     old_masked = {masked for _, masked in before}
     looks_equal = [masked for _, masked in before] == [masked for _, masked in after]
     for index, (line, masked) in enumerate(after):
-        if looks_equal:  # compare by position, to detect reordered secrets
+        if looks_equal:
+            # Compare the lines at the same index, so that swapping two secrets shows as a change.
             is_changed = line != before[index][0]
         else:
             is_changed = line != masked and masked in old_masked and (line, masked) not in old

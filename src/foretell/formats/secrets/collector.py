@@ -24,7 +24,7 @@ _USER_AND_PASSWORD: Final = re.compile(r"[\w.@+-]+:(?!//)(\S+)")
 _PREFIXED_SECRET: Final = re.compile(
     r"^(?:Bearer |[A-Z][A-Z\d_]*+=|(?:[\w.@*+-]++:)++(?!//))(\S++)$", re.MULTILINE
 )
-"""A line such as `Bearer TOKEN`, `NAME=TOKEN`, `user:PASSWORD`, or one of a `.pgpass` file."""
+"""A line such as `Bearer TOKEN`, `NAME=TOKEN`, `user:PASSWORD`, or a `.pgpass` entry."""
 _TRAILING_COMMENT: Final = re.compile(r" [#;] ")
 _MAX_NESTED_DOCUMENTS: Final = 8
 _SUBDOMAIN: Final = re.compile(r"https?://([\w-]++)\.")
@@ -99,10 +99,10 @@ class Collector(Walker):
         return text
 
     def _decode(self, value: Any) -> str:
-        """Return a secret string or integer as plain text, or "" for any other value.
+        """Return a string or integer as text, decoded if it's base64. Return "" for other types.
 
-        If base64 decodes to a value that is too common to search for, such as `admin`, the encoded
-        form is added to the secrets.
+        If the decoded text is too common to search for, such as `admin`, this adds the base64 form
+        to the secrets.
         """
         text = str(value) if type(value) in (str, int) else ""
         if (encoded := decode_text(text)) is None or self._is_object_name(text):
@@ -124,7 +124,11 @@ class Collector(Walker):
                 self._collect_sensitive(text, key)
 
     def _collect_sensitive(self, text: str, key: str) -> None:
-        """Like `_collect_value`, but also add references and URLs that may be secret as a whole."""
+        """Collect a value that is marked as sensitive.
+
+        Unlike `_collect_value`, this also adds text such as `$NAME`, which looks like a reference
+        but may be a password, and a whole URL if its subdomain looks like a token.
+        """
         subdomain = _SUBDOMAIN.match(text)  # the URL of a webhook can have its token there
         if readable.is_ambiguous_reference(text) or (subdomain and find_tokens(subdomain[1])):
             self.secrets.add(text)
@@ -176,7 +180,11 @@ class Collector(Walker):
                 self._add(word)
 
     def _add_parts(self, secret: str, *, has_secret_name: bool) -> None:
-        """Add the passwords and tokens inside a secret, and what YAML leaves of it if unquoted."""
+        """Add the passwords and tokens inside a secret.
+
+        Also add what YAML would parse the secret into if a template rendered it without quotes,
+        such as `Winter2024` for `Winter2024 #10`.
+        """
         for part in _list_secret_parts(secret):
             if not self._is_public(part):
                 self._add(part)

@@ -22,14 +22,14 @@ _EXTRA_PATTERNS: Final = (
     r"https://[\w-]+\.webhook\.office\.com/\w+/([^\s\"'<>]+)",
     r"archivist[\w.:-]*/v1/object/([^\s\"'<>]+)",
 )
-"""Formats that gitleaks doesn't have, or has with one length only."""
+"""Token formats that gitleaks doesn't detect, or detects only if they have one exact length."""
 _MIN_TOKEN_LENGTH: Final = 16
 
 _URL_USER = re.compile(r"\b([A-Za-z][A-Za-z0-9+.-]{0,20})://([^\s/?#'\"<>]{1,2048})@")
 _UNESCAPED_PASSWORD = re.compile(r"://([^\s/:@]{0,256}:(?!\d{1,5}(?:[/\s]|$))[^\s@]{1,512})@")
 """`user:password` with an unescaped `/` in the password. Doesn't match `host:8080/a@b`."""
 _TOKEN_URL_SCHEME = re.compile(r"(?i:https?|(?:git|ssh)\+\w+|git)")
-"""Schemes where the user may be a token."""
+"""URL schemes in which the user name may be a token, as in `https://TOKEN@host`."""
 _PASSWORD_REFERENCE = re.compile(r"\$[A-Z_][A-Z\d_]*|\$?\{+[^{}]*\}+|\$\([^()]*\)|\*+")
 _HEADER = re.compile(
     r"\b(?:(?:proxy-)?authorization|private-token|job-token|x-api-key|x-vault-token|x-auth-token"
@@ -68,7 +68,7 @@ def _find_header_credentials(text: str) -> Iterator[Span]:
 
 
 def _find_url_passwords(text: str) -> Iterator[Span]:
-    """Yield the spans of passwords in URLs. They include the user if that may be a token."""
+    """Yield the spans of passwords in URLs, and of user names that may be tokens (HTTP, git)."""
     matches = list(_URL_USER.finditer(text))
     for match in matches:
         scheme, (start, end) = match[1], match.span(2)

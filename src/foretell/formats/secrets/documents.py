@@ -38,10 +38,10 @@ def parse_fields(text: str) -> Any:
 
 
 def list_unquoted_parts(secret: str, *, split_at_commas: bool) -> Iterator[str]:
-    """Yield what YAML makes of a one-line secret that a template renders without quotes.
+    """Yield the values that YAML parses a one-line secret into if it's rendered without quotes.
 
     `abc #10` loses its comment, `{abc}` becomes a key, and `0x10` becomes 16. With
-    `split_at_commas`, the secret is read as if it were inside `[…]`.
+    `split_at_commas`, the secret is read as if it were inside `[…]`, so `a,b` yields `a` and `b`.
     """
     if "\n" in secret:
         return

@@ -18,7 +18,7 @@ The first two fields tell a search which substrings are worth hashing.
 _MAX_HASHED_PER_CHARACTER: Final = 2_000
 """How many characters a search may hash for each character of a line.
 
-This limits the time for a line that was made to resemble many long secrets.
+This limits the search time if an attacker crafts a line to resemble many long secrets.
 """
 
 
@@ -35,7 +35,10 @@ def hash_secrets(secrets: Iterable[str], hash_key: bytes) -> bytes:
 
 
 class SecretHashes:
-    """The union of several results of `hash_secrets` with the same key."""
+    """A searchable set of hashed secrets.
+
+    Each of `packed_sets` is a return value of `hash_secrets`, computed with the same `hash_key`.
+    """
 
     def __init__(self, packed_sets: Iterable[bytes], hash_key: bytes) -> None:
         self._hasher = blake2s(key=hash_key, digest_size=_HASH_BYTES)

@@ -40,8 +40,8 @@ _INSTANCE_KEY: Final = re.compile(r'(\["(?:[^"\\]|\\.)*+"\])')
 class Secrets:
     """The secrets of one target. Pass all documents to `collect` first, then mask them.
 
-    `values` are secrets from elsewhere, such as references of the configuration. `patterns` are
-    regular expressions for further secrets.
+    `values` are secrets that are known in advance, such as the value of `{env: NAME}` in the
+    inventory. `patterns` are regular expressions whose matches are masked too.
     """
 
     def __init__(
@@ -75,13 +75,14 @@ class Secrets:
     def mask_text(self, text: str) -> str:
         """Return a message with `***` in place of known secrets, tokens and passwords in URLs.
 
-        Values aren't masked by their key here, because `token: expected a string` has no secret.
+        Unlike in a document, text isn't masked just because it follows a key such as `token`. That
+        would hide messages such as `token: expected a string`.
         """
         copies = self._get_masker().find_copies(text)
         return _mask_spans(text, [*copies, *find_credentials(text, self._names)])
 
     def mask_title(self, text: str) -> str:
-        """Mask the secrets in an object's title or a warning, unless they look like a name."""
+        """Mask the secrets in an object's title or a warning. Name-like secrets stay readable."""
         return self._get_masker().mask_title(text)
 
     def find_spans(self, text: str) -> list[Span]:
@@ -95,7 +96,7 @@ class Secrets:
 
 
 class _Masker(Walker):
-    """Masks the values that are secret, and copies of the collected secrets in all others."""
+    """Masks secret values, and copies of the collected secrets inside all other values."""
 
     def __init__(self, collector: Collector, patterns: Sequence[re.Pattern[str]]) -> None:
         super().__init__(collector.names)
@@ -132,8 +133,9 @@ class _Masker(Walker):
     def visit_address(self, address: str) -> str:
         """Mask a Terraform address.
 
-        Copies of secrets that look like part of a name stay readable, except in an instance key
-        such as `["eu"]`. If the address contains a token or the like, all copies are masked.
+        In an instance key such as `["eu"]`, every secret is masked. In the rest of the address, a
+        secret stays readable if it looks like part of a name. If the address has a recognizable
+        secret, such as a GitHub token, it's masked like any other string.
         """
         masked = self._mask_string(address)
         if masked is address or self._has_recognizable_secret(address):
@@ -154,7 +156,7 @@ class _Masker(Walker):
     def visit_key_without_value(
         self, fields: dict[str, Any], parent_key: str, has_secret_name: bool
     ) -> Any:
-        """Mask the whole object if it may be an unquoted password in braces."""
+        """Mask `{abc: null}` as a whole if it may be the password `{abc}` without quotes."""
         (key,) = fields
         is_setting = is_field_name(key) and (
             key == "value" or has_secret_word(key) or is_non_secret_key(key)
@@ -216,13 +218,15 @@ class _Masker(Walker):
         if not (spans := self.find_spans(text)) or self._is_readable_object_name(text):
             return text
         masked = _mask_spans(text, spans)
-        # The "comment" may be the end of a password that lost it in an unquoted Secret.
+        # Don't show `*** #10`. If a Secret has `Winter2024 #10` without quotes, YAML drops `#10` as
+        # a comment. Only `Winter2024` is collected, although `#10` is part of the password.
         return MASKED_VALUE if YAML_COMMENT.sub("", masked).rstrip(" ") == MASK else masked
 
     def _is_readable_object_name(self, text: str) -> bool:
-        """Return whether the text is an object's name that stays readable despite matching secrets.
+        """Return whether the text is an object's name that stays readable although it has a secret.
 
-        That requires that it isn't a secret itself, and that each match looks like part of a name.
+        For example, `shop-db-backup` stays readable if `shop-db` is a secret. The whole name must
+        not be a secret, and each secret in it must look like part of a name.
         """
         if not text.islower() or text not in self._collector.object_names:
             return False

@@ -14,7 +14,11 @@ from foretell.formats.secrets.search import PatternSet
 
 
 class _Spellings(NamedTuple):
-    """Space-separated spellings, by where in a name they count. Each `_` is optional."""
+    """Space-separated words that make a name secret, grouped by where in the name they must be.
+
+    `password` counts `anywhere`, even in `dbpassword`. `pass` counts only as a `whole_word`: in
+    `db_pass`, but not in `bypass`. Each `_` is optional, so `api_key` also matches `apikey`.
+    """
 
     anywhere: str
     whole_word: str = ""
@@ -51,7 +55,7 @@ _SECRET_NAMES: Final = {
     ),
 }
 _SECRET_VARIABLE_SUFFIXES: Final = ("key", "auth", "authorization", "private")
-"""Last words that are secret only in a variable or header, such as `STRIPE_KEY`."""
+"""A variable or header is secret if its name ends in one of these words, as `STRIPE_KEY` does."""
 
 _NON_SECRET_WORDS: Final = """
     name names ref refs from reference references arn arns path paths file files dir url uri issuer
@@ -68,7 +72,7 @@ _NON_SECRET_WORDS: Final = """
     image repository tag resources selector tolerations affinity
 """
 _NON_SECRET_SUFFIXES: Final = frozenset(_NON_SECRET_WORDS.split())
-"""Last words of names that describe a secret or say where it is."""
+"""A name that ends in one of these words describes or locates a secret, as `token_ttl` does."""
 _NON_SECRET_NAME: Final = re.compile(
     r"_(?:public|publishable|kms|partition|sort|range|routing|object|s3|cache|project|primary"
     r"|idempotency|state|site|topology|password)_key_\Z|_public_key"
@@ -130,9 +134,9 @@ class SecretNames:
         return has_secret_word(name, is_variable=is_variable) and not is_non_secret_key(name)
 
     def get_override(self, name: str) -> bool | None:
-        """Return whether the configured `mask` and `show` globs make the name secret.
+        """Return False if the name matches a `show` glob, or else True if it matches a `mask` glob.
 
-        `show` takes precedence. Returns None if neither applies.
+        Returns None if it matches neither, or is too long to be a name.
         """
         for globs, is_secret in ((self.show, False), (self.mask, True)):
             if globs and any(fnmatchcase(name.lower(), glob.lower()) for glob in globs):

@@ -14,7 +14,7 @@ from foretell.formats.secrets.search import PatternSet, Span
 _QUOTED: Final = r""""[^"\n]*"|'[^'\n]*'"""
 _WORD: Final = rf"(?:{_QUOTED}|[^\s\"'`;|&<>]+)"
 _ARGUMENTS: Final = r"[^\n|;]{0,300}?"
-"""Limited, so that the search takes linear time."""
+"""The arguments of a command. Their length is limited so that the search takes linear time."""
 
 _ASSIGNED_NAME = re.compile(r"(?<![\w.-])-{0,2}([A-Za-z_][\w.-]*+)[\"']?=(?!=)")
 _ASSIGNED_VALUE = re.compile(
@@ -32,7 +32,7 @@ _NAME_AND_VALUE: Final = (
         r"""[ \t]*("(?:[^"\\\n]|\\.)*"|'[^'\n]*'|[^\s,}"']+)"""
     ),
     re.compile(rf"(?<![\w.-])([A-Za-z_][\w.-]*+)[\"']?[ \t]+(?:=>?|:=)[ \t]+({_QUOTED})"),  # code
-    re.compile(  # a line of `name value` or `name:value`. The digit rules out a sentence.
+    re.compile(  # a line of `name value` or `name:value`. Requires a digit, to skip prose.
         r"^[ \t]*+(?:ENV )?([A-Za-z_][\w.-]*+)(?:[ \t]++|:)(?=[^\s\d]*+\d)([^\s:;=/]{8,}+);?$",
         re.MULTILINE,
     ),
@@ -61,12 +61,15 @@ _COMMANDS: Final = tuple(
         ("machine", r"\bmachine\s+\S+\s+login\s+\S+\s+password\s+(\S+)"),
     )
 )
-"""Commands that take a password: a lowercase hint, and a pattern that captures it."""
+"""(hint, pattern) for each command that takes a password. The pattern captures the password.
+
+For speed, a pattern runs only if the lowercased text contains its hint.
+"""
 _SECRET_LOOKUP = re.compile(
     r"\b(?:secretsmanager|gcloud secrets)\b(?:[^|;&\n]|\\\n){0,300}?"
     rf"\s--secret(?:-id)?[= \t]+({_WORD})"
 )
-"""A command that reads a secret from a cloud contains only its name."""
+"""A command that reads from a cloud's secret manager. Group 1 is a secret's name, not its value."""
 _COMMAND_HINTS: Final = PatternSet(f"(?i){re.escape(hint)}" for hint, _ in _COMMANDS)
 
 

@@ -17,7 +17,10 @@ _COMMON_PAIRS_TEXT: Final = """
     we wh wi wn wo ws xi xp xt ya yc yd ye yi yl ym yn yo yp yr ys yt za ze zi
 """
 _COMMON_PAIRS: Final = frozenset(_COMMON_PAIRS_TEXT.split())
-"""Letter pairs that are frequent in English and in software names: under half of all pairs."""
+"""Letter pairs that are frequent in English and in software names.
+
+They are fewer than half of all possible pairs, so most pairs in random text aren't listed.
+"""
 _SEGMENT: Final = re.compile(r"[A-Z]?[a-z]+|[A-Z]+|\d+")
 _MIN_AVERAGE_SEGMENT_LENGTH: Final = 3
 _HEX: Final = re.compile(r"(?i)[a-f]+|[a-f\d]{16,}")
@@ -25,7 +28,7 @@ _UNPRONOUNCEABLE: Final = re.compile(r"(?i)[b-df-hj-np-tv-xz]{7}")
 _LONG_WORD: Final = re.compile(r"[A-Za-z\d]{11,}")
 _LOWERCASE_NAME: Final = re.compile(r"(?![a-f\d-]*+\Z)[a-z\d._-]{1,253}")  # not hex or a UUID
 _MAX_RARE_LETTER_PAIRS: Final = 4
-_MAX_RARE_PAIRS: Final = 5  # including those of a letter and a digit
+_MAX_RARE_PAIRS: Final = 5  # also counts pairs of a letter and a digit, such as `a7`
 
 
 def is_random(word: str) -> bool:
@@ -45,9 +48,9 @@ def find_random_words(text: str) -> list[str]:
 
 
 def resembles_name(text: str) -> bool:
-    """Return whether lowercase text could be abbreviations or words of another language.
+    """Return whether the text could be a lowercase name, even if it's abbreviated or not English.
 
-    `kvshopprdneu` passes, but so do some short secrets. Use it only where a name is expected.
+    True for `kvshopprdneu`, but also for some short secrets. Use it only where a name is expected.
     """
     if not _LOWERCASE_NAME.fullmatch(text):
         return False
@@ -69,7 +72,10 @@ def find_tokens(text: str) -> list[str]:
 
 
 def _has_many_rare_pairs(segments: list[str]) -> bool:
-    """Return whether there are more rare letter pairs than real words have: 1, plus 10% of all."""
+    """Return whether the segments have more rare letter pairs than real words usually do.
+
+    One rare pair is allowed, plus one more for every 10 pairs.
+    """
     pairs = ["".join(pair) for segment in segments for pair in pairwise(segment.lower())]
     rare_pairs = [pair for pair in pairs if pair not in _COMMON_PAIRS]
     return len(rare_pairs) > 1 + len(pairs) // 10

@@ -1,4 +1,7 @@
-"""The exceptions under "What stays readable" in docs/reference/secrets.md, in the same order."""
+"""Recognize values that stay readable, although other rules would mask them.
+
+The sections follow the list under "What stays readable" in docs/reference/secrets.md.
+"""
 
 import re
 from functools import lru_cache
@@ -106,11 +109,11 @@ def is_field_name(key: str) -> bool:
 # Common values
 
 _LONG_VALUE_LENGTH: Final = 12
-"""Default passwords such as `postgres` and most words are shorter."""
+"""Most words are shorter than this, and so are default passwords such as `postgres`."""
 _NUMERIC: Final = re.compile(r"[\d\s.,:*/+TZ-]+")
 """Numbers, dates, IP addresses and cron schedules."""
 _LONG_NUMBER: Final = re.compile(r"\d{13,}|\d{4,}+(?:[ -]\d{4,}+){3,}")
-"""Longer than a timestamp or an AWS account ID, so it doesn't occur by chance."""
+"""A number with more digits than a timestamp or an AWS account ID. It doesn't occur by chance."""
 _SINGLE_WORD: Final = re.compile(r"[A-Z]{1,15}|[A-Za-z][a-z]{0,14}")
 _CONSONANT_CLUSTER: Final = re.compile(r"(?i)[^aeiouy]{5}")
 _WORD_ENDING: Final = re.compile(
@@ -151,7 +154,7 @@ _GENERATED_IDENTIFIER: Final = _compile_any(
     rf"(?:{_AWS_ID_PREFIX})-(?:[0-9a-f]{{8}}|[0-9a-f]{{17}})",
     r"projects/[a-z\d.:-]++/\S+|/subscriptions/\S+",  # Google Cloud, Azure
     r"[a-z\d._:/-]+@sha256:[0-9a-f]{64}",  # image with a digest
-    rf"{_HOST.pattern}/[a-z\d._/-]+:(?:[\w.-]{{1,32}}-)?[0-9a-f]{{7,40}}",  # image of a commit
+    rf"{_HOST.pattern}/[a-z\d._/-]+:(?:[\w.-]{{1,32}}-)?[0-9a-f]{{7,40}}",  # commit as image tag
     r"(?:-----BEGIN (?:CERTIFICATE|PUBLIC KEY)-----[^-]*+-----END [A-Z ]++-----\s*+)+",
 )
 """Formats that are public although they have a random part."""
@@ -175,7 +178,7 @@ _PLAIN_IDENTIFIER: Final = _compile_any(
     r"(?:application|text)/[a-z+-]++",
     r"[a-z_-]++\.(?:ya?ml|json|toml|conf|pem|crt)",
 )
-"""Formats that a secret can have too, so they count only without a random part."""
+"""A secret could match these formats too, so a match is public only if it has no random part."""
 _HOST_WITH_COMMON_TLD: Final = re.compile(
     r"(?:\*\.)?(?:[a-z\d-]{1,63}+\.)++(?:[a-z]{2}|com|net|org|edu|gov|info|dev"
     r"|app|cloud|tech|aws|goog|internal|local|lan|corp|svc|default|consul|test|example)(?::\d{1,5})?"
@@ -227,7 +230,8 @@ def is_reference(text: str) -> bool:
 def is_ambiguous_reference(text: str) -> bool:
     """Return whether text that looks like a reference could also be a literal password.
 
-    This applies to `$NAME`, `{{x}}`, and references with a random word, except for URLs.
+    True for `$NAME` and `{{x}}`. Also true for a reference with a random word in it, unless the
+    reference is a URL or a public identifier such as an ARN.
     """
     if len(text) < MIN_SECRET_LENGTH or not is_reference(text) or is_public_identifier(text):
         return False

@@ -1,4 +1,7 @@
-"""Find secrets inside a string: by its fields if it's YAML, and else by `notations`."""
+"""Find secrets inside a string.
+
+YAML is searched field by field. Other text is searched with the patterns in the `notations` module.
+"""
 
 import re
 from collections.abc import Iterable, Iterator
@@ -90,16 +93,17 @@ class _YamlScanner(Walker):
 
     def visit_keys(self, keys: tuple[str, ...]) -> tuple[str, ...]:
         for key in keys:
-            if " " in key or "=" in key:  # a command with a colon in it looks like a key
+            if " " in key or "=" in key:  # YAML reads a command up to its `: ` as a key
                 self._add_matches(
                     key, find_secrets_in_script(key, self.names), (0, len(self._source))
                 )
         return keys
 
     def _add_matches(self, text: str, spans: Iterable[Span], region: Span) -> None:
-        """Find the secrets at `spans` of the parsed `text` in `region` of the YAML source.
+        """Record where the secrets of a parsed string are in the YAML source.
 
-        Records their positions, or the whole region if a secret isn't found because it's escaped.
+        `spans` are offsets in the parsed `text`, so each secret is searched for again in `region`
+        of the source. If it isn't found there because it's escaped, the whole region is recorded.
         """
         for secret in {text[start:end] for start, end in spans}:
             if not is_reference(secret.strip("\"'")):

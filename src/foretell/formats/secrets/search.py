@@ -1,7 +1,7 @@
 """Find known secrets in any text, in whatever encoding they appear.
 
-A provider may copy a sensitive input into an attribute that isn't marked, or into an error message.
-Only the value itself gives such a copy away.
+A Terraform provider may copy a sensitive input into an error message, or into an attribute that
+isn't marked as sensitive. The only way to find such a copy is to search for the value.
 """
 
 import html
@@ -21,7 +21,7 @@ _MIN_ENCODED_LENGTH: Final = 7
 _MIN_LINE_LENGTH: Final = 16
 _URL_SAFE = str.maketrans("+/", "-_")
 _ESCAPED_IN_URLS: Final = tuple(re.compile(rf"[^A-Za-z0-9._~{extra}-]") for extra in ("/", "", " "))
-"""Characters that a path, a query and a form escape (RFC 3986, section 2)."""
+"""The characters that are escaped in a URL's path, in its query, and in form data (RFC 3986)."""
 _NEVER_ESCAPED: Final = re.compile(r"[A-Za-z0-9._~-]*+")
 _BASE64 = frozenset("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/-_=")
 _MAX_RE2_BYTES: Final = 256 * 1024 * 1024
@@ -32,7 +32,7 @@ _MIN_BUDGET: Final = 6_400_000
 _BUDGET_PER_CHARACTER: Final = 640
 """A search may compare `_MIN_BUDGET` characters, plus this many for each character of the text.
 
-This limits the time for a text that was made to resemble many long secrets.
+This limits the search time if an attacker crafts a text to resemble many long secrets.
 """
 
 
@@ -55,7 +55,7 @@ class PatternSet:
 
 
 class SecretIndex:
-    """Finds the copies of some secrets, and of their single lines.
+    """Finds copies of the given secrets, and of each long line of a multiline secret.
 
     RE2 takes seconds to compile long secrets, so it only searches for their prefixes.
     """
@@ -182,7 +182,7 @@ def _list_base64_forms(text: str) -> Iterator[str]:
 
 
 def _extend_to_base64_bounds(text: str, span: Span) -> Span:
-    """Extend a span to the whole base64 text: adjacent characters encode bits of the secret."""
+    """Extend a span to the whole base64 text, because its neighbors can hold bits of the secret."""
     start, end = span
     while start > 0 and text[start - 1] in _BASE64:
         start -= 1

@@ -1,7 +1,8 @@
-"""Flags say which parts of a value are sensitive. They have the shape of the value.
+"""Build and combine flags, which say which parts of a value are sensitive.
 
-As in the JSON of plans (`before_sensitive`, `sensitive_values`), `true` covers everything below it.
-Schemas and path rules use "*" for every key or index.
+Flags are nested like the value, as `before_sensitive` is in a Terraform plan. For example,
+`{"auth": True}` marks the field `auth` and everything below it. In flags that come from a provider
+schema or from `parse_path_rule`, the key "*" stands for every key or index.
 """
 
 from collections.abc import Iterable, Mapping
@@ -109,8 +110,8 @@ def merge_flags_across_sides(
 ) -> tuple[SensitiveFlags, SensitiveFlags]:
     """Return the (old, new) flags, with a value sensitive on both sides if it is on either.
 
-    If a value stops being sensitive, Terraform flags only the old side. The new side would then
-    reveal it.
+    `old` and `new` are the flags of `before` and `after`. If a value stops being sensitive,
+    Terraform marks it only in `before`, so `after` would reveal it.
     """
     if old == new or True in (old, new):
         return old or new, old or new
@@ -166,7 +167,7 @@ def remove_sensitive_keys(tree: Any, flags: SensitiveFlags) -> Any:
 
 
 def normalize_flags(flags: Any) -> SensitiveFlags:
-    """Remove the false parts of `after_sensitive` or `after_unknown`, so they can be compared.
+    """Remove false and empty entries from `after_sensitive` or `after_unknown`, for comparison.
 
     Lists keep their length, because positions matter.
     """

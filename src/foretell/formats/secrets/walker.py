@@ -35,20 +35,20 @@ LAST_APPLIED_ANNOTATIONS: Final = {
 }
 """Annotations that contain a copy of the whole object."""
 _MAPS_WITH_USER_CHOSEN_KEYS: Final = ("module_calls", "output_changes")
-"""Maps in a Terraform plan whose keys aren't field names: a module `secrets` isn't secret."""
+"""Maps in a Terraform plan whose keys aren't field names. A module named `secrets` isn't secret."""
 _NAME_KEY: Final = re.compile(r"(?i)(?:parameter|header)?_?(?:name|key)?|variable|env|field|path")
 _VALUE_KEY: Final = re.compile(r"(?i)(?:parameter|header)?_?values?|value_string|default|val")
 """The keys of a variable such as `{name: API_KEY, value: …}`."""
 _SECRET_STORES: Final = ("PARAMETER_STORE", "SECRETS_MANAGER")
 """A variable of this type contains only the name of a secret."""
 _AMBIGUOUS_KEY: Final = re.compile(r"(?i)(?:ssh|primary|secondary|deploy)[-_]?key")
-"""Keys that are secret only if they contain a token: a `primary_key` can also be a column."""
+"""Keys that are secret only if their value looks like a token: `primary_key` may name a column."""
 _SECRET_REF_SIBLINGS: Final = {
     "key": ("name",),
     "secretKey": ("remoteRef", "sourceRef"),
     "secret": ("version", "versions", "items"),
 }
-"""Keys that only select a stored secret if they have one of these siblings."""
+"""Next to one of its listed siblings, a key refers to a secret that is stored elsewhere."""
 _SECRET_REF_KEY: Final = re.compile(
     r"_secrets_\Z|_(?:tls|ssl|ssh|ca|cert|certificate|username|password|credentials?|auth)_secrets?_\Z"
 )
@@ -56,7 +56,7 @@ _SECRET_REF_KEY: Final = re.compile(
 _JSON_SCHEMA_TYPES: Final = ("string", "object", "array", "integer", "number", "boolean")
 _OPTION: Final = re.compile(r"--?([A-Za-z][\w-]+)")
 _TOKEN_ALPHABET: Final = re.compile(r"(?=.*[a-z])(?=.*[A-Z])(?=.*\d)[\w+=~-]{16,}")
-"""Hashes and UUIDs don't match, because they don't mix cases."""
+"""Long text with upper case, lower case and digits. Hashes and UUIDs use only one case."""
 _MAX_SETTING_DIGITS: Final = 3
 
 
@@ -174,7 +174,10 @@ class Walker(ABC):
             self._tree_cache[cache_key] = None if new_tree is tree else new_tree
         return self._tree_cache[cache_key] or tree
 
-    # A value's name is its key, a parent's key, a `name` beside the `value`, or a command's option.
+    # Values that are secret by name
+    #
+    # The name can be the value's key (`token: …`), a parent's key (`credentials: {a: …}`), a
+    # sibling field (`{name: TOKEN, value: …}`), or the preceding argument (`[--token, …]`).
 
     def _find_secret_keys(
         self, fields: Mapping[str, Any], parent_key: str, has_secret_name: bool
@@ -220,7 +223,7 @@ class Walker(ABC):
         return (
             _looks_like_token(fields[key])
             if is_non_secret_key(key)
-            else not _names_stored_secret(key, fields)
+            else not _holds_name_of_secret(key, fields)
         )
 
     def _is_secret_variable(self, fields: Mapping[str, Any]) -> bool:
@@ -238,8 +241,8 @@ class Walker(ABC):
         return bool(option and not argument.startswith("-") and self.names.is_secret(option[1]))
 
 
-def _names_stored_secret(key: str, fields: Mapping[str, Any]) -> bool:
-    """Return whether a field only names a stored secret, as in `{secret: db, version: latest}`."""
+def _holds_name_of_secret(key: str, fields: Mapping[str, Any]) -> bool:
+    """Return whether a field holds just a secret's name, as in `{secret: db, version: latest}`."""
     if key in ("secret_id", "tlsSecret") and resembles_name(str(fields[key])):
         return True
     is_reference_key = (

@@ -32,7 +32,7 @@ class Limits:
 
 
 class DuplicateKey(NamedTuple):
-    """A key that a mapping has more than once, by its path such as `data.mode`, and its line."""
+    """The path, such as `data.mode`, and the line of a key that is repeated in a mapping."""
 
     path: str
     line: int
@@ -97,7 +97,7 @@ def parse_yaml(
 _CONFLICT = re.compile(r"(?:<{7}|={7}|>{7})(?: |$)")
 _TAB_INDENT = re.compile(r" *\t")
 _NEEDS_QUOTES = re.compile(r": [%@`]|: [^'\"\[{#]*: ")
-_TEMPLATE_HINT = " (a template that needs quotes, or was not rendered?)"
+_TEMPLATE_HINT = " (if this is a template, render it first or put it in quotes)"
 
 
 def _suggest_fix(text: str, line: int) -> str:
@@ -110,7 +110,7 @@ def _suggest_fix(text: str, line: int) -> str:
     if any("{{" in near_line for near_line in lines):
         return _TEMPLATE_HINT
     if lines and _NEEDS_QUOTES.search(lines[-1]):
-        return " (text that begins with %, @ or `, or has a colon and a space in it, needs quotes)"
+        return " (quote the value if it starts with %, @ or `, or has a colon followed by a space)"
     return ""
 
 
@@ -288,7 +288,8 @@ class _PositionTrackingBuilder(_DocumentBuilder):
 def _apply_merge_key(target: dict[str, Any], value: Any, line: int) -> None:
     """Merge the value of `<<`.
 
-    As in go-yaml v2, it replaces the keys before it, and in a list of mappings the first one wins.
+    As in go-yaml v2, merged keys overwrite the keys that come before `<<`. If `value` is a list of
+    mappings, the first mapping that has a key wins.
     """
     mappings = value if isinstance(value, list) else [value]
     if not all(isinstance(mapping, dict) for mapping in mappings):
