@@ -22,8 +22,8 @@ class Reporter(Protocol):
 class ReportLocation:
     """The pull request or commit on which a deployment's plans are reported.
 
-    `owner` and `repo` ignore case. `commit` is the planned head. It identifies the location only
-    if there is no pull request.
+    `owner` and `repo` are case-insensitive. `commit` is the commit that was planned. All commits of
+    a pull request share one location. Without a pull request, each commit has its own.
     """
 
     deployment_id: DeploymentId
@@ -35,12 +35,12 @@ class ReportLocation:
 
 @dataclass(frozen=True, slots=True)
 class Lease:
-    """The state of a `ReportLocation`, for the reporter that holds its lease.
+    """What a reporter learns about a `ReportLocation` when it acquires the right to write there.
 
     `is_newest` is False if a newer plan owns the comment. `comment_digest` is the digest of the
-    comment's last text, "" if there was none. If it's set without `comment_id`, a comment may exist
-    whose creation wasn't confirmed. `has_duplicate_name` says whether the workspace has another
-    deployment with the same name.
+    comment's last text, "" if there was none. A digest without a `comment_id` means that a reporter
+    tried to create the comment, but got no id back, so the comment may or may not exist.
+    `has_duplicate_name` says whether the workspace has another deployment with the same name.
     """
 
     is_newest: bool
@@ -80,13 +80,17 @@ class ReportTx(Protocol):
     async def get_reported_commit(self, plan: Plan) -> str:
         """Return the pull request's head commit at the time that the plan was first reported.
 
-        Returns "" before that, and if a newer plan was reported.
+        Returns "" if the plan hasn't been reported yet, or if a newer plan has been reported since.
         """
 
     async def renew_lease(
         self, location: ReportLocation, plan_id: PlanId, writer_id: str, ttl: timedelta
     ) -> bool:
-        """Extend the lease. Returns False if another worker has it or a newer plan reported."""
+        """Extend the lease.
+
+        Returns False if another worker holds the lease, or if a newer plan is being reported or has
+        been reported at this location.
+        """
 
     async def release_lease(self, location: ReportLocation, writer_id: str) -> None: ...
 
@@ -97,7 +101,7 @@ class ReportTx(Protocol):
     async def claim_check(
         self, location: ReportLocation, plan: Plan, external_id: str
     ) -> PublishedCheck | None:
-        """Assign the commit's check to `plan` and return it. None if a newer plan has it."""
+        """Make `plan` the owner of a check, and return the check. None if a newer plan owns it."""
 
     async def save_check(self, location: ReportLocation, check: PublishedCheck) -> None: ...
 
@@ -106,7 +110,7 @@ class ReportTx(Protocol):
     ) -> Sequence[PublishedCheck]:
         """Return the unfinished checks of older plans for other commits, sorted by name.
 
-        If `plan` itself `is_superseded`, return its own unfinished checks instead.
+        If `is_superseded` is true, return the unfinished checks of `plan` itself instead.
         """
 
     async def list_removed_target_checks(

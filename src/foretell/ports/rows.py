@@ -32,7 +32,7 @@ from foretell.domain.target import Target
 
 
 class Step(StrEnum):
-    """The engine's steps that run from the queue, by the name of their module."""
+    """The engine's steps that run from the queue. Each value is the name of the step's module."""
 
     FAN_OUT = "fan_out"
     INVOKE = "invoke"
@@ -46,8 +46,9 @@ class Step(StrEnum):
 class Job:
     """One entry of the queue: a step and the id that it works on, without a payload.
 
-    `after` is the delay before it runs. At most one job with the same step and id waits, though
-    another may be running. If a waiting job is enqueued again, the earlier start time applies.
+    `after` is the delay before the job runs. For each step and id, the queue holds at most one
+    waiting job, though another may be running. If a waiting job is enqueued again, the earlier
+    start time applies.
     """
 
     step: Step
@@ -66,7 +67,10 @@ class Workspace:
 
 @dataclass(frozen=True, slots=True)
 class RequestContext:
-    """The items that a request refers to by token and URL. None for those that don't exist."""
+    """An HTTP request's token, and the workspace, deployment and plan that its URL names.
+
+    A field is None if there is no such item.
+    """
 
     token: "Token | None"
     workspace: Workspace | None
@@ -148,7 +152,7 @@ class OverrideRecord:
     """An override in the audit log, which is kept longer than the plan and never changed.
 
     `token_id` is the token that was used. `subject` describes the deployment, the version and the
-    denials for readers after the plan has expired.
+    denials, so that the entry can still be understood after the plan has expired.
     """
 
     id: str

@@ -31,8 +31,8 @@ class RateLimiter(Protocol):
     async def acquire(self, key: str, *, per_second: float, burst: int = 1) -> None:
         """Wait until the rate limit allows one more call. Callers are served in order.
 
-        Allows `per_second` calls, and `burst` calls at once after a pause. Raises Unavailable if
-        the limit can't be checked.
+        Allows `per_second` calls per second on average. After an idle period, up to `burst` calls
+        pass at once. Raises Unavailable if the limit can't be checked.
         """
 
     async def pause(self, key: str, delay: timedelta) -> None:
@@ -59,9 +59,10 @@ class Selectors(Protocol):
         """
 
     def make_matcher(self, *, on_missing_key: bool = False) -> SelectorMatcher:
-        """Return a function that evaluates selectors and raises as `check` does.
+        """Return a function that evaluates a selector. Invalid selectors raise InvalidRequest.
 
-        It returns `on_missing_key` if the result depends on a key that its input doesn't have.
+        If the result depends on a key that doesn't exist, such as a metadata key that the resource
+        doesn't have, the function returns `on_missing_key`.
         """
 
 

@@ -1,4 +1,4 @@
-"""The store: rows and jobs in one transaction."""
+"""The interface of the database. One transaction can both write rows and enqueue jobs."""
 
 from collections.abc import (
     AsyncIterator,
@@ -58,9 +58,10 @@ T = TypeVar("T")
 
 
 class PlanTx(Protocol):
-    """Database operations on plans within one transaction. Enqueued jobs commit with the rows.
+    """Database operations on plans within one transaction.
 
-    A settled invocation can't be overwritten: the methods that save return False instead.
+    Enqueued jobs are committed together with the rows. If an invocation is already settled, methods
+    such as `save_done` and `save_verdicts` change nothing and return False.
     """
 
     async def enqueue(self, jobs: Sequence[Job]) -> None: ...
@@ -87,9 +88,9 @@ class PlanTx(Protocol):
         """Return the plan. `lock` locks its row until the end of the transaction."""
 
     async def list_plans_to_supersede(self, supersede_key: str) -> Sequence[Plan]:
-        """Return the plans that a new plan with this `make_supersede_key` replaces, oldest first.
+        """Return the plans that a new plan with this key replaces, oldest first.
 
-        Locks the key until the end of the transaction.
+        The key comes from `make_supersede_key`, and is locked until the end of the transaction.
         """
 
     async def save_failed_plan(self, plan: Plan) -> None:
@@ -109,10 +110,10 @@ class PlanTx(Protocol):
         """Save targets and invocations, and set `fanned_out_at`."""
 
     async def start_attempt(self, invocation_id: InvocationId, at: datetime) -> Invocation | None:
-        """Count an attempt and return the invocation. None if it's settled or has results.
+        """Add one to the invocation's number of attempts, and return the invocation.
 
-        The first attempt sets `started_at`. If this is the first statement of the transaction, it's
-        committed at once.
+        Returns None if it's settled or has results. The first attempt sets `started_at`. If this
+        call is the first statement of the transaction, the update is committed at once.
         """
 
     async def save_pending(self, invocation_id: InvocationId, pending: Pending) -> bool:
@@ -137,7 +138,10 @@ class PlanTx(Protocol):
         """
 
     async def get_invocation_with_results(self, plan_id: PlanId, id: str) -> Invocation | None:
-        """Return an invocation by its own or a result's id. None if it has no results yet."""
+        """Return an invocation with its results, or None if it has no results yet.
+
+        `id` is the id of the invocation, or of one of its results.
+        """
 
     async def save_verdicts(
         self, invocation_id: InvocationId, verdicts: Sequence[Verdict], at: datetime
@@ -174,7 +178,7 @@ class PlanTx(Protocol):
     async def overwrite_results(
         self, invocation_id: InvocationId, results: Sequence[KindResult], message: str
     ) -> None:
-        """Overwrite the message, and the content of the saved results of the same kinds."""
+        """Overwrite an invocation's message and results. Results are matched by their kind."""
 
     async def is_masked(self, plan_id: PlanId) -> bool:
         """Return whether secrets have been masked across the plan's targets."""
@@ -289,7 +293,10 @@ class OverrideTx(Protocol):
     async def insert_override(self, record: OverrideRecord) -> None: ...
 
     async def list_overrides(self, plan_id: PlanId) -> Sequence[PlanOverride]:
-        """Return the overrides of a plan, oldest first. Targets and reports include them."""
+        """Return the overrides of a plan, oldest first.
+
+        `get_targets` and `get_report` already include the overrides in what they return.
+        """
 
     async def save_overridden_plan(self, plan: Plan, report_json: bytes) -> bool:
         """Replace the JSON of a completed plan and increment its count of overrides."""
@@ -372,9 +379,13 @@ class Store(Protocol):
         """Return the result of `read`, or an earlier result for `key` if nothing changed since.
 
         The result must be immutable, and may only depend on tokens, sessions, workspaces,
-        deployments, reviewed edits and the `Plan` objects themselves. Changes by another process
-        are visible when the database has reported them, after 2 seconds at the latest.
+        deployments, reviewed edits and `Plan` objects (not their targets or results). If another
+        process changes one of these, the database sends a notification that clears the cache. Even
+        if the notification is lost, a result is cached for at most 2 seconds.
         """
 
     def watch(self, plan_id: PlanId) -> AbstractAsyncContextManager[AsyncIterator[None]]:
-        """Yield an iterator that wakes at once, and whenever the plan or an invocation settles."""
+        """Open an iterator for following a plan's progress.
+
+        The iterator yields at once, and again whenever the plan or one of its invocations settles.
+        """

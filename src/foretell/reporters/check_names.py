@@ -24,9 +24,10 @@ def make_external_id(report: PlanReport, rollup: TargetRollup | None, request: P
 
 
 def choose_deployment_name(report: PlanReport, *, has_duplicate_name: bool) -> str:
-    """Return the deployment's name, with its workspace if another one has the same name.
+    """Return the deployment's name for use in the names of checks.
 
-    If two checks have the same name, GitHub shows only the newer one.
+    If another deployment has the same name, add the workspace and the slug: `Web (shop/web)`.
+    Otherwise their checks would have the same name, and GitHub would show only the newer check.
     """
     name = report.deployment_name
     return f"{name} ({report.workspace}/{report.deployment_slug})" if has_duplicate_name else name

@@ -18,7 +18,8 @@ _SIGNATURE_DIGITS = 32
 def make_marker(location: ReportLocation, signing_key: bytes) -> str:
     """Return the hidden first line of the comment, which identifies the deployment.
 
-    It is signed, because others can comment with the same account, such as a workflow's other jobs.
+    The marker is signed, because Foretell may share its account with others, such as the other jobs
+    of a workflow. Their comments must not be mistaken for Foretell's.
     """
     subject = (
         f"{location.deployment_id} {location.owner}/{location.repo}#{location.pr_number}".lower()
@@ -45,7 +46,7 @@ class Comments(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class CommentWriter:
-    """Updates the comment that begins with `marker`. If `may_create`, adds a missing one."""
+    """Updates the comment that begins with `marker`, or creates it if `may_create` is true."""
 
     comments: Comments
     marker: str

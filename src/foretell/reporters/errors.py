@@ -12,7 +12,7 @@ from foretell.kit.http import Response
 
 
 def make_status_error(response: Response, message: str) -> ForetellError:
-    """Return the error for the status of a response that isn't a rate limit."""
+    """Return the error for a response's HTTP status. The caller must handle rate limits first."""
     match response.status:
         case 401 | 403:
             return Forbidden(message)

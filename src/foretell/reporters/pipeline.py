@@ -41,7 +41,7 @@ class CiJob:
     pipeline_sha: str = ""
     """The commit that a GitLab pipeline runs on: the head, or the result of merging it."""
     is_read_only: bool = False
-    """Whether the forge usually gives such a job no write access, as for a fork."""
+    """Whether the job's token is probably read-only, as it is for a pull request from a fork."""
 
 
 class PullRequestClient(Protocol):
@@ -75,7 +75,10 @@ class CiSystem:
 def require_env(environ: Mapping[str, str], name: str) -> str:
     """Return a variable that the CI system sets. Raises InvalidRequest if it's missing."""
     if not environ.get(name):
-        raise InvalidRequest(f"--comment needs the job's variable {name}: pass it on to Foretell")
+        raise InvalidRequest(
+            f"--comment needs the job's variable {name}: set it in the environment that Foretell"
+            " runs in"
+        )
     return environ[name]
 
 
@@ -84,9 +87,9 @@ async def publish_reports(
 ) -> bool:
     """Write a comment and a check for each deployment. Idempotent.
 
-    Stops and returns False if the pull request has a newer head. If the forge rejects a write, the
-    others continue, and the first error is raised at the end. An outage or a rate limit that
-    outlasts the retries is raised at once.
+    Stops and returns False if the pull request has a newer head. If the forge rejects a comment or
+    check, the remaining ones are still written, and the first error is raised at the end. If an
+    outage or a rate limit lasts longer than the retries, stops and raises that error.
     """
 
     async def write_if_current(write: Callable[[], Awaitable[object]]) -> bool:
@@ -136,7 +139,8 @@ async def _write_comment(
     location = ReportLocation(
         DeploymentId(report.deployment_id), ref.owner, ref.repo, ref.pr_number, ref.sha
     )
-    # CI jobs have no shared signing key. An empty one lets the next job find this comment.
+    # CI jobs share no signing key. With an empty key, the next job computes the same marker, and so
+    # finds this comment.
     marker = make_marker(location, signing_key=b"")
     footer = f"*See the [job's log]({client.job.url}) for more.*"
 

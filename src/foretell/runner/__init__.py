@@ -1,4 +1,5 @@
 """Run Terraform or OpenTofu, and apply only what was approved.
 
-`operations` has the steps and decisions. `job` prepares the pod of a Kubernetes Job for them.
+`operations` runs the commands of an operation, such as plan or apply, and checks the approval.
+`job` prepares the files and the environment if the operation runs in a Kubernetes Job.
 """

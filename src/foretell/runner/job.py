@@ -25,7 +25,10 @@ from foretell.runner.steps import RunControl, RunFailed, Terraform
 _ROOT_MODULE_FILE: Final = "main.tf.json"
 _TFVARS_FILE: Final = "terraform.tfvars.json"
 _RESTRICTED_ENV_PREFIXES: Final = ("TF_", "KUBE_")
-"""Such variables can add arguments, set inputs, log secrets, or select another state."""
+"""Environment variables with these prefixes aren't passed to Terraform, unless allowed below.
+
+They could add arguments, set input variables, log secrets, or select another state.
+"""
 _ALLOWED_ENV_VARS: Final = frozenset({*AUTOMATION_ENV, "KUBE_NAMESPACE"})
 
 
@@ -84,7 +87,7 @@ def _check_module(module: Path) -> None:
 
 
 def _find_runtime(name: str) -> str:
-    """Return the absolute path of the runtime, because it runs in another folder."""
+    """Return the absolute path of `terraform` or `tofu`, which is started in another folder."""
     if path := shutil.which(name):
         return str(Path(path).absolute())
     message = f"{name} is not an executable: add terraform or tofu, or set --bin"

@@ -28,7 +28,10 @@ _SECRET_NAME: Final = re.compile(
     r"(?i)KEY|SECRET|TOKEN|PASS|CREDENTIAL|PRIVATE|AUTH|CERT|SESSION|^TF_VAR_"
 )
 _SOURCE_EXCERPT: Final = re.compile(r"(?m)^(?:[ \d]{3}\d+:|    │) .*\n")
-"""A numbered line of a file in an error message, or a value that this line references."""
+"""Matches the source code that a Terraform error quotes, such as `  12:   name = var.db`.
+
+Also matches the values that Terraform prints below the code, such as `    │ var.db is "orders"`.
+"""
 _STRING: Final = re.compile(r'"((?:[^"\\\n]|\\.)*)"([ \t]*[:=])?')
 """A quoted string of HCL or JSON. The second group matches if it's a key."""
 _HEREDOC: Final = re.compile(r"(?ms)<<-?([\w-]+)\r?\n(.*?)(?:^[ \t]*+\1[ \t\r]*+$|\Z)")
@@ -40,12 +43,13 @@ class Masker:
     """Collects the secrets of a run, and masks them.
 
     Addresses and plans are masked by `rules`, as everywhere in Foretell. Error messages are masked
-    more strictly, because a provider can print anything: short and common secrets count too, and
-    so does every long value of the environment.
+    more strictly, because a provider can print anything. In them, secrets are masked even if they
+    are common words or as short as 4 bytes, and so is the value of every environment variable that
+    has 16 bytes or more.
     """
 
     def __init__(self, environment: Mapping[str, str], rules: MaskingRules = DEFAULT_RULES) -> None:
-        # A value may not be UTF-8. Decode it like the output in which it is searched.
+        # A value might not be valid UTF-8. Decode it like Terraform's output, so that they match.
         environment = {
             name: os.fsencode(value).decode(errors="replace") for name, value in environment.items()
         }
@@ -104,7 +108,7 @@ def find_sensitive_strings(value: Any, flags: SensitiveFlags) -> Iterator[str]:
 
 
 def _find_strings(text: str) -> Iterator[str]:
-    """Yield the string values in HCL or JSON, which may be invalid."""
+    """Yield the string values in HCL or JSON text, even if the text has syntax errors."""
     yield from (textwrap.dedent(body) for _, body in _HEREDOC.findall(text))
     for literal, key_suffix in _STRING.findall(text):
         if not key_suffix:

@@ -46,8 +46,8 @@ class Operation(StrEnum):
 class Request:
     """An operation and its approval; see the flags in `docs/reference/runner.md`.
 
-    `plan_options` go to every command that plans, for example `-var-file=…`. `apply_options` go
-    to the apply of the plan file.
+    `plan_options`, such as `-var-file=…`, are passed to every command that computes a plan.
+    `apply_options` are passed only to `apply PLAN_FILE`.
     """
 
     operation: Operation
@@ -62,9 +62,9 @@ class Request:
     allow_deletes_hash: str = ""
     guard_provisioners: bool = False
     verify_empty_plan: bool = False
-    """Read the plan even after exit code 0 (no changes).
+    """Whether to read the plan file even if `plan` exits with 0, which normally means no changes.
 
-    The wrapper that the action `setup-terraform` installs also exits with 0 if there are changes.
+    The GitHub Action `setup-terraform` installs a wrapper that exits with 0 despite changes.
     """
 
     @property
@@ -74,7 +74,7 @@ class Request:
 
     @property
     def allows_deletes(self) -> bool:
-        """Return whether deletions are approved for these inputs. Empty hashes approve nothing."""
+        """Return whether deletions were approved for this run's inputs. False without a hash."""
         return bool(self.inputs_hash) and self.allow_deletes_hash == self.inputs_hash
 
     @property
@@ -84,10 +84,11 @@ class Request:
 
 
 class Runner:
-    """One operation. Its plan file is in `plan_folder` until the run ends.
+    """Runs one operation. The plan file is written to `plan_folder`, and deleted at the end.
 
-    Only plans and guarded applies use `plan_key`. After such a run, `plan` is the unmasked plan,
-    or None if planning failed.
+    `plan_key` is the key for the plan hash. It's only used by `Operation.PLAN`, and by an apply
+    that checks its plan first (`Request.is_guarded_apply`). After these two, the attribute `plan`
+    holds the unmasked plan, or None if planning failed.
     """
 
     def __init__(
@@ -115,7 +116,7 @@ class Runner:
         return replace(self._result, runtime=runtime, steps=tuple(self._terraform.steps))
 
     async def _initialize(self) -> None:
-        """Run `init`, then `force-unlock` if requested, and `validate` before a plan or apply."""
+        """Run `init`, then `force-unlock` if requested. To plan or apply, also run `validate`."""
         terraform = self._terraform
         backend = (f"-backend-config={entry}" for entry in self._request.backend_config)
         await terraform.run_step("init", "init", *self._options, *backend)
@@ -162,7 +163,11 @@ class Runner:
             await self._apply_or_destroy("apply", *options, str(self._plan_file))
 
     def _check_approval(self, plan: Plan, actual_hash: str) -> None:
-        """Raise RunFailed unless the plan has the approved hash and no forbidden side effects."""
+        """Raise RunFailed if the plan's hash isn't the approved one.
+
+        Also raise it if the plan runs code that the hash doesn't cover: provider actions and, if
+        `guard_provisioners` is set, provisioners.
+        """
         if actual_hash != self._request.expect_plan:
             message = f"approved {self._request.expect_plan}, but the plan is now {actual_hash}"
             raise RunFailed(ErrorKind.PLAN_CHANGED, message)
@@ -211,7 +216,7 @@ class Runner:
         if not self._plan_file.exists():
             raise terraform.make_step_error("plan", completed)
         if completed.returncode not in (0, EXIT_CODE_CHANGES):
-            # The incomplete plan shows which values of the error message are sensitive.
+            # Read the incomplete plan to learn its secrets, so that they are masked in the error.
             with suppress(RunFailed):
                 self._read_plan((await terraform.call(*show, stoppable=False)).stdout)
             raise terraform.make_step_error("plan", completed)
@@ -236,7 +241,8 @@ class Runner:
     async def _run_mutating_step(self, step: str, command: str, *arguments: str) -> bytes:
         """Run a step that writes the state, and return its standard output.
 
-        If it fails, try to push the state that it couldn't save, then raise RunFailed.
+        If the step fails, raise RunFailed. Before that, if Terraform couldn't save its state, try
+        to push the state to the backend.
         """
         completed = await self._terraform.try_step(step, command, *self._options, *arguments)
         if completed.returncode != 0:

@@ -1,4 +1,4 @@
-"""Find the changes of a plan that may run a provisioner, whose commands no plan hash covers."""
+"""Find the changes that may run a provisioner. A plan hash doesn't cover provisioners' commands."""
 
 import json
 import re
@@ -20,7 +20,7 @@ def find_resources_with_provisioners(plan: Plan, root: Path, data_dir: Path) -> 
     """Return the addresses of the created and deleted objects that may have a provisioner.
 
     The list can have false positives: a plan doesn't say whether a provisioner runs on creation or
-    on deletion. `root` is the root module, and `data_dir` its `.terraform`.
+    on deletion. `root` is the folder of the root module, and `data_dir` is its `.terraform` folder.
     """
     has_provisioner = dict(_list_resources(get_map(plan.document, "configuration", "root_module")))
     # A resource that isn't in the configuration can only have a provisioner in a `removed` block.

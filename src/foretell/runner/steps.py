@@ -17,7 +17,10 @@ from foretell.runner.masking import Masker
 
 _ADDRESS: Final = r'[\w-]+(?:\.[\w-]+|\[\d+\]|\["(?:[^"\\\n]|\\.)*"\])+'
 _PROGRESS: Final = re.compile(rf"{_ADDRESS}: (?:(?:Still )?\w+ing\.\.\.|\w+ complete after \w+)")
-"""The start of a line such as `a.b: Creating...`. The rest has an id, which may be secret."""
+"""Matches the start of a progress line, such as `aws_instance.web: Creating...`.
+
+The rest of the line isn't matched, because it can contain the resource's id, which may be secret.
+"""
 _FAILED_RESOURCE: Final = re.compile(rf"(?m)^ +with ({_ADDRESS}),$")
 
 
@@ -49,7 +52,10 @@ class RunControl:
 
 @dataclass(frozen=True, slots=True, repr=False)
 class Terraform:
-    """Runs `terraform` or `tofu` in a root module. Raw output may have secrets, so isn't logged."""
+    """Runs `terraform` or `tofu` in a root module.
+
+    The raw output isn't logged, because it may contain secrets.
+    """
 
     command: tuple[str, ...]
     folder: Path
@@ -68,7 +74,10 @@ class Terraform:
     async def try_step(
         self, name: str, *arguments: str, stoppable: bool = True
     ) -> CompletedProcess:
-        """Run and record a step with any exit code. Raises RunFailed if the run is stopping."""
+        """Run and record a step. Unlike `run_step`, this doesn't raise if the command fails.
+
+        If `stoppable` is true and the run is stopping, raises RunFailed without starting the step.
+        """
         if stoppable and self.control.stopping.is_set():
             raise RunFailed(ErrorKind.INTERRUPTED, "the step was not started", name)
         self.control.log(f"Running {name}")
@@ -119,7 +128,7 @@ class Terraform:
 
 
 def _format_validation_errors(output: bytes) -> str:
-    """Return the errors of `validate -json` as the other commands print them."""
+    """Convert the errors of `validate -json` to the text format of Terraform's other commands."""
     lines = []
     try:
         for diagnostic in json.loads(output)["diagnostics"]:

@@ -20,7 +20,7 @@ _SUMMARY_LINE: Final = re.compile(rb"(?m)^(?:Apply|Destroy) complete! Resources:
 
 
 def summarize_plan(plan: Plan, plan_key: bytes, mask: Mask) -> PlanSummary:
-    """Return the hash, the counts, and the first 50 changes by address."""
+    """Return the hash, the counts, and the first 50 changes, sorted by address."""
     counts = count_changes(plan)
     changes = sorted(
         (change for change in plan.changes if change.has_effect), key=lambda change: change.address

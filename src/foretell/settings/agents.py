@@ -1,8 +1,8 @@
 """The settings that agents declare, together with Foretell's own.
 
-An agent declares its settings as a pydantic model and names it in the entry points
-`foretell.agent_settings`. A field `helm` is the variable `FORETELL_HELM` and the key `helm` of the
-settings file. Every command imports the module of the model, so keep it small.
+An agent declares its settings as a pydantic model, and registers the model in the entry point group
+`foretell.agent_settings`. Users set a field such as `helm` with the variable `FORETELL_HELM`, or
+with the key `helm` in the settings file. Keep the model's module small: every command imports it.
 """
 
 from functools import cache

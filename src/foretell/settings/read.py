@@ -1,4 +1,4 @@
-"""Read the settings. Errors name a setting as the user wrote it."""
+"""Read the settings. Errors use the name that the user wrote, such as `FORETELL_PORT` or `port`."""
 
 import json
 import logging
@@ -21,11 +21,17 @@ PREFIX: Final = "FORETELL_"
 _CLI_ENV_VARS: Final = ("config", "url", "token", "workspace", "deployment")
 """`FORETELL_` variables that commands read themselves."""
 _MIN_SIMILARITY: Final = 65
-"""Suggests PORT for PROT and DATABASE_URL for DB_URL, and nothing for VERSION or IMAGE."""
+"""How similar (0 to 100) an unknown name must be to a setting for a "did you mean" hint.
+
+This value suggests PORT for PROT and DATABASE_URL for DB_URL, but nothing for VERSION or IMAGE.
+"""
 
 
 def read_settings(environ: Mapping[str, str] = os.environ) -> Settings:
-    """Return the settings. Raises InvalidRequest with the names of invalid ones, never values."""
+    """Return the settings from the environment and the settings file.
+
+    Raises InvalidRequest with the names of the invalid settings, never with their values.
+    """
     file = environ.get("FORETELL_CONFIG", "")
     variables = dict(_read_env_vars(environ))
     _warn_about_typos(environ)
@@ -43,15 +49,21 @@ def read_settings(environ: Mapping[str, str] = os.environ) -> Settings:
 
 
 def _find_ambiguous_lists(environ: Mapping[str, str], settings: Settings) -> Iterator[Problem]:
-    """Yield a problem for each empty variable whose list has items from the file or by default.
+    """Yield a problem for each list that has items although its variable is set to "".
 
-    Neither guess is safe: ignoring it keeps an allowlist open, and clearing a filter disables it.
+    The items come from the settings file or the default, and the user may or may not want to clear
+    them. Guessing is unsafe: `FORETELL_PRIVATE_HOSTS=""` may be meant to forbid the file's hosts,
+    while an accidental `FORETELL_GITHUB_LABELS=""` would turn off the label filter.
     """
     for name, value in settings:
         variable = _get_env_var_name(name)
         text = environ.get(variable)
         if isinstance(value, tuple) and value and text is not None and not text.strip():
-            yield Problem("", variable, "empty; unset it to keep the list, or clear it with []")
+            yield Problem(
+                "",
+                variable,
+                "empty; unset the variable to keep the list, or set it to [] to clear the list",
+            )
 
 
 def _read_env_vars(environ: Mapping[str, str]) -> Iterator[tuple[str, Any]]:

@@ -68,8 +68,8 @@ _REPOSITORY = re.compile(r"[A-Za-z0-9_.-]+/([A-Za-z0-9_.-]+|\*)\Z")
 class OidcGrant(BaseModel):
     """A role in a workspace for tokens of an identity provider (docs/howto/ci-oidc.md).
 
-    `*` in `ref` and `claims` stands for any characters. `repository` always names the owner:
-    anybody can get a valid token for a repository of their own.
+    `*` in `ref` and `claims` stands for any characters. The owner in `repository` can't be `*`,
+    because anybody can get a valid token for a repository of their own.
     """
 
     model_config = ConfigDict(frozen=True, extra="forbid", defer_build=True)
@@ -121,11 +121,11 @@ class ServerSettings(_SettingsGroup):
     host: str = "127.0.0.1"
     port: int = Field(default=8080, ge=0, le=65535)
     public_url: str = ""
-    """The URL that people use. Links to it appear only if it is set."""
+    """The server's URL in a browser. Without it, comments and checks don't link to the server."""
     approval_namespaces: Annotated[
         dict[str, tuple[NonEmptyStr, ...]], BeforeValidator(_parse_map)
     ] = {}
-    """The Kubernetes namespaces whose TerraformPlans each workspace may see, by its slug."""
+    """Maps a workspace's slug to the Kubernetes namespaces whose TerraformPlans it may see."""
     oidc_grants: tuple[OidcGrant, ...] = ()
     """Roles for tokens of an identity provider."""
 
@@ -148,7 +148,7 @@ class AccessSettings(_SettingsGroup):
     secret_roots: tuple[Path, ...] = ()
     """Folders in which a server may read `{file: PATH}` references. Default: none."""
     private_hosts: tuple[PrivateHost, ...] = ()
-    """Servers without a public address that an inventory may name, by name, address or network."""
+    """The private hosts that an inventory may use, such as `argocd.internal` or `10.20.0.0/16`."""
     opa: Path | None = None
     """The opa executable. Default: the first one on PATH, or else a downloaded OPA library."""
 
@@ -190,7 +190,7 @@ class GithubSettings(_SettingsGroup):
     """Access to GitHub, and the pull requests that are planned."""
 
     github_token: SecretStr | None = None
-    """A token for comments and commit statuses. An App writes check runs instead."""
+    """A token for comments and commit statuses. For check runs, configure a GitHub App instead."""
     github_app_id: str = ""
     github_private_key: SecretStr | None = None
     github_private_key_file: Path | None = None
@@ -198,7 +198,11 @@ class GithubSettings(_SettingsGroup):
     github_api_url: str = "https://api.github.com"
     github_check_prefix: str = Field(default="foretell", min_length=1, max_length=100)
     github_checks_limit: int = Field(default=20, ge=0, le=500)
-    """Up to this number of targets and deployments, each target has its own check."""
+    """The limit for giving each target its own check.
+
+    All targets of a plan share one check if the plan has more targets than this, or if more
+    deployments than this use the repository.
+    """
     github_repositories: Annotated[dict[str, NonEmptyStr], BeforeValidator(_parse_map)] = {}
     """The workspace that each repository belongs to, by OWNER/NAME or OWNER/*."""
     github_webhook_secret: SecretStr | None = None

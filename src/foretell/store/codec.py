@@ -1,7 +1,8 @@
 """Convert domain values to JSON text and back, without loss.
 
-The dataclasses are the schema, with their field names as keys. A missing key takes the field's
-default, since an older version wrote the row; an unknown key is ignored, since a newer one did.
+The dataclasses are the schema, with their field names as keys. A missing key gets the field's
+default, and an unknown key is ignored, so that older and newer versions of Foretell can read each
+other's rows.
 
 PostgreSQL's text can't contain NUL and surrogates, but an agent's message or a file can. Each such
 character is stored as U+E000 and four hexadecimal digits, and so is U+E000 itself.
@@ -41,11 +42,11 @@ T = TypeVar("T")
 _ESCAPE_BYTES = ESCAPE_CHAR.encode()
 _FLOAT_PREFIX = f"{ESCAPE_CHAR}n"
 _MAX_PLAIN_FLOAT = 1e16
-"""From here on, floats have an exponent in JSON, and JSONB would turn them into integers."""
+"""Floats this large are written with an exponent (`1e+16`), which JSONB turns into an integer."""
 
 
 def dump(value: Any) -> bytes:
-    """Serialize a value for a JSON column, which keeps large floats, unlike a JSONB column.
+    """Serialize a value for a JSON column. Unlike with JSONB, large floats need no escaping.
 
     Falls back to the slower `dump_jsonb` if orjson fails or the value contains `ESCAPE_CHAR`.
     """

@@ -14,7 +14,7 @@ from foretell.domain.digest import derive_key
 from foretell.store.codec import ESCAPE_CHAR, escape_text
 
 _PREFIX = f'"{ESCAPE_CHAR}x'.encode()
-"""No other stored value starts like this, because the codec escapes its own escape character."""
+"""Marks an encrypted value. Other values can't start like this: the codec escapes `ESCAPE_CHAR`."""
 _NONCE_BYTES = 12
 
 

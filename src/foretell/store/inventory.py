@@ -82,7 +82,8 @@ class Inventories(Session):
     async def put_items(self, workspace_id: WorkspaceId, items: Iterable[InventoryItem]) -> None:
         """Insert the items, or replace those with the same id.
 
-        Raises Conflict if another item of the workspace has the name, or another workspace the id.
+        Raises Conflict if another item in this workspace has the same name, or if an item in
+        another workspace has the same id.
         """
         all_items = list(items)
         for table in _TABLES:

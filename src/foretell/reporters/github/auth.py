@@ -117,10 +117,11 @@ class _Installation:
 
 
 class AppAuth:
-    """A GitHub App, with a token for each installation until shortly before it expires.
+    """Authenticates as a GitHub App, and reuses each token until shortly before it expires.
 
-    `read_pem` is called for each signature, so a replaced file needs no restart. If GitHub
-    rejects a key, the next one in the text is tried. If the clocks differ, GitHub's time is used.
+    `read_pem` is called before each request as the App, so the key file can be replaced without a
+    restart. The PEM text can contain several keys: if GitHub rejects one, the next is tried. If
+    GitHub rejects a JWT and its clock differs from ours, JWTs use GitHub's time from then on.
     """
 
     can_create_check_runs = True
@@ -144,13 +145,13 @@ class AppAuth:
             installation = self._installations.get(key)
             deadline = self._get_github_time() + _RENEWAL_MARGIN
             if installation is None or installation.expires_at <= deadline:
-                # Look it up for each token, because reinstalling the App changes its id.
+                # Look up the installation again: it gets a new id if the App is reinstalled.
                 installation = self._installations[key] = await self._find_installation(repository)
                 await self._renew_token(installation, repository)
             return installation.token
 
     def invalidate_token(self, repository: Repository) -> bool:
-        """Discard the token and the installation, which may have been replaced."""
+        """Discard the token and the installation's id, since the App may have been reinstalled."""
         return self._installations.pop(_lowercase_names(repository), None) is not None
 
     def get_rate_limit_account(self, repository: Repository) -> str:
@@ -210,7 +211,10 @@ class AppAuth:
         return self._clock.now() + self._skew
 
     def _update_clock_skew(self, response: Response) -> bool:
-        """Update the offset to GitHub's clock. Return whether it changed enough to retry."""
+        """Correct the offset to GitHub's clock, and return whether the offset changed.
+
+        Differences of up to 20 seconds are ignored.
+        """
         github_time = read_response_time(response)
         if github_time is None:
             return False

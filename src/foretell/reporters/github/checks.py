@@ -40,7 +40,7 @@ class CheckWriter(Protocol):
     """Writes one check to GitHub."""
 
     async def write(self, previous: PublishedCheck, name: str, check: Check) -> PublishedCheck:
-        """Write the check if its result is new, and return the new state."""
+        """Write the check if its result differs from `previous`, and return the state to store."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,7 +85,7 @@ class CheckRunWriter:
     ) -> Any:
         """Send `body` to the current check run, or create a run if there is none to update."""
         run_id = previous.check_id
-        # A completed run keeps its old annotations, so another result needs a new run.
+        # Annotations can't be removed, so create a new run instead of updating a completed one.
         is_completed = bool(previous.digest) and not previous.is_open
         is_creation_unconfirmed = run_id is None and bool(previous.name)
         if is_completed or is_creation_unconfirmed:
@@ -115,7 +115,10 @@ class CheckRunWriter:
 
 @dataclass(frozen=True, slots=True)
 class CommitStatusWriter:
-    """Writes commit statuses (REST docs, "Commit statuses"). GitHub allows 1,000 per context."""
+    """Writes commit statuses (REST docs, "Commit statuses").
+
+    GitHub allows 1,000 statuses with the same name on one commit.
+    """
 
     github: Github
     repository: Repository

@@ -28,9 +28,10 @@ from foretell.settings import Settings
 
 
 def read_workflow_job(environ: Mapping[str, str]) -> CiJob:
-    """Return the running job.
+    """Read the current job's pull request from the variables of GitHub Actions.
 
-    Raises InvalidRequest if its event has no pull request, or gives secrets to a fork.
+    Raises InvalidRequest if the workflow's event has no pull request. Also raises it for a fork's
+    pull request on `pull_request_target`, where the fork's code could read the job's secrets.
     """
     getenv = partial(require_env, environ)
     path, event = getenv("GITHUB_EVENT_PATH"), getenv("GITHUB_EVENT_NAME")
@@ -77,7 +78,7 @@ def add_workflow_token(settings: Settings, environ: Mapping[str, str]) -> Settin
 
 
 class GithubPullRequest:
-    """Implements `PullRequestClient` with the writers that a server uses."""
+    """Implements `PullRequestClient` for GitHub, with the same code that a server reports with."""
 
     def __init__(self, job: CiJob, github: Github, check_prefix: str) -> None:
         assert job.ref.pr_number is not None, "a job has a pull request"
@@ -96,14 +97,17 @@ class GithubPullRequest:
         await writer.write(PublishedCheck(external_id, self.job.ref.sha), name, check)
 
     async def write_overall_result(self, *, passed: bool) -> None:
-        """Do nothing: the job itself is a check with this result."""
+        """Do nothing: GitHub already shows the job itself as a check that passes or fails."""
 
 
 @asynccontextmanager
 async def open_pull_request(
     settings: Settings, environ: Mapping[str, str]
 ) -> AsyncIterator[GithubPullRequest]:
-    """Open a client for the job's pull request. Raises InvalidRequest if it isn't set up."""
+    """Open a client for the job's pull request.
+
+    Raises InvalidRequest if the job has no pull request, or lacks credentials or a variable.
+    """
     job, settings = read_workflow_job(environ), add_workflow_token(settings, environ)
     async with open_github(settings, InMemoryRateLimiter(), SystemClock()) as github:
         assert github is not None, "the settings have credentials"

@@ -1,6 +1,6 @@
-"""A client for GitHub's REST API with rate limits, pages and errors of `domain/errors.py`.
+"""A client for GitHub's REST API that handles rate limits and pagination.
 
-Everything that uses the same GitHub shares one client. The API of an Enterprise server is at
+All code that calls the same GitHub server shares one client. The API of an Enterprise server is at
 `https://HOST/api/v3`. Source of the limits: GitHub REST docs, "Rate limits for the REST API" and
 "Best practices for using the REST API".
 """
@@ -44,12 +44,12 @@ _REDIRECT_STATUSES = frozenset({301, 307, 308})
 
 
 class Github:
-    """Sends requests about a repository with its credentials.
+    """Sends requests to a repository's API, with the credentials for that repository.
 
     Every method raises NotFound, Forbidden (401, 403), Conflict (409), InvalidRequest (400, 422),
-    Unavailable (5xx, no response), and RateLimited with GitHub's waiting time, which applies to
-    all workers. A request waits up to `max_wait` for Foretell's own rate limit, then raises
-    RateLimited, so that the worker can do something else.
+    Unavailable (5xx, no response), or RateLimited. If GitHub asks for a delay, all workers pause
+    their requests for that long. A request waits up to `max_wait` for Foretell's own rate limit,
+    then raises RateLimited, so that the worker can do something else.
     """
 
     def __init__(
@@ -105,7 +105,10 @@ class Github:
         *,
         list_key: str = "",
     ) -> AsyncIterator[Any]:
-        """Yield the items of all pages. `list_key` is the key of the list if it is in an object."""
+        """Yield the items of all pages.
+
+        Pass `list_key` if a page is an object instead of a list, such as `{"check_runs": […]}`.
+        """
         query: Mapping[str, str] = {"per_page": str(PAGE_SIZE), "page": "1", **(params or {})}
         while True:
             response = await self._request("GET", repository, path, params=query)
@@ -193,8 +196,9 @@ def _describe_error(response: Response) -> str:
 def parse_retry_delay(response: Response, now: datetime) -> timedelta | None:
     """Return how long GitHub asks to wait, or None if the request wasn't rate-limited.
 
-    Status 403 can also mean a missing permission, so the headers and the text decide. The time
-    until the limit resets counts from the response's date, or from `now` if it has none.
+    GitHub uses status 403 both for rate limits and for missing permissions, so this also checks the
+    headers and the body. If GitHub gives the time at which the limit resets, the delay is measured
+    from the response's `Date` header, or from `now` if that header is missing.
     """
     if response.status not in (403, 429):
         return None

@@ -38,7 +38,7 @@ class GithubComments:
 
 
 def is_written_by(comment: Any, author: Author) -> bool:
-    """Return whether a comment is by this App, or by this account if it isn't an App."""
+    """Return whether `author` wrote a comment. Compares App ids if both have one, else logins."""
     app = comment.get("performed_via_github_app")
     if author.app_id is not None and app is not None:
         return bool(app["id"] == author.app_id)

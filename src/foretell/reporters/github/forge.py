@@ -28,7 +28,10 @@ class GithubForge:
         return parse_pull_request(pull)
 
     async def list_changed_files(self, owner: str, repo: str, number: int) -> frozenset[str] | None:
-        """Return the changed paths, old and new. None if GitHub's list may be incomplete."""
+        """Return the changed paths, including the old paths of renamed files.
+
+        Returns None if GitHub's list may be incomplete.
+        """
         path = f"pulls/{number}/files"
         files = [file async for file in self._github.paginate(Repository(owner, repo), path)]
         if len(files) >= MAX_LISTED_FILES:
@@ -62,8 +65,8 @@ class GithubForge:
 class HeadCommit:
     """The commit and pull request that a plan is shown on.
 
-    `pr_number` is None for a commit without a pull request. It `is_outdated` if the pull request
-    has a newer head.
+    `pr_number` is None for a commit without a pull request. `is_outdated` is true if the pull
+    request has a newer head than `commit`.
     """
 
     repository: Repository
@@ -75,11 +78,12 @@ class HeadCommit:
 async def find_head(github: Github, ref: CommitRef, reported_sha: str = "") -> HeadCommit:
     """Return the commit and pull request to report a plan on.
 
-    If `ref` has no pull request number, use the newest pull request with this head, preferring open
-    ones. The result `is_outdated` if the pull request has another head.
+    If `ref` has no pull request number, use the newest pull request whose head is `ref.sha`,
+    preferring open ones. If the pull request has a different head, `is_outdated` is set.
 
-    `ref` may be a merge commit, which GitHub replaces when the base branch moves. The plan then
-    stays current while the head is `reported_sha`, the commit that it was reported on before.
+    `ref.sha` may also be the pull request's merge commit, which GitHub replaces whenever the base
+    branch moves. That alone must not make the plan outdated. So pass `reported_sha`, the head that
+    the plan was reported on before: as long as the head is still the same, the plan is up to date.
     """
     repository = Repository(ref.owner, ref.repo)
     if ref.pr_number is not None:
@@ -95,7 +99,8 @@ async def find_head(github: Github, ref: CommitRef, reported_sha: str = "") -> H
         pulls = []
     candidates = [pull for pull in pulls if pull["head"]["sha"].startswith(ref.sha.lower())]
     if not candidates:
-        # Don't report on an earlier commit of an open pull request: it may exist only in a fork.
+        # If the commit is in an open pull request but isn't its head, mark it as outdated so that
+        # nothing is reported on it. Such a commit may exist only in a fork.
         is_open = any(pull["state"] == "open" for pull in pulls)
         return HeadCommit(repository, None, ref.sha.lower(), is_outdated=is_open)
     newest = max(candidates, key=lambda pull: (pull["state"] == "open", pull["number"]))

@@ -1,7 +1,7 @@
 """Show plans on GitHub: a comment on the pull request, and checks on its head.
 
-Idempotent. Plans of the same pull request and deployment write one after the other, only the newest
-writes the comment, and nothing is written for an older head.
+Idempotent. Plans of the same pull request and deployment are reported one at a time, and only the
+newest plan writes the comment. A plan isn't reported if the pull request has a newer head.
 """
 
 from collections.abc import AsyncIterator, Awaitable
@@ -37,15 +37,15 @@ from foretell.reporters.github.comment import GithubComments
 from foretell.reporters.github.forge import HeadCommit, find_head
 
 LEASE_TIMEOUT = timedelta(minutes=3)
-"""A lease ends after this time unless it's renewed. One request with its retries takes less."""
+"""A lease ends after this time unless it's renewed. Long enough for one request and its retries."""
 _LEASE_RETRY_DELAY = timedelta(seconds=5)
 _PLACEHOLDER_DIGEST = "begun"
-"""The comment's digest while it's being created."""
+"""Stored in place of the comment's digest while the comment is being created."""
 _PERMANENT_ERRORS = (InvalidRequest, NotFound, Forbidden, Conflict)
 """These are logged, and the rest of the report continues."""
 _UNVERIFIED_REPOSITORY_MESSAGE = (
-    "the server that got the request didn't check who owns the repository: set the credentials for "
-    "GitHub on all servers"
+    "the server that received the plan request didn't verify that the repository belongs to the "
+    "workspace: set the GitHub credentials on all servers"
 )
 _log = structlog.get_logger()
 T = TypeVar("T")
@@ -55,9 +55,9 @@ T = TypeVar("T")
 class ReporterOptions:
     """Settings of comments and checks.
 
-    `prefix` is the first word of each check's name. If a plan has more than `checks_limit` targets,
-    or more than that many deployments use its repository, all targets share one check. With a
-    `public_url`, comments and checks link to the plan's page.
+    `prefix` is the first word of each check's name. All targets of a plan share one check if the
+    plan has more than `checks_limit` targets, or if more than `checks_limit` deployments use the
+    repository. With a `public_url`, comments and checks link to the plan's page.
     """
 
     prefix: str = "foretell"
@@ -142,7 +142,7 @@ class GithubReporter:
 
 @dataclass(frozen=True, slots=True)
 class _PlanWriter:
-    """Writes one plan while no other plan writes to the same location."""
+    """Writes one plan's comment and checks. The caller must hold the lease for `location`."""
 
     store: Store
     github: Github
@@ -218,7 +218,7 @@ class _PlanWriter:
             await self._write_check(previous, previous.name, REMOVED_TARGET_CHECK)
 
     async def cancel_checks(self, *, is_superseded: bool) -> None:
-        """Cancel the unfinished checks of older plans, or of this plan if it `is_superseded`."""
+        """Cancel unfinished checks: this plan's if `is_superseded` is true, else older plans'."""
         async with self.store.begin() as tx:
             outdated = await tx.list_outdated_checks(
                 self.location, self.plan, is_superseded=is_superseded

@@ -32,7 +32,8 @@ class MergeRequest:
         self._status_check = status_check
         project = getenv("CI_MERGE_REQUEST_PROJECT_ID")
         self._path = f"projects/{project}/merge_requests/{self.job.ref.pr_number}"
-        # A status belongs to a pipeline, which can run in a fork or on the result of the merge.
+        # Post statuses to the pipeline's project and commit, which can differ from the merge
+        # request's: a pipeline can run in a fork, or on a temporary merge commit.
         self._statuses_path = f"projects/{getenv('CI_PROJECT_ID')}/statuses/{self.job.pipeline_sha}"
         self._pipeline_id = int(getenv("CI_PIPELINE_ID"))
         self.comments: Comments = Notes(gitlab, f"{self._path}/notes")
@@ -74,7 +75,10 @@ class MergeRequest:
 async def open_merge_request(
     settings: Settings, environ: Mapping[str, str]
 ) -> AsyncIterator[MergeRequest]:
-    """Open a client for the job's merge request. Raises InvalidRequest if it isn't set up."""
+    """Open a client for the job's merge request.
+
+    Raises InvalidRequest if the job has no merge request, or lacks the token or a variable.
+    """
     if not environ.get("CI_MERGE_REQUEST_IID"):
         raise InvalidRequest(
             "--comment needs a merge request pipeline: add"
@@ -83,7 +87,8 @@ async def open_merge_request(
     if settings.gitlab_token is None:
         raise InvalidRequest(
             "--comment needs a token, and CI_JOB_TOKEN can't write comments: set the CI/CD variable"
-            f" FORETELL_GITLAB_TOKEN to {TOKEN_HINT}. Mask the variable, but don't protect it"
+            f" FORETELL_GITLAB_TOKEN to {TOKEN_HINT}. Mark the variable as masked, but not as"
+            " protected"
         )
     token = settings.gitlab_token.get_secret_value().strip()
     options = HttpOptions(
@@ -99,7 +104,8 @@ def _read_job(environ: Mapping[str, str]) -> CiJob:
     getenv = partial(require_env, environ)
     namespace, _, name = getenv("CI_MERGE_REQUEST_PROJECT_PATH").rpartition("/")
     commit = getenv("CI_COMMIT_SHA")
-    # GitLab sets the next two variables only in merged results pipelines, which run on a merge.
+    # GitLab sets the next two variables only in a "merged results pipeline". There, CI_COMMIT_SHA
+    # is a temporary merge commit instead of the merge request's head.
     head = environ.get("CI_MERGE_REQUEST_SOURCE_BRANCH_SHA") or commit
     target_branch_sha = environ.get("CI_MERGE_REQUEST_TARGET_BRANCH_SHA")
     return CiJob(

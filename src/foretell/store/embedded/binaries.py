@@ -4,8 +4,8 @@ Only the package's binaries are used. Its Python code adds users to the machine,
 others and doesn't recover from `kill -9`, so it's never imported.
 
 PostgreSQL refuses to run as root. If Foretell runs as root, the server gets a user id that no
-other service uses. `initdb` needs an account of the password file: it runs as another unprivileged
-one, and its files are handed over afterward.
+other service uses. That id isn't in /etc/passwd, but `initdb` needs a user that is. So `initdb`
+runs as a user such as `nobody`, and Foretell then makes the server's user the owner of the files.
 
 There is no password. The socket uses peer authentication, and only the owner of the
 data folder can connect.
@@ -92,8 +92,8 @@ def _copy_binaries(bin_dir: Path, destination: Path) -> None:
         shutil.rmtree(staging_dir, ignore_errors=True)
 
 
-# Below 65,536, since containers may map no more ids, and in a range that systemd leaves unused
-# (60706 to 61183, see "Users, Groups, UIDs and GIDs").
+# The server's user and group id. It's below 65,536, because some containers have no higher ids, and
+# in a range that systemd leaves unused (60706 to 61183, see "Users, Groups, UIDs and GIDs").
 SERVER_ACCOUNT_ID = 60_743
 ROLE = "foretell"
 DATABASE = "postgres"

@@ -47,14 +47,14 @@ async def lock_server(postgres_dir: Path) -> AsyncIterator[None]:
 
 
 class UsageLock:
-    """A shared lock that keeps the server running. Acquire and release it in `lock_server`."""
+    """A shared lock that keeps the server running. Hold `lock_server` to acquire or release it."""
 
     def __init__(self, fd: int) -> None:
         self._fd = fd
 
     @classmethod
     async def acquire(cls, postgres_dir: Path) -> "UsageLock":
-        """Take the shared lock that keeps PostgreSQL up. Call this before checking if it runs."""
+        """Take the shared lock. Call this before checking whether PostgreSQL is running."""
         fd = open_usage_lock(postgres_dir)
         try:
             while not _try_lock(fd, fcntl.LOCK_SH):
@@ -89,7 +89,7 @@ def _try_lock(fd: int, operation: int) -> bool:
     return True
 
 
-# Replaying the log after a crash takes longest.
+# Long enough for PostgreSQL to replay its write-ahead log after a crash.
 START_SECONDS = 300.0
 STOP_SECONDS = 60.0
 SHARED_MEMORY_IN_USE = "pre-existing shared memory block"
@@ -197,7 +197,8 @@ class Cluster:
     def _start_reaper(self, pid: int) -> None:
         """Start the process that stops the server if all its clients are killed.
 
-        If that fails, the server keeps running, and the next process reuses it.
+        It's no error if the reaper can't start. The server then outlives its killed clients, and
+        the next Foretell process reuses it.
         """
         fd = open_usage_lock(self.postgres_dir)
         try:
@@ -239,8 +240,9 @@ class Cluster:
     def _replace_stale_pid(self) -> None:
         """Replace the pid in a stale pid file with our own.
 
-        PostgreSQL refuses to start if that pid is in use, unless it's the pid of its parent. Keep
-        the other lines: it needs them to detect a killed server's sessions in shared memory.
+        An unrelated process may have the old pid by now, and PostgreSQL would then refuse to start.
+        It accepts our pid, because we are its parent process. Don't delete the file: PostgreSQL
+        needs the other lines to detect sessions of a killed server that still use shared memory.
         """
         lines = self._read_pid_file()
         if lines:
@@ -248,7 +250,10 @@ class Cluster:
             _write_file(self.pgdata / "postmaster.pid", text, os.O_TRUNC)
 
     def _write_access_rules(self) -> None:
-        """Write the access rules outside the data folder, which the server's user owns."""
+        """Write `pg_hba.conf` and `pg_ident.conf`.
+
+        They are kept outside the data folder, because that folder may belong to another user.
+        """
         for name, text in (("pg_hba.conf", format_hba()), ("pg_ident.conf", format_ident())):
             _write_file(self.postgres_dir / name, text, os.O_TRUNC | os.O_CREAT)
             _change_owner(self.postgres_dir / name, self.account)

@@ -17,7 +17,7 @@ POLL_SECONDS = 0.02
 
 
 def is_server_process(pid: int, data_dir: Path) -> bool:
-    """Return whether `pid` is the server in `data_dir`: the system reuses pids."""
+    """Return whether `pid` is the server in `data_dir`, not another process that reuses the pid."""
     try:
         return Path(f"/proc/{pid}/cwd").samefile(data_dir)
     except PermissionError:

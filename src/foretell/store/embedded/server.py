@@ -182,9 +182,10 @@ def _create_folders(data_dir: Path, postgres_dir: Path) -> None:
     parent = account and binaries.find_inaccessible_folder(postgres_dir, account)
     if parent:
         raise Unavailable(
-            f"The embedded database can't run as root, and its own user can't access {parent}, "
-            f"a parent folder of {postgres_dir}. Choose a data folder that other users can access, "
-            f"such as /var/lib/foretell; or {USE_EXTERNAL_DATABASE}."
+            "The embedded database runs as a separate user, because it can't run as root. "
+            f"That user can't access {parent}, a parent folder of {postgres_dir}. "
+            "Choose a data folder that other users can access, such as /var/lib/foretell; "
+            f"or {USE_EXTERNAL_DATABASE}."
         )
 
 
