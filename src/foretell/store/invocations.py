@@ -28,7 +28,10 @@ class Invocations(Session):
     async def insert_targets(
         self, plan: Plan, targets: Sequence[PlannedTarget], at: datetime
     ) -> None:
-        """Save the targets. Raises IllegalTransition if the plan already has some, or has ended."""
+        """Save the targets and their invocations.
+
+        Raises IllegalTransition if the plan already has targets, or has ended.
+        """
         if not await self.returns_row("set_fanned_out", {"plan_id": plan.id, "at": at}):
             raise IllegalTransition(f"plan {plan.id} is not waiting to be fanned out")
         await self.copy("copy_targets", (_make_target_row(plan, target) for target in targets))
@@ -63,7 +66,7 @@ class Invocations(Session):
     async def save_done(
         self, invocation_id: InvocationId, done: Done, at: datetime, *, settled: bool
     ) -> bool:
-        """Save the results of a finished agent. There must be at least one.
+        """Save the results of a finished agent. `done` must have at least one result.
 
         If not `settled`, the invocation stays computing until its policy rules are evaluated.
         """

@@ -31,7 +31,7 @@ def migrate(dsn: str, revision: str = "head") -> None:
     )
     try:
         with engine.begin() as connection:
-            # Held until the commit, so that a second process finds nothing to do.
+            # The lock lasts until the commit. A second process waits, then has nothing to migrate.
             connection.exec_driver_sql(f"SELECT pg_advisory_xact_lock({ADVISORY_LOCK_KEY})")
             config = Config()
             config.set_main_option("script_location", "foretell.store:migrations")
@@ -57,14 +57,17 @@ _ADVICE = (
     ("connect_timeout", "connect_timeout must be a number of seconds"),
     ("connection option", "it has an unknown option"),
 )
-"""Parts of libpq's messages, and what to do. The messages themselves quote the URL."""
+"""Pairs of a phrase in a libpq error message, and the advice to show instead of that message.
+
+libpq's own message isn't shown, because it can contain the URL with its password.
+"""
 
 
 def check_dsn(dsn: str) -> None:
     """Raise InvalidRequest if `dsn` is neither a libpq URI nor a list of `key=value`.
 
-    It's also invalid if the password has an unescaped separator. libpq would treat the rest of the
-    password as a host name, and print it.
+    Also rejects an unescaped `@` or `/` in the password. For the password `ab@cd`, libpq would
+    treat `cd` as part of the host name, and print it in its errors.
     """
     try:
         options = conninfo_to_dict(dsn)

@@ -14,7 +14,7 @@ from foretell.store.session import Row, Session
 
 
 class Pages(Session):
-    """The PageTx port."""
+    """Implements the `PageTx` port: database operations for the web pages."""
 
     async def insert_session(self, session: BrowserSession) -> None:
         await self.execute("insert_session", asdict(session))

@@ -19,7 +19,7 @@ from foretell.store.session import Json, Row, Session
 
 
 class Overrides(Session):
-    """Database operations on overrides, which are never changed."""
+    """Database operations on overrides. A saved override is never updated."""
 
     async def insert_override(self, record: OverrideRecord) -> None:
         plan_override = record.plan_override
@@ -81,7 +81,7 @@ def _decode_override_record(workspace_id: WorkspaceId, row: Row) -> OverrideReco
 
 
 LARGE_DOCUMENT_BYTES = 1_000_000
-"""A connection that has transferred a larger document is closed, to free its buffers."""
+"""After a connection transfers a JSON report above this size, it's closed to free its buffers."""
 HISTORY_RETENTION = timedelta(days=90)
 """How long a pull request's last planned commits and the "Reviewed" marks are kept."""
 
@@ -96,7 +96,7 @@ class Plans(Overrides):
     async def count_plans(
         self, workspace_id: WorkspaceId, deployment_id: DeploymentId, since: datetime
     ) -> PlanUsage:
-        # Lock first, so that the later of two simultaneous requests counts the earlier one.
+        # Lock first: if two requests arrive at once, the second must count the first one's plan.
         await self.execute("lock_key", {"key": f"usage {workspace_id}"})
         row = await self.fetch_first(
             "usage",
@@ -142,7 +142,8 @@ class Plans(Overrides):
         return decode_plan(row) if row else None
 
     async def list_plans_to_supersede(self, supersede_key: str) -> Sequence[Plan]:
-        # Lock separately, so that the later of two simultaneous plans sees the earlier one.
+        # If two plans start at once, the second must see the first. The lock needs its own
+        # statement, because a statement only sees rows that were committed before it began.
         await self.execute("lock_key", {"key": supersede_key})
         rows = await self.fetch_rows("plans_to_supersede", {"key": supersede_key})
         return [decode_plan(row) for row in rows]
@@ -216,7 +217,7 @@ class Plans(Overrides):
         )
 
     async def enqueue_missing_jobs(self) -> int:
-        # The statement reads the queue, so the jobs of this transaction must be in it.
+        # Insert this transaction's jobs first, or `stalled_jobs` would report them as missing.
         await self.flush_jobs()
         jobs = await self._fetch_jobs("stalled_jobs", {})
         await self.enqueue(jobs)
@@ -247,7 +248,7 @@ class Plans(Overrides):
         return bytes(document)
 
     def _track_buffer_size(self, document: bytes) -> None:
-        """After a large document, have the connection closed: libpq never shrinks its buffers."""
+        """Mark the connection for closing if `document` is large. libpq's buffers never shrink."""
         self.has_large_buffers |= len(document) > LARGE_DOCUMENT_BYTES
 
     async def get_targets(self, plan_id: PlanId) -> Sequence[TargetState]:
@@ -257,7 +258,8 @@ class Plans(Overrides):
         return add_overrides(targets, await self.list_overrides(plan_id))
 
     async def get_report(self, plan_id: PlanId) -> PlanReport | None:
-        # Read the plan before its targets, so that a completed plan never has unfinished ones.
+        # Read the plan first. Otherwise it could complete between the two reads, and the report
+        # would show a completed plan with targets that are still computing.
         row = await self.fetch_first("report", {"plan_id": plan_id})
         if row is None:
             return None

@@ -1,4 +1,4 @@
-"""The store: rows and jobs in one transaction, on a pool of connections."""
+"""The PostgreSQL store. It saves data and enqueues jobs in the same transaction."""
 
 import asyncio
 import os
@@ -32,7 +32,7 @@ T = TypeVar("T")
 
 
 class PostgresRateLimiter:
-    """The RateLimiter port for all workers: a row per key, on the database's clock."""
+    """A rate limiter that all workers share. It has a row per key and uses the database's clock."""
 
     def __init__(
         self, pool: Pool, *, sleep: Callable[[float], Awaitable[None]] = asyncio.sleep
@@ -61,12 +61,15 @@ class PostgresRateLimiter:
 
 CHANNEL = "foretell_plan"
 POLL_INTERVAL = timedelta(seconds=2)
-"""How often watchers wake without a notification, which can be lost with its connection."""
+"""How often `watch` yields without a notification, in case a broken connection has lost one."""
 RECONNECT_SECONDS = 0.5
 
 
 class Listener:
-    """Receives notifications on one connection. It wakes watchers, and calls `on_change`."""
+    """Listens for PostgreSQL notifications on its own connection.
+
+    Each notification calls `on_change`, and wakes the callers of `watch` for the plan it names.
+    """
 
     def __init__(
         self, connect: Callable[[], Awaitable[Connection]], on_change: Callable[[], None]
@@ -83,7 +86,7 @@ class Listener:
 
     @asynccontextmanager
     async def watch(self, plan_id: str) -> AsyncIterator[AsyncIterator[None]]:
-        """Yield an iterator that wakes at once, and then whenever the plan changes."""
+        """Provide an iterator that yields at once, and then whenever the plan may have changed."""
         self.start()
         event = asyncio.Event()
         event.set()
@@ -108,7 +111,7 @@ class Listener:
             with suppress(TimeoutError):
                 async with asyncio.timeout(POLL_INTERVAL.total_seconds()):
                     await event.wait()
-            # Clear it first, so that a change while the caller reads the plan wakes it again.
+            # Clear before yielding, so that a change while the caller reads the plan isn't missed.
             event.clear()
             yield
 
@@ -131,9 +134,9 @@ class Listener:
 
 
 CONNECT_TIMEOUT = timedelta(seconds=30)
-"""How long to wait for the server at the start, and later for a free connection."""
-CHECK_TIMEOUT = timedelta(seconds=5)
-"""How long `close` waits while connections are checked."""
+"""How long to wait for the database at startup, and later for a free connection in the pool."""
+HEALTH_CHECK_TIMEOUT = timedelta(seconds=5)
+"""How long `close` waits for a running health check of the pool's connections."""
 OPTIONS: dict[str, Any] = {
     "application_name": "foretell",
     "options": "-c TimeZone=UTC",
@@ -169,7 +172,8 @@ class PostgresStore:
                 yield tx
                 await tx.commit()
                 if tx.in_transaction:
-                    # It may have written, and the caller may read before the notification arrives.
+                    # The transaction may have changed cached data. Don't wait for the database's
+                    # notification: the caller may read the data again before that arrives.
                     self._cache.clear()
                 if tx.has_large_buffers:
                     await connection.close()
@@ -196,8 +200,9 @@ class PostgresStore:
     async def close(self) -> None:
         """Close all connections and roll back the open transactions."""
         if self._health_check is not None:
-            # Don't cancel the health check: the pool would open new connections.
-            await asyncio.wait({self._health_check}, timeout=CHECK_TIMEOUT.total_seconds())
+            # Wait instead of canceling: the pool would consider the connection that it's checking
+            # broken, and open a new one.
+            await asyncio.wait({self._health_check}, timeout=HEALTH_CHECK_TIMEOUT.total_seconds())
         await self._listener.close()
         await self._pool.close()
 
@@ -219,8 +224,8 @@ async def open_store(
 ) -> PostgresStore:
     """Return a store with up to `size` connections to the migrated database at `dsn`.
 
-    `installation_key` encrypts results. The default is random, so no other store can read them.
-    Waits for a server that is starting. Raises Unavailable if it doesn't respond in time.
+    `installation_key` encrypts the results. Without it, a random key is used, and no other store
+    can read them. Raises Unavailable if the database doesn't accept connections within `timeout`.
     """
     clock = DatabaseClock()
     cipher = Cipher(installation_key or os.urandom(MIN_KEY_BYTES))
@@ -246,7 +251,10 @@ async def open_store(
 async def open_database(
     settings: Settings, installation_key: bytes | None = None
 ) -> AsyncIterator[tuple[str, Store]]:
-    """Migrate the database, and yield its DSN and store. The default is the embedded database."""
+    """Migrate the database, and yield its DSN and store.
+
+    Starts the embedded database if `settings` has no database URL.
+    """
     async with AsyncExitStack() as stack:
         if settings.database_url is not None:
             dsn = settings.database_url.get_secret_value()

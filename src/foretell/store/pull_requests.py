@@ -22,7 +22,7 @@ from foretell.store.session import Json, Row, Session
 
 @dataclass(frozen=True, slots=True)
 class _StoredEvent:
-    """An event in the field for its type, because JSON doesn't record types."""
+    """Wraps an event for storage as JSON. Exactly one field is set, which identifies its type."""
 
     pull_request: PullRequestEvent | None = None
     plan_comment: PlanComment | None = None
@@ -40,7 +40,7 @@ def _make_stored_event(event: Event) -> _StoredEvent:
 
 
 def _rename_old_keys(body: str) -> str:
-    """Return a stored event or state with the keys that this version uses."""
+    """Rename the JSON keys that older versions wrote in an event or a pull request's state."""
     body = body.replace('"asked_sha":', '"requested_sha":').replace('"asked_at":', '"created_at":')
     return body.replace('"is_understood":', '"has_valid_options":')
 
@@ -114,7 +114,7 @@ class PullRequests(Session):
 
 
 REPORT_RETENTION = timedelta(days=90)
-"""How long a pull request is remembered after its last plan."""
+"""How long the record of a published comment or check is kept after a plan last reported to it."""
 
 
 class Reports(Session):

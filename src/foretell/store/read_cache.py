@@ -13,7 +13,7 @@ MAX_ENTRIES = 100
 
 
 class ReadCache:
-    """Results of reads, by key. The store clears the cache when the database changes.
+    """Caches the results of database reads. The store clears it when the database changes.
 
     It holds tasks instead of results, so that `clear` also drops the reads that are still running.
     """

@@ -1,4 +1,7 @@
-"""Convert rows of the statements in `sql/` to domain values. Columns have the order of the SQL."""
+"""Convert database rows to domain values.
+
+Columns are read by position, so their order must match the statements in `sql/`.
+"""
 
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
@@ -134,7 +137,7 @@ TARGET_COLUMN_COUNT = 7
 
 
 def decode_targets(rows: Iterable[Row]) -> tuple[TargetState, ...]:
-    """Return the targets of ordered rows. Each row has one result."""
+    """Group rows, one per result, into targets. They must be sorted by target and invocation."""
     return tuple(
         TargetState(
             id=target_row[0],
@@ -151,7 +154,10 @@ def decode_targets(rows: Iterable[Row]) -> tuple[TargetState, ...]:
 
 
 def _decode_invocations(rows: Iterable[Row]) -> tuple[InvocationState, ...]:
-    """Return the invocations of one target. If it has none, its row has no invocation id."""
+    """Return the invocations in the rows of one target.
+
+    A target without invocations has a single row, whose invocation id is NULL.
+    """
     get_invocation_id = itemgetter(TARGET_COLUMN_COUNT)  # the column after the target's
     return tuple(
         _decode_invocation_state(list(group))
@@ -177,7 +183,7 @@ def _decode_invocation_state(rows: Sequence[Row]) -> InvocationState:
 
 
 def _decode_result_state(row: Row) -> ResultState:
-    # The last column has the verdicts. The result is in the ten before it.
+    # The last column has the verdicts. The ten columns before it have the result.
     (id, kind, changed, digest, key_id, diff, added, deleted, resources, suppressed) = row[-11:-1]
     return ResultState(
         id=id,

@@ -21,7 +21,7 @@ from foretell.store.encryption import Cipher, Encrypted
 from foretell.store.queue import enqueue
 
 LARGE_JOB_BATCH = 2000
-"""A connection that has sent a larger batch (about 100 KB) is closed, to free its buffers."""
+"""A connection that sends more jobs than this at once (about 100 KB) is closed to free memory."""
 _NAME = re.compile(r"^-- name: (\w+)( autocommit)?\n", re.MULTILINE)
 _COLUMNS = re.compile(r"^-- columns: (\w+)\n(.+?)\n\n", re.MULTILINE | re.DOTALL)
 _WRITE_KEYWORDS = re.compile(r"\b(INSERT|UPDATE|DELETE|COPY|pg_advisory_xact_lock)\b")
@@ -119,11 +119,11 @@ def make_adapters(cipher: Cipher) -> AdaptersMap:
 
 
 class Session:
-    """Runs named statements on one connection. Without `commit`, the pool rolls them back.
+    """Runs named statements on one connection. Call `commit`, or the pool rolls them back.
 
-    BEGIN is sent before the first statement that needs a transaction, so that a single SELECT takes
-    one round trip instead of three. The isolation level is READ COMMITTED, where each statement
-    sees what is committed by then anyway.
+    BEGIN is only sent when a statement needs a transaction, so that a single SELECT takes one round
+    trip instead of three. Earlier reads lose nothing by running outside the transaction: at the
+    isolation level READ COMMITTED, each statement gets its own snapshot anyway.
     """
 
     def __init__(self, connection: Connection) -> None:
@@ -199,13 +199,13 @@ class Session:
         return await (await self.execute(statement_name, params)).fetchall()
 
     async def returns_row(self, statement_name: str, params: Mapping[str, Any]) -> bool:
-        """Return whether there is a row, for example of an UPDATE … RETURNING."""
+        """Run a statement, such as UPDATE … RETURNING, and return whether it produced a row."""
         return await self.fetch_first(statement_name, params) is not None
 
 
 @asynccontextmanager
 async def translate_errors() -> AsyncIterator[None]:
-    """Translate the driver's errors to those of the domain."""
+    """Convert psycopg's errors to Conflict, NotFound or Unavailable."""
     try:
         yield
     except errors.UniqueViolation as error:
@@ -215,5 +215,5 @@ async def translate_errors() -> AsyncIterator[None]:
     except errors.InvalidTextRepresentation as error:
         raise NotFound(f"not found: {error.diag.message_primary}") from error
     except (psycopg.OperationalError, psycopg.InterfaceError) as error:
-        # This includes deadlocks, which a retry also resolves.
+        # Deadlocks also end up here. As with an outage, the caller can try again.
         raise Unavailable(f"the database is not available: {error}") from error

@@ -1,4 +1,4 @@
-"""The contract suite of agents, and the tools and contexts that it needs.
+"""The tests that every agent must pass, and helpers that build an agent's tools and contexts.
 
 To test an agent, subclass `AgentContract` and give it the fixture `case`. Run it with pytest
 and pytest-asyncio in automatic mode:
@@ -115,7 +115,7 @@ def make_side(
     source: Source | None = None,
     version_config: JsonObject | None = None,
 ) -> Side:
-    """Return one side of the target production/eu-1 of the deployment `web`."""
+    """Return a current or proposed side for deployment `web` on the target production/eu-1."""
     defaults: dict[str, Any] = {"id": "r-1", "identifier": "eu-1", "name": "eu-1", "kind": ""}
     return Side(
         version=Version(tag, config=version_config or {}),
@@ -144,9 +144,10 @@ def make_context(
 
 @dataclass(frozen=True, slots=True)
 class AgentCase:
-    """An agent with a context that it can plan and one whose config it refuses.
+    """The agent under test, and two contexts for it.
 
-    `secrets` are the values that references in the `valid` context resolve to.
+    The agent must be able to plan `valid`, and must raise AgentError for the config in `invalid`.
+    `secrets` are the values that the secret references in `valid` resolve to.
     """
 
     agent: Agent

@@ -30,11 +30,13 @@ CHANGED = Done((make_result(),))
 
 
 class ScriptedAgent(Agent):
-    """An agent that follows a script: one entry per call of `plan`, for each invocation.
+    """An agent that answers each call of `plan` with the next entry of a script.
 
-    The last entry repeats. `plan_calls` and `abandoned` record (invocation, state) of each call of
-    `plan` and `abandon`, `swept` the arguments of `sweep`. Set `abandon_error` or `sweep_error`
-    to an exception to make that method raise it.
+    Each invocation starts at the first entry, and the last entry repeats.
+
+    `plan_calls` and `abandoned` record the invocation id and state of each call of `plan` and
+    `abandon`. `swept` records the arguments of `sweep`. Set `abandon_error` or `sweep_error` to an
+    exception to make that method raise it.
     """
 
     def __init__(

@@ -1,1 +1,1 @@
-"""The pages: plans in a browser, and as HTML files. Only `app` and `routes` need a server."""
+"""Show plans in the web UI and as HTML files. Only `app` and `routes` need a server."""

@@ -26,7 +26,7 @@ _ROUTES = (
 
 
 def add_pages(app: FastAPI) -> None:
-    """Serve the pages with the services of an application from `create_app`."""
+    """Add the web UI's routes to `app`, which must come from `create_app`."""
     app.state.plan_views = plan.PlanViewCache(app.state.services.store)
     app.router.routes[:0] = _ROUTES
     app.router.routes.append(NotFoundRoute())

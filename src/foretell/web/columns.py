@@ -1,7 +1,7 @@
 """Derive the columns of a plan's HTML tables from the columns in `formats.report`.
 
-A report column appears with its title and text, unless a view replaces it with custom columns that
-have links and symbols. `plan/tables.html` has the markup of each custom column.
+By default, a table shows a report column unchanged. It can also replace the column with *custom
+columns*, which have links and symbols. Their markup is in the template `plan/tables.html`.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -43,7 +43,10 @@ def list_object_columns() -> list[PageColumn]:
 def _replace_columns(
     columns: Sequence[report.Column[Any]], replacements: Mapping[str, Sequence[str]]
 ) -> list[PageColumn]:
-    """Convert report columns for the page. `replacements` maps a title to its substitutes."""
+    """Convert report columns to page columns.
+
+    `replacements` maps the title of a report column to the custom columns to show in its place.
+    """
     page_columns: list[PageColumn] = []
     for column in columns:
         if column.title in replacements:

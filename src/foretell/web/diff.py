@@ -17,9 +17,9 @@ from foretell.formats.diff_lines import (
 from foretell.formats.invisible import escape_invisible
 
 _BLOCK_LINES = 200
-"""A diff is split into blocks, so that browsers lay out only those that are on the screen.
+"""A diff is split into blocks of this many lines, so that browsers lay out only the visible blocks.
 
-page.css has the height of a full block.
+If you change this number, also change the height of `.full` under `.diff` in page.css.
 """
 _HUNK_HEADER = re.compile(r"@@ (?:-(?P<old>\d{1,9})\S* \+(?P<new>\d{1,9})\S* )?(?P<path>.*)")
 _EMPTY_CELL = '<div class="gap"></div>'
@@ -27,7 +27,7 @@ _HTML_TAGS = {"+": ("<ins", "</ins>"), "-": ("<del", "</del>"), "!": ('<div clas
 
 
 class _NumberedLine(NamedTuple):
-    """A line with its numbers in the current and the proposed text, "" where it has none."""
+    """A diff line with its old and new line number. For an added line, for example, `old` is ""."""
 
     line: DiffLine
     old: int | str = ""
@@ -39,7 +39,7 @@ class _NumberedLine(NamedTuple):
 
 
 def render_diff(diff: str, is_split: bool = False, limit: int | None = None) -> Markup:
-    """Return the markup of a diff. With a `limit` of lines, long lines are shortened too."""
+    """Return a diff as HTML. `limit` caps the number of lines, and also shortens long lines."""
     lines, omitted = format_diff_lines(diff, limit) if limit else (list_diff_lines(diff), 0)
     numbered = _number_lines(lines)
     rows = list(_render_side_by_side(numbered) if is_split else map(_render_line, numbered))
@@ -86,7 +86,7 @@ def _render_side_by_side(lines: Iterable[_NumberedLine]) -> Iterator[str]:
 
 
 def _render_context_row(row: _NumberedLine) -> str:
-    """Return the HTML of an unchanged line for both columns, or of a hunk header once."""
+    """Render an unchanged line twice, once per column. A hunk header is rendered only once."""
     if _HUNK_HEADER.match(row.line.text):
         return _render_line(row)
     return _render_line(row._replace(new="")) + _render_line(row._replace(old=""))

@@ -1,4 +1,4 @@
-"""Build the view model of the dialog: one target's kinds, objects and collapsed hunks."""
+"""Build the view model of the dialog that shows one target's diffs on a plan's page."""
 
 from collections.abc import Set
 from dataclasses import dataclass, replace
@@ -17,13 +17,17 @@ from foretell.formats.invisible import escape_invisible
 from foretell.web.plan_view import PlanView, Query, TargetRow, get_kind_label, sum_lines
 
 MAX_PRELOADED_LINES = 5_000
-"""Diffs above this total load on demand. The first and the selected object always load."""
+"""How many diff lines the dialog includes when it opens. Diffs that don't fit load on demand.
+
+The diffs of the first object and of the selected object are always included.
+"""
 
 
 class Hunks(NamedTuple):
-    """The hunks of an object: the visible ones, and the collapsed ones by caption.
+    """An object's diff, split into visible and collapsed hunks.
 
-    `only_bumps` has the version bumps if nothing else changes.
+    `collapsed` maps a caption, such as "2 more hunks shared with the common edit.", to its hunks.
+    If the diff changes nothing but versions, `only_bumps` lists them. Otherwise it's empty.
     """
 
     visible: str
@@ -32,7 +36,7 @@ class Hunks(NamedTuple):
 
 
 class KindSummary(NamedTuple):
-    """The totals of one kind."""
+    """The totals of a target's results of one kind, such as `manifest` or `values`."""
 
     lines: LineCounts
     has_changes: bool | None
@@ -40,9 +44,10 @@ class KindSummary(NamedTuple):
 
 @dataclass
 class ObjectDiff:
-    """A change as one target gets it. `is_specific`: it isn't part of the common edit.
+    """The diff of one object on one target.
 
-    Unless it `is_preloaded`, the dialog shows a link in place of the diff.
+    `is_specific` is True if the common edit doesn't have this change, or if the target gets the
+    common edit itself. If `is_preloaded` is False, the dialog shows a link in place of the diff.
     """
 
     shared: SharedChange
@@ -95,7 +100,10 @@ class ObjectDiff:
 
 
 class EditView:
-    """The dialog for one target. `objects` are those of all kinds, `diffs` those of `kind`."""
+    """The dialog for one target. It shows one kind of result at a time, such as `manifest`.
+
+    `objects` has all the target's changes. `diffs` has only the changes of the selected `kind`.
+    """
 
     def __init__(self, plan: PlanView, target: TargetRow, query: Query) -> None:
         self.target = target
@@ -133,11 +141,11 @@ def _summarize_result_kind(target: TargetRow, kind: str) -> KindSummary:
 def list_objects(plan: PlanView, target: TargetRow, *, is_specific: bool) -> list[ObjectDiff]:
     """Return a target's diffs, minor ones last.
 
-    With `is_specific`, these are the changes that the common edit lacks, otherwise those that it
-    has too. For a target that gets the common edit, all changes count as specific.
+    If `is_specific` is True, return the changes that aren't in the common edit. Otherwise, return
+    the changes that are. For a target that gets the common edit, all changes count as specific.
     """
     edit, rollup = target.edit_row.edit, target.rollup
-    # An agent doesn't have to set `result_kind`.
+    # Take each change's kind from its result, because agents may leave `change.result_kind` empty.
     kinds = {id(change): result.kind for result in rollup.results for change in result.resources}
     objects = []
     for shared in edit.specific if is_specific else edit.common:

@@ -1,4 +1,4 @@
-"""Write `--output html`: one file with the templates of the pages, without scripts."""
+"""Render `--output html`: a single file without scripts, built from the web UI's templates."""
 
 from collections.abc import Sequence
 
@@ -14,11 +14,14 @@ from foretell.web.plan_view import EditRow, PlanView, Query
 from foretell.web.render import render
 
 MAX_DIFF_LINES = 2_000
-"""The limit for one diff. Unlike a page, a file has the diffs of all edits at once."""
+"""The limit for each diff. A file needs one because it contains the diffs of all edits at once."""
 
 
 class _PlanSection:
-    """A plan in a file. Each edit has an anchor, and each change is shown in its first edit."""
+    """One plan in an HTML file, with an anchor for each edit.
+
+    If several edits have the same change, only the first shows its diff. The others link to it.
+    """
 
     def __init__(self, report: PlanReport, number: int) -> None:
         self.plan = PlanView(report)
@@ -27,9 +30,10 @@ class _PlanSection:
         self.first_edits = {shared: row for row in reversed(rows) for shared in row.edit.specific}
 
     def link(self, edit: str = "", show: str = "", **_: str) -> str:
-        """Return a link to the edit of the target with the id `edit`.
+        """Return a link to an edit in the file. Templates call this in place of `Query.link`.
 
-        Without `edit`, link to the first edit that matches the filter `show`.
+        `edit` is a target's id: the link goes to that target's edit. Without `edit`, it goes to the
+        first edit that matches the filter `show`, such as `blocked`.
         """
         rows = [self.plan.targets[edit]] if edit else self.plan.select_edits(Query(show=show))
         return f"#{self.anchors[rows[0].edit_row]}" if rows else "#"

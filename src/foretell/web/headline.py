@@ -33,7 +33,10 @@ class DisplayStatus(StrEnum):
 
 
 class Clause(NamedTuple):
-    """A part of the headline. If it `is_problem`, it links to the targets with its status."""
+    """A part of the headline, such as "2 targets have errors".
+
+    If `is_problem` is True, the page links the text to the targets that have this `status`.
+    """
 
     text: str
     status: DisplayStatus
@@ -55,7 +58,8 @@ def build_headline(
 ) -> list[Clause]:
     """Return the clauses of a plan's headline, the worst first.
 
-    With `targets`, they also count the denying rules and name the kind of deleted object.
+    With `targets`, the clauses are more precise: "2 targets delete a Service" instead of
+    "2 objects are deleted or replaced".
     """
     if status is PlanStatus.FAILED:
         return [_FAILURES.get(reason, Clause("This plan failed", DisplayStatus.ERRORED))]

@@ -44,15 +44,18 @@ from foretell.formats.report import (
 from foretell.web.headline import DisplayStatus, build_headline, changes_immutable_field
 
 NEW = "new"
-"""The filter for targets whose result differs from that of the last push."""
+"""The filter for targets whose result has changed since the pull request's previous push."""
 _MAX_HEADER_DENIALS = 3
 
 
 class Query(NamedTuple):
     """The query string of a plan's page.
 
-    `show` is a status or `new`, and `q` a search. `edit` is the id of the target whose edit the
-    dialog shows, `object` the title of a change in it, and `layout` is "" or `split`.
+    - `show` filters the targets. It's a status, such as `blocked`, or `new`.
+    - `q` is the search text.
+    - `edit` is a target's id. The dialog opens with that target's edit.
+    - `object` is the title of the change that is selected in the dialog.
+    - `layout` is `split` for side-by-side diffs, and "" for unified diffs.
     """
 
     view: str = ""
@@ -70,14 +73,17 @@ class Query(NamedTuple):
         return cls(*(parameters.get(name, "") for name in cls._fields))
 
     def link(self, **changes: str) -> str:
-        """Return a relative link with the same view and filters, a closed dialog, and `changes`."""
+        """Return a relative link to this page, with `changes` applied to the query string.
+
+        The link keeps the view and the filters. It closes the dialog, unless `changes` sets `edit`.
+        """
         values = self._asdict() | {"edit": "", "kind": "", "object": ""} | changes
         pairs = [(name, escape_invisible(value)) for name, value in values.items() if value]
         return f"?{urlencode(pairs, safe='/')}"
 
 
 class Notice(NamedTuple):
-    """A finding as a sentence, with the names of its targets."""
+    """A denial, error, warning, note or deletion as a sentence, and the targets that it's about."""
 
     text: str
     finding: Finding
@@ -111,7 +117,11 @@ class EditRow:
 
     @cached_property
     def icon(self) -> str:
-        """The CSS class of the icon: the worst status, or a variant of it."""
+        """The CSS class of the icon, which is usually the worst status.
+
+        It's `planned` if the agents have finished but the rules haven't, and `common` in place of
+        `changed` if this is the common edit and has several targets.
+        """
         status = self.statuses[0]
         if status is DisplayStatus.COMPUTING and self.edit.targets[0].is_planned:
             return "planned"
@@ -149,7 +159,7 @@ class EditRow:
 
     @cached_property
     def specific_lines(self) -> LineCounts:
-        """The numbers of added and removed lines, without those that most targets get too."""
+        """The numbers of added and removed lines, without hunks shared with the common edit."""
         counts = [_count_specific_lines(shared) for shared in self.edit.specific]
         return sum_lines(counts)
 
@@ -163,7 +173,10 @@ class EditRow:
 
 @dataclass(eq=False)
 class TargetRow:
-    """A target with its unique name. `is_new`: its result differs from that of the last push."""
+    """A target on a plan's page. `name` is unique within the plan.
+
+    `is_new` means that the target's result has changed since the pull request's previous push.
+    """
 
     rollup: TargetRollup
     name: str
@@ -197,7 +210,11 @@ class TargetRow:
         return " ".join([self.name, self.rollup.target.ref, *rules]).casefold()
 
     def matches(self, query: Query, search_text: str) -> bool:
-        """Return whether the target matches the filters. The search also covers `search_text`."""
+        """Return whether the target matches the query's filters and search.
+
+        Each search word must occur in `search_text`, or in the name of the target or of one of its
+        policies or rules.
+        """
         names = self._searchable_names
         return (
             query.show in ("", *self.filters)
@@ -207,7 +224,7 @@ class TargetRow:
 
 
 class Variant(NamedTuple):
-    """One distinct change of an object, with the first of the targets that get it."""
+    """One way in which an object changes. `target` is the first target that gets this change."""
 
     target: TargetRow
     change: ResourceChange
@@ -215,7 +232,11 @@ class Variant(NamedTuple):
 
 
 class ObjectRow(NamedTuple):
-    """An object, the number of targets per environment that change it, and each distinct change."""
+    """A row of the Objects view: one object across all targets.
+
+    `counts` maps each environment to the number of its targets that change the object. `variants`
+    has an entry for each distinct change, such as 2 → 3 replicas here and 2 → 5 elsewhere.
+    """
 
     change: ResourceChange
     counts: Counter[str]
@@ -270,7 +291,8 @@ class PlanView:
     def header_denials(self) -> list[str]:
         """The first denial messages, for the page's header. Empty for a plan with many targets.
 
-        A small plan opens in the Targets view, which shows only the names of the rules.
+        A small plan needs them there because it opens in the Targets view, which names the rules
+        but doesn't show their messages.
         """
         rows = self.edits if len(self.targets) <= MANY_TARGETS else []
         notices = (
@@ -284,8 +306,11 @@ class PlanView:
         return denials[:_MAX_HEADER_DENIALS] + ([f"and {omitted:,} more"] if omitted else [])
 
     def summarize_objects(self, edit: Edit) -> tuple[list[str], int]:
-        """Return the names of objects to list, and how many are omitted as mere version bumps."""
-        # Helm values only repeat the changes of the rendered objects.
+        """Return the names of the edit's specific objects, and the number of omitted names.
+
+        An object is omitted if only a version changes in it, unless that change is dangerous.
+        """
+        # Skip a diff of Helm values if the rendered objects already show its effect.
         changes = [
             entry.change
             for entry in edit.specific
@@ -300,7 +325,10 @@ class PlanView:
         return names, len(changes) - len(names)
 
     def choose_view(self, query: Query) -> str:
-        """Return the requested view, or the default. Only the Targets view updates live."""
+        """Return the requested view. The default is `edits` for many targets, otherwise `targets`.
+
+        A computing plan always defaults to `targets`, because only that view updates live.
+        """
         if query.view in ("edits", "targets", "objects"):
             return query.view
         return "edits" if len(self.targets) > MANY_TARGETS and not self.is_computing else "targets"
@@ -364,7 +392,7 @@ _CATEGORY_ORDER = (
 
 
 def get_kind_label(kind: str) -> str:
-    """Return the display name of a result kind. Legacy results have none."""
+    """Return the display name of a result kind. An empty kind is shown as `Manifest`."""
     return kind or "Manifest"
 
 

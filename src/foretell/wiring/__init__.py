@@ -1,1 +1,1 @@
-"""Connect the ports with their adapters: `local` for plans in memory, `server` for the rest."""
+"""Create and connect the components of a local plan, a server or the operator."""

@@ -26,7 +26,10 @@ from foretell.worker.queue import Queue, QueueOptions
 from foretell.worker.tasks import Tasks
 
 MAX_CONCURRENT_REPORTS = 4
-"""The limit across all workers, so that rate-limited reports leave slots free for planning."""
+"""How many `report` jobs can run at once, across all workers.
+
+Without a limit, jobs that wait for GitHub's rate limit could leave no capacity for planning.
+"""
 API_CONNECTIONS = 10
 """The API has its own pool, so that it responds even if the workers use all their connections."""
 
@@ -43,7 +46,10 @@ class Backend:
     ids: IdGenerator
     tasks: Tasks
     request_isolation: Isolation
-    """Reads inventories and selectors. It's separate so that requests don't wait for renders."""
+    """The sandbox for inventories and selectors.
+
+    Agents have a separate sandbox, so that API requests don't wait for their renders.
+    """
 
     def make_queue(self) -> Queue:
         """Return this process's job queue consumer, without starting it."""

@@ -1,7 +1,7 @@
 """The worker's loop: dequeue jobs and run their steps.
 
-A job leaves the queue only when its step has returned. A failed job is retried later, and an
-interrupted one at once. Other workers take over the jobs of a killed worker.
+A job leaves the queue only when its step has returned. A failed job is retried after a delay. An
+interrupted job is requeued at once. Other workers take over the jobs of a killed worker.
 """
 
 import asyncio
@@ -26,7 +26,7 @@ Handler = Callable[[str], Awaitable[None]]
 BATCH_SIZE = 10
 NO_DELAY = timedelta(0)
 MAX_CLOCK_SKEW = timedelta(seconds=5)
-"""A worker whose clock differs more from the database's takes no jobs."""
+"""A worker takes no jobs while its clock differs from the database's by more than this."""
 _log = structlog.get_logger()
 
 
@@ -34,13 +34,13 @@ _log = structlog.get_logger()
 class QueueOptions:
     """Concurrency, retries and timeouts of a worker.
 
-    `concurrency` (at least 2) limits the running jobs of this worker. `limits` does so for each
-    step, across all workers. A worker without a heartbeat for `stale_after` is considered dead, and
-    its jobs are requeued.
+    `concurrency` (at least 2) is how many jobs this worker runs at once. `limits` maps a step to
+    how many of its jobs can run at once across all workers. A worker without a heartbeat for
+    `stale_after` is considered dead, and its jobs are requeued.
 
     A failed step is retried after `retry_after`, which doubles each time up to `max_retry_delay`.
-    The steps themselves give up at their deadline. After `stop`, running steps have the
-    `grace_period` to finish.
+    The queue doesn't limit the number of retries: the steps give up at their own deadline. After
+    `Queue.stop`, running steps have the `grace_period` to finish.
     """
 
     concurrency: int = 2 * BATCH_SIZE
@@ -70,7 +70,10 @@ class QueueDriver(Protocol):
     async def requeue(
         self, worker_id: UUID, job_id: int | None = None, *, after: timedelta, failures: int
     ) -> None:
-        """Requeue one job of `worker_id`, or all of them, and add `failures` to their attempts."""
+        """Requeue the worker's job `job_id`, or all its jobs if that is None.
+
+        The jobs can start again once `after` has passed. `failures` is added to their attempts.
+        """
 
 
 class QueueDatabase(Protocol):
@@ -145,7 +148,10 @@ class Queue:
                 await session.close()
 
     async def _wait_for_clock_skew(self, driver: QueueDriver) -> None:
-        """Return once the skew is too large or can't be measured. The worker then reconnects."""
+        """Return once the clock skew exceeds MAX_CLOCK_SKEW or can't be measured.
+
+        The worker then reconnects.
+        """
         with suppress(Exception):
             while abs(await driver.measure_clock_skew()) <= MAX_CLOCK_SKEW:
                 await asyncio.sleep(self._options.clock_check_interval.total_seconds())
@@ -160,7 +166,8 @@ class Queue:
 
 
 def _log_clock_skew(skew: timedelta) -> None:
-    # A wrong clock would also break certificate checks, tokens and timestamps in rendered charts.
+    # The engine uses the database's clock, but certificate checks, tokens and timestamps in
+    # rendered charts depend on this machine's clock.
     _log.warning(
         "worker.wrong_clock",
         error="this machine's clock differs from the database's, so this worker doesn't plan."
@@ -188,7 +195,8 @@ class _Session:
         self._manager = QueueManager(queries, channel=queries.qbe.settings.channel)
         self._manager.queue_manager_id = QueueManagerId(worker_id)
         for step, handler in handlers.items():
-            # `_run_job` requeues a failed job. If it can't, "hold" keeps pgqueuer from deleting it.
+            # `_run_job` requeues a failed job. In case requeuing fails too, `on_failure="hold"`
+            # keeps pgqueuer from deleting the job.
             register = self._manager.entrypoint(
                 step,
                 concurrency_limit=options.limits.get(step, 0),  # 0 is unlimited
@@ -231,7 +239,11 @@ class _Session:
         self.manager_task.result()
 
     async def _run_job(self, handler: Handler, job: PickedJob) -> None:
-        """Run one job in its own task, because pgqueuer deletes the job of a canceled task."""
+        """Run a job, and requeue it if it fails or is interrupted.
+
+        The handler runs in a separate task, so that `close` can cancel it without canceling
+        pgqueuer's task. If that task were canceled, pgqueuer would delete the job.
+        """
         if self._is_closing:
             await self._driver.requeue(self._worker_id, job.id, after=NO_DELAY, failures=0)
             return

@@ -1,4 +1,4 @@
-"""Alembic's entry: runs the migrations on the connection that `foretell.store.migrate` opened."""
+"""Run the migrations on the connection from `foretell.store.migrate`. Alembic loads this file."""
 
 from alembic import context
 

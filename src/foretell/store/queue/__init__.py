@@ -1,6 +1,7 @@
 """Enqueue jobs on the caller's own connection and transaction.
 
-A job commits or rolls back with the rows that made it necessary. The tables are those of pgqueuer.
+A job is therefore committed or rolled back together with the caller's other writes. The queue uses
+the tables of the pgqueuer library.
 """
 
 from collections.abc import Sequence

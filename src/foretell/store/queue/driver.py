@@ -41,10 +41,12 @@ KEEPALIVE: dict[str, Any] = {
 
 
 class QueueDriver(PsycopgDriver):
-    """pgqueuer's driver on two connections. `lost` is set as soon as one of them is closed.
+    """A pgqueuer driver with one connection for queries and one for notifications.
 
-    `listen_connection` must already be listening. pgqueuer tests the connection with a
-    notification, and considers it broken if that arrives before LISTEN.
+    The event `lost` is set as soon as either is closed.
+
+    `listen_connection` must already have run LISTEN. Otherwise it could miss pgqueuer's test
+    notification, and pgqueuer would consider the connection broken.
     """
 
     def __init__(
@@ -90,14 +92,20 @@ class QueueDriver(PsycopgDriver):
     async def requeue(
         self, worker_id: UUID, job_id: int | None = None, *, after: timedelta, failures: int
     ) -> None:
-        """Requeue one job of `worker_id`, or all of them, and add `failures` to their attempts."""
+        """Requeue the worker's job `job_id`, or all its jobs if that is None.
+
+        The jobs can start again once `after` has passed. `failures` is added to their attempts.
+        """
         with self._detect_lost_connection():
             await self._connection.execute(
                 _REQUEUE, {"worker": worker_id, "job": job_id, "after": after, "failures": failures}
             )
 
     async def measure_clock_skew(self) -> timedelta:
-        """Return a conservative estimate of how far this clock is ahead of the database's."""
+        """Return how far this machine's clock is ahead of the database's. Negative if behind.
+
+        A difference that the query's latency could explain doesn't count.
+        """
         before = self._local_clock()
         with self._detect_lost_connection():
             database_time = (await read_time(self._connection)).timestamp()
@@ -145,7 +153,7 @@ class _Queries(Queries):
 
 
 class QueueDatabase:
-    """The database with the queue. `local_clock` is this machine's clock, as `time.time`."""
+    """Connects to the queue's database. `local_clock` returns this machine's Unix time."""
 
     def __init__(self, dsn: str, local_clock: Callable[[], float] = time.time) -> None:
         self._dsn = dsn

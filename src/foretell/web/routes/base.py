@@ -49,7 +49,8 @@ class PageRoute(Route):
         self, method: str, path: str, view: Callable[[Request], Awaitable[Response]]
     ) -> None:
         super().__init__(path, view)
-        self.methods = {method}  # without HEAD, or a link checker would use up a one-time code
+        # Don't accept HEAD, or a link checker would use up the one-time code of a sign-in link.
+        self.methods = {method}
         self.app = self._respond
 
     async def _respond(self, scope: Scope, receive: Receive, send: Send) -> None:
@@ -68,7 +69,7 @@ class PageRoute(Route):
 
 
 class NotFoundRoute(PageRoute):
-    """The last route: shows browsers an error page instead of JSON, except in the API."""
+    """Shows browsers an HTML error page for unknown URLs outside `/v1/`. Must be the last route."""
 
     def __init__(self) -> None:
         super().__init__("GET", "/{path:path}", _raise_not_found)
@@ -129,7 +130,7 @@ def uses_https(request: Request) -> bool:
 
 
 def choose_cookie_name(request: Request) -> str:
-    """Return the name of the session cookie. With `__Host-`, other subdomains can't set it."""
+    """Return the session cookie's name. Other subdomains can't set a `__Host-` cookie."""
     return "__Host-foretell_session" if uses_https(request) else "foretell_session"
 
 
@@ -155,7 +156,8 @@ async def _authenticate_session(request: Request, refs: PathRefs) -> tuple[Calle
 def _check_origin(request: Request) -> None:
     """Raise Forbidden unless the request is a GET or comes from the server's own origin.
 
-    Browsers send `Sec-Fetch-Site` only to HTTPS and localhost, and `Origin` with every POST.
+    Browsers send `Sec-Fetch-Site` only over HTTPS or to localhost. Without that header, this checks
+    `Origin`, which browsers send with every POST.
     """
     if request.method == "GET":
         return
@@ -176,7 +178,7 @@ def _redirect_to_login(request: Request) -> Response:
     if "hx-request" in request.headers:
         return Response(status_code=HTTPStatus.UNAUTHORIZED, headers={"HX-Refresh": "true"})
     path = quote(request.scope["path"])
-    # Forms are sent to a URL directly below their page.
+    # After signing in, return to the form's page: `…/plans/ID` for a POST to `…/plans/ID/retries`.
     page = path if request.method == "GET" else path.rpartition("/")[0]
     next_url = f"{page}?{request.query_params}".rstrip("?")
     return redirect(f"/login?{urlencode({'next': next_url})}")
@@ -189,8 +191,8 @@ async def _render_error(request: Request, error: ForetellError) -> Response:
     heading = status.phrase.capitalize()
     if isinstance(error, OutcomeUnknown) and request.method != "GET":
         message = (
-            "the connection to the database broke, so the change may have been saved. Check that"
-            " before you send the form again"
+            "the connection to the database broke, so the change may have been saved. Check for"
+            " the change before you send the form again"
         )
     if isinstance(error, InvalidRequest):
         heading = "Invalid request"

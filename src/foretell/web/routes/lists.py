@@ -22,7 +22,7 @@ PAGE_SIZE = 50
 
 
 class _Row(NamedTuple):
-    """A row of a list of plans. `has_page`: the plan exists and hasn't expired."""
+    """A row in a list of plans. `has_page` is True if the plan exists and hasn't expired."""
 
     deployment: DeploymentPlan
     headline: list[Clause]

@@ -1,7 +1,8 @@
 """Update the page of a computing plan with server-sent events.
 
-htmx swaps the parts in unnamed events into the page. The event `reload` reloads the page, and `end`
-closes the connection. After a reconnect, all planned targets are sent again.
+An event without a name contains HTML fragments, which htmx swaps into the page. The event `reload`
+reloads the page, and `end` closes the connection. After a reconnect, the rows of all targets whose
+agents have finished are sent again.
 """
 
 import asyncio
@@ -23,21 +24,22 @@ from foretell.web.routes.base import SignInRequired
 
 _RELOAD, _END, _HEARTBEAT = "event: reload\n\nevent: end\n\n", "event: end\n\n", ": computing\n\n"
 _PAUSE_FACTOR = 4
-"""The pause after an update, as a multiple of its duration. Large plans update less often."""
+"""After an update, pause this many times as long as it took, so large plans update less often."""
 
 
 async def follow_plan(request: Request) -> Response:
     """Stream the updates of a plan's page.
 
-    A page without targets sends the parameter `is_empty`, and is reloaded once they are known.
+    A page that was rendered before the plan had targets sends the parameter `is_empty`. That page
+    is reloaded once the targets are known.
     """
     _, stored_plan = await plan.authorize_plan(request)
-    page = _Page(Query.parse(request.query_params), "is_empty" in request.query_params)
-    events = _stream_events(request, stored_plan.id, page)
+    updater = _PageUpdater(Query.parse(request.query_params), "is_empty" in request.query_params)
+    events = _stream_events(request, stored_plan.id, updater)
     return StreamingResponse(events, media_type=EVENT_STREAM, headers=STREAM_HEADERS)
 
 
-class _Page:
+class _PageUpdater:
     """Tracks the rows that one browser has received."""
 
     def __init__(self, query: Query, is_empty: bool) -> None:
@@ -49,7 +51,8 @@ class _Page:
         """Return the events that bring the page up to date."""
         if self._is_empty:
             return _HEARTBEAT if view.is_computing and not view.targets else _RELOAD
-        # Title and icon of a planned target change if another edit becomes the common one.
+        # The key includes title and icon, because they can change after a target has finished:
+        # later results can make a different edit the common edit.
         rows = {
             (id, row.rollup.settled, row.edit_row.title, row.edit_row.icon): row
             for id, row in view.targets.items()
@@ -70,7 +73,9 @@ class _Page:
         return f"data: {data}\n\n{'' if view.is_computing else _END}"
 
 
-async def _stream_events(request: Request, plan_id: PlanId, page: _Page) -> AsyncIterator[str]:
+async def _stream_events(
+    request: Request, plan_id: PlanId, updater: _PageUpdater
+) -> AsyncIterator[str]:
     store = get_services(request).store
     last_progress = None
     # After these errors, the browser connects again and gets the error as an HTTP status.
@@ -86,7 +91,7 @@ async def _stream_events(request: Request, plan_id: PlanId, page: _Page) -> Asyn
                     view = await plan.load_view(request, access, stored_plan)
                     async with store.begin() as tx:
                         newer_plan = await tx.find_newer_plan(stored_plan)
-                    events = await asyncio.to_thread(page.render_update, view, newer_plan)
+                    events = await asyncio.to_thread(updater.render_update, view, newer_plan)
                     last_progress = progress
                 seconds = time.monotonic() - started
                 yield events

@@ -23,7 +23,7 @@ from foretell.web.routes.base import (
 )
 
 _LOCAL_PATH = re.compile(r"/[a-z][!-~]*")
-"""Safe to redirect to. Excludes `//host` and `/\\host`, which browsers read as another site."""
+"""Paths that are safe to redirect to. Browsers would read `//host` or `/\\host` as another site."""
 
 
 async def show_login(request: Request) -> Response:

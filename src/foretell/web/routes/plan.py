@@ -42,7 +42,8 @@ class PlanViewCache:
 
     async def load(self, access: Access, plan: Plan) -> PlanView:
         """Return the plan in its current state. Raises NotFound."""
-        # Only an override changes a completed plan, and a new slug changes the links in its report.
+        # A completed plan's view only changes if a denial is overridden, or if a slug in its links
+        # is renamed.
         key = plan.id, plan.overrides, access.workspace.slug, access.deployment_slug
         if key in self._views:
             return self._views[key]
@@ -82,7 +83,10 @@ async def show_dialog(request: Request) -> Response:
 
 
 async def save_review(request: Request) -> Response:
-    """Mark the edit with this `digest` as `reviewed` by the user, or remove the mark."""
+    """Set or remove the user's "Reviewed" mark on an edit.
+
+    The form has the edit's `digest`, and `reviewed=true` to set the mark.
+    """
     access, plan = await authorize_plan(request)
     form = await read_form(request)
     if form.get("digest") not in (await load_view(request, access, plan)).reviewable_digests:
@@ -108,7 +112,7 @@ async def override_rule(request: Request) -> Response:
 async def retry_plan(request: Request) -> Response:
     """Plan the errored targets again.
 
-    If the form has a target id in `edit`, plan only those with the same error as that target.
+    If the form's field `edit` has a target's id, plan only the targets that have the same error.
     """
     services = get_services(request)
     access, plan = await authorize_plan(request, Role.PLANNER)

@@ -1,4 +1,4 @@
-"""The first tables: workspace, inventory, plans, tokens, and the queue's own."""
+"""Create the tables for workspaces, inventories, plans, tokens and the job queue."""
 
 from alembic import op
 

@@ -1,4 +1,4 @@
-"""Overrides of denials, and how many a plan has."""
+"""Add the audit log of overrides, and each plan's number of overrides."""
 
 from foretell.store.migrations import run_sql_file
 

@@ -1,4 +1,4 @@
-"""Where plans are shown on GitHub: comments, checks, and what was last written."""
+"""Add tables for the comments and checks that Foretell has published on GitHub."""
 
 from foretell.store.migrations import run_sql_file
 

@@ -1,4 +1,4 @@
-"""The results of the last pushes of a pull request."""
+"""Store the plan results of a pull request's last two pushes, so that they can be compared."""
 
 from foretell.store.migrations import run_sql_file
 

@@ -1,4 +1,4 @@
-"""Durations in ISO 8601, and no inventories of single plans."""
+"""Convert plan timeouts to ISO 8601, and drop `basis`, a plan's own copy of the inventory."""
 
 from foretell.store.migrations import run_sql_file
 

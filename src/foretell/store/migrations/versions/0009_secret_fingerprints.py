@@ -1,4 +1,4 @@
-"""Fingerprints of the secrets of computing plans."""
+"""Add a table for the keyed hashes of secrets, which are needed to mask a plan's results."""
 
 from foretell.store.migrations import run_sql_file
 

@@ -1,4 +1,4 @@
-"""Expired plans for the pages, and results that a retry can reuse."""
+"""Record expired plans so that the web UI can list them. Mark results that a retry can reuse."""
 
 from foretell.store.migrations import run_sql_file
 

@@ -1,4 +1,4 @@
-"""Mask a plan before its rules are evaluated, and let retries inherit fingerprints."""
+"""Mask a plan's secrets before its rules run, and let retries inherit the hashes of secrets."""
 
 from foretell.store.migrations import run_sql_file
 
