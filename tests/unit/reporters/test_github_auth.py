@@ -5,7 +5,7 @@ from datetime import timedelta
 
 import pytest
 
-from foretell.domain.errors import Forbidden, InvalidRequest, NotFound
+from foretell.domain.errors import Forbidden, InvalidRequest, NotFound, Unavailable
 from foretell.reporters.github.auth import (
     INSTALLATION_PERMISSIONS,
     AppAuth,
@@ -15,7 +15,7 @@ from foretell.reporters.github.auth import (
 )
 from foretell.testing.clock import ManualClock
 from tests.github_clients import REPO, make_app_auth, make_fake_github, make_http, open_client
-from tests.services.github import FakeGithub, app_key, public_key
+from tests.services.github import FakeGithub, Fault, app_key, public_key
 
 
 def count_token_requests(fake: FakeGithub) -> int:
@@ -38,6 +38,14 @@ async def test_a_token_is_limited_to_one_repository_and_the_needed_permissions()
         token = await make_app_auth(fake, http).get_token(REPO)
     assert fake.tokens[token].permissions == INSTALLATION_PERMISSIONS
     assert fake.tokens[token].repositories == frozenset({"acme/shop"})
+
+
+async def test_a_rate_limit_on_creating_a_token_is_not_a_permanent_error() -> None:
+    fake = make_fake_github()
+    fake.faults.append(Fault("POST", "access_tokens", 403, message="secondary rate limit"))
+    async with make_http(fake) as http:
+        with pytest.raises(Unavailable, match="rate limit"):
+            await make_app_auth(fake, http).get_token(REPO)
 
 
 async def test_a_token_is_renewed_before_it_expires() -> None:

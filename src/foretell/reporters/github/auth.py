@@ -291,4 +291,6 @@ def _read_json_or_raise(response: Response, description: str) -> Any:
         raise NotFound(message)
     if response.status == 422:
         raise Forbidden(f"{message}; give the App these permissions: {INSTALLATION_PERMISSIONS}")
-    raise Forbidden(message) if response.status == 403 else Unavailable(message)
+    # GitHub also uses status 403 for rate limits, which a retry fixes.
+    is_refused = response.status == 403 and "rate limit" not in response.text(1000).lower()
+    raise Forbidden(message) if is_refused else Unavailable(message)
