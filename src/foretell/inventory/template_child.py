@@ -235,9 +235,10 @@ def find_undefined_keys(text: str, keys: Mapping[str, frozenset[str]]) -> Iterat
 
 
 def _find_used_keys(tree: nodes.Node) -> Iterator[tuple[str, str]]:
-    """Yield (variable, key) for each `variable.key` in a parsed template."""
+    """Yield (variable, key) for each `variable.key` in a parsed template, except method calls."""
+    methods = {id(call.node) for call in tree.find_all(nodes.Call)}
     for node in tree.find_all(nodes.Getattr):
-        if isinstance(node.node, nodes.Name):
+        if isinstance(node.node, nodes.Name) and id(node) not in methods:
             yield node.node.name, node.attr
 
 

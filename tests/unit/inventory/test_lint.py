@@ -96,6 +96,7 @@ def test_a_template_with_an_unknown_key_is_a_warning(template: str, message: str
     [
         "variables.other | default('x')",
         "variables.other if variables.other is defined else ''",
+        "variables.get('other', 'x')",
         "resource.metadata.anything",
         "version.config.anything",
         "release.version.tag",

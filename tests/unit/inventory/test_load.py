@@ -116,6 +116,10 @@ def test_an_unknown_key_is_reported_with_line_and_suggestion() -> None:
     )
 
 
+def test_a_problem_with_a_repeated_key_has_the_line_of_the_value_that_counts() -> None:
+    assert str(find_problem("workspace: shop\nworkspace: NOT_A_SLUG\n")).startswith("shop.yaml:2:")
+
+
 def test_an_unknown_key_without_a_suggestion_lists_all_keys() -> None:
     assert find_problem("environments: [{name: a, zzz: 1}]").message == (
         "unknown key; expected one of metadata, name, resourceSelector"

@@ -98,7 +98,7 @@ def read_source(name: str, text: str, *, empty: Any) -> SourceFile:
 def _find_child(node: yaml.Node, step: str | int, line: int) -> tuple[yaml.Node | None, int]:
     """Return the node at `step` and the line of its key, or (None, `line`) if it is missing."""
     if isinstance(node, yaml.MappingNode):
-        for key, value in node.value:
+        for key, value in reversed(node.value):  # if a key is repeated, the last value wins
             if key.value == step:
                 return value, key.start_mark.line + 1
     elif isinstance(node, yaml.SequenceNode) and isinstance(step, int) and step < len(node.value):
