@@ -270,9 +270,11 @@ async def test_the_override_command_prints_how_many_people_are_needed(
         report = capsys.readouterr().out
         codes.append(await asyncio.to_thread(run, ["policy", "override", plan.id, *scope]))
     assert codes == [0, 0, 0, 1]
-    assert [line for line in message.splitlines() if " overrides rule " in line] == [
-        "kim overrides rule freeze of policy guard: 1 of 2 required overrides, still denied",
-        "lee overrides rule freeze of policy guard: 2 of 2 required overrides, denial lifted",
+    assert [line for line in message.splitlines() if " override of rule " in line] == [
+        "Recorded kim's override of rule freeze (policy guard): "
+        "1 of 2 required overrides, still denied",
+        "Recorded lee's override of rule freeze (policy guard): "
+        "2 of 2 required overrides, denial lifted",
     ]
     assert "denied by freeze: it is friday (overridden by kim: checked; lee: checked)" in report
     assert "--rule, --reason" in capsys.readouterr().err

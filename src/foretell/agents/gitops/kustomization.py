@@ -2,7 +2,7 @@
 
 Kustomize opens any folder and URL that a kustomization names, and has no option to prevent that. So
 Foretell runs it on copies: each kustomization is copied into a numbered folder, and each of its
-references is rewritten to point to a copy. See docs/adr/0019-kustomize-builds-a-checked-copy.md.
+references is rewritten to point to a copy. See docs/adr/0019-run-kustomize-on-a-validated-copy.md.
 """
 
 import posixpath

@@ -290,7 +290,7 @@ def override(  # noqa: PLR0913 - a command's options are its parameters
     )
     state = "still denied" if result["blocks"] else "denial lifted"
     typer.echo(
-        f"{result['by']} overrides rule {result['rule']} of policy {result['policy']}: "
+        f"Recorded {result['by']}'s override of rule {result['rule']} (policy {result['policy']}): "
         f"{result['given']} of {result['needed']} required overrides, {state}"
     )
 
