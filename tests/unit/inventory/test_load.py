@@ -304,7 +304,7 @@ def test_charts_and_rule_examples_in_the_folder_are_ignored(tmp_path: Path) -> N
 
 def test_unrelated_yaml_files_are_reported_once() -> None:
     problems = list_problems("workspace: shop\n", **{"values.yaml": "image: x\nreplicas: 1\n"})
-    assert [(problem.where, "not part" in problem.message) for problem in problems] == [
+    assert [(problem.where, "not an inventory" in problem.message) for problem in problems] == [
         ("values.yaml:1", True)
     ]
     (misspelled,) = list_problems("workspace: shop\n", **{"b.yaml": "jobAgent: []\n"})
