@@ -41,8 +41,8 @@ class StoredPlan:
             )
         if self.plan.reason is Reason.EXPORTS_CHANGE:
             caveats.append(
-                "An approval covers the pool's inputs, not this exact plan. "
-                "The apply may delete more resources."
+                "You approve the pool's new inputs, not this exact plan. "
+                "The apply plans again, and may delete resources that aren't listed here."
             )
         return caveats
 

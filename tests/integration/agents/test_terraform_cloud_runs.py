@@ -220,7 +220,7 @@ def make_context_without_source(
 
 
 async def test_a_missing_commit_is_an_error(harness: TerraformCloudHarness) -> None:
-    with pytest.raises(AgentRejected, match="is set for version"):
+    with pytest.raises(AgentRejected, match="cannot determine which commit"):
         await poll_until_settled(
             harness, make_context_without_source(harness, str(harness.repository))
         )

@@ -229,7 +229,7 @@ class TerraformCloudAgent(Agent):
         if not self._tools.settings.trusted and host not in self._allowed_hosts:
             allowed = ", ".join(self._allowed_hosts) or "none"
             raise AgentRejected(
-                f"{host} is not allowed: a server sends the token only to the hosts in "
+                f"{host} is not allowed: a Foretell server sends the token only to the hosts in "
                 f"FORETELL_TERRAFORM_CLOUD_HOSTS ({allowed})"
             )
 
