@@ -557,3 +557,7 @@ def test_shows_that_a_password_in_braces_changes() -> None:
 def test_masks_the_end_of_a_password_that_a_secret_loses_as_a_comment() -> None:
     unquoted = "apiVersion: v1\nkind: Secret\nmetadata: {name: s}\nstringData:\n  a: Winter2024 #10"
     assert "#10" not in compare("", stream(unquoted, config_map("c", a="Winter2024 #10"))).proposed
+
+
+def test_masks_a_password_that_looks_like_an_invalid_yaml_tag() -> None:
+    assert "Winter2024" not in render_config_map("a: '!%C0%80 Winter2024'", "!%C0%80 Winter2024")

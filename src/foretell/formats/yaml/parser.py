@@ -92,6 +92,8 @@ def parse_yaml(
     except yaml.reader.ReaderError as error:
         line = text.count("\n", 0, error.position if isinstance(error.position, int) else 0)
         raise ParseError(line, f"invalid YAML: {error.reason}") from None
+    except UnicodeDecodeError:  # libyaml accepts an escape such as `!%C0%80`, but Python doesn't
+        raise ParseError(0, "invalid YAML: a tag has an escape that is not UTF-8") from None
 
 
 _CONFLICT = re.compile(r"(?:<{7}|={7}|>{7})(?: |$)")
