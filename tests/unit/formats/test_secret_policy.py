@@ -11,6 +11,7 @@ import pytest
 from foretell.domain.result import Action
 from foretell.formats.kubernetes import compare
 from foretell.formats.policy_input import make_policy_input
+from foretell.formats.secrets.documents import list_unquoted_parts
 from foretell.formats.secrets.masking import Secrets
 from foretell.formats.secrets.names import SecretNames
 from foretell.formats.tfplan.parse import parse
@@ -561,3 +562,9 @@ def test_masks_the_end_of_a_password_that_a_secret_loses_as_a_comment() -> None:
 
 def test_masks_a_password_that_looks_like_an_invalid_yaml_tag() -> None:
     assert "Winter2024" not in render_config_map("a: '!%C0%80 Winter2024'", "!%C0%80 Winter2024")
+
+
+def test_lists_a_repeated_part_of_an_unquoted_secret_once() -> None:
+    secret = "{Winter2024: [&a Summer2025, *a, *a]}"
+    parts = list_unquoted_parts(secret, split_at_commas=False)
+    assert sorted(filter(None, parts)) == ["Summer2025", "Winter2024", secret]

@@ -3,6 +3,7 @@
 import re
 from collections.abc import Iterator
 from contextlib import suppress
+from itertools import chain
 from typing import Any, Final
 from urllib.parse import parse_qsl, unquote, urlsplit
 
@@ -49,8 +50,9 @@ def list_unquoted_parts(secret: str, *, split_at_commas: bool) -> Iterator[str]:
     with suppress(ParseError):
         text = f"[ {secret}\n]" if split_at_commas else f"- {secret}"
         for document in parse_yaml(text, YAML_LIMITS):
-            for key, value in list_descendants(document.value):
-                yield from (str(part) for part in (key, value) if type(part) in (str, int))
+            # Yield each part once: every list item repeats its key, which may be very long.
+            parts = chain.from_iterable(list_descendants(document.value))
+            yield from dict.fromkeys(str(part) for part in parts if type(part) in (str, int))
 
 
 def _parse_url(text: str) -> Any:
