@@ -568,3 +568,21 @@ def test_lists_a_repeated_part_of_an_unquoted_secret_once() -> None:
     secret = "{Winter2024: [&a Summer2025, *a, *a]}"
     parts = list_unquoted_parts(secret, split_at_commas=False)
     assert sorted(filter(None, parts)) == ["Summer2025", "Winter2024", secret]
+
+
+@pytest.mark.parametrize(
+    ("key", "value", "is_readable"),
+    [
+        ("passwordsSecretKeystoreKey", "keystore-password", True),
+        ("keyPasswordSecretKey", "key-password", True),
+        ("keyPasswordSecretKey", "correct-horse", False),
+        ("keyPasswordSecretKey", "xK9q2ZvR7mWp-password", False),
+        ("secretKey", "keystore-password", False),
+    ],
+)
+def test_shows_which_key_of_a_secret_has_a_password(
+    key: str, value: str, is_readable: bool
+) -> None:
+    secrets = Secrets()
+    secrets.collect({key: value})
+    assert (secrets.mask_text(value) == value) is is_readable

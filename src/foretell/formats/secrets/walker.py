@@ -53,6 +53,8 @@ _SECRET_REF_KEY: Final = re.compile(
     r"_secrets_\Z|_(?:tls|ssl|ssh|ca|cert|certificate|username|password|credentials?|auth)_secrets?_\Z"
 )
 """Keys for the name of a Kubernetes Secret, such as `tlsSecret`."""
+_PASSWORD_REF_KEY: Final = re.compile(r"_passwords?_secret_(?:[a-z]+_)?key_\Z")
+"""Keys that select a password in a Secret, as in `keyPasswordSecretKey: key-password`."""
 _JSON_SCHEMA_TYPES: Final = ("string", "object", "array", "integer", "number", "boolean")
 _OPTION: Final = re.compile(r"--?([A-Za-z][\w-]+)")
 _TOKEN_ALPHABET: Final = re.compile(r"(?=.*[a-z])(?=.*[A-Z])(?=.*\d)[\w+=~-]{16,}")
@@ -249,6 +251,10 @@ def _holds_name_of_secret(key: str, fields: Mapping[str, Any]) -> bool:
         ("/" in key and "secret" in key.lower())  # an annotation such as `nginx.org/auth-secret`
         or key.endswith("secret_id")
         or _SECRET_REF_KEY.search(normalize_name(key)) is not None
+        or (
+            _PASSWORD_REF_KEY.search(normalize_name(key)) is not None
+            and str(fields[key]).endswith("-password")
+        )
         or not fields.keys().isdisjoint(("secretName", *_SECRET_REF_SIBLINGS.get(key, ())))
     )
     values = fields[key] if isinstance(fields[key], list) else [fields[key]]
