@@ -152,3 +152,26 @@ async def test_agents_warn_about_an_outdated_copy(planner: Planner, chart: str) 
     ):
         assert "the copy of queue in charts/ of chart web doesn't match its version" in done.message
         assert_absent(CANARY, done.message)
+
+
+NESTED = "dependencies: [{name: cache, version: 1.0.0}]\n"
+NESTED_CHART = {"queue/charts/cache/Chart.yaml": QUEUE.replace("queue", "cache") % "1.0.0"}
+
+
+@pytest.mark.parametrize(
+    "files",
+    [
+        *(
+            {"queue/Chart.yaml": QUEUE.replace("1.0", app_version) % "1.0.0"}
+            for app_version in ("2024.101", "20240101.1", "1234567", "0", "true")
+        ),
+        {**NESTED_CHART, "queue/requirements.yaml": NESTED},
+        {**NESTED_CHART, "queue/Chart.yaml": QUEUE.replace("v2", "v1") % "1.0.0" + NESTED},
+    ],
+)
+def test_a_copy_that_helm_just_packed_gets_no_warning(
+    helm: Path, tmp_path: Path, files: Files
+) -> None:
+    write_files(tmp_path, {**CHARTS, **files})
+    build_dependencies(helm, tmp_path)
+    assert open_chart(SourceTree(tmp_path, "web"), tmp_path / "cache", {}).warnings == ()

@@ -25,6 +25,7 @@ from foretell.formats.nested import get_maps
 from foretell.formats.urls import HTTP_SCHEMES, UrlOrPath, parse_url_or_path
 from foretell.formats.version_ranges import is_in_range
 from foretell.formats.yaml import load_documents
+from foretell.formats.yaml.scalar import Scalar, format_json_key
 from foretell.kit.scratch import make_staging_dir
 from foretell.kit.sources import Sources, SourceTree
 from foretell.kit.tree import remove, safe_join_tree
@@ -408,7 +409,7 @@ def _choose_version(constraint: str, locked: str) -> str:
     return locked if not constraint or is_in_range(locked, constraint) else constraint
 
 
-def _list_dependencies(metadata: dict[str, bytes], name: str) -> list[dict[str, Any]]:
+def _list_dependencies(metadata: Mapping[str, bytes], name: str) -> list[dict[str, Any]]:
     return get_maps(_parse_yaml_map(metadata.get(name, b""), name), "dependencies")
 
 
@@ -498,15 +499,20 @@ def _extract_content(files: Mapping[str, bytes]) -> _ChartContent:
     """Return a chart's content, normalized as by `helm package`."""
 
     def get_text(fields: dict[str, Any], key: str) -> str:
-        value = fields.get(key) or ""
-        return f"{value:g}" if isinstance(value, float) else str(value)  # Helm reads 1.0 as "1"
+        value = fields.get(key)
+        # Helm converts a number to text as it does for a key: 1.0 becomes "1".
+        return (format_json_key(value) or "") if isinstance(value, Scalar) else ""
 
     chart = _parse_yaml_map(files.get("Chart.yaml", b""), "Chart.yaml")
+    # Packing removes the dependencies from Chart.yaml in v1, and adds requirements.yaml in v2.
+    dependencies = _list_dependencies(files, "requirements.yaml")
+    if not dependencies and chart.get("apiVersion") == "v2":
+        dependencies = get_maps(chart, "dependencies")
     return _ChartContent(
         name=get_text(chart, "name"),
         version=get_text(chart, "version"),
         app_version=get_text(chart, "appVersion"),
-        dependency_versions=[get_text(item, "version") for item in get_maps(chart, "dependencies")],
+        dependency_versions=[get_text(item, "version") for item in dependencies],
         files={
             name: data.removeprefix(codecs.BOM_UTF8)
             for name, data in files.items()
