@@ -2,6 +2,7 @@
 
 import subprocess
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
@@ -175,3 +176,17 @@ def test_a_copy_that_helm_just_packed_gets_no_warning(
     write_files(tmp_path, {**CHARTS, **files})
     build_dependencies(helm, tmp_path)
     assert open_chart(SourceTree(tmp_path, "web"), tmp_path / "cache", {}).warnings == ()
+
+
+def test_a_source_is_compared_once_for_all_aliases(
+    helm: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    write_files(tmp_path, CHARTS)
+    build_dependencies(helm, tmp_path)
+    entry = "- {name: queue, alias: q%d, version: '<2.%d', repository: 'file://../queue'}\n"
+    entries = "".join(entry % (number, number) for number in range(5))
+    write_files(tmp_path, {"web/Chart.yaml": f"name: web\ndependencies:\n{entries}"})
+    list_files = Mock(wraps=list_chart_files)
+    monkeypatch.setattr("foretell.agents.charts.chart.list_chart_files", list_files)
+    assert open_chart(SourceTree(tmp_path, "web"), tmp_path / "cache", {}).warnings == ()
+    assert list_files.call_count == 1

@@ -1,6 +1,7 @@
 """Find a chart, inspect its files, and add its missing dependencies."""
 
 import codecs
+import functools
 import gzip
 import hashlib
 import io
@@ -443,11 +444,16 @@ def _describe_outdated_copies(chart: Path, root: Path, visited: set[Path]) -> It
     reader = _ChartReader()
     paths = [*chart.glob("charts/[!_.]*/"), *filter(Path.is_file, chart.glob("charts/[!_.]*.tgz"))]
     copies = [copy for path in paths if (copy := _read_content(path, reader))]
+
+    @functools.cache  # a chart can list one source under many aliases
+    def matches_source(source: Path) -> bool:
+        return _read_content(source, _ChartReader()) in copies
+
     for dependency in _read_dependencies(files):
         source = None
         with suppress(AgentRejected):  # the dependency is remote, or only its copy is available
             source = _find_local_chart(chart, root, dependency)
-        if expected := _find_mismatch(dependency, copies, source):
+        if expected := _find_mismatch(dependency, copies, source, matches_source):
             yield (
                 f"the copy of {dependency.name} in charts/ of chart {name} doesn't match "
                 f"{expected}, and the plan uses that copy, as helm does: "
@@ -470,7 +476,10 @@ class _ChartContent:
 
 
 def _find_mismatch(
-    dependency: Dependency, copies: Sequence[_ChartContent], source: Path | None
+    dependency: Dependency,
+    copies: Sequence[_ChartContent],
+    source: Path | None,
+    matches_source: Callable[[Path], bool],
 ) -> str:
     """Return what the dependency's copy in `charts/` differs from, such as "its file:// source".
 
@@ -481,7 +490,7 @@ def _find_mismatch(
         return ""
     if not any(is_in_range(copy.version, dependency.version or copy.version) for copy in copies):
         return "its version in Chart.yaml or Chart.lock"
-    if source and _read_content(source, _ChartReader()) not in copies:
+    if source and not matches_source(source):
         return "its file:// source"
     return ""
 
