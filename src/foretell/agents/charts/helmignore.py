@@ -17,7 +17,7 @@ _WILDCARDS = {"*": "[^/]*", "?": "[^/]"}
 
 @dataclass(frozen=True, slots=True)
 class _Pattern:
-    """A line of `.helmignore`."""
+    """One or more lines of `.helmignore`."""
 
     regex: str
     is_negated: bool
@@ -35,7 +35,7 @@ def list_chart_files(chart: Path) -> Iterator[str]:
 
     Raises AgentRejected for an invalid `.helmignore` or a broken link.
     """
-    patterns = list(_read_patterns(chart))
+    patterns = list(_merge_patterns(chart))
 
     def is_included(path: Path) -> bool:
         return not any(pattern.excludes(path, chart) for pattern in patterns)
@@ -51,6 +51,27 @@ def list_chart_files(chart: Path) -> Iterator[str]:
                 )
             if is_included(path):
                 yield relative
+
+
+def _merge_patterns(chart: Path) -> Iterator[_Pattern]:
+    """Yield the patterns of `.helmignore`, joined so that a file needs only a few searches."""
+    patterns = list(_read_patterns(chart))
+    yield from (pattern for pattern in patterns if pattern.is_negated)
+    for only_matches_folders in (False, True):
+        regex = "|".join(
+            pattern.regex
+            for pattern in patterns
+            if not pattern.is_negated and pattern.only_matches_folders == only_matches_folders
+        )
+        try:
+            has_match("", regex)
+        except ValueError as error:
+            raise AgentRejected(
+                f"{HELMIGNORE} in chart {chart.name} has too many patterns: "
+                "ignore whole folders instead of single files"
+            ) from error
+        if regex:
+            yield _Pattern(regex, is_negated=False, only_matches_folders=only_matches_folders)
 
 
 def _read_patterns(chart: Path) -> Iterator[_Pattern]:
