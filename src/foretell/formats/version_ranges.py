@@ -56,7 +56,7 @@ def _meets_condition(version: re.Match[str], condition: re.Match[str]) -> bool:
         ("<=", "=<"): actual < bound or is_equal,
         (">",): actual > bound and not is_equal,
         (">=", "=>"): actual >= bound,
-        ("~", "~>"): shares_numbers(2),
+        ("~", "~>"): shares_numbers(2 if numbers != [0, 0, 0] else 0),  # Helm: ~0.0.0 is >=0.0.0
         ("^",): shares_numbers(caret_count),
     }
     return any(is_met for names, is_met in results.items() if condition["operator"] in names)

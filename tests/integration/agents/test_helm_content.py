@@ -352,6 +352,8 @@ async def test_a_local_plan_gives_up_after_three_attempts(
         *((text, True) for text in (">=1.0 <2.0", ">1.1, <=1.2", "1 - 1.2", "^2 || ^1", "!=1.3")),
         *((text, False) for text in (">=2.0 <3.0", ">=1,<1.2.3", "1.3 - 2", "^2 || ^3", ">1.2")),
         *((text, False) for text in ("!=1.2.x", ">=1.2.4-0", "~>1.1", "1.2.3+build", "latest")),
+        ("~0.0.0", True),
+        ("~0.0", False),
     ],
 )
 def test_an_outdated_lock_file_does_not_hide_a_new_version(
