@@ -137,7 +137,7 @@ async def test_generated_applications_match_the_published_schema(schema: OpenApi
     async with connect(
         "https://argo.test", TOKEN, transport=make_recording_transport(argocd, calls)
     ) as client:
-        (application,) = await client.generate(application_set)
+        (application,) = await client.generate_applications(application_set)
     assert application["spec"]["source"]["path"] == "a"
     ((request, status, body),) = calls
     path = request.url.raw_path.decode()

@@ -128,7 +128,7 @@ async def test_a_plan_without_a_commit_says_so(harness: ArgoCdHarness) -> None:
     await harness.argocd.deploy(template)
     outcome = await harness.plan(template)
     assert outcome.message.endswith(
-        "proposed side: main as it is now, since the plan names no commit"
+        "proposed side: main (latest commit, because the plan specifies none)"
     )
 
 

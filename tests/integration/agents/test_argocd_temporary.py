@@ -138,7 +138,7 @@ async def test_a_plug_in_that_prints_the_temporary_name_is_noted(harness: ArgoCd
     template = await deploy(harness, Plugin(render_app_name))
     template["spec"]["source"]["plugin"] = {"parameters": [{"name": "a", "string": "b"}]}
     outcome = await harness.plan(template)
-    assert "the name of the temporary Application is in ConfigMap/web" in outcome.message
+    assert "the temporary Application's name appears in ConfigMap/web" in outcome.message
 
 
 async def test_a_plug_in_sees_the_originals_name_if_only_the_revision_changes(
@@ -148,7 +148,7 @@ async def test_a_plug_in_sees_the_originals_name_if_only_the_revision_changes(
     outcome = await harness.plan(template)
     assert harness.post_requests == []
     assert "app: web\n" in get_manifest(outcome).proposed
-    assert "the name of the temporary Application" not in outcome.message
+    assert "the temporary Application's name" not in outcome.message
     assert get_manifest(outcome).has_changes is True
 
 

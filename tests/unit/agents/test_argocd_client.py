@@ -142,7 +142,7 @@ async def test_an_invalid_response_is_an_error_that_names_the_field_only() -> No
 async def test_deleting_a_missing_application_is_no_error() -> None:
     server = FakeServer((404, {"message": "not found"}))
     async with server.client() as argocd:
-        assert await argocd.delete("web-plan-1", project="shop") is False
+        assert await argocd.delete_application("web-plan-1", project="shop") is False
     assert server.requests[0].url.params["cascade"] == "false"
 
 

@@ -6,7 +6,11 @@ import pytest
 
 from foretell.agents.argocd.client import Application
 from foretell.agents.argocd.config import CONFIG
-from foretell.agents.argocd.sources import BuildEnvironment, find_known_type, make_name_independent
+from foretell.agents.argocd.sources import (
+    BuildEnvironment,
+    infer_source_type,
+    make_name_independent,
+)
 from foretell.domain.errors import AgentRejected
 
 VALID_CONFIG: dict[str, Any] = {
@@ -91,7 +95,7 @@ def make_original(**status: Any) -> Application:
 def test_the_type_of_a_source_comes_from_its_fields_or_the_original(
     source: dict[str, Any], existing: Application | None, type: str
 ) -> None:
-    assert find_known_type(source, 0, existing) == type
+    assert infer_source_type(source, 0, existing) == type
 
 
 @pytest.mark.parametrize(

@@ -12,7 +12,7 @@ from foretell.agents.argocd.plan import Planner
 from foretell.agents.argocd.render import Renderer
 from foretell.agents.argocd.temporary_application import (
     RENDER_NAMES,
-    delete_temporary,
+    delete_temporary_app,
     make_temporary_name,
     sweep_server,
 )
@@ -81,7 +81,7 @@ class ArgoCdAgent(Agent):
             project = side.config.get_temporary_project(application.project)
             for render_name in RENDER_NAMES:
                 name = make_temporary_name(application.name, context.invocation_id, render_name)
-                await delete_temporary(server.client, name, project, application.namespace)
+                await delete_temporary_app(server.client, name, project, application.namespace)
 
     async def sweep(
         self, config: JsonObject, older_than: timedelta, live: frozenset[InvocationId]
@@ -104,7 +104,7 @@ class ArgoCdAgent(Agent):
                     server.client,
                     server.url,
                     older_than=min_age,
-                    live=live,
+                    running_ids=live,
                     now=self._tools.clock.now(),
                 )
                 for server in servers

@@ -197,7 +197,7 @@ class ArgoCD:
             Application, await self._request_json("GET", _make_application_path(name), query=query)
         )
 
-    async def create(self, application: JsonObject) -> Application:
+    async def create_application(self, application: JsonObject) -> Application:
         """Create an Application, or update an existing one.
 
         The server checks permissions and destination. Errors in the sources appear only when the
@@ -209,7 +209,9 @@ class ArgoCD:
         )
         return self._parse(Application, created)
 
-    async def delete(self, name: str, *, project: str = "", namespace: str = "") -> bool:
+    async def delete_application(
+        self, name: str, *, project: str = "", namespace: str = ""
+    ) -> bool:
         """Delete an Application, but not its objects. Return False if it doesn't exist."""
         scope = _make_query_params(("project", project), ("appNamespace", namespace))
         try:
@@ -269,7 +271,7 @@ class ArgoCD:
         document = await self._request_json("GET", "api/v1/applicationsets")
         return list(document.get("items") or ())
 
-    async def generate(self, application_set: JsonObject) -> list[JsonObject]:
+    async def generate_applications(self, application_set: JsonObject) -> list[JsonObject]:
         """Return the Applications that the ApplicationSet would generate, without creating them."""
         path, body = "api/v1/applicationsets/generate", {"applicationSet": application_set}
         document = await self._request_json("POST", path, body=body, is_render=True)

@@ -150,9 +150,7 @@ class DesiredApplication:
         """Return whether Argo CD has to hydrate the proposed commit before it can render it.
 
         An Application with a `sourceHydrator` syncs from a branch of generated (hydrated)
-        manifests. Only a commit to that branch can be rendered as it is. For such an Application,
-        return True if no commit affects that branch, or if it isn't known which branch the commit
-        is for.
+        manifests. It needs hydration unless the proposed commit is known to target that branch.
         """
         if not is_hydrated(self.spec):
             return False
@@ -230,7 +228,7 @@ async def _check_protected_fields(
 async def _parse_untrusted_template(
     text: str, side: Side, tools: AgentTools, workspace_id: WorkspaceId
 ) -> JsonMap:
-    """Parse a rendered template. Raises AgentRejected if a request value injected YAML."""
+    """Parse a rendered template. Raises AgentRejected if a value from a client injects YAML."""
     document = await tools.isolation.run(_read_document, text)
     sanitized_side = remove_yaml_syntax(side)
     if sanitized_side == side:

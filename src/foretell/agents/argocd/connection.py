@@ -33,7 +33,7 @@ CACHED_ERROR_MARKER = "(cached)"
 
 _OVERLOAD_STATUSES = frozenset({429, 502, 503, 504})
 _REPO_SERVER_OVERLOAD = re.compile(r"code = (?:Unavailable|ResourceExhausted|DeadlineExceeded)\b")
-_TOO_LARGE = "larger than max"
+_TOO_LARGE_MARKER = "larger than max"
 """Part of Argo CD's error when a gRPC message between its components exceeds the size limit."""
 _NO_SUCH_COMMIT = re.compile(
     "unable to resolve '[^']*' to a commit SHA|not our ref|reference is not a tree"
@@ -100,7 +100,7 @@ class ConcurrencyLimit:
     def __init__(self, maximum: int) -> None:
         self._maximum = maximum
         self._limit = maximum
-        self._running = 0
+        self._running_count = 0
         self._successes = 0
         self._reduction_count = 0
         self._waiters: deque[asyncio.Future[None]] = deque()
@@ -118,13 +118,13 @@ class ConcurrencyLimit:
         try:
             yield slot
         finally:
-            self._running -= 1
+            self._running_count -= 1
             self._adjust_limit(slot)
             self._grant_free_slots()
 
     async def _wait_for_slot(self) -> None:
-        if self._running < self._limit and not self._waiters:
-            self._running += 1
+        if self._running_count < self._limit and not self._waiters:
+            self._running_count += 1
             return
         waiter: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._waiters.append(waiter)
@@ -132,16 +132,16 @@ class ConcurrencyLimit:
             await waiter  # `_grant_free_slots` counts this render as running
         except asyncio.CancelledError:
             if waiter.done() and not waiter.cancelled():
-                self._running -= 1
+                self._running_count -= 1
                 self._grant_free_slots()
             raise
 
     def _grant_free_slots(self) -> None:
         """Wake waiting renders, oldest first, until the concurrency limit is reached."""
-        while self._waiters and self._running < self._limit:
+        while self._waiters and self._running_count < self._limit:
             waiter = self._waiters.popleft()
             if not waiter.done():
-                self._running += 1
+                self._running_count += 1
                 waiter.set_result(None)
 
     def _adjust_limit(self, slot: Slot) -> None:
@@ -200,7 +200,7 @@ class Connection:
             response: Response | None = None
             with suppress(Unavailable):
                 response = await self._send_within_limits(request)
-            if response is not None and not is_overload(response):
+            if response is not None and not indicates_overload(response):
                 return response
             await self._wait_before_retry(attempt, response)
         return await self._send_within_limits(request)
@@ -211,7 +211,7 @@ class Connection:
         await self._rate_limiter.acquire()
         async with self._limit.acquire() as slot:
             response = await self._send(request)
-            slot.overloaded = is_overload(response)
+            slot.overloaded = indicates_overload(response)
             return response
 
     async def _send(self, request: Request) -> Response:
@@ -228,7 +228,7 @@ class Connection:
         await self._sleep(delay)
 
 
-def is_overload(response: Response) -> bool:
+def indicates_overload(response: Response) -> bool:
     """Return whether the server or its repo-server is down or overloaded.
 
     For some errors of the repo-server, the API returns status 500. The original gRPC code is then
@@ -238,30 +238,28 @@ def is_overload(response: Response) -> bool:
         return False
     if response.status in _OVERLOAD_STATUSES:
         return True
-    return (
-        response.status == 500 and _REPO_SERVER_OVERLOAD.search(_read_message(response)) is not None
-    )
+    return response.status == 500 and bool(_REPO_SERVER_OVERLOAD.search(_read_error_text(response)))
 
 
 def _is_too_large(response: Response) -> bool:
-    return response.status >= 400 and _TOO_LARGE in _read_message(response)
+    return response.status >= 400 and _TOO_LARGE_MARKER in _read_error_text(response)
 
 
 def make_error(request_line: str, response: Response, mask: Callable[[str], str]) -> ForetellError:
     """Return the error for a failed call. `mask` removes secrets from the server's message."""
-    message = _read_message(response)
+    message = _read_error_text(response)
     details = f"{request_line}: {response.status}: {mask(tail(message))}"
     if location := response.headers.get("location"):
         return InvalidRequest(
-            f"Argo CD redirects to {mask(location)}: set serverUrl to the URL of the API "
-            "itself, with https:// if it has a certificate, and without a login page in front of it"
+            f"Argo CD redirects to {mask(location)}: set serverUrl to an API URL that isn't "
+            "behind a login page. Use https:// if the server has TLS"
         )
     if _is_too_large(response):
         return InvalidRequest(
-            f"Argo CD rendered more than it can return: {details}; raise ARGOCD_GRPC_MAX_SIZE_MB "
-            "of its server and repo-server"
+            f"the response exceeds Argo CD's size limit: {details}; raise ARGOCD_GRPC_MAX_SIZE_MB "
+            "on its server and repo-server"
         )
-    if is_overload(response):
+    if indicates_overload(response):
         return Unavailable(f"Argo CD is down or overloaded: {details}")
     if response.status == 401:
         return Forbidden(f"Argo CD does not accept the apiKey: {details}")
@@ -270,7 +268,7 @@ def make_error(request_line: str, response: Response, mask: Callable[[str], str]
     return _ERROR_BY_STATUS.get(response.status, InvalidRequest)(f"Argo CD refused {details}")
 
 
-def _read_message(response: Response) -> str:
+def _read_error_text(response: Response) -> str:
     """Return the message of the API, or the body if a proxy responded."""
     try:
         body: Any = response.json()

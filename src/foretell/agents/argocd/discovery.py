@@ -99,11 +99,11 @@ class _ApplicationFinder:
         self._client = client
         self._commit = commit
         self._live_apps = {(item.metadata.namespace, item.name): item for item in live_apps}
-        self._existing = convert_applications(live_apps, commit.repository)
+        self._current_apps = convert_applications(live_apps, commit.repository)
         self._render_semaphore = asyncio.Semaphore(_MAX_PARALLEL_RENDERS)
-        self._rendered: dict[NamespacedName, Application] = {}
+        self._rendered_parents: dict[NamespacedName, Application] = {}
         # The current and proposed manifest of each ApplicationSet when it was last previewed:
-        self._generated: dict[NamespacedName, tuple[JsonObject | None, JsonObject | None]] = {}
+        self._previewed_sets: dict[NamespacedName, tuple[JsonObject | None, JsonObject | None]] = {}
         # The children of each parent, as `[child kind][parent kind, parent key]`:
         self._definitions: dict[str, dict[tuple[str, NamespacedName], ChildDefinitions]] = {
             kind: {} for kind in _KINDS
@@ -116,8 +116,8 @@ class _ApplicationFinder:
         for _ in range(MAX_DEPTH):
             async with asyncio.TaskGroup() as group:
                 for parent in self._list_parents_to_render(change):
-                    group.create_task(self._render(parent))
-            await self._generate_all(application_sets)
+                    group.create_task(self._record_children(parent))
+            await self._preview_changed_application_sets(application_sets)
             if not self._list_parents_to_render(change):
                 break
         for parent in self._list_parents_to_render(change):
@@ -126,7 +126,7 @@ class _ApplicationFinder:
             name: f"cannot tell which Applications {name} would define: {error}"
             for (_kind, (_namespace, name)), error in sorted(self._errors.items())
         }
-        applications = list(merge_renamed(self._list_applications(), self._existing))
+        applications = list(merge_renamed(self._list_applications(), self._current_apps))
         for index, application in enumerate(applications):
             if application.creator in render_errors and not application.definition_change:
                 note = f"cannot tell how {application.creator} would define this Application"
@@ -136,14 +136,14 @@ class _ApplicationFinder:
     def _list_applications(self) -> list[Application]:
         """Return all Applications, with changes from rendered apps of apps and ApplicationSets."""
         parents = [parent for _, parent in sorted(self._definitions[APPLICATION].items())]
-        return apply_definitions(self._existing, parents, self._commit.repository)
+        return apply_definitions(self._current_apps, parents, self._commit.repository)
 
     def _list_parents_to_render(self, change: Change) -> list[Application]:
         """Return the affected apps of apps that weren't rendered with their latest definition."""
         candidates = (
             application
             for application in self._list_applications()
-            if self._rendered.get(application.key) != application
+            if self._rendered_parents.get(application.key) != application
             and self._may_have_children(application)
         )
         return [item.application for item in find_affected_applications(candidates, change)]
@@ -151,12 +151,12 @@ class _ApplicationFinder:
     def _may_have_children(self, application: Application) -> bool:
         """Return whether this may be an app of apps. False if its live status rules that out."""
         key = application.key
-        if key not in self._existing or self._existing[key].path != application.path:
+        if key not in self._current_apps or self._current_apps[key].path != application.path:
             return True
         has_status = bool(self._live_apps[key].status.resources)
-        return not has_status or any(self._list_children(key, kind) for kind in _KINDS)
+        return not has_status or any(self._list_children_in_status(key, kind) for kind in _KINDS)
 
-    def _list_children(self, parent: NamespacedName, kind: str) -> Documents:
+    def _list_children_in_status(self, parent: NamespacedName, kind: str) -> Documents:
         """Return the children in the status of an app of apps, each with an empty document."""
         resources = self._live_apps[parent].status.resources if parent in self._live_apps else ()
         return {
@@ -165,19 +165,19 @@ class _ApplicationFinder:
             if (resource.group, resource.kind) == (GROUP, kind)
         }
 
-    async def _render(self, parent: Application) -> None:
+    async def _record_children(self, parent: Application) -> None:
         """Record the children that an app of apps defines before and after the commit."""
         key = parent.key
-        self._rendered[key] = parent
+        self._rendered_parents[key] = parent
         with self._record_errors(APPLICATION, key, parent.spec):
             if parent.is_removed and not has_cascade_finalizer(parent.finalizers):
                 return  # deleting the parent doesn't delete its children
             after = {} if parent.is_removed else await self._render_children(parent, self._commit)
-            before = {kind: self._list_children(key, kind) for kind in _KINDS}
-            if key in self._existing and any(after.values()):
+            before = {kind: self._list_children_in_status(key, kind) for kind in _KINDS}
+            if key in self._current_apps and any(after.values()):
                 # If the current parent fails to render, keep the children from its status.
                 with suppress(InvalidRequest):
-                    before = await self._render_children(self._existing[key])
+                    before = await self._render_children(self._current_apps[key])
             for kind in _KINDS:
                 definitions = ChildDefinitions(parent.name, before[kind], after.get(kind, {}))
                 self._definitions[kind][APPLICATION, key] = definitions
@@ -216,7 +216,7 @@ class _ApplicationFinder:
                 if owner.kind == APPLICATION_SET:
                     yield (live_app.metadata.namespace, owner.name), key
 
-    async def _generate_all(self, existing: Documents) -> None:
+    async def _preview_changed_application_sets(self, existing: Documents) -> None:
         """Generate the Applications of each ApplicationSet that changed since the last call."""
         parents, commit = self._definitions[APPLICATION_SET].values(), self._commit
         before = {key: item for parent in parents for key, item in parent.before.items()}
@@ -224,7 +224,7 @@ class _ApplicationFinder:
         without_parent = {key: item for key, item in existing.items() if key not in before}
         before, after = without_parent | before, without_parent | after
         async with asyncio.TaskGroup() as group:
-            for key in {*before, *after, *self._generated}:
+            for key in {*before, *after, *self._previewed_sets}:
                 current, proposed = before.get(key), after.get(key)
                 if proposed:
                     proposed = pin_git_generators(
@@ -232,15 +232,15 @@ class _ApplicationFinder:
                     )
                 # The first time, compare with `(current, current)`, so that an ApplicationSet is
                 # skipped if the commit doesn't change it.
-                last_generated = self._generated.get(key, (current, current))
-                if (current, proposed) != last_generated:
-                    group.create_task(self._generate(key, current, proposed))
+                last_previewed = self._previewed_sets.get(key, (current, current))
+                if (current, proposed) != last_previewed:
+                    group.create_task(self._preview_application_set(key, current, proposed))
 
-    async def _generate(
+    async def _preview_application_set(
         self, key: NamespacedName, current: JsonObject | None, proposed: JsonObject | None
     ) -> None:
         """Record the Applications that an ApplicationSet generates before and after the commit."""
-        self._generated[key] = current, proposed
+        self._previewed_sets[key] = current, proposed
         with self._record_errors(APPLICATION_SET, key, proposed):
             after = await generate_applications(self._client, proposed) if proposed else {}
             before: Documents = {

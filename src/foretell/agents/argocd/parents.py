@@ -10,11 +10,11 @@ from foretell.agents.argocd.client import Application as ServerApplication
 from foretell.agents.argocd.client import ArgoCD
 from foretell.agents.argocd.config import DesiredApplication, ProposedCommit, read_template
 from foretell.agents.argocd.connection import explain_forbidden
-from foretell.agents.argocd.query import can_render_revision, use_original_name
-from foretell.agents.argocd.sources import find_known_type, join_target_revisions
+from foretell.agents.argocd.query import can_render_revision, embed_application_name
+from foretell.agents.argocd.sources import infer_source_type, join_target_revisions
 from foretell.agents.argocd.temporary_application import (
     PROPOSED,
-    delete_temporary,
+    delete_temporary_app,
     make_temporary_application,
     make_temporary_name,
     restore_tracking,
@@ -40,7 +40,7 @@ async def generate_applications(client: ArgoCD, application_set: JsonObject) -> 
     name = metadata["name"] if _has_plugin_generator(spec.get("generators")) else PREVIEW_NAME
     _move_project_to_annotation(spec.get("template"))
     with explain_forbidden(f"create applicationsets */{name}"):
-        applications: list[Any] = await client.generate(
+        applications: list[Any] = await client.generate_applications(
             {**application_set, "metadata": {**metadata, "name": name}, "spec": spec}
         )
     # Move the generated project from the annotation back to `spec.project`.
@@ -102,22 +102,22 @@ async def _render_temporary(
     project, namespace = desired.project, desired.namespace
     name = make_temporary_name(desired.name, invocation_id, PROPOSED)
     types = [
-        find_known_type(source, index, live_app)
+        infer_source_type(source, index, live_app)
         or await client.detect_source_type(source, name=name, project=project, index=index)
         for index, source in enumerate(desired.sources)
     ]
     temporary = make_temporary_application(
         name,
         desired,
-        sources=use_original_name(live_app, desired, desired.sources, types),
+        sources=embed_application_name(live_app, desired, desired.sources, types),
         project=project,
         invocation_id=invocation_id,
         created_at=SystemClock().now(),
     )
     try:
-        await client.create(temporary.document)
+        await client.create_application(temporary.document)
         response = await client.render_application(name, project=project, namespace=namespace)
     finally:
-        await delete_temporary(client, name, project, namespace)
+        await delete_temporary_app(client, name, project, namespace)
     manifests, _ = restore_tracking(response.manifests, name, desired.name, namespace)
     return manifests

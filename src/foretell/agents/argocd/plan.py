@@ -13,8 +13,8 @@ from foretell.agents.argocd.query import (
     LiveApplicationRef,
     ManifestQuery,
     Target,
-    describe_current,
-    describe_proposed,
+    describe_current_side,
+    describe_proposed_side,
     find_target,
     make_current_query,
     make_proposed_query,
@@ -47,8 +47,8 @@ NOT_HYDRATED = (
     "an Application with a sourceHydrator can only be planned for commits to its hydrated branch: "
     "Argo CD can't preview the hydration of other commits"
 )
-_RENDERER_FIELDS = ("helm", "kustomize", "plugin", "directory")
-_NO_CACHE_SINCE = (3, 2)
+_TOOL_OPTION_FIELDS = ("helm", "kustomize", "plugin", "directory")
+_MIN_VERSION_FOR_CACHE_BYPASS = (3, 2)
 """The first version of Argo CD that can render without its cache."""
 _RANDOM_VALUES_WARNING = (
     "values that look random (a checksum, a password) may differ in each render: Argo CD before "
@@ -99,8 +99,9 @@ class Planner:
         phases.begin("compare")
         results, notes = await self._compare(target, before, after, proposed)
         revision = after.revision if after else ""
-        messages = (describe_current(target), *describe_proposed(target, proposed, revision))
-        return Done(results, join_notes((*messages, *notes)), phases.list_phases())
+        proposed_notes = describe_proposed_side(target, proposed, revision)
+        message = join_notes((describe_current_side(target), *proposed_notes, *notes))
+        return Done(results, message, phases.list_phases())
 
     async def _render_current(
         self, target: Target, query: ManifestQuery | None
@@ -142,7 +143,7 @@ class Planner:
             message = await self._tools.isolation.run(
                 mask_values,
                 prefix_with_source(error.message, sources),
-                _list_parameters(target),
+                _list_tool_options(target),
                 names,
             )
             raise InvalidRequest(message) from None
@@ -160,7 +161,7 @@ class Planner:
         )
         # A Helm parameter, for example, shows in the Application and in the rendered objects. So a
         # secret that is found in either diff must be masked in the other one too.
-        parameters = tuple(map(json.dumps, _list_parameters(target)))
+        parameters = tuple(map(json.dumps, _list_tool_options(target)))
         manifest_diff = await self._compare_manifests(
             target, before, after, query, replace(diff_config, related=parameters)
         )
@@ -175,7 +176,7 @@ class Planner:
             )
         notes = [
             *manifest_diff.warnings,
-            *_warn_about_temporary_name(before, after),
+            *_make_temporary_name_warnings(before, after),
             *application_diff.warnings,
         ]
         result, live_app = manifest_diff.result, target.live_app
@@ -219,16 +220,16 @@ class Planner:
         """Return a second render, or None if Argo CD is too old to bypass its cache."""
         if isinstance(query.application, LiveApplicationRef):
             with translate_errors(target.side.secrets):
-                if await target.server.client.get_version() < _NO_CACHE_SINCE:
+                if await target.server.client.get_version() < _MIN_VERSION_FOR_CACHE_BYPASS:
                     return None
         return await self._render_proposed(target, query.bypass_cache())
 
 
-def _list_parameters(target: Target) -> list[JsonMap]:
+def _list_tool_options(target: Target) -> list[JsonMap]:
     """Return the `helm`, `kustomize`, `plugin` and `directory` options of both sides' sources."""
     current = list_sources(target.live_app.spec) if target.live_app else ()
     sources = (*current, *target.desired.sources)
-    return [source[tool] for source in sources for tool in _RENDERER_FIELDS if source.get(tool)]
+    return [source[tool] for source in sources for tool in _TOOL_OPTION_FIELDS if source.get(tool)]
 
 
 def _can_share_render(
@@ -244,7 +245,7 @@ def _can_share_render(
     return current.input_digest == proposed.input_digest
 
 
-def _warn_about_temporary_name(
+def _make_temporary_name_warnings(
     before: RenderedApplication | None, after: RenderedApplication | None
 ) -> list[str]:
     titles = sorted(
@@ -253,7 +254,7 @@ def _warn_about_temporary_name(
     if not titles:
         return []
     return [
-        f"the name of the temporary Application is in {', '.join(titles)}, because a plug-in or a "
+        f"the temporary Application's name appears in {', '.join(titles)}, because a plug-in or a "
         "file of this source uses the Application's name: these differences may not be real"
     ]
 

@@ -17,7 +17,7 @@ from foretell.agents.argocd.sources import (
     PLUGIN,
     TARGET_REVISION_VARIABLE,
     BuildEnvironment,
-    find_known_type,
+    infer_source_type,
     join_target_revisions,
     make_name_independent,
 )
@@ -27,7 +27,7 @@ from foretell.agents.argocd.temporary_application import (
     TemporaryApplication,
     make_temporary_application,
     make_temporary_name,
-    select_rendered_spec,
+    select_render_inputs,
 )
 from foretell.domain.context import DispatchContext
 from foretell.domain.digest import digest
@@ -109,7 +109,7 @@ def _require_same_project(live_app: Application, desired: DesiredApplication) ->
     if live_app.project != desired.project:
         raise AgentRejected(
             f"the deployed Application {live_app.name} is not in the project {desired.project}: "
-            "on a server, rename an Application and change its project in separate steps"
+            "with a Foretell server, rename an Application and change its project in separate steps"
         )
 
 
@@ -132,7 +132,7 @@ def _replace_secrets_with_placeholders(live_app: Application, side: ConfiguredSi
 
 
 async def _find_live_app(client: ArgoCD, desired: DesiredApplication) -> Application | None:
-    """Return the live Application, or None. Raise AgentRejected if its existence is unknown.
+    """Return the live Application, or None. Raises AgentRejected if it may be hidden by RBAC.
 
     The server returns "not found" only to tokens that may see the project. To all others it says
     "forbidden", whether the Application exists or not (argo-cd#13000).
@@ -155,7 +155,7 @@ async def _find_live_app(client: ArgoCD, desired: DesiredApplication) -> Applica
         ) from error
 
 
-def get_server_namespace(application: Application | None) -> str:
+def get_argocd_namespace(application: Application | None) -> str:
     """Return the namespace of Argo CD itself, which is `argocd` by default."""
     return (application.status.controller_namespace if application else "") or "argocd"
 
@@ -164,7 +164,7 @@ async def _find_in_other_projects(
     client: ArgoCD, desired: DesiredApplication
 ) -> Application | None:
     for application in await client.list_applications(name=desired.name):
-        namespace = desired.namespace or get_server_namespace(application)
+        namespace = desired.namespace or get_argocd_namespace(application)
         if application.name == desired.name and application.metadata.namespace == namespace:
             return application
     return None
@@ -260,7 +260,7 @@ def _make_query(
     uses a temporary Application, whose name is derived from `render_name`. Queries of different
     plans never share a render, because a branch may get new commits between two plans.
     """
-    sources = use_original_name(target.live_app, application, sources, types)
+    sources = embed_application_name(target.live_app, application, sources, types)
     project = application.project  # not `planProject`, which doesn't change the manifests
     destination = application.spec.get("destination")
     inputs = (target.server.url, target.context.plan_id, project, destination, sources)
@@ -280,7 +280,7 @@ def get_destination_namespace(spec: JsonMap) -> str:
     return str((spec.get("destination") or {}).get("namespace") or "")
 
 
-def use_original_name(
+def embed_application_name(
     live_app: Application | None,
     application: DesiredApplication,
     sources: Sequence[JsonMap],
@@ -291,7 +291,7 @@ def use_original_name(
     For an Application outside Argo CD's own namespace, `$ARGOCD_APP_NAME` is `<namespace>_<name>`.
     """
     name, namespace = application.name, application.namespace
-    is_qualified = namespace not in ("", get_server_namespace(live_app))
+    is_qualified = namespace not in ("", get_argocd_namespace(live_app))
     app_name = f"{namespace}_{name}" if is_qualified else name
     environment = BuildEnvironment(app_name, application.project, list_sources(application.spec))
     return make_name_independent(sources, types, name, environment)
@@ -328,13 +328,13 @@ def make_current_query(target: Target) -> ManifestQuery | None:
         target,
         application,
         sources,
-        [find_known_type(source, index, live_app) for index, source in enumerate(sources)],
+        [infer_source_type(source, index, live_app) for index, source in enumerate(sources)],
         live_ref=_make_live_ref(target, revision),
         render_name=CURRENT,
     )
 
 
-def describe_current(target: Target) -> str:
+def describe_current_side(target: Target) -> str:
     """Describe which state of the live Application is compared.
 
     The text names the Application only if it's new or renamed, so that reports can merge the
@@ -392,16 +392,16 @@ async def make_proposed_query(target: Target, detect_type: DetectType) -> Manife
         return None
     sources = target.desired.sources
     types = [
-        find_known_type(source, index, target.live_app) for index, source in enumerate(sources)
+        infer_source_type(source, index, target.live_app) for index, source in enumerate(sources)
     ]
     if query := _make_live_query(target, types):
         return query
     for index, type in enumerate(types):
         types[index] = type or await detect_type(target, index)
-    return _make_live_query(target, types) or _make_desired_query(target, types, None)
+    return _make_live_query(target, types) or _make_query_for_desired_app(target, types, None)
 
 
-def _make_desired_query(
+def _make_query_for_desired_app(
     target: Target, types: Sequence[str], live_ref: LiveApplicationRef | None
 ) -> ManifestQuery:
     """Return the query for the proposed side. Without `live_ref`, it uses a temporary copy."""
@@ -414,7 +414,7 @@ def _make_desired_query(
 def _make_live_query(target: Target, types: Sequence[str]) -> ManifestQuery | None:
     """Return a query that renders the live Application at the proposed revision, or None.
 
-    With None, the caller renders a temporary Application, which is the usual case. The live
+    Usually the result is None, and the caller renders a temporary Application. The live
     Application is used only if both conditions hold:
     - `withoutTemporary` is set, or the render depends on the name (plug-ins, Image Updater).
     - Nothing that affects the render changes, other than the revision.
@@ -425,19 +425,19 @@ def _make_live_query(target: Target, types: Sequence[str]) -> ManifestQuery | No
     desired, live_app = target.desired, target.live_app
     if live_app is None or target.is_renamed:
         return None
-    if _remove_revisions(desired.spec) != _remove_revisions(live_app.spec):
+    if _get_inputs_except_revision(desired.spec) != _get_inputs_except_revision(live_app.spec):
         return None
     live_ref = _make_live_ref(target, join_target_revisions(desired.sources))
-    return _make_desired_query(target, types, live_ref) if live_ref else None
+    return _make_query_for_desired_app(target, types, live_ref) if live_ref else None
 
 
-def _remove_revisions(spec: JsonMap) -> Any:
+def _get_inputs_except_revision(spec: JsonMap) -> Any:
     """Return the normalized fields of `spec` that affect rendering, without `targetRevision`."""
     sources = [
         {key: value for key, value in source.items() if key != "targetRevision"}
         for source in list_sources(spec)
     ]
-    fields = select_rendered_spec(spec, sources)
+    fields = select_render_inputs(spec, sources)
     return normalize_spec({**fields, "project": spec.get("project") or "default"})
 
 
@@ -450,14 +450,14 @@ def _has_image_updater_file(live_app: Application | None) -> bool:
     return annotations.get(_WRITE_BACK_ANNOTATION, "").startswith("git")
 
 
-def describe_proposed(target: Target, query: ManifestQuery | None, revision: str) -> list[str]:
+def describe_proposed_side(target: Target, query: ManifestQuery | None, revision: str) -> list[str]:
     """Return notes about the rendered revisions, and about changes that may not be real.
 
     `revision` is the rendered commit, "" if the server didn't report it.
     """
     if query is None:
         return []
-    suffix = " as it is now, since the plan names no commit" if _follows_branch(target) else ""
+    suffix = " (latest commit, because the plan specifies none)" if _follows_branch(target) else ""
     notes = [f"proposed side: {revision or join_target_revisions(target.desired.sources)}{suffix}"]
     live_app, is_temporary = target.live_app, isinstance(query.application, TemporaryApplication)
     if live_app is not None and is_temporary and _has_image_updater_file(live_app):

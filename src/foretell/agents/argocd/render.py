@@ -18,7 +18,7 @@ from foretell.agents.argocd.sources import prefix_with_source
 from foretell.agents.argocd.temporary_application import (
     PROPOSED,
     TemporaryApplication,
-    delete_temporary,
+    delete_temporary_app,
     make_temporary_name,
     restore_tracking,
 )
@@ -53,9 +53,9 @@ class Renderer:
 
     def __init__(self, cache: Cache) -> None:
         self._cache = cache
-        self._running: set[asyncio.Task[Any]] = set()
-        self._active_renders: Counter[InvocationId] = Counter()
-        self._canceled: set[InvocationId] = set()
+        self._running_tasks: set[asyncio.Task[Any]] = set()
+        self._render_counts: Counter[InvocationId] = Counter()
+        self._canceled_invocations: set[InvocationId] = set()
 
     async def render(self, server: Server, query: ManifestQuery) -> RenderedApplication:
         """Return the manifests.
@@ -89,15 +89,15 @@ class Renderer:
     def cancel(self, invocation_id: InvocationId) -> None:
         """Cancel this invocation's renders that are still creating their temporary Application.
 
-        Each deletes its Application again, without requesting the manifests. Renders that have
-        already requested them continue. Another invocation may start a canceled render again.
+        A canceled render deletes its Application and doesn't request the manifests. Renders that
+        have already requested them continue. Another invocation may restart a canceled render.
         """
-        if self._active_renders[invocation_id]:
-            self._canceled.add(invocation_id)
+        if self._render_counts[invocation_id]:
+            self._canceled_invocations.add(invocation_id)
 
     async def close(self) -> None:
         """Cancel all renders, and wait until their Applications are deleted."""
-        while running := list(self._running):
+        while running := list(self._running_tasks):
             for task in running:
                 task.cancel()
             await asyncio.gather(*running, return_exceptions=True)
@@ -109,7 +109,7 @@ class Renderer:
                 return await self._render_temporary(client, application, query)
         with self._track_task():
             RENDERS.labels(of="original").inc()
-            response = await _get_checked_manifests(client, application, query.commit)
+            response = await _render_and_verify(client, application, query.commit)
             return _make_rendered_application(response.manifests, query, response.revision)
 
     async def _render_temporary(
@@ -119,16 +119,16 @@ class Renderer:
         permission = f"create, update and delete applications {project}/*-plan-????????"
         try:
             with explain_forbidden(permission):
-                await client.create(application.document)
-            if application.invocation_id in self._canceled:
+                await client.create_application(application.document)
+            if application.invocation_id in self._canceled_invocations:
                 raise AgentUnavailable(f"the render of {application.original_name} was canceled")
             RENDERS.labels(of="temporary").inc()
-            response = await _get_checked_manifests(client, application, query.commit)
+            response = await _render_and_verify(client, application, query.commit)
         except NotFound as error:
             # `abandon` or a sweep deleted the Application before it was rendered.
             raise AgentUnavailable(f"the temporary Application {name} was deleted") from error
         finally:
-            await delete_temporary(client, name, project, namespace)
+            await delete_temporary_app(client, name, project, namespace)
         manifests, objects_with_temporary_name = restore_tracking(
             response.manifests, name, application.original_name, namespace
         )
@@ -144,22 +144,22 @@ class Renderer:
         """
         task = asyncio.current_task()
         assert task is not None, "called in a task"
-        self._running.add(task)
+        self._running_tasks.add(task)
         if invocation_id is not None:
-            self._active_renders[invocation_id] += 1
+            self._render_counts[invocation_id] += 1
         try:
             yield
         finally:
-            self._running.discard(task)
+            self._running_tasks.discard(task)
             if invocation_id is not None:
                 self._record_render_end(invocation_id)
 
     def _record_render_end(self, invocation_id: InvocationId) -> None:
         """Count one render as finished. After the last one, forget the invocation."""
-        self._active_renders[invocation_id] -= 1
-        if not self._active_renders[invocation_id]:
-            del self._active_renders[invocation_id]
-            self._canceled.discard(invocation_id)
+        self._render_counts[invocation_id] -= 1
+        if not self._render_counts[invocation_id]:
+            del self._render_counts[invocation_id]
+            self._canceled_invocations.discard(invocation_id)
 
 
 def make_deleted_object_stubs(live_app: Application, proposed: RenderedApplication | None) -> str:
@@ -197,7 +197,7 @@ def _make_rendered_application(
     )
 
 
-async def _get_checked_manifests(
+async def _render_and_verify(
     client: ArgoCD, application: LiveApplicationRef | TemporaryApplication, commit: str
 ) -> ManifestResponse:
     """Render the Application, and check that the server rendered `commit`, if it's a commit id.
@@ -206,13 +206,13 @@ async def _get_checked_manifests(
     if the commit is still wrong, or if the result is empty because of an error.
     """
     try:
-        response = await _get_manifests(client, application)
+        response = await _request_manifests(client, application)
     except InvalidRequest as error:
         if CACHED_ERROR_MARKER not in error.message:
             raise
-        response = await _get_manifests(client, application, no_cache=True)
+        response = await _request_manifests(client, application, no_cache=True)
     if _is_wrong_commit(response.revision, commit):
-        response = await _get_manifests(client, application, no_cache=True)
+        response = await _request_manifests(client, application, no_cache=True)
     if _is_wrong_commit(response.revision, commit):
         raise AgentRejected(
             f"Argo CD rendered the wrong commit of {application.name}: expected {commit}, got "
@@ -220,11 +220,11 @@ async def _get_checked_manifests(
             reason="stale",
         )
     if not response.manifests:
-        await _check_conditions(client, application)
+        await _raise_on_error_conditions(client, application)
     return response
 
 
-async def _get_manifests(
+async def _request_manifests(
     client: ArgoCD,
     application: LiveApplicationRef | TemporaryApplication,
     *,
@@ -249,14 +249,14 @@ def _is_wrong_commit(rendered: str, expected: str) -> bool:
     return not (rendered.startswith(expected) or expected.startswith(rendered))
 
 
-async def _check_conditions(
+async def _raise_on_error_conditions(
     client: ArgoCD, application: LiveApplicationRef | TemporaryApplication
 ) -> None:
     """Raise AgentRejected if the Application's status has an error condition."""
-    live = await client.get_application(
+    stored_app = await client.get_application(
         application.name, project=application.project, namespace=application.namespace
     )
-    errors = [condition for condition in live.status.conditions if condition.is_error]
+    errors = [condition for condition in stored_app.status.conditions if condition.is_error]
     if errors:
         details = "; ".join(f"{error.type}: {error.message}" for error in errors)
         raise AgentRejected(f"Argo CD could not render {application.name}: {details}")

@@ -21,7 +21,7 @@ _TYPE_BY_FIELD = {
     "directory": "Directory",
     "plugin": PLUGIN,
 }
-_REF_ONLY = "Ref"
+_REF_ONLY_TYPE = "Ref"
 _IDENTIFYING_FIELDS = ("targetRevision", "path", "chart", "repoURL")
 
 TARGET_REVISION_VARIABLE = "ARGOCD_APP_SOURCE_TARGET_REVISION"
@@ -46,7 +46,7 @@ def join_target_revisions(sources: Sequence[JsonMap]) -> str:
     return ", ".join(str(source.get("targetRevision") or "HEAD") for source in sources)
 
 
-def find_known_type(source: Mapping[str, Any], index: int, live_app: Application | None) -> str:
+def infer_source_type(source: Mapping[str, Any], index: int, live_app: Application | None) -> str:
     """Return the type of a source, such as Helm, or "" if Argo CD has to detect it.
 
     A source that doesn't declare a type inherits it from the live source in the same folder.
@@ -71,7 +71,7 @@ def _find_declared_type(source: Mapping[str, Any]) -> str:
     for field, type in _TYPE_BY_FIELD.items():
         if source.get(field) is not None:
             return type
-    return _REF_ONLY if source.get("ref") and not source.get("path") else ""
+    return _REF_ONLY_TYPE if source.get("ref") and not source.get("path") else ""
 
 
 def _list_detected_types(application: Application) -> list[str]:

@@ -9,7 +9,7 @@ import asyncio
 import hashlib
 import json
 import re
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence, Set
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta
 from typing import Any, Self
@@ -27,12 +27,12 @@ from foretell.formats.argo_inventory.application import PLAN_LABEL, replace_sour
 CREATED_AT_ANNOTATION = "ctrlplane.dev/plan-created-at"
 ORIGINAL_ANNOTATION = "ctrlplane.dev/plan-original"
 INVOCATION_ANNOTATION = "ctrlplane.dev/plan-invocation"
-SKIP_RECONCILE = "argocd.argoproj.io/skip-reconcile"
+SKIP_RECONCILE_ANNOTATION = "argocd.argoproj.io/skip-reconcile"
 """Makes the controller of Argo CD 2.7 and newer skip the temporary Application, which the server
 still renders. Otherwise, the controller would warn that two Applications share the same objects."""
-CURRENT, PROPOSED, REPEATED = RENDER_NAMES = "current", "proposed", "again"
+CURRENT, PROPOSED, SECOND_RENDER = RENDER_NAMES = "current", "proposed", "again"
 """The renders of a target. Each may need its own temporary Application."""
-_RENDERED_FIELDS = ("destination", "ignoreDifferences", "project", "source", "sources")
+_RENDER_INPUT_FIELDS = ("destination", "ignoreDifferences", "project", "source", "sources")
 
 MAX_NAME_LENGTH = 53
 """Helm's limit for a release name. If a source isn't known to be a chart, it gets no `releaseName`,
@@ -42,7 +42,7 @@ _HASH_DIGITS = 8
 TRACKING_ID = "argocd.argoproj.io/tracking-id"
 MAX_LABEL_LENGTH = 63
 _TRAILING_SEPARATORS = re.compile(r"[^A-Za-z0-9]+\Z")
-_TRUNCATED_DIGITS = 6
+_MAX_TRUNCATED_DIGITS = 6
 """A temporary name is still recognized if a chart's `trunc` removes this many of its digits."""
 
 LEFTOVERS = Gauge(
@@ -66,7 +66,7 @@ class TemporaryApplication:
 
     def rename_to_bypass_cache(self) -> Self:
         """Return the same Application under another name, which the server hasn't cached."""
-        name = make_temporary_name(self.original_name, self.invocation_id, REPEATED)
+        name = make_temporary_name(self.original_name, self.invocation_id, SECOND_RENDER)
         metadata = {**self.document["metadata"], "name": name}
         return replace(self, name=name, document={**self.document, "metadata": metadata})
 
@@ -87,7 +87,7 @@ def make_temporary_application(
     invocation_id: InvocationId,
     created_at: datetime,
 ) -> TemporaryApplication:
-    """Return an Application that never syncs, and whose deletion deletes nothing else."""
+    """Return an Application that never syncs. Deleting it doesn't delete any other object."""
     metadata: JsonMap = {
         "name": name,
         "labels": {PLAN_LABEL: "true"},
@@ -95,7 +95,7 @@ def make_temporary_application(
             CREATED_AT_ANNOTATION: created_at.astimezone(UTC).strftime("%Y-%m-%dT%H:%M:%SZ"),
             ORIGINAL_ANNOTATION: application.name,
             INVOCATION_ANNOTATION: invocation_id,
-            SKIP_RECONCILE: "true",
+            SKIP_RECONCILE_ANNOTATION: "true",
         },
     }
     if application.namespace:
@@ -104,24 +104,24 @@ def make_temporary_application(
         "apiVersion": API_VERSION,
         "kind": "Application",
         "metadata": metadata,
-        "spec": {**select_rendered_spec(application.spec, sources), "project": project},
+        "spec": {**select_render_inputs(application.spec, sources), "project": project},
     }
     return TemporaryApplication(
         name, application.name, project, application.namespace, invocation_id, document
     )
 
 
-def select_rendered_spec(spec: JsonMap, sources: Sequence[JsonMap]) -> JsonMap:
+def select_render_inputs(spec: JsonMap, sources: Sequence[JsonMap]) -> JsonMap:
     """Return the fields of `spec` that affect rendering, with `sources` as its sources."""
     updated = replace_sources(spec, sources)
-    return {key: updated[key] for key in _RENDERED_FIELDS if key in updated}
+    return {key: updated[key] for key in _RENDER_INPUT_FIELDS if key in updated}
 
 
-async def delete_temporary(client: ArgoCD, name: str, project: str, namespace: str) -> None:
+async def delete_temporary_app(client: ArgoCD, name: str, project: str, namespace: str) -> None:
     """Delete a temporary Application. If that fails, log it: the sweep tries again."""
     try:
         async with asyncio.timeout(_DELETE_TIMEOUT.total_seconds()):
-            await client.delete(name, project=project, namespace=namespace)
+            await client.delete_application(name, project=project, namespace=namespace)
     except (ForetellError, TimeoutError) as error:
         _log.warning("argocd.not_deleted", application=name, error=str(error) or "timeout")
 
@@ -131,22 +131,22 @@ async def sweep_server(
     url: str,
     *,
     older_than: timedelta,
-    live: frozenset[InvocationId],
+    running_ids: frozenset[InvocationId],
     now: datetime,
 ) -> Leftovers:
     """Delete the temporary Applications that are older than `older_than`.
 
-    Keeps those of the invocations that are still running (`live`). If a finalizer blocks a
-    deletion, the next sweep tries again.
+    Keeps Applications that belong to a running invocation. If a finalizer blocks a deletion, the
+    next sweep tries again.
     """
     orphans = [
         application
         for application in await client.list_applications(selector=_SELECTOR)
-        if _is_orphaned(application, older_than, live, now)
+        if _is_orphaned(application, older_than, running_ids, now)
     ]
     for application in orphans:
         namespace = application.metadata.namespace
-        await delete_temporary(client, application.name, application.project, namespace)
+        await delete_temporary_app(client, application.name, application.project, namespace)
     still_listed = await client.list_applications(selector=_SELECTOR) if orphans else []
     stuck = _get_names(still_listed) & _get_names(orphans)
     LEFTOVERS.labels(server=url).set(len(stuck))
@@ -158,7 +158,7 @@ async def sweep_server(
 
 
 def _is_orphaned(
-    application: Application, older_than: timedelta, live: frozenset[InvocationId], now: datetime
+    application: Application, older_than: timedelta, running_ids: Set[InvocationId], now: datetime
 ) -> bool:
     """Return whether a finished invocation left this Application behind.
 
@@ -169,7 +169,7 @@ def _is_orphaned(
     age = _compute_age(application, now)
     return (
         metadata.labels.get(PLAN_LABEL) == "true"
-        and metadata.annotations.get(INVOCATION_ANNOTATION, "") not in live
+        and metadata.annotations.get(INVOCATION_ANNOTATION, "") not in running_ids
         and age is not None
         and age > older_than
     )
@@ -229,7 +229,7 @@ def restore_tracking(
     restored, objects_with_temporary_name = [], []
     renames = _Renames.make(temporary_name, original_name, namespace)
     # Search for a prefix, because charts may truncate the name.
-    name_prefix = temporary_name[:-_TRUNCATED_DIGITS]
+    name_prefix = temporary_name[:-_MAX_TRUNCATED_DIGITS]
     for manifest in manifests:
         if not any(name in manifest for name in (name_prefix, *renames.labels)):
             restored.append(manifest)
@@ -247,7 +247,7 @@ def _parse_manifest(manifest: str) -> JsonMap:
     except ValueError as error:
         raise InvalidRequest(f"Argo CD rendered invalid JSON: {error}") from None
     if not isinstance(value, dict):
-        raise InvalidRequest("Argo CD rendered something that is not an object")
+        raise InvalidRequest("Argo CD rendered a manifest that is not a JSON object")
     return value
 
 

@@ -15,10 +15,10 @@ from foretell.agents.gitops.follow import ObjectTree, render_tree
 from foretell.agents.gitops.gaps import (
     align_references,
     describe_gaps,
-    find_incomparable,
+    find_incomparable_objects,
     find_unchanged_digests,
-    list_duplicate_gaps,
-    list_incomparable_gaps,
+    list_comparison_gaps,
+    list_gaps_for_duplicate_objects,
 )
 from foretell.agents.gitops.kustomization import parse_image
 from foretell.agents.gitops.objects import RenderedObject, join_documents
@@ -49,7 +49,7 @@ from foretell.ports import AgentTools
 UNRENDERED = Kind("unrendered")
 """The kind of an extra result that is added if there are gaps. It lets rules detect gaps even if
 the main result has changes, and so isn't unknown."""
-_INDEPENDENT_HINT = (
+_INDEPENDENT_REMOTES_HINT = (
     "some pinned sources weren't fetched, but their versions and inputs are unchanged. If they "
     "don't refer to files of this repository, set `independentRemotes: true` to count them as "
     "unchanged"
@@ -60,15 +60,15 @@ _INDEPENDENT_HINT = (
 class TreeRender(Manifests):
     """The objects of one side. `text` is empty, because each cluster is compared separately.
 
-    `render_with_unresolved` renders again, and leaves the given Flux variables unresolved.
+    `render_without_variables` renders again, and leaves the given Flux variables unresolved.
     """
 
     config: FolderConfig = field(kw_only=True, repr=False)
     tree: ObjectTree = field(default_factory=ObjectTree)
-    is_from_pull_request: bool = False
+    is_in_pull_request_repository: bool = False
     source_ignore_digest: str = ""
     notes: tuple[str, ...] = ()
-    render_with_unresolved: (
+    render_without_variables: (
         Callable[[Mapping[str, Sequence[str]]], Awaitable["TreeRender"]] | None
     ) = field(default=None, repr=False)
 
@@ -104,7 +104,7 @@ class ManifestsAgent(ManifestAgent[FolderConfig]):
         if config.repo_url:
             checkout = replace(checkout, path=config.path)
 
-        async def render_with_unresolved(
+        async def render_without_variables(
             unresolved_variables: Mapping[str, Sequence[str]],
         ) -> TreeRender:
             with mask_errors(side.secrets):
@@ -112,7 +112,7 @@ class ManifestsAgent(ManifestAgent[FolderConfig]):
 
         return replace(
             await self._render_cached(side, checkout, {}),
-            render_with_unresolved=render_with_unresolved,
+            render_without_variables=render_without_variables,
         )
 
     async def _render_cached(
@@ -170,7 +170,7 @@ class ManifestsAgent(ManifestAgent[FolderConfig]):
             name=checkout.name,
             config=config,
             tree=tree,
-            is_from_pull_request=_is_from_pull_request(side),
+            is_in_pull_request_repository=_is_in_pull_request_repository(side),
             source_ignore_digest=await self.tools.isolation.run(
                 _hash_source_ignore, checkout.root, gitops_deployed_files
             ),
@@ -225,8 +225,8 @@ class ManifestsAgent(ManifestAgent[FolderConfig]):
         warnings = list(proposed.notes if proposed else ())
         # "" is the target's own cluster.
         for cluster in sorted({"", *(cluster for cluster, *_ in scope.keys)}):
-            before = _select_comparable(current, proposed, scope, cluster)
-            after = _select_comparable(proposed, current, scope, cluster)
+            before = _select_comparable_objects(current, proposed, scope, cluster)
+            after = _select_comparable_objects(proposed, current, scope, cluster)
             diff = await super().compare_sides(before, after, context, placeholders)
             result = _attach_source_files(diff.results[0], proposed, cluster)
             results.append(_tag_cluster(result, mask(cluster)))
@@ -237,7 +237,7 @@ class ManifestsAgent(ManifestAgent[FolderConfig]):
                 for warning in diff.warnings
                 if not (is_partial and warning.startswith(self.subject))
             )
-        diff = TargetDiff((_merge_clusters(results),), tuple(dict.fromkeys(warnings)))
+        diff = TargetDiff((_merge_cluster_results(results),), tuple(dict.fromkeys(warnings)))
         return _report_gaps(diff, gaps, current, proposed, mask) if gaps else diff
 
     async def _align_sides(
@@ -248,7 +248,9 @@ class ManifestsAgent(ManifestAgent[FolderConfig]):
             _align_variables(current, proposed), _align_variables(proposed, current)
         )
         before, after = current.tree, proposed.tree
-        if incomparable := find_incomparable(before, after) | find_incomparable(after, before):
+        incomparable = find_incomparable_objects(before, after)
+        incomparable |= find_incomparable_objects(after, before)
+        if incomparable:
             after = await self.tools.isolation.run(align_references, before, after, incomparable)
         return current, replace(proposed, tree=after)
 
@@ -266,7 +268,7 @@ def _changes_version(context: DispatchContext) -> bool:
     return len({side.version.tag for side in (context.current, context.proposed) if side}) > 1
 
 
-def _is_from_pull_request(side: ConfiguredSide[FolderConfig]) -> bool:
+def _is_in_pull_request_repository(side: ConfiguredSide[FolderConfig]) -> bool:
     if side.config.repo_url is None:
         return side.raw.source is not None
     url, head = parse_url_or_path(side.config.repo_url), side.context.head
@@ -275,7 +277,7 @@ def _is_from_pull_request(side: ConfiguredSide[FolderConfig]) -> bool:
 
 
 def _hash_source_ignore(root: Path, names: Iterable[str]) -> str:
-    """Return a digest of the `.sourceignore` files that apply to the named files."""
+    """Return a digest of the `.sourceignore` files that apply to the files in `names`."""
     reader = RepositoryReader(root.resolve())
     folders = {folder for name in names for folder in Path(posixpath.normpath(name)).parents}
     paths = (reader.root / folder / ".sourceignore" for folder in sorted(folders))
@@ -291,14 +293,14 @@ async def _align_variables(side: TreeRender, other: TreeRender) -> TreeRender:
     """
     unresolved_variables = other.tree.unresolved_variables
     is_aligned = not unresolved_variables or unresolved_variables == side.tree.unresolved_variables
-    if is_aligned or side.render_with_unresolved is None:
+    if is_aligned or side.render_without_variables is None:
         return side
-    aligned = await side.render_with_unresolved(unresolved_variables)
+    aligned = await side.render_without_variables(unresolved_variables)
     values = [*side.tree.values, *aligned.tree.values]  # mask the secrets of both renders
     return replace(aligned, tree=replace(aligned.tree, values=values))
 
 
-def _select_comparable(
+def _select_comparable_objects(
     side: TreeRender | None, other: TreeRender | None, scope: TargetScope, cluster: str
 ) -> Manifests | None:
     """Return the objects of one cluster that can be compared with the other side.
@@ -308,7 +310,7 @@ def _select_comparable(
     """
     if side is None:
         return None
-    incomparable = find_incomparable(side.tree, other.tree) if other else set()
+    incomparable = find_incomparable_objects(side.tree, other.tree) if other else set()
 
     def is_compared(item: RenderedObject) -> bool:
         return item.cluster == cluster and item.key in scope.keys and item not in incomparable
@@ -340,9 +342,9 @@ def _list_gaps(sides: Sequence[TreeRender]) -> Iterator[RenderGap]:
     if len({side.source_ignore_digest for side in sides}) > 1:
         yield RenderGap("a .sourceignore file changed, and only Flux can evaluate it")
     trees = [side.tree for side in sides]
-    yield from list_duplicate_gaps(trees)
+    yield from list_gaps_for_duplicate_objects(trees)
     if len(trees) == 2:
-        yield from list_incomparable_gaps(*trees)
+        yield from list_comparison_gaps(*trees)
 
 
 def _report_gaps(
@@ -376,7 +378,7 @@ def _report_gaps(
         *describe_gaps(unchanged, "not rendered, but version and inputs are unchanged for"),
     ]
     if unknown and all(gap.input_digest in unchanged_digests for gap in unknown):
-        notes.append(_INDEPENDENT_HINT)
+        notes.append(_INDEPENDENT_REMOTES_HINT)
     unrendered = KindResult(UNRENDERED, "", "", has_changes=None if errors or unknown else False)
     (result,) = diff.results
     has_changes = unrendered.has_changes if result.has_changes is False else result.has_changes
@@ -388,7 +390,7 @@ def _report_gaps(
 def _attach_source_files(
     result: KindResult, proposed: TreeRender | None, cluster: str
 ) -> KindResult:
-    if proposed is None or not proposed.is_from_pull_request:
+    if proposed is None or not proposed.is_in_pull_request_repository:
         return result
     files = {
         item.title: posixpath.normpath(item.file)
@@ -405,7 +407,7 @@ def _tag_cluster(result: KindResult, cluster: str) -> KindResult:
     return replace(result, resources=tuple(changes))
 
 
-def _merge_clusters(results: Sequence[KindResult]) -> KindResult:
+def _merge_cluster_results(results: Sequence[KindResult]) -> KindResult:
     """Return one result for all clusters, so that rules see every change in the same place."""
     if len(results) == 1:
         return results[0]

@@ -107,9 +107,9 @@ class _ParameterGenerator:
 
 
 def _is_selected(rules: Sequence[Fields], matches: Callable[[str], bool]) -> bool:
-    """Return whether a path matches a rule of a git generator, and no rule with `exclude`."""
-    exclusions = [rule.get_bool("exclude") for rule in rules if matches(rule.get_str("path"))]
-    return bool(exclusions) and not any(exclusions)
+    """Return whether some rule of a git generator includes a path, and no rule excludes it."""
+    exclude_flags = [rule.get_bool("exclude") for rule in rules if matches(rule.get_str("path"))]
+    return bool(exclude_flags) and not any(exclude_flags)
 
 
 def _matches_folder(folder: PurePosixPath, pattern: str) -> bool:

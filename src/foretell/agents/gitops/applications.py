@@ -46,7 +46,7 @@ def select_scope(
     objects = [item for tree in trees for item in (*tree.second_render, *tree.objects)]
     application_by_key = {}
     for item in objects:
-        owners = [owner for owner in _list_applications(item) if owner in applications]
+        owners = [owner for owner in _list_application_names(item) if owner in applications]
         application_by_key[item.key] = owners[0] if owners else ""
     keys = {key for key, application in application_by_key.items() if application == name}
     titles = {title for item in objects if item.key in keys for title in (*item.owners, item.title)}
@@ -59,12 +59,12 @@ def select_scope(
 
 def list_leaf_applications(tree: ObjectTree) -> list[str]:
     """Return the names of the applications that deploy no other application."""
-    chains = list(map(_list_applications, tree.objects))
+    chains = list(map(_list_application_names, tree.objects))
     parents = {name for chain in chains for name in chain[1:]}
     return sorted({chain[0] for chain in chains if chain} - parents)
 
 
-def _list_applications(item: RenderedObject) -> list[str]:
+def _list_application_names(item: RenderedObject) -> list[str]:
     """Return the names of the object's Applications and Flux Kustomizations, innermost first."""
     return [
         title.rpartition("/")[2]

@@ -79,8 +79,8 @@ async def render_tree(renderer: SourceRenderer, deploy_spec: DeploySpec) -> Obje
         return ObjectTree(gaps=[RenderGap(error.message)])
     visited: set[tuple[str, str]] = set()
     while renderer.config.follow and (owners := _list_unvisited_owners(tree, visited)):
-        referable = list(filter(flux.can_be_referenced, tree.objects))
-        deploy_specs = await renderer.tools.isolation.run(_read_deploy_specs, owners, referable)
+        candidates = list(filter(flux.can_be_referenced, tree.objects))
+        deploy_specs = await renderer.tools.isolation.run(_read_deploy_specs, owners, candidates)
         # An owner may refer to a GitRepository or ConfigMap that another owner deploys. So render
         # the owners with the most complete specs first, and read the others again in the next pass.
         best_rank = min(map(_rank_completeness, deploy_specs))

@@ -15,7 +15,7 @@ from foretell.formats.yaml import dump
 _MAX_LISTED_GAPS = 10
 
 
-def find_incomparable(tree: ObjectTree, other: ObjectTree) -> set[RenderedObject]:
+def find_incomparable_objects(tree: ObjectTree, other: ObjectTree) -> set[RenderedObject]:
     """Return the objects of `tree` that may differ only because a side wasn't fully rendered."""
     gaps_only_in_other = Counter(other.gaps) - Counter(tree.gaps)
     incomplete_owners = {gap.owner for gap in gaps_only_in_other if gap.lacks_objects}
@@ -59,7 +59,7 @@ def _find_replaced_generators(tree: ObjectTree, other: ObjectTree) -> set[tuple[
 def align_references(
     current: ObjectTree, proposed: ObjectTree, incomparable: Collection[RenderedObject]
 ) -> ObjectTree:
-    """Return `proposed` with references to `incomparable` objects named as in `current`.
+    """Return a copy of `proposed` that refers to `incomparable` objects by their current names.
 
     Kustomize adds a prefix, suffix or hash to a reference only if it built the referenced object.
     So a Deployment may refer to `db-7h2k5m9c4t` on the side that built this Secret, and to `db` on
@@ -88,7 +88,7 @@ def align_references(
 def _revert_names(
     before: Any, after: Any, objects: Sequence[RenderedObject], field: str = ""
 ) -> Any:
-    """Return `after` with references to `objects` spelled as they are in `before`.
+    """Return a copy of `after` in which references to `objects` use the names from `before`.
 
     A name field is reverted only if it differs by the prefix, suffix or hash that kustomize adds.
     """
@@ -113,7 +113,7 @@ def _revert_names(
 
 
 def _is_original_name(name: str, item: RenderedObject) -> bool:
-    """Return whether kustomize may have renamed the object from `name`."""
+    """Return whether `name` may be the object's name without kustomize's prefix, suffix or hash."""
     original, final = KUSTOMIZE_HASH.sub("", name), KUSTOMIZE_HASH.sub("", item.name)
     if original not in final:
         return False
@@ -122,16 +122,16 @@ def _is_original_name(name: str, item: RenderedObject) -> bool:
     return original == final
 
 
-def list_incomparable_gaps(current: ObjectTree, proposed: ObjectTree) -> Iterator[RenderGap]:
+def list_comparison_gaps(current: ObjectTree, proposed: ObjectTree) -> Iterator[RenderGap]:
     """Yield a gap for each object that is left out of the comparison."""
     for tree, other, action in ((proposed, current, "added"), (current, proposed, "deleted")):
         keys = {item.key for item in other.objects}
-        for item in find_incomparable(tree, other):
+        for item in find_incomparable_objects(tree, other):
             change = "modified" if item.key in keys else action
             yield RenderGap(f"may be {change}, but one side isn't fully rendered", item.title)
 
 
-def list_duplicate_gaps(trees: Sequence[ObjectTree]) -> Iterator[RenderGap]:
+def list_gaps_for_duplicate_objects(trees: Sequence[ObjectTree]) -> Iterator[RenderGap]:
     """Yield a gap for each changed object with several definitions. Only the last is compared."""
     definitions = list(map(_group_definitions, trees))
     for side in definitions:

@@ -71,7 +71,7 @@ class KustomizeBuild:
     name_affixes: list[str] = field(default_factory=list)
 
 
-Fetched = Mapping[Remote, Path | bytes | RenderGap]
+FetchedRemotes = Mapping[Remote, Path | bytes | RenderGap]
 """The checkout of each remote base and the content of each remote file, or why it's missing."""
 
 
@@ -81,7 +81,7 @@ class _NeedsFetch(Exception):
 
 
 def prepare_folder(
-    root: Path, folder: Folder, fetched: Fetched
+    root: Path, folder: Folder, fetched: FetchedRemotes
 ) -> KustomizeBuild | Release | RenderResult | Remote:
     """Return the input for kustomize or helm, or the manifests if they need neither.
 
@@ -211,7 +211,7 @@ class _KustomizationCopier:
         reader: RepositoryReader,
         location: GitPath,
         include_stack: Sequence[Path],
-        fetched: Fetched,
+        fetched: FetchedRemotes,
     ) -> None:
         self._build = build
         self._reader = reader
@@ -272,7 +272,7 @@ class _KustomizationCopier:
     def copy_file(self, reference: str) -> str:
         """Add a local or downloaded file to the build, and return its new path."""
         if isinstance(remote := parse_remote(reference), RemoteFile):
-            content = self._require_fetched(remote)
+            content = self._get_fetched_remote(remote)
             assert isinstance(content, bytes)
             self._reader.consume_quota(len(content))
             return self._add_file(f"download-{list(self._fetched).index(remote)}.yaml", content)
@@ -283,7 +283,7 @@ class _KustomizationCopier:
             f"{folder}/{self._reader.relative_path(path)}", self._reader.read(path)
         )
 
-    def copy_named_file(self, entry: str) -> str:
+    def copy_generator_file(self, entry: str) -> str:
         """Copy the file of a generator's `[KEY=]PATH` entry, and return the new entry."""
         key, _, reference = entry.rpartition("=")
         return f"{key or posixpath.basename(reference)}={self.copy_file(reference)}"
@@ -294,7 +294,7 @@ class _KustomizationCopier:
     def copy_folder(self, reference: str) -> str:
         """Add a local or remote base to the build, and return its new path."""
         if isinstance(location := parse_remote(reference), GitPath):
-            root = self._require_fetched(location)
+            root = self._get_fetched_remote(location)
             assert isinstance(root, Path)
             reader = replace(self._reader, root=root.resolve())
             path = reader.resolve(reader.root, location.path)
@@ -329,7 +329,7 @@ class _KustomizationCopier:
         )
         return self.copy_folder(reference) if is_folder else self.copy_file(reference)
 
-    def _require_fetched(self, remote: Remote) -> Path | bytes:
+    def _get_fetched_remote(self, remote: Remote) -> Path | bytes:
         if remote not in self._fetched:
             raise _NeedsFetch(remote)
         if isinstance(content := self._fetched[remote], RenderGap):
@@ -431,7 +431,7 @@ _PATH_LIST_COPIERS: Mapping[str, Callable[[_KustomizationCopier, str], str]] = {
     "crds": _KustomizationCopier.copy_file,
     "configurations": _KustomizationCopier.copy_file,
     "envs": _KustomizationCopier.copy_file,
-    "files": _KustomizationCopier.copy_named_file,
+    "files": _KustomizationCopier.copy_generator_file,
     "patchesstrategicmerge": _KustomizationCopier.copy_patch,
     "paths": _KustomizationCopier.copy_patch,
     "generators": _KustomizationCopier.copy_generator,
