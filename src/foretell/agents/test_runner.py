@@ -13,7 +13,7 @@ from foretell.domain.digest import digest
 from foretell.domain.errors import AgentRejected
 from foretell.domain.plan import JsonObject
 from foretell.domain.result import Action, Done, Kind, KindResult, Outcome, Pending, ResourceChange
-from foretell.inventory.agent_config import ConfigReader, is_unresolved
+from foretell.inventory.agent_config import ConfigReader, is_template_or_reference
 from foretell.inventory.validation import STRICT, FieldError
 from foretell.ports import Agent, AgentTools
 
@@ -73,7 +73,7 @@ class TestRunner(Agent):
     async def _render_config(self, side: Side) -> Any:
         """Return the config with its templates rendered."""
         config = dict(side.agent_config)
-        if not any(map(is_unresolved, config.values())):
+        if not any(map(is_template_or_reference, config.values())):
             return config
         return await self._tools.templates.render(config, side.build_template_variables())
 

@@ -84,7 +84,7 @@ class ConfigReader(Generic[M]):
                 field_error
                 for field_error in describe_field_errors(error, self._model)
                 if field_error.path not in reported_paths
-                and _is_definite_error(field_error, config, partial)
+                and not _may_be_fixed_later(field_error, config, partial)
             ]
         return secret_errors
 
@@ -132,13 +132,13 @@ class ConfigReader(Generic[M]):
         other_config = await renderer.render(
             output_placeholders, lambda key: key not in self._connection_keys
         )
-        value = renderer.unescape_literals(connection_config | other_config)
+        value = renderer.restore_request_strings(connection_config | other_config)
         credentials = {get_field(value, *path) for path in self._secret_paths}
         secrets |= {secret for secret in credentials if isinstance(secret, str) and secret}
-        return ResolvedValue(value, frozenset(secrets), output_placeholders.used)
+        return ResolvedValue(value, frozenset(secrets), output_placeholders.secret_by_placeholder)
 
     def read(self, config: JsonObject) -> M:
-        """Return the rendered config as the model.
+        """Parse a rendered config into the pydantic model.
 
         Raises AgentRejected if it's invalid. The message lists the invalid keys, without values.
         """
@@ -152,22 +152,22 @@ class ConfigReader(Generic[M]):
         return AgentRejected(f"the config of the {self._agent} agent is invalid: {details}")
 
 
-def is_unresolved(value: Any) -> bool:
+def is_template_or_reference(value: Any) -> bool:
     """Return whether the value, or any item of a list, is a template or a secret reference."""
     if isinstance(value, list):
-        return any(is_unresolved(item) for item in value)
+        return any(is_template_or_reference(item) for item in value)
     if isinstance(value, Mapping):
         return read_secret_reference(value) is not None
     return isinstance(value, str) and any(delimiter in value for delimiter in _TEMPLATE_DELIMITERS)
 
 
-def _is_definite_error(error: FieldError, config: JsonObject, partial: bool) -> bool:
-    """Return False if rendering templates or merging another config layer could fix the error."""
-    if error.unknown:
-        return True
-    if error.missing:
-        return not partial
-    return not _is_unresolved_at(config, error.path)
+def _may_be_fixed_later(error: FieldError, config: JsonObject, partial: bool) -> bool:
+    """Return whether rendering templates or merging another config layer could fix the error."""
+    if error.is_unknown_key:
+        return False
+    if error.is_missing:
+        return partial
+    return _is_in_template_or_reference(config, error.path)
 
 
 def _find_plaintext_secrets(
@@ -177,11 +177,11 @@ def _find_plaintext_secrets(
     return [
         FieldError(path, "expected a reference: {env: NAME} or {file: PATH}")
         for path in paths
-        if (value := get_field(config, *path)) is not None and not is_unresolved(value)
+        if (value := get_field(config, *path)) is not None and not is_template_or_reference(value)
     ]
 
 
-def _is_unresolved_at(config: Any, path: Sequence[str | int]) -> bool:
+def _is_in_template_or_reference(config: Any, path: Sequence[str | int]) -> bool:
     """Return whether the value at the path, or an enclosing map, is a template or a reference."""
     for step in path:
         if isinstance(config, Mapping) and read_secret_reference(config) is not None:
@@ -190,7 +190,7 @@ def _is_unresolved_at(config: Any, path: Sequence[str | int]) -> bool:
             config = config[step]
         except (KeyError, IndexError, TypeError):
             break
-    return is_unresolved(config)
+    return is_template_or_reference(config)
 
 
 class _ConfigRenderer:
@@ -204,8 +204,8 @@ class _ConfigRenderer:
 
     def __init__(self, side: Side, tools: AgentTools, version_keys: Collection[str]) -> None:
         self._side, self._tools, self._version_keys = side, tools, version_keys
-        self._literals: dict[str, str] = {}
-        self._request_config = map_strings(side.request_config, self._escape_literal)
+        self._text_by_token: dict[str, str] = {}
+        self._request_config = map_strings(side.request_config, self._replace_with_token)
 
     async def render(
         self, placeholders: Placeholders, key_filter: Callable[[str], bool]
@@ -246,16 +246,16 @@ class _ConfigRenderer:
             **await self._render_restricted(other_config, restricted_variables, variables),
         }
 
-    def unescape_literals(self, value: Any) -> Any:
-        """Replace each token from `_escape_literal` with the request's original string."""
-        return map_strings(value, lambda text: self._literals.get(text, text))
+    def restore_request_strings(self, value: Any) -> Any:
+        """Replace each token from `_replace_with_token` with the request's original string."""
+        return map_strings(value, lambda text: self._text_by_token.get(text, text))
 
-    def _escape_literal(self, text: str) -> str:
+    def _replace_with_token(self, text: str) -> str:
         """Return a random token in place of a string that could be mistaken for a template."""
         if "{" not in text:
             return text
         token = f"text-{token_hex(16)}"
-        self._literals[token] = text
+        self._text_by_token[token] = text
         return token
 
     def _make_variables(
@@ -266,7 +266,7 @@ class _ConfigRenderer:
         Secret references in `version` aren't resolved, because they come from the request.
         """
         side = self._side
-        inventory = placeholders.replace_references(
+        inventory_values = placeholders.replace_references(
             {
                 "deployment": side.deployment,
                 "environment": side.environment,
@@ -276,8 +276,8 @@ class _ConfigRenderer:
         )
         if side.version is UNKNOWN_VERSION:
             version = None  # `template_child.render` turns None into a random version
-        release = {"version": version, "variables": inventory["variables"]}
-        return {**inventory, "version": version, "release": release}
+        release = {"version": version, "variables": inventory_values["variables"]}
+        return {**inventory_values, "version": version, "release": release}
 
     async def _render_restricted(
         self, config: JsonObject, restricted_variables: JsonObject, variables: JsonObject

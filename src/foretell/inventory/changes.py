@@ -68,7 +68,7 @@ def _find_changes(
 
 
 def _find_differing_keys(old: Mapping[str, Any], new: Mapping[str, Any]) -> set[str]:
-    """Compare values as JSON, because `True == 1` in Python, but not in a chart."""
+    """Return the keys whose values differ. Compare them as JSON, because `True == 1` in Python."""
     return {
         key
         for key in {*old, *new}

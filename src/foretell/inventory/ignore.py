@@ -19,7 +19,7 @@ from foretell.domain.wording import pluralize
 from foretell.formats.kubernetes import CompareOptions, IgnoreRule
 from foretell.formats.nested import MISSING, replace_at
 from foretell.formats.secrets.names import SecretNames
-from foretell.inventory.load.build import SourceFile, read_source
+from foretell.inventory.load.build import SourceFile, parse_source_file
 from foretell.inventory.load.schema import IgnoreModel
 from foretell.inventory.validation import describe_field_errors
 from foretell.kit.process import Limits, ProcessError
@@ -48,7 +48,7 @@ class IgnoreRules:
     def __init__(self, *, limits: Limits = LIMITS) -> None:
         self._limits = limits
         self._sandbox = Sandbox(_ENTRY_POINT, limits)
-        self._failed_objects: dict[str, list[str]] = {}
+        self._failed_objects_by_location: dict[str, list[str]] = {}
 
     async def __aenter__(self) -> Self:
         return self
@@ -62,7 +62,7 @@ class IgnoreRules:
         return [
             f"{location}: this jq expression fails on {pluralize(len(titles), 'object')}, "
             f"such as {titles[0]}, and hides nothing there"
-            for location, titles in self._failed_objects.items()
+            for location, titles in self._failed_objects_by_location.items()
         ]
 
     async def read(self, name: str, text: str) -> tuple[IgnoreRule, ...]:
@@ -70,7 +70,7 @@ class IgnoreRules:
 
         Raises InvalidRequest whose `problems` name file, line and field.
         """
-        source = read_source(name, text, empty=[])
+        source = parse_source_file(name, text, default=[])
         models, problems = _parse_ignore_entries(source)
         for rule_index, model in models:
             problems += [
@@ -79,7 +79,7 @@ class IgnoreRules:
             ]
             problems += [
                 source.make_problem((rule_index, "jq", jq_index), message)
-                async for jq_index, message in self.check_jq(model.to_domain().jq)
+                async for jq_index, message in self.find_jq_errors(model.to_domain().jq)
             ]
         _raise_for_problems(problems)
 
@@ -98,7 +98,7 @@ class IgnoreRules:
         problems = [
             Problem("the inventory", _describe_location(rule_index, jq_index), message)
             for rule_index, entry in enumerate(entries)
-            async for jq_index, message in self.check_jq(entry.jq)
+            async for jq_index, message in self.find_jq_errors(entry.jq)
         ]
         _raise_for_problems(problems)
         return tuple(
@@ -107,7 +107,7 @@ class IgnoreRules:
             for rule in self._make_rules(_describe_location, rule_index, entry)
         )
 
-    async def check_jq(self, expressions: Sequence[str]) -> AsyncIterator[tuple[int, str]]:
+    async def find_jq_errors(self, expressions: Sequence[str]) -> AsyncIterator[tuple[int, str]]:
         """Yield the index of each invalid expression, and its error message."""
         for jq_index, expression in enumerate(expressions):
             try:
@@ -132,12 +132,12 @@ class IgnoreRules:
     def _make_jq_filter(
         self, location: str, expression: str
     ) -> Callable[[dict[str, Any]], dict[str, Any]]:
-        """Return a function that deletes what `expression` selects. Call it in another thread."""
+        """Return a function for a worker thread that deletes the fields `expression` selects."""
         loop = asyncio.get_running_loop()
 
         def delete_selected(value: dict[str, Any]) -> dict[str, Any]:
-            selection = self._select_paths(location, expression, value)
-            paths = asyncio.run_coroutine_threadsafe(selection, loop).result()
+            coroutine = self._select_paths(location, expression, value)
+            paths = asyncio.run_coroutine_threadsafe(coroutine, loop).result()
             result: dict[str, Any] = replace_at(value, {tuple(path): MISSING for path in paths})
             return result
 
@@ -152,7 +152,7 @@ class IgnoreRules:
                 {"expression": expression, "value": value}
             )
         except FunctionFailed:
-            titles = self._failed_objects.setdefault(location, [])
+            titles = self._failed_objects_by_location.setdefault(location, [])
             if _make_object_title(value) not in titles:
                 titles.append(_make_object_title(value))
             return []
@@ -178,7 +178,7 @@ async def check_jq(expressions: Sequence[tuple[str, Problem]]) -> None:
         problems = [
             replace(location, message=message)
             for expression, location in expressions
-            async for _, message in rules.check_jq([expression])
+            async for _, message in rules.find_jq_errors([expression])
         ]
     _raise_for_problems(problems)
 

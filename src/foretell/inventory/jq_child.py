@@ -23,9 +23,10 @@ class NotApplicable(Exception):
 
 
 def select_paths(request: dict[str, Any]) -> list[list[str | int]] | None:
-    """Return the paths in `value` that `expression` selects. Without `value`, only compile it.
+    """Return the paths that the request's `expression` selects in its `value`.
 
-    Returns paths instead of the changed value, because jq turns all numbers into 64-bit floats.
+    Without a `value`, only compile the expression. Returns paths instead of the changed value,
+    because jq turns all numbers into 64-bit floats.
     """
     program = _compile(request["expression"])
     if "value" not in request:

@@ -25,21 +25,20 @@ _WILDCARD = re.compile(r"[#?]")
 _MIN_WILDCARDS = 8
 _MIN_SECRET_LENGTH = 6
 _ROTATED_SECRET_PLACEHOLDER = b64encode(b"an older secret, unknown").decode()
-_NOT_A_WORD_OR_NUMBER = re.compile(r"(?=.*[^A-Za-z])(?=.*\D).{8,}", re.DOTALL)
+_DISTINCTIVE_SECRET = re.compile(r"(?=.*[^A-Za-z])(?=.*\D).{8,}", re.DOTALL)
 """At least 8 characters that aren't all letters or all digits."""
 
 
 class Placeholders:
     """Replaces secret references with placeholders.
 
-    The same key and secret always give the same placeholder. `used` maps each placeholder to its
-    secret.
+    The same key and secret always give the same placeholder.
     """
 
     def __init__(self, secrets: Secrets, key: bytes, prefix: str = "") -> None:
         self._secrets, self._key, self._prefix = secrets, key, prefix
-        self._by_reference: dict[tuple[str, str, str], str] = {}
-        self.used: dict[str, MaskedSecret] = {}
+        self._placeholder_by_reference: dict[tuple[str, str, str], str] = {}
+        self.secret_by_placeholder: dict[str, MaskedSecret] = {}
 
     @classmethod
     def make_for_output(cls, secrets: Secrets, key: bytes, workspace_id: WorkspaceId) -> Self:
@@ -51,7 +50,7 @@ class Placeholders:
 
     @classmethod
     def make_for_connections(cls, secrets: Secrets) -> Self:
-        """Return placeholders that `restore` replaces with the secrets.
+        """Return temporary placeholders for credentials. `restore` replaces them with the secrets.
 
         They are random, so a request can't forge one. If a template URL-encodes a placeholder, the
         colon in its prefix becomes `%3A`, which tells `restore` to URL-encode the secret too.
@@ -65,38 +64,38 @@ class Placeholders:
         """
         if isinstance(value, Mapping):
             if reference := read_secret_reference(value):
-                # Placeholders with a prefix are for connections, and ignore a custom pattern.
+                # A prefixed placeholder is replaced with the secret later, so it needs no pattern.
                 pattern = "" if self._prefix else str(value.get(PLACEHOLDER, ""))
                 cache_key = (*reference, pattern)
-                if cache_key not in self._by_reference:
-                    self._by_reference[cache_key] = self._register_secret(
+                if cache_key not in self._placeholder_by_reference:
+                    self._placeholder_by_reference[cache_key] = self._register_secret(
                         self._secrets.resolve(value).value, pattern
                     )
-                return self._by_reference[cache_key]
+                return self._placeholder_by_reference[cache_key]
             return {key: self.replace_references(item) for key, item in value.items()}
         if isinstance(value, list | tuple):
             return [self.replace_references(item) for item in value]
         return value
 
-    def restore(self, value: Any, restored: set[str]) -> Any:
-        """Replace the placeholders in `value` with secrets. Add those secrets to `restored`."""
+    def restore(self, value: Any, inserted_secrets: set[str]) -> Any:
+        """Replace the placeholders in `value` with secrets, and add those to `inserted_secrets`."""
 
         def restore_string(text: str) -> str:
             if self._prefix.rstrip(":") not in text:
                 return text
-            for placeholder, secret in self.used.items():
+            for placeholder, secret in self.secret_by_placeholder.items():
                 # A template may have URL-encoded the placeholder.
                 variants = ((placeholder, secret.value), (quote(placeholder), quote(secret.value)))
                 for old, new in variants:
                     if old in text:
                         text = text.replace(old, new)
-                        restored.add(secret.value)
+                        inserted_secrets.add(secret.value)
             return text
 
         return map_strings(value, restore_string)
 
     def _register_secret(self, secret: str, pattern: str) -> str:
-        """Return the secret's placeholder, and record in `used` which secret it stands for.
+        """Return the secret's placeholder, and add it to `secret_by_placeholder`.
 
         Also records a second placeholder. Rendering once with each placeholder shows which values
         are derived from the secret, such as checksums.
@@ -105,7 +104,7 @@ class Placeholders:
             self._prefix + _format_placeholder(digest_with_key(scheme, self._key, secret), pattern)
             for scheme in ("placeholder", "other-placeholder")
         )
-        self.used[placeholder] = MaskedSecret(secret, other_placeholder)
+        self.secret_by_placeholder[placeholder] = MaskedSecret(secret, other_placeholder)
         return placeholder
 
 
@@ -114,19 +113,19 @@ def _format_placeholder(digest: str, pattern: str) -> str:
 
     Without a pattern, return letters and digits that are also valid base64, for Secret data.
     """
-    digits = digest.partition(":")[2]
+    hex_digest = digest.partition(":")[2]
     if not pattern:
-        return b64encode(digits[:_HASH_DIGITS].encode()).decode()
+        return b64encode(hex_digest[:_HASH_DIGITS].encode()).decode()
     if len(_WILDCARD.findall(pattern)) < _MIN_WILDCARDS:
         raise AgentRejected(
             f"placeholder: expected at least {_MIN_WILDCARDS} of # (a digit) and ? (a letter) in "
             f"{pattern!r}, so that a changed secret gets a different placeholder"
         )
-    numbers = cycle(bytes.fromhex(digits))
+    digest_bytes = cycle(bytes.fromhex(hex_digest))
 
     def fill_wildcard(match: re.Match[str]) -> str:
         alphabet = string.digits if match[0] == "#" else string.ascii_lowercase
-        return alphabet[next(numbers) % len(alphabet)]
+        return alphabet[next(digest_bytes) % len(alphabet)]
 
     return _WILDCARD.sub(fill_wildcard, pattern)
 
@@ -175,11 +174,11 @@ def _mask_string(text: str, proposed: str, placeholders: Mapping[str, MaskedSecr
     """Replace the secrets in a deployed string with placeholders; see `mask_deployed_secrets`."""
     proposed_placeholders = [placeholder for placeholder in placeholders if placeholder in proposed]
     for placeholder, secret in sorted(placeholders.items(), key=lambda item: -len(item[1].value)):
-        is_removed = len(secret.value) >= _MIN_SECRET_LENGTH and secret.value not in proposed
+        is_not_proposed = len(secret.value) >= _MIN_SECRET_LENGTH and secret.value not in proposed
         if (
             placeholder in proposed_placeholders
-            or is_removed
-            or _NOT_A_WORD_OR_NUMBER.fullmatch(secret.value)
+            or is_not_proposed
+            or _DISTINCTIVE_SECRET.fullmatch(secret.value)
         ):
             text = text.replace(secret.value, placeholder)
     if text == proposed or not proposed_placeholders:

@@ -27,7 +27,7 @@ async def check_protected_fields(
     fields: Collection[str],
     render: Callable[[Side], Awaitable[JsonObject]],
 ) -> None:
-    """Raise AgentRejected if a field depends on a version or variables that API callers send.
+    """Raise AgentRejected if a field depends on the request's version or on recorded variables.
 
     `config` is the result of `render(side)`. `fields` are paths such as `repository.url`. If
     `repository` is a list, that path selects the `url` of every item.

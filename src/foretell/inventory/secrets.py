@@ -28,19 +28,19 @@ class SecretResolver:
 
     def __init__(self, environ: Mapping[str, str], roots: Sequence[Path] | None) -> None:
         self._environ = environ
-        self._roots = roots
+        self._allowed_roots = roots
 
     def resolve(self, value: Any) -> ResolvedValue:
         """Return `value` with its references resolved, and the secrets that are now in it.
 
-        A file's trailing newline is removed. Raises AgentRejected that names a missing or
-        forbidden reference.
+        A file's trailing newline is removed. Raises AgentRejected if a secret is missing or its
+        reference isn't allowed.
         """
         secrets: set[str] = set()
         return ResolvedValue(self._replace_references(value, secrets), frozenset(secrets))
 
     def _replace_references(self, value: Any, secrets: set[str]) -> Any:
-        """Return `value` with secrets in place of references, and add them to `secrets`."""
+        """Replace each reference in `value` with its secret, and add that secret to `secrets`."""
         if isinstance(value, Mapping):
             if reference := read_secret_reference(value):
                 secret = self._read_secret(*reference)
@@ -95,4 +95,4 @@ class SecretResolver:
         return text.removesuffix("\n").removesuffix("\r")
 
     def _is_allowed(self, path: Path) -> bool:
-        return self._roots is None or is_inside_any(path, self._roots)
+        return self._allowed_roots is None or is_inside_any(path, self._allowed_roots)

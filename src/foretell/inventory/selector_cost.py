@@ -111,16 +111,16 @@ def estimate_cost(text: str, tokens: Sequence[Token]) -> Cost:
     open_brackets: list[bool] = []  # whether each one belongs to a comprehension
     depth = 0  # of nested comprehensions
     for index, token in enumerate(tokens):
-        macro, call = _is_macro(tokens, index), is_call(tokens, index)
-        if depth and (macro or token.text == "+" or (call and token.text == "matches")):
+        is_macro, is_function = _is_macro(tokens, index), is_call(tokens, index)
+        if depth and (is_macro or token.text == "+" or (is_function and token.text == "matches")):
             _raise_too_expensive(text, token, f"{token.text} inside a comprehension")
-        if macro:
+        if is_macro:
             counts["comprehension"] += 1
-        if call or token.text == "+":
+        if is_function or token.text == "+":
             counts[token.text] += 1
         _check_usage_limits(text, token, counts)
-        cost.has_comprehension |= macro
-        if depth and (call or token.text in _COSTLY_OPERATORS):
+        cost.has_comprehension |= is_macro
+        if depth and (is_function or token.text in _COSTLY_OPERATORS):
             cost.operations_per_iteration += 1
         if token.kind == "operator" and token.text in "([{":
             open_brackets.append(_is_macro(tokens, index - 1))
@@ -155,7 +155,7 @@ def _raise_too_expensive(text: str, token: Token, problem: str) -> None:
     )
 
 
-def find_bound_names(tokens: Sequence[Token]) -> frozenset[str]:
+def find_loop_variables(tokens: Sequence[Token]) -> frozenset[str]:
     """Return the loop variables of the comprehensions, such as `x` in `items.all(x, x > 1)`."""
     macros = (index for index in range(len(tokens) - 2) if _is_macro(tokens, index))
     return frozenset(tokens[index + 2].text for index in macros)
@@ -204,15 +204,15 @@ def check_runtime_cost(cost: Cost, variables: Mapping[str, Any]) -> None:
     """Raise InvalidRequest if iterating over these values could take too long."""
     if not cost.has_comprehension:
         return
-    longest, size = _measure_size(variables)
+    longest, value_count = _measure_size(variables)
     if longest > MAX_ITEMS:
         raise InvalidRequest(
             f"it has a comprehension and reads a list or map of {longest:,} items, "
             f"the limit is {MAX_ITEMS:,}"
         )
     # A list literal in the selector can have at most as many items as the selector has tokens.
-    longest, size = max(longest, cost.token_count), size + cost.token_count
-    if cost.operations_per_iteration * longest * size > MAX_COMPARISONS:
+    longest, value_count = max(longest, cost.token_count), value_count + cost.token_count
+    if cost.operations_per_iteration * longest * value_count > MAX_COMPARISONS:
         raise InvalidRequest(
             "it may compare too many values: simplify the comprehension, or select by metadata"
         )
@@ -230,5 +230,5 @@ def _measure_size(value: Any) -> tuple[int, int]:
     else:
         return 0, 1 + (len(value) // 64 if isinstance(value, (str, bytes)) else 0)
     sizes = [_measure_size(item) for item in items]
-    longest = max((inner for inner, _ in sizes), default=0)
-    return max(longest, len(value)), 1 + sum(size for _, size in sizes)
+    longest = max((length for length, _ in sizes), default=0)
+    return max(longest, len(value)), 1 + sum(count for _, count in sizes)

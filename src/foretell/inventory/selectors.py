@@ -26,7 +26,7 @@ from foretell.inventory.selector_cost import (
     Token,
     check_runtime_cost,
     estimate_cost,
-    find_bound_names,
+    find_loop_variables,
     find_used_fields,
     is_call,
     tokenize,
@@ -40,14 +40,14 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
-KEYS: Final[Mapping[str, frozenset[str]]] = {
+KEYS_BY_VARIABLE: Final[Mapping[str, frozenset[str]]] = {
     "deployment": frozenset(("id", "slug", "name", "metadata")),
     "environment": frozenset(("id", "name", "metadata")),
     "resource": frozenset(("id", "identifier", "name", "kind", "version", "config", "metadata")),
     "jobAgent": frozenset(("id", "name", "type")),
 }
 """The keys of each variable, as returned by `to_dict()` in `domain/inventory.py`."""
-VARIABLES: Final = frozenset(KEYS)
+VARIABLES: Final = frozenset(KEYS_BY_VARIABLE)
 _TYPES: Final = {"bool", "bytes", "double", "duration", "int", "list", "map", "null_type"} | {
     *("string", "timestamp", "type", "uint")
 }
@@ -93,12 +93,12 @@ class Selector:
             return True
         for name in self.references - variables.keys():
             _raise_invalid_selector(self.text, f"{name} is not available here")
-        used = {name: mask.select(variables[name]) for name, mask in self._field_masks.items()}
+        fields = {name: mask.select(variables[name]) for name, mask in self._field_masks.items()}
         try:
-            check_runtime_cost(self._cost, used)
+            check_runtime_cost(self._cost, fields)
         except InvalidRequest as error:
             _raise_invalid_selector(self.text, error.message)
-        result = _evaluate(self.text, self._program, used)
+        result = _evaluate(self.text, self._program, fields)
         return on_missing_key if result is None else result
 
 
@@ -109,7 +109,7 @@ class CelSelectors:
         self._isolation = isolation or ThreadIsolation()
 
     async def check(self, text: str) -> None:
-        """Raise InvalidRequest for a selector that doesn't compile or can never match."""
+        """Raise InvalidRequest for a selector that doesn't compile or uses an unknown key."""
         if text:
             with reject_expensive_input("the selector"):
                 await self._isolation.run(check_selector, text)
@@ -123,7 +123,7 @@ class CelSelectors:
     ) -> T:
         """Return `function(deployment, inventory, request, matcher)`, with a new selector matcher.
 
-        If the request has selectors of its own, the call runs in `isolation`, else in a thread.
+        The call runs in `isolation` if the request contains a selector, and in a thread otherwise.
         """
         has_selector = request.environment_selector or request.resource_selector
         isolation = self._isolation if has_selector else ThreadIsolation()
@@ -185,7 +185,7 @@ def compile_selector(text: str | None) -> Selector:
     except InvalidRequest as error:
         _raise_invalid_selector(text, error.message)
     program = _compile(text)
-    names = VARIABLES | find_bound_names(tokens) | _TYPES
+    names = VARIABLES | find_loop_variables(tokens) | _TYPES
     for name in sorted(set(program.variables()) - names):
         _raise_invalid_selector(text, f"unknown name {name!r}; {suggest(name, sorted(VARIABLES))}")
     for name in program.functions():
@@ -218,9 +218,10 @@ def check_selector(text: str | None, available: frozenset[str] = VARIABLES) -> N
             selector.text, f"{name} is not available here; use {' or '.join(sorted(available))}"
         )
     for name, mask in sorted(selector._field_masks.items()):
-        for key in sorted(mask.children.keys() - KEYS[name]):
+        for key in sorted(mask.children.keys() - KEYS_BY_VARIABLE[name]):
             _raise_invalid_selector(
-                selector.text, f"{name} has no {key!r}; {suggest(key, sorted(KEYS[name]))}"
+                selector.text,
+                f"{name} has no {key!r}; {suggest(key, sorted(KEYS_BY_VARIABLE[name]))}",
             )
 
 

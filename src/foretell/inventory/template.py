@@ -95,23 +95,23 @@ def find_template_problems(value: Any) -> Iterator[tuple[KeyPath, str]]:
     This only parses the templates, so it doesn't find missing keys.
     """
     for path, text in _find_templates(value, ()):
-        from foretell.inventory.template_child import find_problem  # Jinja loads slowly
+        from foretell.inventory import template_child  # Jinja loads slowly
 
-        if problem := find_problem(text, VARIABLES):
+        if problem := template_child.find_syntax_or_name_error(text, VARIABLES):
             yield path, problem
 
 
 def find_undefined_template_keys(
-    value: Any, keys: Mapping[str, frozenset[str]]
+    value: Any, keys_by_variable: Mapping[str, frozenset[str]]
 ) -> Iterator[tuple[KeyPath, str]]:
     """Yield the path of each template that uses an undefined key, and an error message.
 
-    `keys` are the keys of each variable. A variable that isn't listed may have any keys.
+    A variable that isn't in `keys_by_variable` may have any keys.
     """
     for path, text in _find_templates(value, ()):
         from foretell.inventory.template_child import find_undefined_keys  # Jinja loads slowly
 
-        yield from ((path, problem) for problem in find_undefined_keys(text, keys))
+        yield from ((path, problem) for problem in find_undefined_keys(text, keys_by_variable))
 
 
 def _find_templates(value: Any, path: KeyPath) -> Iterator[tuple[KeyPath, str]]:

@@ -1,6 +1,6 @@
 """The child process that renders templates for `foretell.inventory.template`.
 
-`find_problem` and `find_undefined_keys` only parse a template, so the parent uses them too.
+The parent process also uses the `find_*` functions, which only parse a template.
 """
 
 import json
@@ -50,22 +50,21 @@ class InvalidTemplate(Exception):
 class _Undefined(StrictUndefined):
     """An undefined value, whose error message lists the existing keys, and never a value.
 
-    `names` are the available variables, and `source` is the text of the template. The message shows
-    the undefined name only if it appears in `source`. In `config[variables.key]`, for example, the
-    name comes from a value, which may be sensitive.
+    The message shows the undefined name only if it appears in `template_text`. In
+    `config[variables.key]`, for example, the name comes from a value, which may be sensitive.
     """
 
-    names: tuple[str, ...] = ()
-    source = ""
+    variable_names: tuple[str, ...] = ()
+    template_text = ""
 
     @property
     def _undefined_message(self) -> str:
         if self._undefined_hint:
             return self._undefined_hint
         name = str(self._undefined_name)
-        quoted = repr(name) if name in self.source else "<computed name>"
+        quoted = repr(name) if name in self.template_text else "<computed name>"
         if self._undefined_obj is missing:
-            return f"{quoted} is not defined; available: {_format_names(self.names)}"
+            return f"{quoted} is not defined; available: {_format_names(self.variable_names)}"
         if isinstance(self._undefined_obj, dict):
             return f"no key {quoted}; available: {_format_names(self._undefined_obj)}"
         kind = type(self._undefined_obj).__name__
@@ -204,34 +203,35 @@ def render(request: Mapping[str, Any]) -> list[Any]:
         version = _AnyValue(f"unknown-{os.urandom(16).hex()}")
         release = {**variables["release"], "version": version}
         variables = {**variables, "version": version, "release": release}
-    _Undefined.names = tuple(variables)
+    _Undefined.variable_names = tuple(variables)
     return [_render_template(path, text, variables) for path, text in request["templates"]]
 
 
-def find_problem(text: str, names: frozenset[str]) -> str | None:
-    """Return why a template can't be rendered with variables of these names, or None."""
+def find_syntax_or_name_error(text: str, variable_names: frozenset[str]) -> str | None:
+    """Return a message if the template doesn't parse or uses an undefined variable, else None."""
     try:
-        unknown = sorted(find_undeclared_variables(_ENVIRONMENT.parse(text)) - names - _GLOBALS)
+        unknown = find_undeclared_variables(_ENVIRONMENT.parse(text)) - variable_names - _GLOBALS
     except Exception as error:
         return _explain_error(error)
-    return f"{unknown[0]!r} is not defined; available: {_format_names(names)}" if unknown else None
+    available = _format_names(variable_names)
+    return f"{min(unknown)!r} is not defined; available: {available}" if unknown else None
 
 
-def find_undefined_keys(text: str, keys: Mapping[str, frozenset[str]]) -> Iterator[str]:
-    """Yield a problem for each `name.key` in the template that isn't in `keys[name]`.
+def find_undefined_keys(text: str, keys_by_name: Mapping[str, frozenset[str]]) -> Iterator[str]:
+    """Yield a problem for each `name.key` in the template that isn't in `keys_by_name[name]`.
 
     Keys that the template handles with `default` or `is defined` are allowed.
     """
     tree = _ENVIRONMENT.parse(text)
-    handled = {
+    optional_keys = {
         pair
         for node in tree.find_all((nodes.Filter, nodes.Test))
         if node.name in ("default", "d", "defined", "undefined")
         for pair in _find_used_keys(node)
     }
-    for name, key in sorted({*_find_used_keys(tree)} - handled):
-        if name in keys and key not in keys[name]:
-            yield f"{name} has no key {key!r}; available: {_format_names(keys[name])}"
+    for name, key in sorted({*_find_used_keys(tree)} - optional_keys):
+        if name in keys_by_name and key not in keys_by_name[name]:
+            yield f"{name} has no key {key!r}; available: {_format_names(keys_by_name[name])}"
 
 
 def _find_used_keys(tree: nodes.Node) -> Iterator[tuple[str, str]]:
@@ -243,7 +243,7 @@ def _find_used_keys(tree: nodes.Node) -> Iterator[tuple[str, str]]:
 
 
 def _render_template(path: str, source: str, variables: Mapping[str, Any]) -> Any:
-    _Undefined.source = source
+    _Undefined.template_text = source
     prefix = f"{path}: " if path else ""
     # Long templates are rarely reused, and would fill the cache's memory.
     compile_template = _compile_cached if len(source) <= _MAX_CACHED_LENGTH else _compile

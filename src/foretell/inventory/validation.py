@@ -70,15 +70,12 @@ It's just below 67, the score of a three-letter word with two swapped letters (`
 
 @dataclass(frozen=True, slots=True)
 class FieldError:
-    """A validation error for the value at `path`.
-
-    `missing` is true if a required value is absent, and `unknown` if the key isn't recognized.
-    """
+    """A validation error for the value at `path`."""
 
     path: tuple[str | int, ...]
     message: str
-    missing: bool = False
-    unknown: bool = False
+    is_missing: bool = False
+    is_unknown_key: bool = False
 
     @property
     def field(self) -> str:
@@ -98,8 +95,8 @@ def describe_field_errors(error: ValidationError, model: type[BaseModel]) -> lis
         FieldError(
             path=detail["loc"],
             message=_describe_error(detail, detail["loc"], model),
-            missing=detail["type"] == "missing",
-            unknown=detail["type"] == "extra_forbidden",
+            is_missing=detail["type"] == "missing",
+            is_unknown_key=detail["type"] == "extra_forbidden",
         )
         for detail in error.errors(include_url=False)
     ]
@@ -137,7 +134,7 @@ def _describe_type(value: Any) -> str:
 
 
 def suggest(word: str, choices: Sequence[str]) -> str:
-    """Return "did you mean …?" with the valid word that is most like `word`, or list them all."""
+    """Return "did you mean …?" with the closest choice. If none is close, list all choices."""
     from rapidfuzz import fuzz, process  # slow to import
 
     # Compare whole words first: `tga` should suggest `tag`, not a partial match in `metadata`.

@@ -42,7 +42,7 @@ class RendererError(AgentRejected):
 def reject_unreachable_hosts(enabled: bool) -> Iterator[None]:
     """Turn AgentUnavailable into AgentRejected if a host doesn't resolve or refuses connections.
 
-    Enable it for local plans, where the cause is usually a wrong URL and somebody is waiting.
+    Enable it for local plans, where the cause is usually a wrong URL and the user is waiting.
     A server retries, because it may be an outage.
     """
     try:
@@ -69,7 +69,7 @@ def limit_local_attempts(attempt: int, *, is_local: bool) -> Iterator[None]:
         raise
 
 
-def mask_values(message: str, values: object, names: SecretNames) -> str:
+def mask_quoted_secrets(message: str, values: object, names: SecretNames) -> str:
     """Mask any secrets from `values`, such as Helm values, that an error message quotes."""
     secrets = Secrets(names)
     secrets.collect(values)

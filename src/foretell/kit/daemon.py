@@ -28,7 +28,7 @@ class Daemon:
         self._child = child
         self._log = log
         self._log_start = log_start
-        # Without `wait`, the ended process stays a zombie, which looks alive to other processes.
+        # Without `wait`, the process stays a zombie after it exits, and looks alive to others.
         # Wait in a thread, because an asyncio task would end when the caller's event loop closes.
         Thread(target=child.wait, name=f"reap-{child.pid}", daemon=True).start()
 

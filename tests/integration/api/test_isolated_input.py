@@ -30,7 +30,7 @@ async def test_a_child_process_returns_the_same_inventory_errors_and_targets(
 ) -> None:
     expected = parse_inventory({"a.yaml": INVENTORY}, agents=FakeAgents())
     monkeypatch.delattr("foretell.inventory.selectors.compile_selector")
-    monkeypatch.delattr("foretell.inventory.load.read.read_source")
+    monkeypatch.delattr("foretell.inventory.load.read.parse_source_file")
     async with FunctionSandbox(size=1) as sandbox:
         loaded = await parse_untrusted_inventory({"a.yaml": INVENTORY}, FakeAgents(), sandbox)
         for old, new in (("github-actions", "missing"), ("type", "typo")):

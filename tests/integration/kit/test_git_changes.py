@@ -13,7 +13,7 @@ from foretell.kit.git.changes import (
     get_outdated_branch_warning,
     list_changed_files,
     read_commit_files,
-    read_origin,
+    read_origin_url,
 )
 
 GIT = ("git", "-c", "user.name=t", "-c", "user.email=t@example.test")
@@ -132,10 +132,13 @@ async def test_a_branch_is_recognized_locally_and_on_a_remote(repository: Path) 
     ]
     assert branches == ["main", "main", "main", "", ""]
     assert [await find_branch(clone, revision) for revision in ("gone", "main~1")] == ["", ""]
-    assert (await read_origin(clone), await read_origin(repository)) == (str(repository), "")
+    assert (await read_origin_url(clone), await read_origin_url(repository)) == (
+        str(repository),
+        "",
+    )
 
 
 async def test_the_origin_has_no_credentials(repository: Path) -> None:
     address = "https://ci:canary-1f2e@git.example.test/shop/platform.git"
     run_git(repository, "remote", "add", "origin", address)
-    assert await read_origin(repository) == "https://git.example.test/shop/platform.git"
+    assert await read_origin_url(repository) == "https://git.example.test/shop/platform.git"

@@ -13,7 +13,12 @@ from hypothesis import strategies as st
 from foretell.domain.errors import InvalidRequest
 from foretell.domain.inventory import AgentSpec, Deployment, Environment, Resource
 from foretell.domain.plan import AgentId, DeploymentId, EnvironmentId, ResourceId
-from foretell.inventory.selectors import KEYS, CelSelectors, check_selector, compile_selector
+from foretell.inventory.selectors import (
+    KEYS_BY_VARIABLE,
+    CelSelectors,
+    check_selector,
+    compile_selector,
+)
 
 PAGE = Path(__file__).parents[3] / "docs/reference/selectors.md"
 THOUSAND_ITEMS = {"resource": {"name": "x", "l": [f"item-{n}" for n in range(1000)]}}
@@ -265,7 +270,7 @@ def test_selectors_know_all_keys_of_their_variables() -> None:
         "resource": Resource(ResourceId("r"), "r", "r"),
         "jobAgent": AgentSpec(AgentId("a"), "a", "helm"),
     }
-    assert {name: frozenset(item.to_dict()) for name, item in items.items()} == KEYS
+    assert {name: frozenset(item.to_dict()) for name, item in items.items()} == KEYS_BY_VARIABLE
 
 
 def test_patterns_use_re2_syntax() -> None:

@@ -20,7 +20,7 @@ from foretell.domain.context import DispatchContext
 from foretell.domain.errors import AgentRejected, AgentUnavailable
 from foretell.domain.plan import InvocationId, JsonObject
 from foretell.domain.result import Leftovers, Outcome, Pending
-from foretell.inventory.agent_config import is_unresolved
+from foretell.inventory.agent_config import is_template_or_reference
 from foretell.inventory.validation import FieldError
 from foretell.kit.agent_errors import reject_unreachable_hosts
 from foretell.kit.clock import PhaseTimer
@@ -91,7 +91,9 @@ class ArgoCdAgent(Agent):
         If its connection settings vary by target, sweep every server that this process has used.
         """
         server_fields = {key: config[key] for key in _SERVER_KEYS if key in config}
-        if "serverUrl" not in server_fields or any(map(is_unresolved, server_fields.values())):
+        if "serverUrl" not in server_fields or any(
+            map(is_template_or_reference, server_fields.values())
+        ):
             servers, timeout, secrets = self._servers.list_all(), DEFAULT_TIMEOUT, []
         else:
             server_config = CONFIG.read({**server_fields, "template": "unused"})

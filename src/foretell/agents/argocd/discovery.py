@@ -35,7 +35,7 @@ from foretell.formats.argo_inventory.definitions import (
     merge_renamed,
 )
 from foretell.formats.secrets.names import DEFAULT_NAMES
-from foretell.kit.agent_errors import mask_values
+from foretell.kit.agent_errors import mask_quoted_secrets
 
 MAX_DEPTH = 10
 """The number of levels of apps of apps that are rendered."""
@@ -267,4 +267,4 @@ class _ApplicationFinder:
         try:
             yield
         except ForetellError as error:
-            self._errors[kind, key] = mask_values(str(error), document, DEFAULT_NAMES)
+            self._errors[kind, key] = mask_quoted_secrets(str(error), document, DEFAULT_NAMES)

@@ -38,7 +38,7 @@ from foretell.domain.result import (
 from foretell.formats.argo_inventory.application import has_cascade_finalizer, list_sources
 from foretell.formats.secrets.masking import Secrets
 from foretell.inventory.ignore import get_name_patterns
-from foretell.kit.agent_errors import mask_values
+from foretell.kit.agent_errors import mask_quoted_secrets
 from foretell.kit.clock import PhaseTimer
 from foretell.kit.renders import await_both_sides
 from foretell.ports import AgentTools
@@ -141,7 +141,7 @@ class Planner:
         except InvalidRequest as error:
             names = get_name_patterns(target.context.compare)
             message = await self._tools.isolation.run(
-                mask_values,
+                mask_quoted_secrets,
                 prefix_with_source(error.message, sources),
                 _list_tool_options(target),
                 names,

@@ -33,7 +33,7 @@ from foretell.domain.inventory import CompareSettings
 from foretell.formats.nested import get_map, get_maps
 from foretell.formats.yaml import load_documents
 from foretell.inventory.ignore import get_name_patterns
-from foretell.kit.agent_errors import RendererError, mask_values
+from foretell.kit.agent_errors import RendererError, mask_quoted_secrets
 from foretell.kit.network import Network
 from foretell.kit.process import CompletedProcess
 from foretell.kit.scratch import get_scratch_folder
@@ -162,7 +162,10 @@ class HelmRenderer:
             )
         except AgentRejected as error:
             message = await tools.isolation.run(
-                mask_values, error.message, inputs.values_to_mask, get_name_patterns(compare)
+                mask_quoted_secrets,
+                error.message,
+                inputs.values_to_mask,
+                get_name_patterns(compare),
             )
             raise RendererError(message, reason=error.reason) from None
 

@@ -20,7 +20,7 @@ from foretell.domain.errors import InvalidRequest
 from foretell.formats.invisible import escape_invisible
 from foretell.inventory.template import Templates
 from foretell.kit.git import Checkouts
-from foretell.kit.git.changes import find_branch, read_origin
+from foretell.kit.git.changes import find_branch, read_origin_url
 from foretell.kit.git.command import run_git
 from foretell.kit.rate_limit import InMemoryRateLimiter
 from foretell.kit.tree import WORKTREE, find_work_tree
@@ -84,7 +84,7 @@ async def _find_deployments(root: Path) -> Deployments:
     worktree_copy = await Checkouts(settings.cache_dir / "checkouts").copy_worktree(root)
     layout = RepositoryLayout(worktree_copy)
     repository_config: dict[str, object] = {
-        "repoAliases": find_repo_aliases(layout, worktree_copy, await read_origin(root))
+        "repoAliases": find_repo_aliases(layout, worktree_copy, await read_origin_url(root))
     }
     if (branch := await find_branch(root, "origin/HEAD")) not in ("", "main", "master"):
         repository_config["branch"] = branch

@@ -142,7 +142,7 @@ def _load_and_check(files: list[Path]) -> LoadedInventory:
     loaded = load_inventory(files, agents=find_installed_agents(read_settings()))
     if loaded.inventory.is_empty:
         raise InvalidRequest(f"The inventory is empty: {', '.join(map(str, files))}")
-    asyncio.run(check_jq(loaded.jq))
+    asyncio.run(check_jq(loaded.jq_expressions))
     for warning in loaded.warnings:
         typer.echo(f"warning: {warning}", err=True)
     return loaded

@@ -17,7 +17,7 @@ from foretell.formats.argo_inventory.application import Application
 from foretell.formats.argo_inventory.inventory import build_inventory, build_manifest
 from foretell.formats.argo_inventory.repository import FileTree, is_same_repository
 from foretell.formats.yaml import dump
-from foretell.kit.git.changes import read_origin
+from foretell.kit.git.changes import read_origin_url
 from foretell.kit.tree import find_work_tree
 
 app = typer.Typer(help="Import an inventory from another system.", no_args_is_help=True)
@@ -75,7 +75,7 @@ async def _read_clone(repository: str) -> FileTree | None:
     """Return the files at HEAD, or None if the current folder isn't in a clone of `repository`."""
     with suppress(ForetellError):
         clone = find_work_tree(Path.cwd())
-        if is_same_repository(repository, await read_origin(clone)):
+        if is_same_repository(repository, await read_origin_url(clone)):
             return await read_file_tree(clone, "HEAD")
     return None
 

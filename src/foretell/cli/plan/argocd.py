@@ -30,7 +30,7 @@ from foretell.formats.invisible import escape_invisible
 from foretell.formats.yaml import dump
 from foretell.inventory.load import LoadedInventory, parse_inventory
 from foretell.kit.git import Checkouts
-from foretell.kit.git.changes import find_branch, list_changed_files, read_origin
+from foretell.kit.git.changes import find_branch, list_changed_files, read_origin_url
 from foretell.kit.tree import find_work_tree
 from foretell.ports import PlanInputs
 from foretell.settings import read_settings
@@ -138,7 +138,7 @@ async def _fill_defaults_from_git(
             f"{error}. Run this in a clone that has the commit, or pass --repo and the full commit "
             "id as --sha"
         ) from error
-    repository = options.repository or await read_origin(clone)
+    repository = options.repository or await read_origin_url(clone)
     if not repository:
         raise InvalidRequest(f"--repo is needed: {clone} has no remote called origin")
     branch = options.branch or (await find_branch(clone, options.base) if options.base else "")

@@ -74,7 +74,7 @@ def load_documents(
     `source` names the input in errors. Pass the same `cache` to several calls to parse equal
     documents once. With `unique_keys` a repeated key is an error.
 
-    Raises InvalidRequest that names the document, its source and its line.
+    Raises InvalidRequest with `source`, the document's number and the line.
     """
     limits = limits or Limits()
     cache = {} if cache is None else cache
@@ -130,7 +130,7 @@ class _Chunk:
 def _split_stream(text: str) -> Iterator[_Chunk]:
     """Split the stream at each line that begins with `---`, even inside quotes.
 
-    A stream with a directive (`%YAML`) stays whole, because the directive belongs to the `---`
+    A stream with a directive (`%YAML`) isn't split, because the directive belongs to the `---`
     after it.
     """
     starts = (
@@ -175,9 +175,9 @@ def _parse_json(text: str, start: int, limits: Limits) -> list[ParsedDocument] |
 
     A repeated key is reported at its document's first line: Python's decoder gives no positions.
     """
-    with_duplicates: list[_ObjectWithDuplicates] = []
+    objects_with_duplicates: list[_ObjectWithDuplicates] = []
     decoder = json.JSONDecoder(
-        object_pairs_hook=partial(_build_json_object, with_duplicates),
+        object_pairs_hook=partial(_build_json_object, objects_with_duplicates),
         parse_int=_parse_integer,
         parse_float=lambda number: to_json_number(float(number)),
         parse_constant=_reject_constant,
@@ -189,7 +189,7 @@ def _parse_json(text: str, start: int, limits: Limits) -> list[ParsedDocument] |
         previous_start = start
         try:
             value, end = decoder.raw_decode(text, start)
-            checked = _sanitize_json(value, limits.depth, line, limits)
+            sanitized = _sanitize_json(value, limits.depth, line, limits)
         except ParseError as error:
             raise ParseError(line, error.message, documents_before=len(documents)) from None
         except RecursionError:
@@ -203,11 +203,11 @@ def _parse_json(text: str, start: int, limits: Limits) -> list[ParsedDocument] |
             raise ParseError(
                 error_line, f"invalid JSON: {error.msg}", documents_before=len(documents)
             ) from None
-        paths = islice(_find_duplicate_keys(value), MAX_DUPLICATE_KEYS) if with_duplicates else ()
-        duplicates = tuple(DuplicateKey(path, line) for path in paths)
-        documents.append(ParsedDocument(checked, line, duplicates))
-        blank = _WHITESPACE.match(text, end)
-        start = blank.end() if blank else end
+        paths = _find_duplicate_keys(value) if objects_with_duplicates else ()
+        duplicates = tuple(DuplicateKey(path, line) for path in islice(paths, MAX_DUPLICATE_KEYS))
+        documents.append(ParsedDocument(sanitized, line, duplicates))
+        whitespace = _WHITESPACE.match(text, end)
+        start = whitespace.end() if whitespace else end
     return documents
 
 
@@ -218,15 +218,15 @@ class _ObjectWithDuplicates(dict[str, Any]):
 
 
 def _build_json_object(
-    with_duplicates: list[_ObjectWithDuplicates], pairs: list[tuple[str, Any]]
+    objects_with_duplicates: list[_ObjectWithDuplicates], pairs: list[tuple[str, Any]]
 ) -> dict[str, Any]:
-    """Build a JSON object. If it has duplicate keys, also append it to `with_duplicates`."""
+    """Build a JSON object. If it has duplicate keys, add it to `objects_with_duplicates`."""
     value = dict(pairs)
     if len(value) == len(pairs):
         return value
     value = _ObjectWithDuplicates(value)
-    value.duplicates = [key for key, times in Counter(key for key, _ in pairs).items() if times > 1]
-    with_duplicates.append(value)
+    value.duplicates = [key for key, count in Counter(key for key, _ in pairs).items() if count > 1]
+    objects_with_duplicates.append(value)
     return value
 
 

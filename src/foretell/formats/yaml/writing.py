@@ -54,14 +54,14 @@ class Writer:
         return "\n".join(lines)
 
     def _write_mapping(
-        self, value: dict[str, Any], lines: list[str], indent: str, first_indent: str
+        self, value: dict[str, Any], lines: list[str], indent: str, first_prefix: str
     ) -> None:
         """Append the lines of a mapping.
 
-        The first line starts with `first_indent`, which ends in `- ` if the mapping is a list item.
+        The first line starts with `first_prefix`, which ends in `- ` if the mapping is a list item.
         The other keys start with `indent`.
         """
-        line_start = first_indent
+        line_start = first_prefix
         for key in sorted(value):
             item = value[key]
             line = line_start + self._format_key(key, indent)
@@ -76,9 +76,9 @@ class Writer:
                 lines.append(f"{line} {self._format_scalar(item, indent)}")
 
     def _write_list(
-        self, value: list[Any], lines: list[str], indent: str, first_indent: str
+        self, value: list[Any], lines: list[str], indent: str, first_prefix: str
     ) -> None:
-        line_start = first_indent
+        line_start = first_prefix
         for item in value:
             line = line_start + "- "
             line_start = indent

@@ -13,7 +13,7 @@ from foretell.domain.errors import Problem
 from foretell.domain.inventory import AgentSpec, Inventory
 from foretell.domain.plan import JsonObject
 from foretell.inventory.load.build import KeyPath, ParsedInventory, SourceFile, get_slug
-from foretell.inventory.load.check import Targets
+from foretell.inventory.load.check import TargetsBySlug
 from foretell.inventory.validation import FieldError, suggest
 from foretell.ports import Agent, Agents
 
@@ -46,16 +46,16 @@ class ConfigProblem:
 class AgentConfigs:
     """The configs that agents have to check, with their locations.
 
-    `specs` has (file name, path in the file, job agent) for each job agent. `deployments` has (file
-    name, path in the file, `jobAgentConfig`, selected job agents) for each deployment.
+    Each item of `job_agents` is (file name, path in the file, job agent). Each item of
+    `deployments` is (file name, path in the file, `jobAgentConfig`, selected job agents).
     """
 
-    specs: Sequence[tuple[str, KeyPath, AgentSpec]]
+    job_agents: Sequence[tuple[str, KeyPath, AgentSpec]]
     deployments: Sequence[tuple[str, KeyPath, JsonObject, Sequence[AgentSpec]]]
 
 
 def collect_configs(
-    parsed: ParsedInventory, inventory: Inventory, targets: Targets
+    parsed: ParsedInventory, inventory: Inventory, targets_by_slug: TargetsBySlug
 ) -> AgentConfigs:
     """Return the configs for the agents to check, in the order of the files."""
     specs = {spec.name: spec for spec in inventory.agents}
@@ -64,7 +64,7 @@ def collect_configs(
         [
             (source.name, (*path, "jobAgentConfig"), model.job_agent_config, selection.agents)
             for source, path, model in parsed.deployments
-            if (selection := targets.get(get_slug(model)))
+            if (selection := targets_by_slug.get(get_slug(model)))
         ],
     )
 
@@ -85,7 +85,7 @@ def add_line_numbers(problems: Sequence[ConfigProblem], files: Mapping[str, str]
 
 
 def _find_errors(configs: AgentConfigs, agents: Agents) -> Iterator[ConfigProblem]:
-    for file, path, spec in configs.specs:
+    for file, path, spec in configs.job_agents:
         agent = agents.find(spec.type)
         if agent is not None:
             yield from _find_config_errors(agent, spec.config, file, (*path, "config"))
@@ -124,7 +124,7 @@ def _find_request_key_errors(
 
 def _find_warnings(configs: AgentConfigs, agents: Agents) -> Iterator[ConfigProblem]:
     """Yield a warning for each job agent that can't plan, and each error in a merged config."""
-    for file, path, spec in configs.specs:
+    for file, path, spec in configs.job_agents:
         if agents.find(spec.type) is None:
             message = f"{spec.type} agents can't plan: their targets are unsupported"
             yield ConfigProblem(file, (*path, "type"), message)

@@ -82,17 +82,17 @@ class SourceFile:
         try:
             nodes = [*yaml.compose_all(self.text, Loader=yaml.CSafeLoader)]
         except yaml.YAMLError:
-            return None  # JSON that isn't YAML: report the first line
+            return None  # valid JSON, but invalid YAML: problems point to line 1
         return next((node for node in nodes if isinstance(node, yaml.CollectionNode)), None)
 
 
-def read_source(name: str, text: str, *, empty: Any) -> SourceFile:
-    """Parse a file; `empty` is the value of a file without content.
+def parse_source_file(name: str, text: str, *, default: Any) -> SourceFile:
+    """Parse a file; `default` is the value of an empty file.
 
     Raises InvalidRequest with file and line for invalid YAML.
     """
     documents = load_documents(text, source=name, limits=LIMITS)
-    return SourceFile(name, documents[0].value if documents else empty, text)
+    return SourceFile(name, documents[0].value if documents else default, text)
 
 
 def _find_child(node: yaml.Node, step: str | int, line: int) -> tuple[yaml.Node | None, int]:

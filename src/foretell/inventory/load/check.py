@@ -14,7 +14,7 @@ from foretell.domain.plan import JsonObject, PlanRequest
 from foretell.domain.target import PART_OF, SelectorMatcher, Target, select_agents, select_targets
 from foretell.inventory.load.build import KeyPath, Located, ParsedInventory, SourceFile, get_slug
 from foretell.inventory.load.schema import DeploymentModel, OpaRuleModel, PolicyModel, VariableModel
-from foretell.inventory.selectors import KEYS, VARIABLES, CelSelectors, check_selector
+from foretell.inventory.selectors import KEYS_BY_VARIABLE, VARIABLES, CelSelectors, check_selector
 from foretell.inventory.template import find_template_problems, find_undefined_template_keys
 
 _VERSION_KEYS = frozenset(("tag", "name", "config", "metadata"))
@@ -31,11 +31,11 @@ class DeploymentTargets:
     agents: tuple[AgentSpec, ...]
 
 
-Targets = Mapping[str, DeploymentTargets]
+TargetsBySlug = Mapping[str, DeploymentTargets]
 """The targets of each deployment, by slug."""
 
 
-def find_targets(inventory: Inventory) -> tuple[Targets, Mapping[str, str]]:
+def find_targets(inventory: Inventory) -> tuple[TargetsBySlug, Mapping[str, str]]:
     """Return two maps by deployment slug: the targets, and the selector errors.
 
     A deployment whose selectors fail is only in the second map.
@@ -85,20 +85,20 @@ def find_problems(parsed: ParsedInventory, check_file: CheckFile) -> list[Proble
 def find_warnings(
     parsed: ParsedInventory,
     inventory: Inventory,
-    targets: Targets,
+    targets_by_slug: TargetsBySlug,
     selector_errors: Mapping[str, str],
 ) -> list[Problem]:
     """Return warnings about settings that are valid but probably mistakes."""
     return [
-        *_locate_selector_errors(parsed, selector_errors),
-        *_find_items_without_targets(parsed, targets),
-        *_find_unused_policies(parsed, inventory, targets),
+        *_make_selector_warnings(parsed, selector_errors),
+        *_find_items_without_targets(parsed, targets_by_slug),
+        *_find_unused_policies(parsed, inventory, targets_by_slug),
         *_find_undefined_keys(parsed),
         *_find_invalid_parents(parsed),
     ]
 
 
-def _locate_selector_errors(
+def _make_selector_warnings(
     parsed: ParsedInventory, errors_by_slug: Mapping[str, str]
 ) -> Iterator[Problem]:
     for source, item_path, deployment in parsed.deployments:
@@ -149,8 +149,8 @@ def _find_duplicates(kind: str, items: Iterable[Located[object]], key: str) -> I
         path = (*item_path, key)
         name = get_slug(model) if isinstance(model, DeploymentModel) else getattr(model, key)
         if name in seen:
-            first, first_path = seen[name]
-            location = f"{first.name}:{first.find_line(first_path)}"
+            first_source, first_path = seen[name]
+            location = f"{first_source.name}:{first_source.find_line(first_path)}"
             yield source.make_problem(
                 path, f"{kind} {name!r} already exists at {location}; rename or remove one of them"
             )
@@ -225,18 +225,22 @@ def _find_invalid_ignore_entries(parsed: ParsedInventory) -> Iterator[Problem]:
             yield source.make_problem((*item_path, *path), message)
 
 
-def _find_items_without_targets(parsed: ParsedInventory, targets: Targets) -> Iterator[Problem]:
+def _find_items_without_targets(
+    parsed: ParsedInventory, targets_by_slug: TargetsBySlug
+) -> Iterator[Problem]:
     """Yield deployments without targets, and environments without deployments."""
     if not parsed.resources or not parsed.environments:
         return
     for source, item_path, deployment in parsed.deployments:
-        selection = targets.get(get_slug(deployment))
+        selection = targets_by_slug.get(get_slug(deployment))
         if selection is not None and not selection.targets:
             yield source.make_problem(item_path, "has no targets: the selectors match no resource")
     used_environments = {
-        target.environment.name for selection in targets.values() for target in selection.targets
+        target.environment.name
+        for selection in targets_by_slug.values()
+        for target in selection.targets
     }
-    has_selector_errors = len(targets) != len(parsed.deployments)
+    has_selector_errors = len(targets_by_slug) != len(parsed.deployments)
     if used_environments and not has_selector_errors:
         for source, item_path, environment in parsed.environments:
             if environment.name not in used_environments:
@@ -246,41 +250,41 @@ def _find_items_without_targets(parsed: ParsedInventory, targets: Targets) -> It
 
 
 def _find_unused_policies(
-    parsed: ParsedInventory, inventory: Inventory, targets: Targets
+    parsed: ParsedInventory, inventory: Inventory, targets_by_slug: TargetsBySlug
 ) -> Iterator[Problem]:
     """Yield policies whose selector matches no target, which usually means a misspelled name."""
-    has_selector_errors = len(targets) < len(inventory.deployments)
-    if has_selector_errors or not any(selection.agents for selection in targets.values()):
+    has_selector_errors = len(targets_by_slug) < len(inventory.deployments)
+    if has_selector_errors or not any(selection.agents for selection in targets_by_slug.values()):
         return
     matches = CelSelectors().make_matcher(on_missing_key=True)
     for source, item_path, policy in parsed.policies:
         if policy.selector and not _matches_any_target(
-            policy.selector, inventory, targets, matches
+            policy.selector, inventory, targets_by_slug, matches
         ):
             message = "matches no target, so the rules of this policy are never used"
             yield source.make_problem((*item_path, "selector"), message)
 
 
 def _matches_any_target(
-    selector: str, inventory: Inventory, targets: Targets, matches: SelectorMatcher
+    selector: str, inventory: Inventory, targets_by_slug: TargetsBySlug, matches: SelectorMatcher
 ) -> bool:
     """Return whether a policy's selector matches a target. An error counts as a match."""
     try:
         return any(
             matches(selector, make_policy_scope(deployment, target, agent))
             for deployment in inventory.deployments
-            for target in targets[deployment.slug].targets
+            for target in targets_by_slug[deployment.slug].targets
             if not target.parent_key  # a `part-of` resource gets its parent's policies
-            for agent in targets[deployment.slug].agents
+            for agent in targets_by_slug[deployment.slug].agents
         )
     except InvalidRequest:
         return True  # the policy applies if its selector fails, and the plan reports the error
 
 
 def _find_undefined_keys(parsed: ParsedInventory) -> Iterator[Problem]:
-    """Yield a problem for each template that uses a key that no target has: `resource.nme`."""
+    """Yield a problem for each template that uses an undefined key, such as `resource.nme`."""
     for source, item_path, config, variables in _list_configs(parsed):
         variable_names = frozenset(variable.key for variable in variables)
-        keys = {**KEYS, "version": _VERSION_KEYS, "variables": variable_names}
+        keys = {**KEYS_BY_VARIABLE, "version": _VERSION_KEYS, "variables": variable_names}
         for path, problem in find_undefined_template_keys(config, keys):
             yield source.make_problem((*item_path, *path), f"template: {problem}")

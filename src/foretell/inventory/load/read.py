@@ -16,9 +16,14 @@ from foretell.inventory.load.agent_checks import (
     check_configs,
     collect_configs,
 )
-from foretell.inventory.load.build import ParsedInventory, SourceFile, build_inventory, read_source
+from foretell.inventory.load.build import (
+    ParsedInventory,
+    SourceFile,
+    build_inventory,
+    parse_source_file,
+)
 from foretell.inventory.load.check import (
-    Targets,
+    TargetsBySlug,
     find_problems,
     find_targets,
     find_warnings,
@@ -42,23 +47,23 @@ ReadFile = Callable[[str], str]
 class LoadedInventory:
     """An inventory with its workspace and the results of its checks.
 
-    `workspace` is a slug. `jq` has each jq expression of the ignore rules with its location. The
-    expressions aren't checked yet: pass them to `check_jq`. `warnings` and `targets` are empty if
-    the inventory was loaded without `agents`.
+    `workspace` is a slug. `jq_expressions` has the jq expressions of the ignore rules with their
+    locations. They aren't checked yet: pass them to `check_jq`. `warnings` and `targets` are empty
+    if the inventory was loaded without `agents`.
     """
 
     workspace: str
     inventory: Inventory
     warnings: tuple[Problem, ...] = ()
-    jq: tuple[tuple[str, Problem], ...] = ()
-    targets: Targets = field(default_factory=dict)
+    jq_expressions: tuple[tuple[str, Problem], ...] = ()
+    targets: TargetsBySlug = field(default_factory=dict)
 
 
 def load_inventory(paths: Sequence[Path], *, agents: Agents | None = None) -> LoadedInventory:
     """Load YAML files and folders as one inventory.
 
     Subfolders are included, hidden ones aren't. With `agents`, the configs of job agents are
-    checked too. Raises InvalidRequest whose `problems` locate every error.
+    checked too. Raises InvalidRequest; its `problems` give the file and line of each error.
     """
     contents = {str(file): _read_text(file) for file in find_inventory_files(paths)}
     roots = [path if path.is_dir() else path.parent for path in paths]
@@ -123,15 +128,16 @@ def _parse_files(
     files: Mapping[str, str], read_file: ReadFile | None
 ) -> tuple[LoadedInventory, ParsedInventory]:
     sources = [
-        read_source(name, text, empty={})
+        parse_source_file(name, text, default={})
         for name, text in files.items()
         if name.endswith(_EXTENSIONS)
     ]
     parsed, workspace = _validate_schema(sources)
     rule_files = _RuleFiles(read_file or _make_in_memory_reader(files))
-    _raise_for_problems(find_problems(parsed, rule_files.check))
+    _raise_for_problems(find_problems(parsed, rule_files.find_problem))
     inventory = build_inventory(workspace, parsed, rule_files.read)
-    return LoadedInventory(workspace, inventory, jq=tuple(_list_jq_expressions(parsed))), parsed
+    jq_expressions = tuple(_list_jq_expressions(parsed))
+    return LoadedInventory(workspace, inventory, jq_expressions=jq_expressions), parsed
 
 
 def _add_targets(
@@ -194,7 +200,7 @@ def _has_only_unknown_keys(source: SourceFile, errors: Sequence[FieldError]) -> 
     unknown = {
         error.path[0]
         for error in errors
-        if error.unknown and len(error.path) == 1 and "did you mean" not in error.message
+        if error.is_unknown_key and len(error.path) == 1 and "did you mean" not in error.message
     }
     return bool(unknown) and unknown == set(source.value)
 
@@ -212,7 +218,7 @@ class _RuleFiles:
         folder = posixpath.dirname(source.name)
         return self._read_file(posixpath.normpath(posixpath.join(folder, file)))
 
-    def check(self, source: SourceFile, file: str) -> str | None:
+    def find_problem(self, source: SourceFile, file: str) -> str | None:
         """Return why the file can't be used, or None."""
         try:
             text = self.read(source, file)

@@ -64,7 +64,7 @@ class IgnoreModel(StrictModel):
     name: str = "*"
 
     def to_domain(self) -> IgnoreEntry:
-        """Convert it to the domain type."""
+        """Return this model as an `IgnoreEntry`."""
         return IgnoreEntry(
             pointers=tuple(self.pointers),
             names=tuple(self.names),

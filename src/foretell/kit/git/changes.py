@@ -49,19 +49,19 @@ async def read_commit_files(
 ) -> CommitFiles:
     """Return a commit's file names and symlinks, and the contents of the requested files.
 
-    A file is read if `should_read(path)` is true and it has at most `MAX_TEXT_BYTES`.
+    A file is read if `should_read(path)` is true and the file isn't larger than `MAX_TEXT_BYTES`.
     """
     options = ("-r", "-l", "-z", "--full-tree", "--end-of-options")
     output = await _run_git(repository, "ls-tree", *options, revision)
     entries = [_Entry.parse(line) for line in output.split(b"\0") if line]
-    to_read = [
+    selected = [
         entry
         for entry in entries
         if entry.is_link or (entry.is_small_regular_file and should_read(entry.path))
     ]
-    contents = await _read_blobs(repository, to_read)
-    contents_by_path = dict(zip((entry.path for entry in to_read), contents, strict=True))
-    links = {entry.path: contents_by_path.pop(entry.path) for entry in to_read if entry.is_link}
+    contents = await _read_blobs(repository, selected)
+    contents_by_path = dict(zip((entry.path for entry in selected), contents, strict=True))
+    links = {entry.path: contents_by_path.pop(entry.path) for entry in selected if entry.is_link}
     return CommitFiles(tuple(entry.path for entry in entries), links, contents_by_path)
 
 
@@ -106,7 +106,7 @@ async def read_parents(repository: Path, sha: str) -> list[str]:
     return [parent.decode() for parent in re.findall(rb"^parent (\w+)$", header, re.MULTILINE)]
 
 
-async def read_origin(repository: Path) -> str:
+async def read_origin_url(repository: Path) -> str:
     """Return the URL of the remote `origin` without credentials, or "" if there is none."""
     completed = await run_git("-C", str(repository), "remote", "get-url", "origin", env=EMPTY_ENV)
     url = completed.stdout.decode().strip() if completed.returncode == 0 else ""

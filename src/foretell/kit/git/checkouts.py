@@ -90,8 +90,8 @@ class Checkouts:
     async def resolve(self, repository: UrlOrPath, revision: str, plan_id: str = "") -> str:
         """Return the full id of the commit that `revision` names now.
 
-        `repository` is a URL, or a path in a local repository. Raises AgentRejected if either
-        doesn't exist, AgentUnavailable if the remote doesn't respond.
+        `repository` is a URL, or a path in a local repository. Raises AgentRejected if the
+        repository or revision doesn't exist, AgentUnavailable if the remote doesn't respond.
 
         Calls with the same `plan_id` share one list of a remote's references, so that `main` and
         `HEAD` are the same commit even if somebody pushes meanwhile.
@@ -141,7 +141,7 @@ class Checkouts:
             return await self._is_on_branch_or_tag((f"--git-dir={mirror}",), sha)
 
     async def copy_worktree(self, repository: Path) -> Path:
-        """Return a read-only copy of the files as they are now, without ignored ones."""
+        """Return a read-only copy of the work tree, without the files that git ignores."""
         toplevel = await self._run_git("-C", str(repository), "rev-parse", "--show-toplevel")
         if toplevel.returncode != 0:
             raise AgentRejected(f"{repository} is not a git work tree: {tail(toplevel.stderr)}")
@@ -205,8 +205,8 @@ class Checkouts:
         async with self._lock_mirror(repository) as mirror:
             repo_args = (f"--git-dir={mirror}",)
             if is_commit:
-                fetched = await self._resolve_commit(repo_args, revision)
-                return fetched or await self._fetch_commit(mirror, repository, revision)
+                cached_sha = await self._resolve_commit(repo_args, revision)
+                return cached_sha or await self._fetch_commit(mirror, repository, revision)
             await self._fetch_all(mirror, repository)
             return await self._resolve_commit(repo_args, revision)
 
@@ -278,7 +278,7 @@ class Checkouts:
         task = self._extractions.get(key)
         if task is None:
             task = asyncio.create_task(self._extract(repository, sha, folder))
-            task.add_done_callback(lambda done: self._finish_extraction(key, done))
+            task.add_done_callback(partial(self._finish_extraction, key))
             self._extractions[key] = task
         await asyncio.shield(task)
 
@@ -329,7 +329,7 @@ class Checkouts:
         await self._cache_limit.evict_if_full()
         with make_staging_dir(folder.parent) as staging_dir:
             git_dir, content = staging_dir / "git", staging_dir / "tree"
-            _make_shared_repository(git_dir, objects_dir, sha)
+            _make_repository_with_alternates(git_dir, objects_dir, sha)
             content.mkdir()
             await self._check_size(git_dir, repository, sha)
             repo_args = (f"--git-dir={git_dir}", f"--work-tree={content}")
@@ -371,7 +371,7 @@ def _must_recreate_mirror(mirror: Path) -> bool:
     )
 
 
-def _make_shared_repository(git_dir: Path, objects_dir: Path, sha: str) -> None:
+def _make_repository_with_alternates(git_dir: Path, objects_dir: Path, sha: str) -> None:
     """Make an empty bare repository that reads its git objects from `objects_dir`.
 
     Writing the files of gitrepository-layout(5) directly is faster than running `git init`.
