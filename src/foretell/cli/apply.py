@@ -13,7 +13,7 @@ import typer
 
 from foretell.cli.options import EXIT_ERROR, CommandExit
 from foretell.cli.runner import BackendConfig, LockTimeout, StopTimeout, describe_error, log
-from foretell.cli.signals import stop_on_signal
+from foretell.cli.signals import make_stop_event
 from foretell.cli.tfplan import (
     HideOption,
     KeyEnv,
@@ -119,7 +119,7 @@ def apply(  # noqa: PLR0913 - a command's options are its parameters
         masker.add_input_file(text)
 
     async def plan_and_apply() -> tuple[RunResult, Plan | None]:
-        control = RunControl(log, stop_timeout, stop_on_signal(on_hangup=True))
+        control = RunControl(log, stop_timeout, make_stop_event(on_hangup=True))
         terraform = Terraform((str(runtime.path),), folder, env, masker, control)
         runner = Runner(request, terraform, plan_key, get_scratch_folder())
         return await runner.execute(), runner.plan

@@ -6,7 +6,7 @@ from typing import Annotated, Final
 import typer
 
 from foretell.cli.log import configure_logging
-from foretell.cli.signals import stop_on_signal
+from foretell.cli.signals import make_stop_event
 from foretell.controller.manifests import render_manifests
 from foretell.domain.errors import InvalidRequest
 from foretell.kit.kubernetes.config import load_context
@@ -47,7 +47,7 @@ def operator(  # noqa: PLR0913 - a command's options are its parameters
 
     async def run() -> None:
         options = OperatorOptions(namespace, runner_image, host, port, metrics_port)
-        await run_operator(load_context(context), options, stop_on_signal())
+        await run_operator(load_context(context), options, make_stop_event())
 
     configure_logging(read_settings())
     asyncio.run(run())

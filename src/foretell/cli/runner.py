@@ -13,7 +13,7 @@ import typer
 from typer.core import TyperCommand
 
 from foretell.cli.options import EXIT_ERROR, CommandExit
-from foretell.cli.signals import stop_on_signal
+from foretell.cli.signals import make_stop_event
 from foretell.formats.invisible import escape_invisible
 from foretell.formats.runner_result import (
     ErrorKind,
@@ -161,7 +161,7 @@ def runner(  # noqa: PLR0913 - a command's options are its parameters
 
     async def run() -> RunResult:
         return await run_job(
-            request, pod, os.environ, RunControl(log, stop_timeout, stop_on_signal())
+            request, pod, os.environ, RunControl(log, stop_timeout, make_stop_event())
         )
 
     raise CommandExit(_write_result(asyncio.run(run()), result))

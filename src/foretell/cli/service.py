@@ -15,7 +15,7 @@ from foretell.cli.demo.server import (
 )
 from foretell.cli.log import configure_logging
 from foretell.cli.memory import release_memory
-from foretell.cli.signals import stop_on_signal
+from foretell.cli.signals import make_stop_event
 from foretell.domain.errors import ForetellError, InvalidRequest
 from foretell.settings import Settings, read_settings
 
@@ -28,7 +28,7 @@ _log = structlog.get_logger()
 
 async def run_service(backend: "Backend") -> None:
     """Run jobs and regular sweeps until SIGTERM or SIGINT. Unfinished jobs are requeued."""
-    stopping = stop_on_signal()
+    stopping = make_stop_event()
     _log_broken_agents(backend)
     queue = backend.make_queue()
     async with asyncio.TaskGroup() as group:
@@ -177,7 +177,7 @@ def _confirm_new_key(settings: Settings) -> None:
 
 
 async def _replace_secret_key(settings: Settings) -> None:
-    """Make the database accept this machine's installation key. A new key deletes all plans."""
+    """Save the id of this machine's installation key. If the id changes, delete all plans."""
     from foretell.kit.installation_key import make_installation_key_id, read_installation_key
     from foretell.store.postgres import open_database
 

@@ -4,8 +4,8 @@ import asyncio
 import signal
 
 
-def stop_on_signal(*, on_hangup: bool = False) -> asyncio.Event:
-    """Make SIGTERM and Ctrl-C set an event instead of ending the process, and return the event.
+def make_stop_event(*, on_hangup: bool = False) -> asyncio.Event:
+    """Return an event that SIGTERM and Ctrl-C set. These signals no longer end the process.
 
     With `on_hangup`, closing the terminal also sets the event, except under `nohup`.
     """

@@ -122,7 +122,7 @@ def read_plan(source: str, executable: str = "") -> Plan:
     """
     content = sys.stdin.buffer.read() if source == "-" else read_file(Path(source), "plan")
     if not content.startswith(BINARY_PLAN):
-        return _parse(content, "standard input" if source == "-" else source)
+        return _parse_json_plan(content, "standard input" if source == "-" else source)
     if source == "-":
         raise InvalidRequest(
             "a binary plan can't come from standard input: pass the name of its file"
@@ -130,11 +130,11 @@ def read_plan(source: str, executable: str = "") -> Plan:
     return parse(_read_binary_plan(Path(source), executable))
 
 
-def _parse(content: bytes, name: str) -> Plan:
+def _parse_json_plan(content: bytes, source: str) -> Plan:
     try:
         return parse(content)
     except InvalidRequest as error:
-        raise InvalidRequest(f"{name}: {error}") from None
+        raise InvalidRequest(f"{source}: {error}") from None
 
 
 def read_file(path: Path, description: str) -> bytes:
@@ -271,8 +271,8 @@ def format_plan(plan: Plan, verdict: PlanVerdict, output: Output) -> str:
     match output:
         case Output.TEXT:
             console = make_console()
-            colors = console.color_system is not None and not console.no_color
-            format_line = _color_line if colors else Line.format_plain
+            use_colors = console.color_system is not None and not console.no_color
+            format_line = _color_line if use_colors else Line.format_plain
             return f"{format_plan_text(plan, verdict, format_line)}\nVerdict: {verdict.category}\n"
         case Output.MARKDOWN:
             return format_markdown(plan, verdict)

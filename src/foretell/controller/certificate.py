@@ -38,7 +38,7 @@ class Certificate:
         self._last_secret_data: dict[str, bytes] = {}
 
     async def run(self) -> None:
-        """Refresh every minute, until canceled."""
+        """Refresh the certificate every minute, until canceled."""
         while True:
             await asyncio.sleep(_CHECK_SECONDS)
             try:
@@ -55,11 +55,11 @@ class Certificate:
             data = await self._sync_webhook_certificate()
         except Conflict:  # another replica was faster
             return await self.refresh()
-        # Serve a new certificate only from the next refresh on, so that the API servers have time
-        # to load the new `caBundle`.
-        served = self._last_secret_data or data
+        # Keep serving the old certificate until the next refresh, so that the API servers have
+        # time to load the new `caBundle`.
+        key_pair = self._last_secret_data or data
         self._last_secret_data = data
-        load_key_pair(self.tls, served["tls.crt"].decode(), served["tls.key"].decode())
+        load_key_pair(self.tls, key_pair["tls.crt"].decode(), key_pair["tls.key"].decode())
 
     async def _sync_webhook_certificate(self) -> dict[str, bytes]:
         """Renew the certificate if due, update `caBundle`, and return the TLS Secret's data."""

@@ -13,8 +13,8 @@ from foretell.kit.kubernetes.client import Object
 _MAX_REVIEW_BYTES: Final = 7 * 1024**2  # two objects of the largest size that Kubernetes accepts
 
 
-def make_webhook_app(manager: str) -> FastAPI:
-    """Return the webhook for TerraformPlans. `manager` is the operator's username."""
+def make_webhook_app(operator_username: str) -> FastAPI:
+    """Return the validating admission webhook for TerraformPlans."""
     app = FastAPI(openapi_url=None)
 
     @app.post("/validate")
@@ -26,7 +26,7 @@ def make_webhook_app(manager: str) -> FastAPI:
                 raise HTTPException(413)
         try:
             admission = json.loads(body)["request"]
-            rejection = _find_rejection(admission, manager)
+            rejection = _find_rejection(admission, operator_username)
             response = {"uid": admission["uid"], "allowed": rejection is None, "status": rejection}
         except (ValueError, KeyError, TypeError, AttributeError):
             raise HTTPException(400, "expected an AdmissionReview of a TerraformPlan") from None

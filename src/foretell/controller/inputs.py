@@ -28,22 +28,22 @@ async def build_inputs(scope: Scope) -> Inputs:
         values |= {EXPORTS: _get_exports(scope), **await _read_machine_pool(scope)}
     elif endpoint := scope.get_setting("controlPlaneEndpoint"):
         values["control_plane_endpoint"] = endpoint
-    variables, sensitive = await _read_variables(scope)
+    variables, sensitive_names = await _read_variables(scope)
     for name in variables:
         if name in values or name in _META_ARGUMENTS or not _IDENTIFIER.fullmatch(name):
             raise InvalidRequest(f"the variable name {name!r} is reserved or invalid: rename it")
     role = "cluster" if is_cluster else "machinepool"
-    return Inputs(role, scope.get_setting("source.image"), values, variables, sensitive)
+    return Inputs(role, scope.get_setting("source.image"), values, variables, sensitive_names)
 
 
 def render_root_module(inputs: Inputs) -> dict[str, bytes]:
     """Return the files of the Terraform root module by name. The runner gets them as `--config`."""
     values = inputs.values | inputs.variables
-    sensitive = {*inputs.sensitive, "bootstrap_data"}
+    sensitive_names = {*inputs.sensitive, "bootstrap_data"}
     arguments = {name: f"${{var.{name}}}" for name in values}
     root: Object = {
         "terraform": {"backend": {"kubernetes": {}}},
-        "variable": {name: {"sensitive": name in sensitive} for name in values},
+        "variable": {name: {"sensitive": name in sensitive_names} for name in values},
         "module": {"role": {"source": "../../module", **arguments}},
     }
     if inputs.role == "cluster":
@@ -80,9 +80,9 @@ async def _get_required_object(scope: Scope, kind: str, name: str) -> Object:
 
 
 async def _read_variables(scope: Scope) -> tuple[dict[str, Any], tuple[str, ...]]:
-    """Return the variables, and the names of those from Secrets. Later sources win."""
+    """Return the variables, and the names of the ones read from Secrets. Later sources win."""
     variables: dict[str, Any] = {}
-    sensitive: set[str] = set()
+    sensitive_names: set[str] = set()
     for source in scope.get_setting("variablesFrom", ()):
         if name := get_field(source, "secretRef", "name"):
             data = decode_secret_data(await _get_required_object(scope, "Secret", name))
@@ -90,12 +90,12 @@ async def _read_variables(scope: Scope) -> tuple[dict[str, Any], tuple[str, ...]
                 variables |= {key: value.decode() for key, value in data.items()}
             except UnicodeDecodeError:
                 raise InvalidRequest(f"Secret {name}: expected UTF-8 text in every key") from None
-            sensitive.update(data)
+            sensitive_names.update(data)
         else:
             name = source["configMapRef"]["name"]
             config_map = await _get_required_object(scope, "ConfigMap", name)
             variables |= config_map.get("data", {})
-    return variables | scope.get_setting("variables", {}), tuple(sorted(sensitive))
+    return variables | scope.get_setting("variables", {}), tuple(sorted(sensitive_names))
 
 
 def _get_exports(scope: Scope) -> Any:

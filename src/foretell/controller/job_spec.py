@@ -50,7 +50,7 @@ def get_lock_timeout_seconds(scope: Scope) -> int:
 
 
 def needs_plan_key(scope: Scope, job: Job) -> bool:
-    return job.operation is Operation.PLAN or _is_guarded(scope, job)
+    return job.operation is Operation.PLAN or _blocks_unapproved_deletes(scope, job)
 
 
 def format_annotations(values: dict[str, str | bool]) -> dict[str, str]:
@@ -66,7 +66,7 @@ def build_job(scope: Scope, job: Job, history: History, image: str, stale_lock_i
     """Return the Job. Its `backoffLimit` is 0, because the operator schedules retries."""
     labels = scope.owner_labels | {OPERATION_LABEL: job.operation, ATTEMPT_LABEL: str(job.attempt)}
     metadata = scope.make_metadata(job.name, labels)
-    volumes = _list_volumes(scope, job)
+    volumes = _make_volumes(scope, job)
     identity_secret = scope.get_setting("identityRef.name")
     container = {
         "name": CONTAINER,
@@ -124,14 +124,14 @@ def _build_init_container(scope: Scope) -> Object:
     }
 
 
-def _is_guarded(scope: Scope, job: Job) -> bool:
+def _blocks_unapproved_deletes(scope: Scope, job: Job) -> bool:
     """Return whether the runner must refuse to apply a plan with unapproved deletions."""
     is_cluster_apply = job.operation is Operation.APPLY and scope.target.kind == CLUSTER
     return is_cluster_apply or bool(job.approval_hash)
 
 
 def _make_job_annotations(job: Job, history: History) -> dict[str, str]:
-    is_apply, vanished = job.operation is Operation.APPLY, history.vanished_apply
+    is_apply, vanished_job = job.operation is Operation.APPLY, history.vanished_apply
     return format_annotations(
         {
             "inputs-hash": job.inputs_hash,
@@ -139,7 +139,7 @@ def _make_job_annotations(job: Job, history: History) -> dict[str, str]:
             "approved-plan": job.expect_plan,
             "drift-remediation": job.is_remediation,
             "after-failed-apply": is_apply and history.failed is not None,
-            "after-interrupted-apply": vanished.name if is_apply and vanished else "",
+            "after-interrupted-apply": vanished_job.name if is_apply and vanished_job else "",
             "approval-hash": job.approval_hash,
             "cluster-outputs-hash": job.exports_hash,
             "held-cluster-outputs": is_apply and job.is_held,
@@ -148,7 +148,7 @@ def _make_job_annotations(job: Job, history: History) -> dict[str, str]:
 
 
 def _list_runner_flags(scope: Scope, job: Job, image: str, stale_lock_id: str) -> list[str]:
-    is_guarded = _is_guarded(scope, job)
+    blocks_deletes = _blocks_unapproved_deletes(scope, job)
     options = {
         "op": job.operation,
         "image": image,
@@ -157,7 +157,7 @@ def _list_runner_flags(scope: Scope, job: Job, image: str, stale_lock_id: str) -
         "lock-timeout": f"{get_lock_timeout_seconds(scope)}s",
         "stop-timeout": f"{_STOP_TIMEOUT_SECONDS}s",
         "force-unlock": stale_lock_id,
-        "inputs-hash": (job.approval_hash or job.inputs_hash) if is_guarded else "",
+        "inputs-hash": (job.approval_hash or job.inputs_hash) if blocks_deletes else "",
         "expect-plan": job.expect_plan,
         "allow-deletes-hash": job.allow_deletes_hash,
         "plan-key-file": f"{_MOUNTS['plan-key']}/key" if needs_plan_key(scope, job) else "",
@@ -170,14 +170,14 @@ def _list_runner_flags(scope: Scope, job: Job, image: str, stale_lock_id: str) -
     }
     return [
         *(f"--{name}={value}" for name, value in options.items() if value),
-        *(["--guard-deletes"] if is_guarded else []),
+        *(["--guard-deletes"] if blocks_deletes else []),
         *(f"--backend-config={name}={value}" for name, value in backend.items()),
     ]
 
 
 def _list_environment_variables(scope: Scope) -> list[Object]:
     """Return the runner's `env`. Entries of `jobs.env` with a reserved name are dropped."""
-    fixed = {
+    env = {
         "TF_IN_AUTOMATION": "1",
         "TF_INPUT": "0",
         "HOME": _MOUNTS["work"],
@@ -185,14 +185,14 @@ def _list_environment_variables(scope: Scope) -> list[Object]:
         "KUBE_NAMESPACE": scope.target.namespace,
         "CHECKPOINT_DISABLE": "1",
     }
-    return [{"name": name, "value": value} for name, value in fixed.items()] + [
+    return [{"name": name, "value": value} for name, value in env.items()] + [
         variable
         for variable in scope.get_setting("jobs.env", ())
-        if variable["name"] not in fixed and not variable["name"].startswith(_RESERVED_PREFIXES)
+        if variable["name"] not in env and not variable["name"].startswith(_RESERVED_PREFIXES)
     ]
 
 
-def _list_volumes(scope: Scope, job: Job) -> dict[str, Object]:
+def _make_volumes(scope: Scope, job: Job) -> dict[str, Object]:
     secrets = {
         "config": make_run_secret_name(job.name),
         "creds": scope.get_setting("identityRef.name"),

@@ -82,14 +82,14 @@ class Jobs:
             and all(pod["status"]["phase"] == "Pending" for pod in await self._list_pods(job))
         )
 
-    async def record_completion(self, run: Run) -> None:
+    async def clean_up_and_annotate(self, run: Run) -> None:
         """Delete the Secret of a finished Job, and annotate the Job with its result."""
         scope, document = self._scope, self.documents.get(run.job.name)
         if document is None or get_field(document, "metadata", "annotations", "captf.io/bookkept"):
             return
         if secret := await scope.get("Secret", make_run_secret_name(run.job.name)):
             await scope.client.delete(secret)
-        has_planned = run.job.operation is Operation.PLAN and _is_complete(document)
+        is_successful_plan_job = run.job.operation is Operation.PLAN and _is_complete(document)
         annotations = format_annotations(
             {
                 "bookkept": True,  # marks the Job as processed
@@ -97,7 +97,7 @@ class Jobs:
                 "destructive-plan-blocked": run.outcome is Outcome.BLOCKED,
                 "plan-changed": run.outcome is Outcome.PLAN_CHANGED,
                 "interrupted": run.outcome is Outcome.INTERRUPTED,
-                "plan-unreadable": has_planned and not run.plan_hash,
+                "plan-unreadable": is_successful_plan_job and not run.plan_hash,
             }
         )
         await scope.client.patch(document, {"metadata": {"annotations": annotations}})
@@ -193,7 +193,7 @@ def _add_result(run: Run, result: RunResult) -> Run:
     Raises InvalidRequest if a plan Job or drift Job reported neither its findings nor an error.
     """
     # The runner drops steps from a result that is too large, so "apply" may be missing from `steps`
-    # although it ran. We only know that nothing was applied if another step failed.
+    # although it ran. Only a failure in another step proves that nothing was applied.
     steps = {step.name for step in result.steps}
     failed_in_other_step = result.error and result.error.step not in (None, "apply")
     run = replace(run, may_have_applied="apply" in steps or not failed_in_other_step)

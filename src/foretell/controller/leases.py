@@ -15,7 +15,7 @@ _MARGIN_SECONDS = 300
 
 
 async def acquire_leases(scope: Scope, job: Job) -> str:
-    """Acquire a Job's leases and return "". If another Job holds any of them, return its name.
+    """Acquire a Job's leases and return "", or return the name of another Job that holds one.
 
     Every Job takes its target's lease, so a target runs one Job at a time. An apply or destroy of a
     cluster also takes the cluster's lease. An apply or destroy of a machine pool waits until the

@@ -81,9 +81,9 @@ class Manager:
             await asyncio.sleep(_BACKOFF.compute_delay(failures))
 
     def _enqueue_affected_targets(self, kind: str, metadata: Object) -> None:
-        """Enqueue the targets that are, own, or depend on the changed object."""
+        """Enqueue the changed object if it's a target, and the targets that own or depend on it."""
         namespace, name = metadata["namespace"], metadata["name"]
-        # The subscriptions can be removed, because each reconcile subscribes again.
+        # It's safe to remove the subscriptions: each reconcile subscribes again.
         targets = self._subscribers.pop((kind, namespace, name), set())
         if kind in _TARGET_KINDS:
             targets.add(Target(kind, namespace, name))
@@ -123,7 +123,7 @@ class Manager:
                 self._timers[target] = loop.call_later(delay.total_seconds(), self._enqueue, target)
 
     async def _try_reconcile(self, target: Target) -> timedelta | None:
-        """Reconcile, and return the delay until the next time. On an error, log and back off."""
+        """Reconcile, and return the requeue delay. On an error, log it and back off."""
         try:
             delay = await self.reconcile(target)
         except Conflict as error:

@@ -41,10 +41,10 @@ class Plans:
 
     @property
     def unfinished(self) -> Plan | None:
-        return find_unfinished_plan(self._newest_first)
+        return find_unfinished_plan(self._plans_newest_first)
 
     @property
-    def _newest_first(self) -> list[Plan]:
+    def _plans_newest_first(self) -> list[Plan]:
         return [stored.plan for stored in reversed(self._stored.values())]
 
     async def sync(self, run: Run | None, *, is_manual: bool) -> None:
@@ -52,7 +52,7 @@ class Plans:
 
         If that Job produced a plan that needs approval, create a TerraformPlan for it.
         """
-        plans = sync_plans(self._scope.target, self._newest_first, run, is_manual=is_manual)
+        plans = sync_plans(self._scope.target, self._plans_newest_first, run, is_manual=is_manual)
         unfinished = find_unfinished_plan(plans)
         cause = f"the current plan is {unfinished.name}" if unfinished else "no plan is waiting"
         # Save in this order: applied or failed plans, then the new plan, then superseded plans.
@@ -67,7 +67,7 @@ class Plans:
 
     async def prune(self) -> None:
         """Delete old finished plans."""
-        for plan in select_plans_to_prune(self._newest_first):
+        for plan in select_plans_to_prune(self._plans_newest_first):
             await self._scope.client.delete(self._stored.pop(plan.name).document)
             _log.info("plan.pruned", plan=plan.name)
 
@@ -99,7 +99,7 @@ class Plans:
         return document
 
     async def _update_phase_label(self, stored: StoredPlan, plan: Plan, cause: str) -> Object:
-        """Emit the event for a transition, update the phase label, and return the document."""
+        """Emit an event for a new phase or an ignored approval. Return the relabeled document."""
         document, has_changed = stored.document, stored.plan.phase_label != plan.phase
         previous_reason = find_condition(document, "Approved").get("reason")
         reason = plan.conditions["Approved"].reason

@@ -102,20 +102,20 @@ class _Reconciler:
 
     async def _record_results(self) -> None:
         """Save a finished Job's result, update the plans, and delete a Job that can't start."""
-        active = self.store.record.history.active
-        run = await self.jobs.read_run(active) if active else None
+        active_job = self.store.record.history.active
+        run = await self.jobs.read_run(active_job) if active_job else None
         await self.plans.sync(run, is_manual=self.is_manual)
         if run:
             await self._clean_up_last_job()  # in case a crash skipped this for the previous Job
             await self._save_job_result(run)
         if (job := self.jobs.unfinished) and await self.jobs.is_stuck(job):
-            await self.store.save(self.store.record.cancel_job(self.jobs.last_attempt))
+            await self.store.save(self.store.record.discard_stuck_job(self.jobs.last_attempt))
             await self.jobs.delete(job.name)
 
     async def _clean_up_last_job(self) -> None:
         """Delete the last finished Job's Secret, and annotate the Job with its result."""
         if run := self.store.record.history.last_run:
-            await self.jobs.record_completion(run)
+            await self.jobs.clean_up_and_annotate(run)
 
     async def _save_job_result(self, run: Run) -> None:
         scope, job = self.scope, run.job
@@ -135,14 +135,14 @@ class _Reconciler:
         """Collect the target's settings, state and Job history. `_add_inputs` adds the inputs."""
         scope, history = self.scope, self.store.record.history
         # After a crash, there can be a Job that the saved history doesn't have.
-        active = history.active or self.jobs.unfinished
+        active_job = history.active or self.jobs.unfinished
         attempt = max(history.attempt, self.jobs.last_attempt)
         refresh_seconds = scope.get_setting("membershipRefreshIntervalSeconds", 0)
         return Snapshot(
             now=scope.now,
             inputs_hash="",
             state_hash=storage.get_inputs_hash(state) if state else None,
-            history=msgspec.structs.replace(history, active=active, attempt=attempt),
+            history=msgspec.structs.replace(history, active=active_job, attempt=attempt),
             plan=self.plans.unfinished,
             is_manual=self.is_manual,
             is_paused=await scope.is_paused(),
@@ -163,8 +163,8 @@ class _Reconciler:
         try:
             # A destroy uses the saved inputs, because the Secrets, ConfigMaps or MachinePool that
             # they came from are often deleted already.
-            recorded = record.inputs if snapshot.is_deleting else None
-            inputs = recorded or await build_inputs(self.scope)
+            saved_inputs = record.inputs if snapshot.is_deleting else None
+            inputs = saved_inputs or await build_inputs(self.scope)
             snapshot = replace(snapshot, inputs_hash=hash_inputs(inputs))
         except InvalidRequest as error:
             self.blocker = Condition(False, "InputsUnavailable", error.message)
@@ -179,7 +179,7 @@ class _Reconciler:
         return replace(snapshot, exports=exports)
 
     async def _adopt_secrets(self, snapshot: Snapshot, state: Object | None) -> None:
-        """Make the target own its state and record Secrets, so `clusterctl move` includes them."""
+        """Make the target own the Secrets with its state and record, for `clusterctl move`."""
         if snapshot.is_paused or snapshot.history.active:
             return
         if state and not storage.is_adopted(self.scope, state):
@@ -210,7 +210,7 @@ class _Reconciler:
         return replace(snapshot, history=self.store.record.history)
 
     async def _prepare_start(self, job: Job) -> Condition | None:
-        """Take the leases for a Job, or return why it can't start."""
+        """Check that a Job can start and acquire its leases, or return why it can't start."""
         scope = self.scope
         if job_spec.get_lock_timeout_seconds(scope) >= job_spec.get_deadline_seconds(scope):
             message = "spec.jobs.lockTimeoutSeconds must be less than activeDeadlineSeconds"
@@ -235,8 +235,8 @@ class _Reconciler:
             await scope.emit(event, job.name)
         elif decision.reason == "InputsChanged" and not (job.plan or job.expect_plan):
             event = Event("InputsChanged", f"The inputs hash is now {job.inputs_hash}")
-            applied = history.applied.name if history.applied else ""
-            if await scope.emit(event, f"{applied} {job.inputs_hash}"):
+            last_apply_name = history.applied.name if history.applied else ""
+            if await scope.emit(event, f"{last_apply_name} {job.inputs_hash}"):
                 metrics.INPUT_CHANGES.labels(scope.target.kind).inc()
 
     async def _start(self, job: Job, inputs: Inputs) -> None:
@@ -254,8 +254,8 @@ class _Reconciler:
                 record, inputs=inputs, previous_inputs=record.inputs, identity=identity
             )
         elif job.operation is not Operation.PLAN:
-            # If the last successful apply used this image tag, run the digest that the tag had
-            # then. The tag may point to another image by now.
+            # Pin the image to the digest that the last successful apply ran, if it used the same
+            # tag. The tag may point to another image by now.
             image = record.image_digests.get(image, image)
         last_run = record.history.last_run
         lock_was_released = last_run and last_run.outcome is Outcome.SUCCEEDED
@@ -273,7 +273,7 @@ class _Reconciler:
         """Delete or retain the Terraform state of a deleted target, and remove its finalizer."""
         await self._clean_up_last_job()
         if snapshot.should_retain:
-            await storage.release_state(self.scope)
+            await storage.retain_state(self.scope)
         else:
             await storage.delete_state(self.scope)
         await self.store.delete()

@@ -129,7 +129,7 @@ class Scope:
             await self.client.create("Event", body)
         except Conflict:
             return False
-        except Forbidden as error:  # a refused event, as with a full quota, must not stop an apply
+        except Forbidden as error:  # for example, the quota is full. That must not stop an apply
             _log.warning("event.refused", reason=event.reason, error=error.message)
         return True
 
@@ -160,8 +160,8 @@ class Scope:
         """Write a status unless it's unchanged. Fields that are None are removed."""
         fields = fields | {"observedGeneration": stored["metadata"]["generation"]}
         entries = self._format_conditions(stored, conditions)
-        has_fields = all(get_field(stored, "status", key) == fields[key] for key in fields)
-        if has_fields and all(find_condition(stored, entry["type"]) == entry for entry in entries):
+        same_fields = all(get_field(stored, "status", key) == fields[key] for key in fields)
+        if same_fields and all(find_condition(stored, entry["type"]) == entry for entry in entries):
             return stored
         status = {name: value for name, value in fields.items() if value is not None}
         return await self.client.apply_status(stored, status | {"conditions": entries})
@@ -205,10 +205,10 @@ def _make_reference(document: Object) -> Object:
 
 
 def encode_secret_data(data: Mapping[str, bytes]) -> dict[str, str]:
-    """Return the `data` of a Secret."""
+    """Encode values with base64, for the `data` of a Secret."""
     return {key: base64.b64encode(value).decode() for key, value in data.items()}
 
 
 def decode_secret_data(secret: Object | None) -> dict[str, bytes]:
-    """Return the values of a Secret."""
+    """Return the `data` of a Secret, decoded from base64."""
     return {key: base64.b64decode(text) for key, text in (get_field(secret, "data") or {}).items()}

@@ -20,7 +20,7 @@ async def write_target_status(
     scope: Scope, snapshot: Snapshot, jobs: Jobs, blocker: Condition | None
 ) -> None:
     """Write the status. `blocker` says why no Job can start."""
-    history, stored = snapshot.history, scope.document.get("status", {})
+    history, old_status = snapshot.history, scope.document.get("status", {})
     fields: Object = {
         "initialization": {"provisioned": bool(snapshot.state_hash or history.applied)},
         "pendingPlanRef": {"name": snapshot.plan.name} if snapshot.plan else None,
@@ -34,15 +34,15 @@ async def write_target_status(
     if run := history.last_run:
         error = {"error": run.error} if run.error else {}
         fields["lastRun"] = {"job": run.job.name, "operation": run.job.operation, **error}
-    has_new_run = fields["lastRun"] != stored.get("lastRun")
+    job_just_finished = fields["lastRun"] != old_status.get("lastRun")
     if scope.target.kind == CLUSTER and snapshot.state_hash:
-        if "exports" in stored and not has_new_run:
-            fields["exports"] = stored["exports"]
+        if "exports" in old_status and not job_just_finished:
+            fields["exports"] = old_status["exports"]
         else:
-            should_warn = has_new_run and not snapshot.is_deleting
+            should_warn = job_just_finished and not snapshot.is_deleting
             fields["exports"] = await _load_exports(scope, should_warn)
     apply_condition = describe_apply(scope.target, snapshot, jobs.documents)
-    conditions = _make_conditions(scope, snapshot, apply_condition, blocker, has_new_run)
+    conditions = _make_conditions(scope, snapshot, apply_condition, blocker, job_just_finished)
     scope.document = await scope.write_status(scope.document, fields, conditions)
 
 
@@ -62,13 +62,13 @@ def _make_conditions(
     snapshot: Snapshot,
     apply_condition: Condition,
     blocker: Condition | None,
-    has_new_run: bool,
+    job_just_finished: bool,
 ) -> dict[str, Condition]:
     """Return the target's conditions by type. `blocker` says why no Job can start."""
     previous = find_condition(scope.document, _APPLY_JOB_SUCCEEDED)
     if snapshot.inputs_hash:
         apply_condition = blocker or apply_condition
-    elif previous and not (has_new_run or snapshot.is_deleting):
+    elif previous and not (job_just_finished or snapshot.is_deleting):
         # Without inputs, it's unknown whether an apply is due, so keep the previous condition.
         status = {"True": True, "False": False}.get(previous["status"])
         apply_condition = Condition(status, previous["reason"], previous["message"])

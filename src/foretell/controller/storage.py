@@ -80,8 +80,8 @@ class Record:
         digests = {inputs.image: run.image_digest} if run.image_digest else {}
         return replace(record, applied_exports=inputs.values.get(EXPORTS), image_digests=digests)
 
-    def cancel_job(self, attempt: int) -> Self:
-        """Return the record without the active Job, which could never start.
+    def discard_stuck_job(self, attempt: int) -> Self:
+        """Return the record without the active Job, which is stuck and will never start.
 
         `attempt` is that Job's sequence number. It's saved, so that the next Job doesn't reuse it.
         """
@@ -92,24 +92,24 @@ class Record:
     def make_annotations(self, unfinished_plan: Plan | None) -> dict[str, str | None]:
         """Summarize the record as annotations for other tools. None removes an annotation."""
         history = self.history
-        applied, partial, vanished = history.applied, history.partial_apply, history.vanished_apply
+        applied_job, partial_job = history.applied, history.partial_apply
         image = self.inputs.image if self.inputs else ""
         values = {
-            "applied": "true" if applied else "",
+            "applied": "true" if applied_job else "",
             "image": image,
             "image-digest": self.image_digests.get(image, ""),
             "identity": self.identity,
-            "applied-cluster-outputs-hash": applied.exports_hash if applied else "",
+            "applied-cluster-outputs-hash": applied_job.exports_hash if applied_job else "",
             "pending-cluster-outputs": self._format_pending_exports() if unfinished_plan else "",
-            "partial-cluster-outputs": _format_exports_change(partial) if partial else "",
-            "interrupted-apply": vanished.name if vanished else "",
+            "partial-cluster-outputs": _format_exports_change(partial_job) if partial_job else "",
+            "interrupted-apply": history.vanished_apply.name if history.vanished_apply else "",
         }
         return {f"captf.io/{name}": value or None for name, value in values.items()}
 
     def _format_pending_exports(self) -> str:
         """Return a JSON annotation for new cluster exports that the pool couldn't apply, or ""."""
-        run, applied = self.history.stopped_apply, self.history.applied
-        if run is None or run.job.exports_hash == (applied.exports_hash if applied else ""):
+        run, applied_job = self.history.stopped_apply, self.history.applied
+        if run is None or run.job.exports_hash == (applied_job.exports_hash if applied_job else ""):
             return ""
         summary = run.error.get("summary", "")
         return _format_exports_change(run.job, approvalHash=run.job.approval_hash, summary=summary)
@@ -195,12 +195,12 @@ async def read_state(scope: Scope) -> Object | None:
 
     If a large state is split into several Secrets (chunks), return the first.
     """
-    secret = await _read_secret(scope, _make_state_name(scope))
+    secret = await _read_secret(scope, _make_state_secret_name(scope))
     return secret if get_field(secret, "data", "tfstate") else None
 
 
 async def ensure_state_secret(scope: Scope) -> None:
-    """Create an empty Secret for the state, so that the finalizer protects the first apply too."""
+    """Create an empty Secret for the state, so that it has a finalizer during the first apply."""
     # Terraform finds the Secret by the labels that its `kubernetes` backend would have set.
     labels = scope.owner_labels | {
         "tfstate": "true",
@@ -208,7 +208,7 @@ async def ensure_state_secret(scope: Scope) -> None:
         "tfstateWorkspace": "default",
         "app.kubernetes.io/managed-by": "terraform",
     }
-    metadata = scope.make_metadata(_make_state_name(scope), labels)
+    metadata = scope.make_metadata(_make_state_secret_name(scope), labels)
     metadata |= {"annotations": {"encoding": "gzip"}, "finalizers": [FINALIZER]}
     with suppress(Conflict):
         await scope.client.create("Secret", {"metadata": metadata})
@@ -231,8 +231,8 @@ async def adopt_state(scope: Scope, inputs_hash: str = "") -> None:
     the same time.
     """
     chunks = await _list_state_chunks(scope)
-    # When a state shrinks, Terraform deletes the unused chunks, but our finalizer keeps them.
-    # Remove it from those chunks, because Terraform can't read the state until they are gone.
+    # When a state shrinks, Terraform deletes the unused chunks, and can't read the state until they
+    # are gone. Our finalizer blocks their deletion, so remove it.
     used_count = _count_used_chunks(chunks) if any(map(is_terminating, chunks[1:])) else len(chunks)
     changes = {"annotations": {_INPUTS_HASH_ANNOTATION: inputs_hash}} if inputs_hash else {}
     # Update the first chunk last, because `is_adopted` checks only that one.
@@ -240,7 +240,7 @@ async def adopt_state(scope: Scope, inputs_hash: str = "") -> None:
         await _adopt_secret(scope, chunks[index], has_finalizer=index < used_count, **changes)
 
 
-async def release_state(scope: Scope) -> None:
+async def retain_state(scope: Scope) -> None:
     """Remove the state's owner and finalizer, so that the state outlives the target.
 
     A terminating Secret keeps its finalizer, because Kubernetes would otherwise delete it.
@@ -251,7 +251,7 @@ async def release_state(scope: Scope) -> None:
 
 
 async def delete_state(scope: Scope) -> None:
-    # Delete from the end: after a crash, listing would stop at the first missing chunk.
+    # Delete the last chunk first. After a crash, chunks that follow a missing one can't be found.
     for chunk in reversed(await _list_state_chunks(scope)):
         await _remove_finalizer_and_delete(scope, chunk)
 
@@ -271,24 +271,24 @@ async def read_exports(scope: Scope) -> Any:
 
 async def find_stale_lock(scope: Scope) -> str:
     """Return the id of a state lock left by a killed Job, or "". Call only while no Job runs."""
-    lock = await scope.get("Lease", f"lock-{_make_state_name(scope)}")
+    lock = await scope.get("Lease", f"lock-{_make_state_secret_name(scope)}")
     # The lock info names the holder as `user@host`, and the pods of our Jobs are named `captf-…`.
     # A lock from any other host, such as a laptop, may still be in use.
     details = get_field(lock, "metadata", "annotations", "app.terraform.io/lock-info") or ""
     return (get_field(lock, "spec", "holderIdentity") or "") if "@captf-" in details else ""
 
 
-def _make_state_name(scope: Scope) -> str:
+def _make_state_secret_name(scope: Scope) -> str:
     return f"tfstate-default-{scope.target.state_suffix}"
 
 
 async def _list_state_chunks(scope: Scope) -> list[Object]:
     """Return the Secrets of the state in order. Terraform splits a large state into several."""
-    name = _make_state_name(scope)
+    name = _make_state_secret_name(scope)
     chunks: list[Object] = []
     while chunk := await scope.get("Secret", name):
         chunks.append(chunk)
-        name = f"{_make_state_name(scope)}-part-{len(chunks)}"
+        name = f"{_make_state_secret_name(scope)}-part-{len(chunks)}"
     return chunks
 
 

@@ -148,7 +148,7 @@ class DispatchContext:
 
     @property
     def side(self) -> Side:
-        """Return the proposed side, or the current one of a removed target."""
+        """Return the proposed side, or the current side if the target is being removed."""
         side = self.proposed or self.current
         if side is None:
             raise InvalidRequest(f"invocation {self.invocation_id} has no side to compare")
@@ -202,15 +202,15 @@ def _resolve_variable(definition: Variable, resource: Resource, matches: Selecto
 def _pick_highest_priority(
     definition: Variable, matching: Sequence[VariableValue], resource: Resource
 ) -> VariableValue:
-    top = max(value.priority for value in matching)
-    best = [value for value in matching if value.priority == top]
-    if len(best) > 1:
-        first, second = (value.resource_selector or "(all resources)" for value in best[:2])
+    max_priority = max(value.priority for value in matching)
+    candidates = [value for value in matching if value.priority == max_priority]
+    if len(candidates) > 1:
+        first, second = (value.resource_selector or "(all resources)" for value in candidates[:2])
         raise InvalidRequest(
-            f"variable {definition.key!r} has two values of priority {top} for resource "
+            f"variable {definition.key!r} has two values of priority {max_priority} for resource "
             f"{resource.identifier!r}: {first} and {second}; give one a higher priority"
         )
-    return best[0]
+    return candidates[0]
 
 
 @dataclass(frozen=True, slots=True)

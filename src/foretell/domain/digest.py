@@ -98,7 +98,7 @@ def _append_encoded(chunks: list[bytes], value: object) -> None:
         case Mapping():
             chunks.append(b"m%d:" % len(value))
             for key, item in sorted(value.items(), key=_encode_mapping_key):
-                chunks.append(_prefix_tag_and_length(b"s", _encode_utf8(key)))
+                chunks.append(_prepend_type_and_length(b"s", _encode_utf8(key)))
                 _append_encoded(chunks, item)
         case list() | tuple():
             chunks.append(b"l%d:" % len(value))
@@ -116,21 +116,21 @@ def _encode_scalar(value: object) -> bytes:
         case bool():  # before int, which it is a subclass of
             return b"t" if value else b"f"
         case str():
-            return _prefix_tag_and_length(b"s", _encode_utf8(value))
+            return _prepend_type_and_length(b"s", _encode_utf8(value))
         case int():
-            return _prefix_tag_and_length(b"#", int.__repr__(value).encode())
+            return _prepend_type_and_length(b"#", int.__repr__(value).encode())
         case float():
-            return _prefix_tag_and_length(b"#", float.__repr__(value).encode())
+            return _prepend_type_and_length(b"#", float.__repr__(value).encode())
         case Decimal():
-            return _prefix_tag_and_length(b"#", str(value).encode())
+            return _prepend_type_and_length(b"#", str(value).encode())
         case bytes():
-            return _prefix_tag_and_length(b"b", value)
+            return _prepend_type_and_length(b"b", value)
         case _:
             raise TypeError(f"cannot encode a value of type {_describe_type(value)}")
 
 
-def _prefix_tag_and_length(tag: bytes, payload: bytes) -> bytes:
-    return b"%b%d:%b" % (tag, len(payload), payload)
+def _prepend_type_and_length(type_code: bytes, payload: bytes) -> bytes:
+    return b"%b%d:%b" % (type_code, len(payload), payload)
 
 
 def _encode_utf8(text: str) -> bytes:

@@ -85,7 +85,7 @@ class SharedChange:
         )
 
     @cached_property
-    def difference(self) -> ResourceChange:
+    def difference_from_common(self) -> ResourceChange:
         """Return the part of this change that differs from `baseline`, the common edit's change.
 
         If `baseline` changes a field and this change doesn't, the summary says so:
@@ -99,15 +99,15 @@ class SharedChange:
         if max(len(own_diff), len(baseline_diff)) > _MAX_COMPARED_LENGTH:
             return reduced if has_hunks(own_diff) else self.change
         fields, baseline_fields = list_changed_fields(own_diff), list_changed_fields(baseline_diff)
-        in_both = set(fields).intersection(baseline_fields)
-        extra = [item for item in fields if item not in in_both]
-        paths = {item.path for item in fields}
-        missing = [item for item in baseline_fields if item.path not in paths]
-        change = assess_fields(reduced, extra) if extra else self.change
-        if not missing:
+        common_fields = set(fields).intersection(baseline_fields)
+        extra_fields = [field for field in fields if field not in common_fields]
+        paths = {field.path for field in fields}
+        missing_fields = [field for field in baseline_fields if field.path not in paths]
+        change = assess_fields(reduced, extra_fields) if extra_fields else self.change
+        if not missing_fields:
             return change
-        note = f"without {assess_fields(self.change, missing).summary}"
-        return replace(change, summary=f"{change.summary}, {note}" if extra else note)
+        note = f"without {assess_fields(self.change, missing_fields).summary}"
+        return replace(change, summary=f"{change.summary}, {note}" if extra_fields else note)
 
     @cached_property
     def _hunks(self) -> tuple[str, list[tuple[str, str]]]:
@@ -145,7 +145,7 @@ class Edit:
 
     @property
     def category(self) -> TargetCategory:
-        """Return the summary category that all its targets are in."""
+        """Return the category of the edit's targets, which is the same for all of them."""
         return classify_target(self.targets[0])
 
     @cached_property
@@ -155,7 +155,7 @@ class Edit:
         It includes the hashes of the full content, so it changes even if only a masked or
         suppressed value does.
         """
-        keys = sorted(shared.key for shared in (*self.specific, *self.common))
+        keys = sorted(change.key for change in (*self.specific, *self.common))
         contents = sorted(map(_make_content_key, self.targets))
         return digest("edit2", _make_status_key(self.targets[0]), keys, contents)
 
@@ -170,28 +170,29 @@ class Edit:
         - If the diffs hide something, such as a secret: each environment, and the hashes of its
           targets' full content.
         """
-        changes, first = (*self.specific, *self.common), self.targets[0]
+        changes, first_target = (*self.specific, *self.common), self.targets[0]
         content_keys = set(map(_make_content_key, self.targets))
-        is_incomplete = any(shared.has_incomplete_diff for shared in changes)
-        if any(map(is_destructive, first.resources)):
-            covered = content_keys
+        is_incomplete = any(change.has_incomplete_diff for change in changes)
+        if any(map(is_destructive, first_target.resources)):
+            included_keys = content_keys
         elif is_incomplete or any(map(_has_unlisted_changes, self.targets)):
-            covered = {(environment, *hashes) for environment, _, *hashes in content_keys}
+            included_keys = {(environment, *hashes) for environment, _, *hashes in content_keys}
         else:
-            covered = set()
+            included_keys = set()
         failures = [
             (verdict.policy, verdict.rule, [denial.message for denial in verdict.denials])
-            for verdict in first.verdicts
+            for verdict in first_target.verdicts
             if verdict.status is not VerdictStatus.PASSED
         ]
         return digest(
-            "review1", sorted(shared.key for shared in changes), failures, sorted(covered)
+            "review1", sorted(change.key for change in changes), failures, sorted(included_keys)
         )
 
     @property
     def rank(self) -> float:
         """Return a sort key that puts edits with risky changes, errors or denials first."""
-        rank = rank_by_risk(self.specific[0].difference) if self.specific else len(RANKS)
+        changes = self.specific
+        rank = rank_by_risk(changes[0].difference_from_common) if changes else len(RANKS)
         has_failed = self.category is TargetCategory.ERRORED or is_blocked(self.targets[0])
         return min(rank, DENIAL_RANK) if has_failed else rank
 
@@ -201,8 +202,10 @@ class Edit:
         target = self.targets[0]
         if self.category is not TargetCategory.CHANGED:
             return explain_missing_result(target).partition("\n")[0] or describe_changes(target)
-        differences = [_Difference(shared.difference, is_missing=False) for shared in self.specific]
-        differences += [_Difference(shared.change, is_missing=True) for shared in self.missing]
+        differences = [
+            _Difference(entry.difference_from_common, is_missing=False) for entry in self.specific
+        ]
+        differences += [_Difference(entry.change, is_missing=True) for entry in self.missing]
         if not differences:
             return "the common edit" if self.common else describe_changes(target)
         significant = [item for item in differences if get_impact(item.change) is not Impact.NONE]
@@ -212,6 +215,7 @@ class Edit:
 class _Difference(NamedTuple):
     change: ResourceChange
     is_missing: bool
+    """Whether the common edit has the change and this edit doesn't. Shown as `without …`."""
 
 
 def _describe_differences(differences: Sequence[_Difference]) -> str:
@@ -255,8 +259,8 @@ def group_edits(targets: Sequence[TargetRollup]) -> tuple[Edit, ...]:
             groups[key] = _TargetGroup(classify_target(rollup), [], changes)
         groups[key].targets.append(rollup)
     by_size = sorted(groups.values(), key=lambda group: -len(group.targets))
-    changed = (group for group in by_size if group.category is TargetCategory.CHANGED)
-    common = min(changed, key=_rank_as_common_edit, default=None)
+    changed_groups = (group for group in by_size if group.category is TargetCategory.CHANGED)
+    common = min(changed_groups, key=_rank_as_common_edit, default=None)
     common_changes = common.changes if common else []
     edits = [_make_edit(group, common_changes) for group in by_size if group is not common]
     edits.sort(key=lambda edit: edit.rank)
@@ -267,22 +271,22 @@ def group_edits(targets: Sequence[TargetRollup]) -> tuple[Edit, ...]:
 
 def _rank_as_common_edit(group: _TargetGroup) -> tuple[int, list[float], bool]:
     """Return a sort key: the most targets first, and in a tie, the least dangerous changes."""
-    risks = sorted((-rank_by_risk(shared.change) for shared in group.changes), reverse=True)
+    risks = sorted((-rank_by_risk(entry.change) for entry in group.changes), reverse=True)
     return -len(group.targets), risks, is_blocked(group.targets[0])
 
 
 def list_shared_changes(edits: Sequence[Edit]) -> list[SharedChange]:
     """Return each distinct change of the edits once."""
-    return list(dict.fromkeys(shared for edit in edits for shared in edit.specific))
+    return list(dict.fromkeys(change for edit in edits for change in edit.specific))
 
 
 def count_images(edits: Sequence[Edit]) -> Counter[str]:
     """Count the targets that get each new image, such as `prometheus v3.8.0 → v3.14.0`."""
-    images = {shared: list(list_new_images(shared.change)) for shared in list_shared_changes(edits)}
+    images = {entry: list(list_new_images(entry.change)) for entry in list_shared_changes(edits)}
     counts = Counter[str]()
     for edit in edits:
         changes = (*edit.common, *edit.specific)
-        counts.update({image: len(edit.targets) for shared in changes for image in images[shared]})
+        counts.update({image: len(edit.targets) for change in changes for image in images[change]})
     return counts
 
 
@@ -297,10 +301,10 @@ def describe_edits(edits: Sequence[Edit]) -> str:
     for edit in edits:
         counts[edit.category] += len(edit.targets)
     edit_sizes = [len(edit.targets) for edit in edits if edit.category is TargetCategory.CHANGED]
-    largest = max(edit_sizes, default=0)
+    max_size = max(edit_sizes, default=0)
     others_phrase = "get another one" if len(edit_sizes) == 2 else "get other edits"
-    common_count = largest if largest > 1 else 0
-    unsettled = describe_unsettled(edit.targets[0] for edit in edits)
+    common_count = max_size if max_size > 1 else 0
+    wait_state = describe_unsettled(edit.targets[0] for edit in edits)
     parts = (
         (common_count, "gets the same edit", "get the same edit"),
         (
@@ -312,14 +316,14 @@ def describe_edits(edits: Sequence[Edit]) -> str:
         (counts[TargetCategory.ERRORED], "has an error", "have errors"),
         (counts[TargetCategory.UNKNOWN], "is unknown", "are unknown"),
         (counts[TargetCategory.UNSUPPORTED], "isn't supported", "aren't supported"),
-        (counts[TargetCategory.COMPUTING], f"is {unsettled}", f"are {unsettled}"),
+        (counts[TargetCategory.COMPUTING], f"is {wait_state}", f"are {wait_state}"),
     )
     phrases = [pluralize(count, singular, plural) for count, singular, plural in parts if count]
     return f"Of {counts.total()} targets, {', '.join(phrases)}"
 
 
 def _deduplicate_changes(targets: Sequence[TargetRollup]) -> Iterator[list[SharedChange]]:
-    """Yield the changes of each target. Equal changes are the same instance."""
+    """Yield the changes of each target. Targets with an equal change get the same instance."""
     by_key: dict[ChangeKey, SharedChange] = {}
     normalize = cache(remove_context)
     for rollup in targets:
@@ -327,10 +331,9 @@ def _deduplicate_changes(targets: Sequence[TargetRollup]) -> Iterator[list[Share
         for key, change in iter_keyed_changes(_list_changes(rollup), normalize):
             if key not in by_key:
                 by_key[key] = SharedChange(key)
-            shared = by_key[key]
-            shared.targets.append(rollup)
-            shared.variants.append(change)
-            changes.append(shared)
+            by_key[key].targets.append(rollup)
+            by_key[key].variants.append(change)
+            changes.append(by_key[key])
         yield changes
 
 
@@ -367,8 +370,8 @@ def _has_unlisted_changes(rollup: TargetRollup) -> bool:
 def _make_edit(group: _TargetGroup, common_changes: Sequence[SharedChange]) -> Edit:
     """Compare the changes of a group of targets with `common_changes`, which most targets get."""
     in_both = set(group.changes).intersection(common_changes)
-    only_in_group = [shared for shared in group.changes if shared not in in_both]
-    only_in_common = [shared for shared in common_changes if shared not in in_both]
+    only_in_group = [change for change in group.changes if change not in in_both]
+    only_in_common = [change for change in common_changes if change not in in_both]
     _assign_baselines(only_in_group, only_in_common)
     changed_objects = set(map(_make_object_key, only_in_group))
     missing = [item for item in only_in_common if _make_object_key(item) not in changed_objects]
@@ -377,7 +380,7 @@ def _make_edit(group: _TargetGroup, common_changes: Sequence[SharedChange]) -> E
     return Edit(
         targets=tuple(group.targets),
         specific=_sort_by_risk(only_in_group),
-        common=_sort_by_risk(shared for shared in group.changes if shared in in_both),
+        common=_sort_by_risk(change for change in group.changes if change in in_both),
         missing=_sort_by_risk(missing) if is_complete else (),
     )
 
@@ -386,19 +389,20 @@ def _assign_baselines(
     changes: Iterable[SharedChange], common_changes: Iterable[SharedChange]
 ) -> None:
     """Set the `baseline` of each update to the common edit's update of the same object, if any."""
-    by_object = {_make_object_key(shared): shared for shared in common_changes}
-    for shared in changes:
-        if shared.baseline is None and shared.change.is_object_update:
-            shared.baseline = by_object.get(_make_object_key(shared))
+    by_object = {_make_object_key(change): change for change in common_changes}
+    for shared_change in changes:
+        if shared_change.baseline is None and shared_change.change.is_object_update:
+            shared_change.baseline = by_object.get(_make_object_key(shared_change))
 
 
 def _sort_by_risk(changes: Iterable[SharedChange]) -> tuple[SharedChange, ...]:
-    return tuple(sorted(changes, key=lambda shared: rank_by_risk(shared.difference)))
+    return tuple(sorted(changes, key=lambda change: rank_by_risk(change.difference_from_common)))
 
 
-def _make_object_key(shared: SharedChange) -> Hashable:
+def _make_object_key(shared_change: SharedChange) -> Hashable:
     """Return a key that is equal for the same action on the same object, in any namespace."""
-    return shared.change.kind, shared.change.name, shared.change.hook_phases, shared.change.action
+    change = shared_change.change
+    return change.kind, change.name, change.hook_phases, change.action
 
 
 def _make_status_key(rollup: TargetRollup) -> tuple[object, ...]:

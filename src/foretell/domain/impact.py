@@ -168,7 +168,7 @@ def list_changed_fields(diff: str) -> list[FieldChange]:
 
 
 def sort_hunks(change: ResourceChange) -> str:
-    """Return the diff with its most dangerous hunks first. It's for reading, not for `patch`."""
+    """Return the diff with its most dangerous hunks first. `patch` may reject that order."""
     header, _ = split_hunks(change.diff)
     return header + "".join(hunk for _, hunk in rank_hunks(change))
 
@@ -180,11 +180,11 @@ def rank_hunks(change: ResourceChange) -> list[tuple[float, str]]:
     if len(hunks) < 2 or rank >= MINOR_RANK:
         return [(rank, hunk) for hunk in hunks]
     kind_impact = _classify_kind(change.kind)
-    immutable = change.immutable_fields
+    immutable_paths = change.immutable_fields
 
     def rank_hunk(hunk: str) -> int:
         fields = list_changed_fields(hunk)
-        if "forces replacement" in hunk or any(f.path.startswith(immutable) for f in fields):
+        if "forces replacement" in hunk or any(f.path.startswith(immutable_paths) for f in fields):
             return RANKS[Impact.RECREATION]
         ranks = (RANKS[_classify_field(field, kind_impact)] for field in fields)
         return min(ranks, default=RANKS[kind_impact])
@@ -192,14 +192,16 @@ def rank_hunks(change: ResourceChange) -> list[tuple[float, str]]:
     return sorted(((rank_hunk(hunk), hunk) for hunk in hunks), key=lambda pair: pair[0])
 
 
-def describe_outliers(common: Set[str], paths_by_object: Mapping[str, Set[str]]) -> str:
-    """Describe objects that change all `common` fields and others too: `web also changes timeout`.
+def describe_outliers(group_paths: Set[str], paths_by_object: Mapping[str, Set[str]]) -> str:
+    """Describe objects that change more fields than their group: `web also changes timeout`.
 
-    `common` are the paths of the fields that a group of similar objects changes.
+    Only objects that change all of `group_paths`, the fields that the group changes, count.
     Returns "" if there are no such objects, or more than three.
     """
-    outliers = {name: paths - common for name, paths in paths_by_object.items() if paths > common}
-    if not common or len(outliers) > _MAX_OUTLIERS:
+    outliers = {
+        name: paths - group_paths for name, paths in paths_by_object.items() if paths > group_paths
+    }
+    if not group_paths or len(outliers) > _MAX_OUTLIERS:
         return ""
     return "; ".join(
         f"{name} also changes {join_names(sorted(set(map(_shorten_path, paths))))}"
@@ -214,15 +216,15 @@ def list_new_images(change: ResourceChange) -> Iterator[str]:
     _, hunks = split_hunks(change.diff)
     for field in find_changed_fields("".join(filter(_NEW_IMAGE_LINE.search, hunks))):
         if field.before and field.after and not field.is_partial and _IMAGE.search(field.path):
-            yield _describe_image(field.before, field.after)
+            yield _describe_image_change(field.before, field.after)
     image_flags = _IMAGE_OPTION.findall(change.diff)
     old_images = {flag: image for sign, flag, image in image_flags if sign == "-"}
     for sign, flag, image in image_flags:
         if sign == "+" and flag in old_images and old_images[flag] != image:
-            yield _describe_image(old_images[flag], image)
+            yield _describe_image_change(old_images[flag], image)
 
 
-def _describe_image(before: str, after: str) -> str:
+def _describe_image_change(before: str, after: str) -> str:
     """Return a short form such as `prometheus v3.8.0 → v3.14.0`.
 
     Return both references in full if the registry or path differs, or if the versions are equal.
@@ -323,7 +325,7 @@ def _describe_field_change(field: FieldChange) -> str:
     if field.before == field.after:
         return f"{name} reordered"
     if field.before and field.after and "/" in field.after and _IMAGE.search(path):
-        return f"{name} {_describe_image(field.before, field.after)}"
+        return f"{name} {_describe_image_change(field.before, field.after)}"
     if before is None or after is None or before == after:
         return f"{name} changes"
     is_list_item = field.is_partial or path != field.path

@@ -219,7 +219,7 @@ class Inventory:
 
     @property
     def is_empty(self) -> bool:
-        """Return whether it has no item of any kind."""
+        """Return whether the inventory has no items."""
         return not (
             self.deployments or self.environments or self.resources or self.agents or self.policies
         )

@@ -129,7 +129,7 @@ def _rank_changes(edits: Sequence[Edit]) -> Iterator[_RankedChange]:
         for shared in (*edit.specific, *edit.common)
     }
     for shared in changes:
-        change = shared.difference if has_many_targets else shared.change
+        change = shared.difference_from_common if has_many_targets else shared.change
         rank = rank_by_risk(change)
         can_collapse = change.is_object_update and rank > DENIAL_RANK
         collapsed = collapse_version_bumps(

@@ -397,7 +397,7 @@ def _make_edit_document(edit: Edit) -> EditDocument:
 
 
 def _make_edit_change_document(shared: SharedChange) -> EditChangeDocument:
-    change = shared.difference
+    change = shared.difference_from_common
     return EditChangeDocument(
         digest=shared.digest,
         kind=change.kind,

@@ -83,7 +83,7 @@ class ObjectDiff:
 
     def _partition_hunks(self, hunks: list[str]) -> tuple[list[str], list[str]]:
         """Return the hunks to show, and those to collapse because most targets get them too."""
-        _, differing = split_hunks(self.shared.difference.diff)
+        _, differing = split_hunks(self.shared.difference_from_common.diff)
         keys = set(map(remove_context, differing))
         specific, common = [], []
         for hunk in hunks:

@@ -408,9 +408,9 @@ def _format_notice(section: Section, finding: Finding) -> str:
 
 def _count_specific_lines(shared: SharedChange) -> LineCounts:
     """Count a change's added and removed lines, without hunks that the common edit has too."""
-    if shared.difference.diff == shared.change.diff:
+    if shared.difference_from_common.diff == shared.change.diff:
         return LineCounts(shared.change.additions, shared.change.deletions)
-    hunks = remove_header(shared.difference.diff)
+    hunks = remove_header(shared.difference_from_common.diff)
     return LineCounts(hunks.count("\n+"), hunks.count("\n-"))
 
 

@@ -234,7 +234,7 @@ def test_a_huge_variant_keeps_the_summary_of_its_whole_change() -> None:
     _, edit = group_targets(
         make_cluster("eu-1", release), make_cluster("eu-2", release), make_cluster("us-1", variant)
     )
-    assert edit.specific[0].difference == variant
+    assert edit.specific[0].difference_from_common == variant
 
 
 def test_unchanged_targets_share_a_row_whatever_their_kinds() -> None:

@@ -29,7 +29,7 @@ def remove_header(diff: str) -> str:
 
 
 def remove_context(body: str) -> str:
-    """Strip context lines and line numbers, so that equal changes compare equal.
+    """Strip context lines and line numbers, so that two diffs of the same change are equal.
 
     Text that doesn't start with a hunk is returned unchanged.
     """
@@ -40,7 +40,7 @@ def remove_context(body: str) -> str:
 
 
 def _remove_hunk_context(hunk: str) -> str:
-    """Remove what varies between equal changes: surrounding lines, and most line numbers."""
+    """Remove the lines before and after a hunk's changes, and most line numbers."""
     header_line, *lines = hunk.split("\n")
     changed = [index for index, line in enumerate(lines) if line.startswith(_SIGNS)]
     if not changed:

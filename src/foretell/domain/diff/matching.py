@@ -54,13 +54,13 @@ def find_equal_runs(
     old_ids = [ids.setdefault(line, len(ids)) for line in old[prefix : len(old) - suffix]]
     new_ids = [ids.setdefault(line, len(ids)) for line in new[prefix : len(new) - suffix]]
     exact = _find_exact_runs(old_ids, new_ids, limits.max_cells)
-    middle = (
+    middle_runs = (
         _find_approximate_runs(old_ids, new_ids, limits.block_lines) if exact is None else exact
     )
     runs = _join_adjacent(
         [
             (0, 0, prefix),
-            *((i + prefix, j + prefix, length) for i, j, length in middle),
+            *((i + prefix, j + prefix, length) for i, j, length in middle_runs),
             (len(old) - suffix, len(new) - suffix, suffix),
         ]
     )
@@ -84,14 +84,14 @@ def measure_common_ends(old: Sequence[str], new: Sequence[str]) -> tuple[int, in
 def _find_exact_runs(old: Sequence[int], new: Sequence[int], max_cells: int) -> list[Run] | None:
     """Return a longest common subsequence, or None if finding it costs too much."""
     old_counts, new_counts = Counter(old), Counter(new)
-    old_shared = [i for i, line in enumerate(old) if line in new_counts]
-    new_shared = [j for j, line in enumerate(new) if line in old_counts]
-    old_lines, new_lines = [old[i] for i in old_shared], [new[j] for j in new_shared]
+    old_indexes = [i for i, line in enumerate(old) if line in new_counts]
+    new_indexes = [j for j, line in enumerate(new) if line in old_counts]
+    old_lines, new_lines = [old[i] for i in old_indexes], [new[j] for j in new_indexes]
     # The most common case: the lines that both sides have are in the same order, so they all match.
     if old_lines == new_lines:
-        return [(i, j, 1) for i, j in zip(old_shared, new_shared, strict=True)]
-    # Use the cheaper algorithm: rapidfuzz fills an old-by-new table; ours visits only equal lines.
-    table_cells = len(old_shared) * len(new_shared)
+        return [(i, j, 1) for i, j in zip(old_indexes, new_indexes, strict=True)]
+    # Use the faster of the two algorithms. See `_CELLS_PER_PAIR`.
+    table_cells = len(old_indexes) * len(new_indexes)
     equal_pairs = sum(count * new_counts[line] for line, count in old_counts.items())
     if min(table_cells, equal_pairs * _CELLS_PER_PAIR) > max_cells:
         return None
@@ -101,7 +101,7 @@ def _find_exact_runs(old: Sequence[int], new: Sequence[int], max_cells: int) -> 
 
     opcodes = Indel.opcodes(old_lines, new_lines)
     return [
-        (old_shared[opcode.src_start + k], new_shared[opcode.dest_start + k], 1)
+        (old_indexes[opcode.src_start + k], new_indexes[opcode.dest_start + k], 1)
         for opcode in opcodes
         if opcode.tag == "equal"
         for k in range(opcode.src_end - opcode.src_start)
@@ -111,8 +111,8 @@ def _find_exact_runs(old: Sequence[int], new: Sequence[int], max_cells: int) -> 
 def _find_equal_pairs(old: Sequence[int], new: Sequence[int]) -> Iterator[tuple[int, int]]:
     """Yield the indexes of all equal lines, ordered by the old index.
 
-    For each old line, the new indexes are descending, so that an increasing sequence can contain
-    only one of them.
+    For each old line, the new indexes are descending. That keeps `_find_longest_increasing` from
+    matching one old line with several new lines.
     """
     indexes: dict[int, list[int]] = {}
     for j in reversed(range(len(new))):
@@ -215,7 +215,7 @@ def _align_changes(runs: list[Run], old: Sequence[str], new: Sequence[str]) -> N
 
 
 def _find_best_shift(lines: Sequence[str], block: range, max_up: int, max_down: int) -> int:
-    """Return how many lines to move a changed block so that it reads best. Negative is up."""
+    """Return how far to move a changed block to get the best first line. Negative is up."""
     first, stop = block.start, block.stop
     up = next((k for k in range(max_up) if lines[first - 1 - k] != lines[stop - 1 - k]), max_up)
     down = next((k for k in range(max_down) if lines[first + k] != lines[stop + k]), max_down)
@@ -225,7 +225,7 @@ def _find_best_shift(lines: Sequence[str], block: range, max_up: int, max_down: 
 
 
 def _score_start_line(line: str) -> int:
-    """Return how well a line reads as the first line of a change. Higher is better.
+    """Score a line as the first line of a change. Higher is better.
 
     `---` scores highest and a blank line lowest. Other lines score higher with less indentation.
     """

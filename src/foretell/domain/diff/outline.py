@@ -71,7 +71,7 @@ def find_parent_paths(lines: Sequence[str], indexes: Iterable[int]) -> Iterator[
         unread = range(position, index)
         start = next((i for i in reversed(unread) if lines[i][:1].isalnum()), position)
         for i in range(start, index):
-            _consume_line(segments, lines, i)
+            _advance_path(segments, lines, i)
         position = index
         line = lines[index] if index < len(lines) else ""
         path = _format_path(_find_enclosing_segments(segments, line), lines)
@@ -129,12 +129,12 @@ def _parse_hunks(diff: str) -> Iterator[tuple[str, list[str]]]:
 def _group_lines_by_path(
     segments: list[_Segment], lines: Sequence[str], sign: str
 ) -> dict[str, list[_ChangedLine]]:
-    """Group a hunk's added or removed lines, as `sign` says, by the path of their field."""
+    """Group a hunk's lines that start with `sign` (`+` or `-`) by the path of their field."""
     side_lines = [line for line in lines if line[0] in (" ", sign)]
     contents = [line[1:] for line in side_lines]
     lines_by_path: dict[str, list[_ChangedLine]] = {}
     for index, line in enumerate(side_lines):
-        value = _consume_line(segments, contents, index)
+        value = _advance_path(segments, contents, index)
         if line[0] == sign and not _BLOCK_DELIMITER.fullmatch(value):
             path = _format_path(segments, contents)
             lines_by_path.setdefault(path, []).append(_ChangedLine(contents[index], value))
@@ -179,7 +179,7 @@ def _find_enclosing_segments(segments: list[_Segment], line: str) -> list[_Segme
     ]
 
 
-def _consume_line(segments: list[_Segment], lines: Sequence[str], index: int) -> str:
+def _advance_path(segments: list[_Segment], lines: Sequence[str], index: int) -> str:
     """Update `segments` to the path of the line at `index`, and return that line's value."""
     match = _LINE.match(lines[index])
     if match is None or not lines[index].strip():

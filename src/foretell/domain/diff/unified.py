@@ -90,7 +90,7 @@ def split_lines(text: str) -> list[str]:
 def compare_lines(current_lines: Sequence[str], proposed_lines: Sequence[str]) -> Iterator[Block]:
     """Yield blocks of equal and of replaced lines, from the first line to the last.
 
-    These are the blocks of `diff_texts`, for other formats such as side by side.
+    Use it to show a diff in another format than that of `diff_texts`, such as side by side.
     """
     runs, _ = find_equal_runs(current_lines, proposed_lines, _DEFAULT_LIMITS)
     return _make_blocks(runs)

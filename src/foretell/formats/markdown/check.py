@@ -238,7 +238,7 @@ def _remove_common_changes(agent: AgentRollup, edit: Edit) -> AgentRollup:
 
     def keep_specific_changes(result: ResultState) -> ResultState:
         changes = tuple(
-            shared.difference if shared.baseline else change
+            shared.difference_from_common if shared.baseline else change
             for change in result.resources
             if (shared := changes_by_id.get(id(change)))
         )
