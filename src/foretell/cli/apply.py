@@ -101,7 +101,7 @@ def apply(  # noqa: PLR0913 - a command's options are its parameters
         plan_options=(*var_file_options, "-destroy") if destroy else var_file_options,
         apply_options=var_file_options if runtime.reads_variables_on_apply else (),
         expect_plan=expect_plan,
-        guard_provisioners=not allow_provisioners,
+        rejects_provisioners=not allow_provisioners,
         verify_empty_plan=True,
     )
     # Providers don't need Foretell's secrets, and Terraform's debug log has unmasked values.

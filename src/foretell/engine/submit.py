@@ -174,7 +174,7 @@ async def _supersede_older_plans(tx: Tx, plan: Plan, retention: timedelta) -> No
     for older in older_plans:
         if older.status is PlanStatus.COMPUTING:
             await tx.save_failed_plan(older.fail(PlanReason.SUPERSEDED, plan.created_at))
-        await tx.expire_plan_at(older.id, plan.created_at + retention)
+        await tx.mark_superseded(older.id, plan.created_at + retention)
 
 
 async def cancel(store: Store, clock: Clock, plan_id: PlanId) -> Plan | None:

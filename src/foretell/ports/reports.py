@@ -75,7 +75,7 @@ class ReportTx(Protocol):
     async def acquire_lease(
         self, location: ReportLocation, plan: Plan, writer_id: str, ttl: timedelta
     ) -> Lease | None:
-        """Acquire the exclusive right to report `plan` here. None if another worker has it."""
+        """Lock `location` to report `plan` there. Returns None if another worker has the lease."""
 
     async def get_reported_commit(self, plan: Plan) -> str:
         """Return the pull request's head commit at the time that the plan was first reported.
@@ -106,11 +106,11 @@ class ReportTx(Protocol):
     async def save_check(self, location: ReportLocation, check: PublishedCheck) -> None: ...
 
     async def list_outdated_checks(
-        self, location: ReportLocation, plan: Plan, *, is_superseded: bool
+        self, location: ReportLocation, plan: Plan, *, is_plan_outdated: bool
     ) -> Sequence[PublishedCheck]:
         """Return the unfinished checks of older plans for other commits, sorted by name.
 
-        If `is_superseded` is true, return the unfinished checks of `plan` itself instead.
+        If `is_plan_outdated` is true, return the unfinished checks of `plan` itself instead.
         """
 
     async def list_removed_target_checks(

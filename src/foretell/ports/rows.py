@@ -174,7 +174,7 @@ class FinalStatus:
 
     @classmethod
     def from_outcome(cls, done: Done) -> "FinalStatus":
-        """Return the final status for an agent's outcome. A `failure` makes it errored."""
+        """Return the final status for an agent's outcome: errored if `done.failure` is set."""
         if done.failure:
             message = "; ".join((done.failure, *done.message.splitlines()))
             return cls(Status.ERRORED, AgentRejected.reason, message)

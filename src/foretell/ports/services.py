@@ -76,4 +76,4 @@ class Validator(Protocol):
         """
 
     async def evaluate(self, rules: Sequence[Rule], document: JsonObject) -> Sequence[Verdict]:
-        """Return one verdict per rule, in order. A rule that fails is `errored`."""
+        """Return one verdict per rule, in order. `errored` means that evaluation failed."""

@@ -77,7 +77,7 @@ class PlanTx(Protocol):
     async def find_plan_by_key(
         self, workspace_id: WorkspaceId, deployment_id: DeploymentId, idempotency_key: str
     ) -> tuple[Plan, str] | None:
-        """Return the plan of an idempotency key and the digest of its request body."""
+        """Return the plan with this idempotency key, and the digest of that plan's request body."""
 
     async def insert_plan(
         self, plan: Plan, *, idempotency_key: str | None = None, body_digest: str = ""
@@ -99,8 +99,8 @@ class PlanTx(Protocol):
         Raises IllegalTransition if the plan is no longer computing.
         """
 
-    async def expire_plan_at(self, plan_id: PlanId, expires_at: datetime) -> None:
-        """Mark a finished plan as superseded, and make it expire by `expires_at`."""
+    async def mark_superseded(self, plan_id: PlanId, expires_at: datetime) -> None:
+        """Mark a finished plan as superseded, and make it expire no later than `expires_at`."""
 
     async def get_plan_inputs(self, plan: Plan) -> PlanInputs: ...
 
@@ -110,7 +110,7 @@ class PlanTx(Protocol):
         """Save targets and invocations, and set `fanned_out_at`."""
 
     async def start_attempt(self, invocation_id: InvocationId, at: datetime) -> Invocation | None:
-        """Add one to the invocation's number of attempts, and return the invocation.
+        """Increment the invocation's attempt count, and return the invocation.
 
         Returns None if it's settled or has results. The first attempt sets `started_at`. If this
         call is the first statement of the transaction, the update is committed at once.
@@ -132,7 +132,7 @@ class PlanTx(Protocol):
     ) -> bool: ...
 
     async def get_invocation_to_validate(self, invocation_id: InvocationId) -> Invocation | None:
-        """Return the invocation, with its results, if its policy rules are yet to be evaluated.
+        """Return the invocation, with its results, if it is waiting for policy evaluation.
 
         Returns None until secrets have been masked across the plan's targets.
         """
@@ -190,7 +190,7 @@ class PlanTx(Protocol):
         """Lock the plan's results: other calls of this method wait until this transaction ends."""
 
     async def has_unsettled_invocations(self, plan_id: PlanId) -> bool:
-        """Return whether an invocation is still computing, without counting all of them."""
+        """Return whether any invocation is still computing. Faster than counting them."""
 
     async def has_running_agents(self, plan_id: PlanId) -> bool:
         """Return whether an invocation still waits for its agent."""
@@ -207,10 +207,10 @@ class PlanTx(Protocol):
     async def complete_plan(
         self, plan: Plan, report_json: bytes, push_changes: PushChanges | None = None
     ) -> bool:
-        """Save a completed plan and its JSON. Returns False if it was no longer computing."""
+        """Save a completed plan and its JSON report. Returns False if it had already ended."""
 
     async def list_planned_commits(self, supersede_key: str) -> Sequence[PlannedCommit]:
-        """Return the last planned commits of a pull request, newest first."""
+        """Return a pull request's most recently planned commits, newest first."""
 
     async def save_planned_commits(
         self, supersede_key: str, deployment_id: DeploymentId, commits: Sequence[PlannedCommit]
@@ -223,13 +223,13 @@ class PlanTx(Protocol):
         """Enqueue all unsettled invocations of the plan."""
 
     async def enqueue_missing_jobs(self) -> int:
-        """Enqueue the missing jobs of unfinished work and return their number.
+        """Enqueue a job for each unfinished invocation, plan or pull request event that lacks one.
 
-        This covers invocations, plans and pull request events.
+        Returns the number of new jobs.
         """
 
     async def delete_expired(self, now: datetime) -> int:
-        """Delete the expired plans and return their number."""
+        """Delete the expired plans and return how many were deleted."""
 
     async def list_unsettled_invocation_ids(self) -> frozenset[InvocationId]: ...
 
@@ -249,7 +249,7 @@ class PlanTx(Protocol):
         """Return a page of plans, newest first. `before` is the last id of the previous page."""
 
     async def get_report_json(self, plan_id: PlanId) -> bytes | None:
-        """Return the JSON of a completed plan."""
+        """Return the JSON report of a completed plan."""
 
 
 class InventoryTx(Protocol):
@@ -299,7 +299,7 @@ class OverrideTx(Protocol):
         """
 
     async def save_overridden_plan(self, plan: Plan, report_json: bytes) -> bool:
-        """Replace the JSON of a completed plan and increment its count of overrides."""
+        """Replace the JSON report of a completed plan and increment its override count."""
 
     async def list_override_log(
         self, workspace_id: WorkspaceId, before: str, limit: int
@@ -339,7 +339,7 @@ class InstallationTx(Protocol):
     """Database operations on the installation."""
 
     async def get_or_set_installation_key_id(self, key_id: str) -> str:
-        """Return the id of the secret key that all workers share. The first call sets it."""
+        """Return the stored id of the installation key. If there is none, store `key_id`."""
 
     async def replace_installation_key_id(self, key_id: str) -> None:
         """Save the id of the installation key.
@@ -373,10 +373,10 @@ class Store(Protocol):
         """The time of the database. All times in rows come from it."""
 
     def begin(self) -> AbstractAsyncContextManager[Tx]:
-        """Begin a transaction. It commits at the end of the block, if that raises nothing."""
+        """Begin a transaction. It commits at the end of the block, unless the block raises."""
 
     async def read_cached(self, key: Hashable, read: Callable[[Tx], Awaitable[T]]) -> T:
-        """Return the result of `read`, or an earlier result for `key` if nothing changed since.
+        """Return the result of `read`, cached under `key` until the data changes.
 
         The result must be immutable, and may only depend on tokens, sessions, workspaces,
         deployments, reviewed edits and `Plan` objects (not their targets or results). If another

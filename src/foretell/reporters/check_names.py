@@ -34,13 +34,13 @@ def choose_deployment_name(report: PlanReport, *, has_duplicate_name: bool) -> s
 
 
 def make_target_check_names(
-    prefix: str, report: PlanReport, deployment: str
+    prefix: str, report: PlanReport, deployment_name: str
 ) -> Sequence[tuple[str, TargetRollup]]:
     """Return a unique name such as `foretell / production / us-east-1` for each target.
 
-    `deployment` is the deployment name to include, or "" if the repository has only one deployment.
+    Pass "" as `deployment_name` if the repository has only one deployment.
     """
-    prefixes = [prefix, deployment] if deployment else [prefix]
+    prefixes = [prefix, deployment_name] if deployment_name else [prefix]
     names = format_target_names(report.targets)
     return [
         (truncate_with_hash(" / ".join([*prefixes, name]), NAME_LIMIT), rollup)
@@ -48,15 +48,15 @@ def make_target_check_names(
     ]
 
 
-def make_plan_check_name(prefix: str, deployment: str, request: PlanRequest) -> str:
+def make_plan_check_name(prefix: str, deployment_name: str, request: PlanRequest) -> str:
     """Return the name of the check for all targets, such as `foretell / api`."""
     selector_hash = _hash_selectors(request)
     suffix = f" ({selector_hash})" if selector_hash else ""
-    return truncate_with_hash(f"{prefix} / {deployment}{suffix}", NAME_LIMIT)
+    return truncate_with_hash(f"{prefix} / {deployment_name}{suffix}", NAME_LIMIT)
 
 
 def _hash_selectors(request: PlanRequest) -> str:
-    """Return a short digest of the request's selectors, or "" without any."""
+    """Return a short digest of the request's selectors, or "" if it has none."""
     if not request.environment_selector and not request.resource_selector:
         return ""
     value = digest("scope1", request.environment_selector, request.resource_selector)

@@ -31,8 +31,8 @@ def make_marker(location: ReportLocation, signing_key: bytes) -> str:
 class Comments(Protocol):
     """The comments of one pull request. All methods raise the errors of `domain/errors.py`."""
 
-    async def list_own(self) -> Mapping[int, str]:
-        """Return the comments of Foretell's account by id, oldest first."""
+    async def list_own_comments(self) -> Mapping[int, str]:
+        """Return the id and text of each comment that Foretell's account wrote, oldest first."""
 
     async def create(self, body: str) -> int:
         """Add a comment and return its id."""
@@ -86,6 +86,6 @@ class CommentWriter:
         """Return the ids of Foretell's comments whose first line is this deployment's marker."""
         return [
             comment_id
-            for comment_id, body in (await self.comments.list_own()).items()
+            for comment_id, body in (await self.comments.list_own_comments()).items()
             if body.partition("\n")[0].strip() == self.marker
         ]

@@ -51,22 +51,22 @@ class PullRequestClient(Protocol):
     comments: Comments
     check_prefix: str
 
-    async def get_head(self) -> str:
-        """Return the id of the pull request's newest commit."""
+    async def get_head_sha(self) -> str:
+        """Return the SHA of the pull request's newest commit."""
 
     async def write_check(self, external_id: str, name: str, check: Check) -> None:
         """Write a finished check. It replaces an earlier one with this name."""
 
     async def write_overall_result(self, *, passed: bool) -> None:
-        """Write the result of all deployments, if the forge supports an overall result."""
+        """Report whether all deployments passed, if the forge has a place to show this."""
 
 
 @dataclass(frozen=True, slots=True)
 class CiSystem:
-    """The CI system of a forge. It sets the environment variable `variable` in every job."""
+    """The CI system of a forge. It sets the environment variable `env_var` in every job."""
 
     name: str
-    variable: str
+    env_var: str
     open_pull_request: Callable[
         [Settings, Mapping[str, str]], AbstractAsyncContextManager[PullRequestClient]
     ]
@@ -87,21 +87,21 @@ async def publish_reports(
 ) -> bool:
     """Write a comment and a check for each deployment. Idempotent.
 
-    Stops and returns False if the pull request has a newer head. If the forge rejects a comment or
+    Stops and returns False if the pull request has a new commit. If the forge rejects a comment or
     check, the remaining ones are still written, and the first error is raised at the end. If an
     outage or a rate limit lasts longer than the retries, stops and raises that error.
     """
 
-    async def write_if_current(write: Callable[[], Awaitable[object]]) -> bool:
-        is_current = await client.get_head() == client.job.ref.sha
-        if is_current:
+    async def write_if_head_unchanged(write: Callable[[], Awaitable[object]]) -> bool:
+        is_head_unchanged = await client.get_head_sha() == client.job.ref.sha
+        if is_head_unchanged:
             await write()
-        return is_current
+        return is_head_unchanged
 
     errors = []
-    for write in _list_writes(client, reports, passed=passed):
+    for write in _make_write_calls(client, reports, passed=passed):
         try:
-            if not await _retry(partial(write_if_current, write)):
+            if not await _retry(partial(write_if_head_unchanged, write)):
                 return False
         except (RateLimited, Unavailable):
             raise
@@ -112,7 +112,7 @@ async def publish_reports(
     return True
 
 
-def _list_writes(
+def _make_write_calls(
     client: PullRequestClient, reports: Sequence[PlanReport], *, passed: bool
 ) -> Iterator[Callable[[], Awaitable[object]]]:
     """Yield a function for each comment and check to write, then one for the overall result."""
@@ -152,7 +152,7 @@ async def _write_comment(
 
 
 async def _retry(request: Callable[[], Awaitable[T]]) -> T:
-    """Retry a request after outages and short rate limits, as a server's queue does."""
+    """Send a request, and retry it after an outage or a short rate limit."""
     for seconds in _RETRY_SECONDS:
         try:
             return await request()

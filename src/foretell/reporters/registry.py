@@ -36,11 +36,11 @@ def open_pull_request(
 ) -> AbstractAsyncContextManager[PullRequestClient]:
     """Open a client for the pull request of this CI job, without sending a request.
 
-    Raises InvalidRequest outside of a pull request's job, and without a token.
+    Raises InvalidRequest if this isn't a CI job for a pull request, or if there is no token.
     """
     systems = _list_ci_systems()
     for system in systems:
-        if environ.get(system.variable):
+        if environ.get(system.env_var):
             return system.open_pull_request(settings, environ)
     names = " and ".join(system.name for system in systems)
     raise InvalidRequest(

@@ -50,7 +50,7 @@ async def run_job(
 ) -> RunResult:
     """Run the operation and return its result, even if it fails."""
     try:
-        runner = _prepare(request, pod, environment, control)
+        runner = _make_runner(request, pod, environment, control)
     except RunFailed as failure:
         result = make_result(request.operation, failure.error)
     else:
@@ -58,14 +58,14 @@ async def run_job(
     return structs.replace(result, image=Image(pod.image, pod.providers.is_dir()))
 
 
-def _prepare(
+def _make_runner(
     request: Request, pod: Pod, parent_env: Mapping[str, str], control: RunControl
 ) -> Runner:
     """Check the module, and set up the working folder, environment and masking for a run."""
     _check_module(pod.module)
     command = _find_runtime(pod.command[0]), *pod.command[1:]
     root = pod.workdir / "root"
-    needs_key = request.operation is Operation.PLAN or request.is_guarded_apply
+    needs_key = request.operation is Operation.PLAN or request.checks_plan_before_apply
     try:
         plan_key = read_key_file(pod.plan_key_file) if needs_key else b""
         _copy_config(pod.config, root)
@@ -87,7 +87,7 @@ def _check_module(module: Path) -> None:
 
 
 def _find_runtime(name: str) -> str:
-    """Return the absolute path of `terraform` or `tofu`, which is started in another folder."""
+    """Return the path of `terraform` or `tofu`. Absolute, so that it works from any folder."""
     if path := shutil.which(name):
         return str(Path(path).absolute())
     message = f"{name} is not an executable: add terraform or tofu, or set --bin"

@@ -49,12 +49,12 @@ class Masker:
     """
 
     def __init__(self, environment: Mapping[str, str], rules: MaskingRules = DEFAULT_RULES) -> None:
-        # A value might not be valid UTF-8. Decode it like Terraform's output, so that they match.
+        # Replace invalid UTF-8 as in Terraform's output, or the value wouldn't be found there.
         environment = {
             name: os.fsencode(value).decode(errors="replace") for name, value in environment.items()
         }
         secret_values = (
-            value for name, value in environment.items() if _is_secret(name, value, rules.names)
+            value for name, value in environment.items() if _is_secret_env(name, value, rules.names)
         )
         self.rules = replace(rules, secrets=rules.secrets.union(secret_values))
         self._possible_secrets = self.rules.secrets | {
@@ -72,15 +72,15 @@ class Masker:
         self._possible_secrets |= set(_find_sensitive_values(plan))
 
     def add_input_file(self, text: str) -> None:
-        """Remember all strings of a variables file or a backend configuration.
+        """Treat every string of a variables file or a backend configuration as a possible secret.
 
-        Each counts as a possible secret, because a plan doesn't always show which ones are secret:
-        it omits ephemeral variables, and a run may fail before it has a plan.
+        A plan doesn't always show which ones are secret: it omits ephemeral variables, and a run
+        may fail before it has a plan.
         """
         self._possible_secrets |= set(_find_strings(text))
 
     def mask_address(self, address: str) -> str:
-        """Return the address of a resource without secrets."""
+        """Mask the secrets in a resource address."""
         return self._secrets.mask_text(address).replace(MASK, SENSITIVE)
 
     def mask_errors(self, output: str) -> str:
@@ -99,7 +99,7 @@ class Masker:
 
 
 def find_sensitive_strings(value: Any, flags: SensitiveFlags) -> Iterator[str]:
-    """Yield the strings of a JSON value that `flags` marks as sensitive. True marks them all."""
+    """Yield the strings of a JSON value that `flags` marks as sensitive. True means all."""
     if isinstance(value, str) and flags is True:
         yield value
     elif isinstance(value, dict | list) and flags:
@@ -110,8 +110,8 @@ def find_sensitive_strings(value: Any, flags: SensitiveFlags) -> Iterator[str]:
 def _find_strings(text: str) -> Iterator[str]:
     """Yield the string values in HCL or JSON text, even if the text has syntax errors."""
     yield from (textwrap.dedent(body) for _, body in _HEREDOC.findall(text))
-    for literal, key_suffix in _STRING.findall(text):
-        if not key_suffix:
+    for literal, colon_or_equals in _STRING.findall(text):
+        if not colon_or_equals:
             yield literal
             with suppress(ValueError):
                 yield json.loads(f'"{literal}"').replace("$${", "${").replace("%%{", "%{")
@@ -126,7 +126,7 @@ def _find_sensitive_values(plan: Plan) -> Iterator[str]:
         yield from find_sensitive_strings(resource.get("values"), flags)
 
 
-def _is_secret(name: str, value: str, names: SecretNames) -> bool:
+def _is_secret_env(name: str, value: str, names: SecretNames) -> bool:
     may_be_secret_input = name.startswith("TF_VAR_") and not is_harmless(value)
     return may_be_secret_input or names.is_secret(name, is_variable=True)
 

@@ -21,7 +21,7 @@ from foretell.runner.provisioners import find_resources_with_provisioners
 from foretell.runner.steps import RunFailed, Terraform
 from foretell.runner.summary import (
     describe_deletions,
-    read_changes,
+    parse_change_counts,
     summarize_drift,
     summarize_plan,
 )
@@ -29,7 +29,7 @@ from foretell.runner.summary import (
 ERRORED_STATE: Final = "errored.tfstate"
 """Terraform writes this file if it can't save the state in the backend."""
 _EMPTY_PLAN: Final = parse({"format_version": "1.2", "planned_values": {}, "resource_changes": []})
-_LOCK_IS_GONE: Final = re.compile(rb"already\s+unlocked|does\s+not\s+match\s+existing\s+lock")
+_LOCK_NOT_HELD: Final = re.compile(rb"already\s+unlocked|does\s+not\s+match\s+existing\s+lock")
 
 
 class Operation(StrEnum):
@@ -60,7 +60,7 @@ class Request:
     guard_deletes: bool = False
     inputs_hash: str = ""
     allow_deletes_hash: str = ""
-    guard_provisioners: bool = False
+    rejects_provisioners: bool = False
     verify_empty_plan: bool = False
     """Whether to read the plan file even if `plan` exits with 0, which normally means no changes.
 
@@ -68,13 +68,13 @@ class Request:
     """
 
     @property
-    def is_guarded_apply(self) -> bool:
+    def checks_plan_before_apply(self) -> bool:
         """Return whether the plan is checked before it's applied."""
         return self.operation is Operation.APPLY and bool(self.expect_plan or self.guard_deletes)
 
     @property
     def allows_deletes(self) -> bool:
-        """Return whether deletions were approved for this run's inputs. False without a hash."""
+        """Return whether this run has an `inputs_hash`, and deletions were approved for it."""
         return bool(self.inputs_hash) and self.allow_deletes_hash == self.inputs_hash
 
     @property
@@ -86,9 +86,9 @@ class Request:
 class Runner:
     """Runs one operation. The plan file is written to `plan_folder`, and deleted at the end.
 
-    `plan_key` is the key for the plan hash. It's only used by `Operation.PLAN`, and by an apply
-    that checks its plan first (`Request.is_guarded_apply`). After these two, the attribute `plan`
-    holds the unmasked plan, or None if planning failed.
+    `plan_key` is the key for the plan hash. It's only used for `Operation.PLAN`, or if
+    `Request.checks_plan_before_apply` is true. After such a run, the attribute `plan` holds the
+    unmasked plan, or None if planning failed.
     """
 
     def __init__(
@@ -123,7 +123,7 @@ class Runner:
         if lock_id := self._request.force_unlock:
             arguments = "force-unlock", "-force", "-no-color", lock_id
             completed = await terraform.try_step("force-unlock", *arguments)
-            if completed.returncode != 0 and not _LOCK_IS_GONE.search(completed.stderr):
+            if completed.returncode != 0 and not _LOCK_NOT_HELD.search(completed.stderr):
                 raise terraform.make_step_error("force-unlock", completed)
         if self._request.operation in (Operation.PLAN, Operation.APPLY):
             await terraform.run_step("validate", "validate", "-json", "-no-color")
@@ -132,9 +132,9 @@ class Runner:
         options = "-auto-approve", *self._request.plan_options
         match self._request.operation:
             case Operation.PLAN:
-                self._report_plan(await self._make_plan())
-            case Operation.APPLY if self._request.is_guarded_apply:
-                await self._apply_guarded()
+                self._record_plan(await self._make_plan())
+            case Operation.APPLY if self._request.checks_plan_before_apply:
+                await self._check_plan_and_apply()
             case Operation.APPLY | Operation.DESTROY as command:
                 await self._apply_or_destroy(command, *options)
             case Operation.REFRESH | Operation.DRIFT:
@@ -145,16 +145,16 @@ class Runner:
             drift = summarize_drift(await self._make_plan("-refresh=false"), self._mask_address)
             self._result = replace(self._result, drift=drift)
 
-    async def _apply_guarded(self) -> None:
+    async def _check_plan_and_apply(self) -> None:
         """Plan, check the plan, and apply that plan file. Terraform refuses a stale plan file."""
         plan = await self._make_plan()
-        actual_hash = self._report_plan(plan)
+        actual_hash = self._record_plan(plan)
         if self._request.expect_plan:
             self._check_approval(plan, actual_hash)
             self._log("Applying approved plan")
         elif not self._request.allows_deletes:
             self._reject_deletions(plan)
-        # Remove the plan from the result: an apply reports its plan only if it refused to apply it.
+        # The result of an apply includes the plan only if the plan was rejected.
         self._result = replace(self._result, plan=None)
         if actual_hash == EMPTY_HASH and not plan.action_invocations:
             self._result = replace(self._result, changes=Changes(0, 0, 0))
@@ -166,7 +166,7 @@ class Runner:
         """Raise RunFailed if the plan's hash isn't the approved one.
 
         Also raise it if the plan runs code that the hash doesn't cover: provider actions and, if
-        `guard_provisioners` is set, provisioners.
+        `rejects_provisioners` is set, provisioners.
         """
         if actual_hash != self._request.expect_plan:
             message = f"approved {self._request.expect_plan}, but the plan is now {actual_hash}"
@@ -177,7 +177,7 @@ class Runner:
                 "applied. Remove the action_trigger blocks, or run terraform apply yourself"
             )
             raise RunFailed(ErrorKind.STEP, message, "plan")
-        if self._request.guard_provisioners:
+        if self._request.rejects_provisioners:
             self._check_provisioners(plan)
 
     def _check_provisioners(self, plan: Plan) -> None:
@@ -195,7 +195,7 @@ class Runner:
         if deletions := [change for change in plan.changes if "delete" in change.actions]:
             raise RunFailed(ErrorKind.BLOCKED, describe_deletions(deletions, self._mask_address))
 
-    def _report_plan(self, plan: Plan) -> str:
+    def _record_plan(self, plan: Plan) -> str:
         """Add the plan to the result and the log, and return its hash."""
         summary = summarize_plan(plan, self._plan_key, self._mask_address)
         self.plan = plan
@@ -211,16 +211,16 @@ class Runner:
         completed = await terraform.try_step("plan", "plan", *options, f"-out={self._plan_file}")
         if completed.returncode == 0 and not self._request.verify_empty_plan:
             return _EMPTY_PLAN
-        show = "show", "-json", "-no-color", str(self._plan_file)
+        show_args = "show", "-json", "-no-color", str(self._plan_file)
         # Exit code 2 means either changes or a Go panic. A panic leaves no plan file.
         if not self._plan_file.exists():
             raise terraform.make_step_error("plan", completed)
         if completed.returncode not in (0, EXIT_CODE_CHANGES):
-            # Read the incomplete plan to learn its secrets, so that they are masked in the error.
+            # Collect the incomplete plan's secrets, so that they are masked in the error.
             with suppress(RunFailed):
-                self._read_plan((await terraform.call(*show, stoppable=False)).stdout)
+                self._read_plan((await terraform.call(*show_args, stoppable=False)).stdout)
             raise terraform.make_step_error("plan", completed)
-        return self._read_plan((await terraform.run_step("show-json", *show)).stdout)
+        return self._read_plan((await terraform.run_step("show-json", *show_args)).stdout)
 
     def _read_plan(self, document: bytes) -> Plan:
         """Parse the output of `show -json`, and add the plan's secrets to the masker."""
@@ -236,7 +236,7 @@ class Runner:
     async def _apply_or_destroy(self, command: str, *arguments: str) -> None:
         """Run `apply` or `destroy`, and add its resource counts to the result."""
         output = await self._run_mutating_step(command, command, *arguments)
-        self._result = replace(self._result, changes=read_changes(output))
+        self._result = replace(self._result, changes=parse_change_counts(output))
 
     async def _run_mutating_step(self, step: str, command: str, *arguments: str) -> bytes:
         """Run a step that writes the state, and return its standard output.

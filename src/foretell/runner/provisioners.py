@@ -47,12 +47,12 @@ def _has_provisioner_in_removed_block(root: Path, data_dir: Path) -> bool:
     This searches the modules' files, because a plan omits `removed` blocks.
     """
     try:
-        return any(map(_REMOVED_WITH_PROVISIONER.match, _read_sources(root, data_dir)))
+        return any(map(_REMOVED_WITH_PROVISIONER.match, _read_module_files(root, data_dir)))
     except (OSError, ValueError, KeyError):
         return True
 
 
-def _read_sources(root: Path, data_dir: Path) -> Iterator[str]:
+def _read_module_files(root: Path, data_dir: Path) -> Iterator[str]:
     """Yield the text of each file of the root module and of the modules that `init` installed."""
     manifest = data_dir / "modules/modules.json"
     modules = json.loads(manifest.read_bytes())["Modules"] if manifest.exists() else None

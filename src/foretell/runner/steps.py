@@ -111,7 +111,7 @@ class Terraform:
             return CompletedProcess(1, b"", str(error).encode(), 0)
 
     def make_step_error(
-        self, step: str, completed: CompletedProcess, preface: str = ""
+        self, step: str, completed: CompletedProcess, message_prefix: str = ""
     ) -> RunFailed:
         """Return the error for a failed step, with the runtime's masked message."""
         output = completed.stderr.decode(errors="replace")
@@ -120,7 +120,7 @@ class Terraform:
         message = self.masker.mask_errors(output) or f"exit code {completed.returncode}"
         kind = ErrorKind.INTERRUPTED if self.control.stopping.is_set() else ErrorKind.STEP
         resources = tuple(dict.fromkeys(_FAILED_RESOURCE.findall(message)))
-        return RunFailed(kind, preface + message, step, resources)
+        return RunFailed(kind, message_prefix + message, step, resources)
 
     def _log_progress(self, line: bytes) -> None:
         if progress := _PROGRESS.match(line.decode(errors="replace")):

@@ -58,7 +58,7 @@ def summarize_drift(plan: Plan, mask: Mask) -> Drift:
 
 
 def describe_deletions(deletions: Sequence[Change], mask: Mask) -> str:
-    """Return the number of deletions, and as many addresses as fit into an error message."""
+    """Return an error message with the number of deletions and as many addresses as fit."""
     heading = description = f"the plan deletes or replaces {len(deletions)} resource(s)"
     entries = []
     for change in deletions:
@@ -71,7 +71,7 @@ def describe_deletions(deletions: Sequence[Change], mask: Mask) -> str:
     return description
 
 
-def read_changes(output: bytes) -> Changes | None:
+def parse_change_counts(output: bytes) -> Changes | None:
     """Return the counts of the last `Apply complete!` or `Destroy complete!` line, if any."""
     lines = _SUMMARY_LINE.findall(output)
     if not lines:

@@ -41,12 +41,12 @@ def make_settings_model() -> type[Settings]:
 
     Raises TypeError if an agent declares a name that is already in use.
     """
-    owners = dict.fromkeys(Settings.model_fields, Settings.__name__)
+    declared_by = dict.fromkeys(Settings.model_fields, Settings.__name__)
     for model in load_agent_settings_models():
         for name in model.model_fields:
-            if name in owners:
-                raise TypeError(f"{model.__name__} and {owners[name]} both declare {name}")
-            owners[name] = model.__name__
+            if name in declared_by:
+                raise TypeError(f"{model.__name__} and {declared_by[name]} both declare {name}")
+            declared_by[name] = model.__name__
     return new_class("AllSettings", (Settings, *load_agent_settings_models()))
 
 

@@ -30,16 +30,16 @@ This value suggests PORT for PROT and DATABASE_URL for DB_URL, but nothing for V
 def read_settings(environ: Mapping[str, str] = os.environ) -> Settings:
     """Return the settings from the environment and the settings file.
 
-    Raises InvalidRequest with the names of the invalid settings, never with their values.
+    Raises InvalidRequest if a setting is invalid. The error names it, but omits its value.
     """
     file = environ.get("FORETELL_CONFIG", "")
-    variables = dict(_read_env_vars(environ))
+    env_values = dict(_read_env_vars(environ))
     _warn_about_typos(environ)
     try:
-        settings = make_settings_model().model_validate({**_read_file(file), **variables})
+        settings = make_settings_model().model_validate({**_read_settings_file(file), **env_values})
     except ValidationError as error:
         problems = [
-            _make_problem(detail, "" if detail["loc"][0] in variables else file)
+            _make_problem(detail, "" if detail["loc"][0] in env_values else file)
             for detail in error.errors(include_input=False, include_url=False)
         ]
         raise InvalidRequest("the settings are invalid", problems) from error
@@ -49,7 +49,7 @@ def read_settings(environ: Mapping[str, str] = os.environ) -> Settings:
 
 
 def _find_ambiguous_lists(environ: Mapping[str, str], settings: Settings) -> Iterator[Problem]:
-    """Yield a problem for each list that has items although its variable is set to "".
+    """Yield a problem for each list setting that has items although its variable is set to "".
 
     The items come from the settings file or the default, and the user may or may not want to clear
     them. Guessing is unsafe: `FORETELL_PRIVATE_HOSTS=""` may be meant to forbid the file's hosts,
@@ -111,14 +111,14 @@ def _warn_about_typos(environ: Mapping[str, str]) -> None:
         if (
             variable.startswith(PREFIX)
             and name not in names
-            and (match := _find_similar(name, names))
+            and (match := _find_similar_name(name, names))
         ):
             _log.warning(
                 f"warning: {variable} is not a setting; did you mean {_get_env_var_name(match)}?"
             )
 
 
-def _find_similar(name: str, names: Iterable[str]) -> str:
+def _find_similar_name(name: str, names: Iterable[str]) -> str:
     """Return the most similar name, or "" if none is similar."""
     from rapidfuzz import fuzz, process  # slow to import
 
@@ -126,7 +126,7 @@ def _find_similar(name: str, names: Iterable[str]) -> str:
     return match[0] if match else ""
 
 
-def _read_file(path: str) -> Mapping[str, Any]:
+def _read_settings_file(path: str) -> Mapping[str, Any]:
     if not path:
         return {}
     try:
@@ -147,7 +147,7 @@ def _make_problem(error: ErrorDetails, file: str) -> Problem:
     name, *nested = map(str, error["loc"])
     field = ".".join([name if file else _get_env_var_name(name), *nested])
     if error["type"] == "extra_forbidden":
-        match = "" if nested else _find_similar(name, make_settings_model().model_fields)
+        match = "" if nested else _find_similar_name(name, make_settings_model().model_fields)
         message = f"unknown setting; did you mean {match}?" if match else "unknown setting"
         return Problem(file, field, message)
     message = error["msg"].removeprefix("Value error, ").replace("Input should be", "expected")

@@ -227,7 +227,7 @@ class GithubSettings(_SettingsGroup):
         return {name.lower(): workspace for name, workspace in value.items()}
 
     def make_pull_request_filters(self) -> PullRequestFilters:
-        """Return the filters for pull requests that the webhook plans."""
+        """Return the filters that decide which pull requests the webhook plans."""
         return PullRequestFilters(
             self.github_drafts, self.github_forks, self.github_labels, self.github_paths
         )
@@ -253,5 +253,5 @@ class Settings(
     """All settings except those of agents. Durations are ISO 8601 (`PT10M`) or seconds."""
 
     def list_secrets(self) -> list[str]:
-        """Return the values of the secret settings, to mask them."""
+        """Return the values of the secret settings, so that they can be masked."""
         return [value.get_secret_value() for _, value in self if isinstance(value, SecretStr)]

@@ -24,7 +24,7 @@ class DatabaseClock:
         """When this machine started, according to the database's clock."""
 
     def now(self) -> datetime:
-        """Return the current time in UTC. It only goes back if the database's clock does."""
+        """Return the current time in UTC. It moves backward only if the database's clock does."""
         assert self._booted_at is not None, "the first connection synchronizes the clock"
         return self._booted_at + _read_uptime()
 
@@ -34,7 +34,7 @@ class DatabaseClock:
         database_time = await read_time(connection)
         after = _read_uptime()
         booted_at = database_time - (before + after) / 2
-        # Ignore differences that latency explains: correcting them could move the time backward.
+        # A small difference may just be latency, and correcting it could move the time backward.
         if (
             self._booted_at is None
             or abs(booted_at - self._booted_at) > _MAX_DRIFT + after - before

@@ -46,7 +46,7 @@ _MAX_PLAIN_FLOAT = 1e16
 
 
 def dump(value: Any) -> bytes:
-    """Serialize a value for a JSON column. Unlike with JSONB, large floats need no escaping.
+    """Serialize a value for a JSON column. Such a column preserves large floats, unlike JSONB.
 
     Falls back to the slower `dump_jsonb` if orjson fails or the value contains `ESCAPE_CHAR`.
     """
@@ -63,18 +63,18 @@ def dump_jsonb(value: Any) -> bytes:
 
 
 def load(text: bytes | str) -> Any:
-    """Return the value that was dumped, with dataclasses as dictionaries."""
+    """Deserialize the output of `dump` or `dump_jsonb`. Dataclasses become dictionaries."""
     value = json.loads(text)
     return _unescape(value) if _has_escapes(text) else value
 
 
 def decode(type_: type[T], text: bytes | str) -> T:
-    """Return the value of `type_` that was dumped as `text`."""
+    """Deserialize `text` into a value of `type_`."""
     return msgspec.convert(load(text), type_)
 
 
 def decode_all(type_: type[T], text: bytes | str | None) -> tuple[T, ...]:
-    """Return the values of `type_` that were dumped as a list. None means no values."""
+    """Deserialize a JSON list into values of `type_`. Returns () if `text` is None."""
     if text is None:
         return ()
     return tuple(msgspec.convert(item, type_) for item in load(text))
@@ -97,7 +97,7 @@ def _json_default(value: Any) -> Any:
 
 
 def _escape(value: Any) -> Any:
-    """Return JSON data in which text and floats that PostgreSQL can't preserve are escaped."""
+    """Convert a value to JSON data. Escape the text and floats that PostgreSQL can't preserve."""
     match value:
         case Enum():
             return value.value

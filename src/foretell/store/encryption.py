@@ -32,7 +32,7 @@ class Cipher:
         self._aes = AESGCM(derive_key(installation_key, "stored-results"))
 
     def encrypt(self, plaintext: str | bytes) -> bytes:
-        """Return the value to store. An empty one stays empty."""
+        """Return the encrypted value to store, or b"" if `plaintext` is empty."""
         if not plaintext:
             return b""
         if isinstance(plaintext, str):

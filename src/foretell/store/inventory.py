@@ -144,15 +144,15 @@ def decode_inventory(rows: Iterable[Row]) -> Inventory:
     for kind, body, *_ in rows:
         bodies[kind].append(body)
 
-    def read(type_: type[Any], kind: InventoryKind) -> tuple[Any, ...]:
+    def decode_items(type_: type[Any], kind: InventoryKind) -> tuple[Any, ...]:
         return tuple(decode(type_, body) for body in bodies[kind])
 
     return Inventory(
-        deployments=read(Deployment, InventoryKind.DEPLOYMENT),
-        environments=read(Environment, InventoryKind.ENVIRONMENT),
-        resources=read(Resource, InventoryKind.RESOURCE),
-        agents=read(AgentSpec, InventoryKind.AGENT),
-        policies=read(Policy, InventoryKind.POLICY),
+        deployments=decode_items(Deployment, InventoryKind.DEPLOYMENT),
+        environments=decode_items(Environment, InventoryKind.ENVIRONMENT),
+        resources=decode_items(Resource, InventoryKind.RESOURCE),
+        agents=decode_items(AgentSpec, InventoryKind.AGENT),
+        policies=decode_items(Policy, InventoryKind.POLICY),
     )
 
 

@@ -162,7 +162,7 @@ class Plans(Overrides):
         await self.enqueue_unsettled_invocations(plan.id)
         await self.enqueue([Job(Step.REPORT, plan.id)])
 
-    async def expire_plan_at(self, plan_id: PlanId, expires_at: datetime) -> None:
+    async def mark_superseded(self, plan_id: PlanId, expires_at: datetime) -> None:
         await self.execute("expire_plan_at", {"plan_id": plan_id, "expires_at": expires_at})
 
     async def get_plan_inputs(self, plan: Plan) -> PlanInputs:

@@ -182,13 +182,13 @@ class Reports(Session):
         await self.execute("save_check", {**_make_location_params(location), **asdict(check)})
 
     async def list_outdated_checks(
-        self, location: ReportLocation, plan: Plan, *, is_superseded: bool
+        self, location: ReportLocation, plan: Plan, *, is_plan_outdated: bool
     ) -> Sequence[PublishedCheck]:
         params = {
             **_make_location_params(location),
             **_make_plan_params(plan),
             "commit": location.commit,
-            "is_superseded": is_superseded,
+            "is_superseded": is_plan_outdated,
         }
         return [PublishedCheck(*row) for row in await self.fetch_rows("outdated_checks", params)]
 

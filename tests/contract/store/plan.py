@@ -108,9 +108,9 @@ class PlanTests(StoreTests):
         completed = (await harness.get_plan(plan.id)).complete(NOW)
         async with harness.store.begin() as tx:
             assert await tx.complete_plan(completed, DOCUMENT)
-            await tx.expire_plan_at(plan.id, NOW + 5 * MINUTE)
+            await tx.mark_superseded(plan.id, NOW + 5 * MINUTE)
             assert list(await tx.list_plans_to_supersede(key)) == []
-            await tx.expire_plan_at(plan.id, NOW + 500 * MINUTE)
+            await tx.mark_superseded(plan.id, NOW + 500 * MINUTE)
         assert (await harness.get_plan(plan.id)).expires_at == NOW + 5 * MINUTE
 
     async def test_the_second_of_two_simultaneous_plans_finds_the_first(

@@ -194,7 +194,7 @@ class PullRequestTests(StoreTests):
                 await tx.insert_plan(new_plan)
             stopped = expired.fail(PlanReason.SUPERSEDED, NOW)
             await tx.save_failed_plan(stopped)
-            await tx.expire_plan_at(expired.id, NOW)
+            await tx.mark_superseded(expired.id, NOW)
             plans = await tx.list_plans_of_commit("org", "APP", "s1")
             assert list(await tx.list_plans_of_commit("org", "app", "s")) == []
         assert sorted(plan.id for plan in plans) == sorted([second.id, scoped.id, without_pr.id])

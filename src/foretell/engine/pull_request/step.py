@@ -306,7 +306,7 @@ async def _end_plan(
     now = services.clock.now()
     if plan.status is PlanStatus.COMPUTING:
         await tx.save_failed_plan(plan.fail(reason, now, message))
-    await tx.expire_plan_at(plan.id, now + services.retention)
+    await tx.mark_superseded(plan.id, now + services.retention)
 
 
 async def _rerun_plans(

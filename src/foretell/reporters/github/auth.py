@@ -63,14 +63,14 @@ class Auth(Protocol):
     async def get_token(self, repository: Repository) -> str:
         """Return a valid token.
 
-        Raises Forbidden, Unavailable, and NotFound if the App isn't installed.
+        Raises NotFound if the App isn't installed. Can also raise Forbidden or Unavailable.
         """
 
     def invalidate_token(self, repository: Repository) -> bool:
         """Discard a rejected token. Return whether a new one can be tried."""
 
     def get_rate_limit_account(self, repository: Repository) -> str:
-        """Return the account whose rate limit a call for the repository uses."""
+        """Return the account whose rate limit applies to requests for the repository."""
 
     async def get_author(self) -> Author:
         """Return the account of these credentials."""
@@ -89,7 +89,7 @@ class TokenAuth:
         return self._token
 
     def invalidate_token(self, repository: Repository) -> bool:
-        """Return False: there is only one token."""
+        """Return False: a configured token can't be renewed."""
         return False
 
     def get_rate_limit_account(self, repository: Repository) -> str:
@@ -133,18 +133,18 @@ class AppAuth:
         self._app_id = app_id
         self._read_pem = read_pem
         self._clock = clock
-        self._skew = timedelta(0)
+        self._clock_skew = timedelta(0)
         self._installations: dict[Repository, _Installation] = {}
         self._locks: dict[Repository, asyncio.Lock] = {}
         self._author: Author | None = None
 
     async def get_token(self, repository: Repository) -> str:
         """Return the App's token for the repository. Concurrent calls create only one token."""
-        key = _lowercase_names(repository)
+        key = _normalize_case(repository)
         async with self._locks.setdefault(key, asyncio.Lock()):
             installation = self._installations.get(key)
-            deadline = self._get_github_time() + _RENEWAL_MARGIN
-            if installation is None or installation.expires_at <= deadline:
+            min_expiry = self._get_github_time() + _RENEWAL_MARGIN
+            if installation is None or installation.expires_at <= min_expiry:
                 # Look up the installation again: it gets a new id if the App is reinstalled.
                 installation = self._installations[key] = await self._find_installation(repository)
                 await self._renew_token(installation, repository)
@@ -152,7 +152,7 @@ class AppAuth:
 
     def invalidate_token(self, repository: Repository) -> bool:
         """Discard the token and the installation's id, since the App may have been reinstalled."""
-        return self._installations.pop(_lowercase_names(repository), None) is not None
+        return self._installations.pop(_normalize_case(repository), None) is not None
 
     def get_rate_limit_account(self, repository: Repository) -> str:
         """Return the repository's owner: an App has separate rate limits for each owner."""
@@ -166,10 +166,10 @@ class AppAuth:
         return self._author
 
     async def _find_installation(self, repository: Repository) -> _Installation:
-        name = f"the App's installation on {repository.owner}/{repository.name}"
+        description = f"the App's installation on {repository.owner}/{repository.name}"
         try:
             installation = await self._request_as_app(
-                "GET", f"{repository.path}/installation", name
+                "GET", f"{repository.path}/installation", description
             )
         except NotFound as error:
             raise NotFound(f"{error.message}; install the App on this repository") from error
@@ -208,7 +208,7 @@ class AppAuth:
         )
 
     def _get_github_time(self) -> datetime:
-        return self._clock.now() + self._skew
+        return self._clock.now() + self._clock_skew
 
     def _update_clock_skew(self, response: Response) -> bool:
         """Correct the offset to GitHub's clock, and return whether the offset changed.
@@ -219,10 +219,10 @@ class AppAuth:
         if github_time is None:
             return False
         skew = github_time - self._clock.now()
-        differs = abs(skew - self._skew) > timedelta(seconds=20)
-        if differs:
-            self._skew = skew
-        return differs
+        has_changed = abs(skew - self._clock_skew) > timedelta(seconds=20)
+        if has_changed:
+            self._clock_skew = skew
+        return has_changed
 
 
 def read_response_time(response: Response) -> datetime | None:
@@ -264,7 +264,7 @@ def make_headers(token: str) -> dict[str, str]:
     return {**DEFAULT_HEADERS, "Authorization": f"Bearer {token}"}
 
 
-def _lowercase_names(repository: Repository) -> Repository:
+def _normalize_case(repository: Repository) -> Repository:
     return Repository(repository.owner.lower(), repository.name.lower())
 
 
@@ -279,7 +279,7 @@ def _split_pem_keys(text: str) -> list[str]:
 
 
 def _read_json_or_raise(response: Response, description: str) -> Any:
-    """Return the JSON of a successful response. Errors say "cannot get `description`"."""
+    """Return the JSON of a successful response. `description` names the item in errors."""
     if response.status in (200, 201):
         return response.json()
     message = (
@@ -291,6 +291,6 @@ def _read_json_or_raise(response: Response, description: str) -> Any:
         raise NotFound(message)
     if response.status == 422:
         raise Forbidden(f"{message}; give the App these permissions: {INSTALLATION_PERMISSIONS}")
-    # GitHub also uses status 403 for rate limits, which a retry fixes.
+    # GitHub also uses status 403 for rate limits. Those are temporary, so raise Unavailable.
     is_refused = response.status == 403 and "rate limit" not in response.text(1000).lower()
     raise Forbidden(message) if is_refused else Unavailable(message)

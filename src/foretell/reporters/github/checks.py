@@ -52,7 +52,7 @@ class CheckRunWriter:
 
     async def write(self, previous: PublishedCheck, name: str, check: Check) -> PublishedCheck:
         """Create or update the check run. Progress updates are skipped to save requests."""
-        body = _make_check_run(previous, name, check)
+        body = _make_check_run_body(previous, name, check)
         body_digest = digest("check1", body)[-32:]
         if _can_skip_update(previous, check, body_digest):
             return previous
@@ -106,9 +106,9 @@ class CheckRunWriter:
             self.repository, path, {"check_name": name}, list_key="check_runs"
         ):
             app = run.get("app") or {}
-            is_own = author.app_id is None or app.get("id") == author.app_id
+            is_from_this_app = author.app_id is None or app.get("id") == author.app_id
             is_same_check = run["external_id"] == previous.external_id
-            if is_own and is_same_check and int(run["id"]) > (previous.check_id or 0):
+            if is_from_this_app and is_same_check and int(run["id"]) > (previous.check_id or 0):
                 return int(run["id"])
         return None
 
@@ -144,7 +144,7 @@ class CommitStatusWriter:
 
 
 def make_check_writer(github: Github, repository: Repository) -> CheckWriter:
-    """Return a writer of check runs if the credentials allow them, else of commit statuses."""
+    """Return a writer for check runs, or for commit statuses if check runs aren't permitted."""
     if github.can_create_check_runs:
         return CheckRunWriter(github, repository)
     return CommitStatusWriter(github, repository)
@@ -156,7 +156,7 @@ def _can_skip_update(previous: PublishedCheck, check: Check, body_digest: str) -
     return body_digest == previous.digest or (was_in_progress and check.conclusion is None)
 
 
-def _make_check_run(previous: PublishedCheck, name: str, check: Check) -> Mapping[str, Any]:
+def _make_check_run_body(previous: PublishedCheck, name: str, check: Check) -> Mapping[str, Any]:
     completed = {"status": "completed", "conclusion": check.conclusion}
     return {
         "name": name,

@@ -88,7 +88,7 @@ class GithubPullRequest:
         self.comments: Comments = GithubComments(github, self._repository, job.ref.pr_number)
         self.check_prefix = check_prefix
 
-    async def get_head(self) -> str:
+    async def get_head_sha(self) -> str:
         pull = await self._github.get(self._repository, f"pulls/{self.job.ref.pr_number}")
         return str(pull["head"]["sha"])
 

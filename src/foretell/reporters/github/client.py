@@ -217,7 +217,7 @@ def parse_retry_delay(response: Response, now: datetime) -> timedelta | None:
 def _compute_time_until(unix_time: str, now: datetime) -> timedelta:
     if not unix_time.isdecimal():
         return DEFAULT_RETRY_DELAY
-    # One more second, because the reset time is rounded.
+    # Add a second, because the reset time is rounded.
     return datetime.fromtimestamp(int(unix_time), UTC) - now + timedelta(seconds=1)
 
 

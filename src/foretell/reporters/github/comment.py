@@ -16,7 +16,7 @@ class GithubComments:
     repository: Repository
     pr_number: int
 
-    async def list_own(self) -> Mapping[int, str]:
+    async def list_own_comments(self) -> Mapping[int, str]:
         author = await self.github.get_author()
         path = f"issues/{self.pr_number}/comments"
         return {

@@ -45,7 +45,7 @@ async def open_github(
 
 
 def find_github_host(settings: Settings) -> str | None:
-    """Return the host in the repositories' URLs, such as github.com. None without credentials.
+    """Return GitHub's web host, such as github.com, or None if there are no credentials.
 
     The API's URL is https://api.HOST, or https://HOST/api/v3 for GitHub Enterprise Server. Returns
     "" for any other form.
@@ -74,7 +74,7 @@ def _check_credentials(settings: Settings) -> None:
 
 
 def _make_key_reader(settings: Settings) -> Callable[[], str]:
-    """Return a function that reads the key each time, so a replaced file needs no restart."""
+    """Return a function that rereads the key, so that you can rotate it without a restart."""
     if settings.github_private_key is not None:
         return settings.github_private_key.get_secret_value
     path = settings.github_private_key_file

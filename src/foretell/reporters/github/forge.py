@@ -89,8 +89,8 @@ async def find_head(github: Github, ref: CommitRef, reported_sha: str = "") -> H
     if ref.pr_number is not None:
         pull = await github.get(repository, f"pulls/{ref.pr_number}")
         sha, merge_sha = pull["head"]["sha"], pull.get("merge_commit_sha") or ""
-        is_head = any(commit.startswith(ref.sha.lower()) for commit in (sha, merge_sha))
-        if is_head or reported_sha == sha:
+        is_head_or_merge = any(commit.startswith(ref.sha.lower()) for commit in (sha, merge_sha))
+        if is_head_or_merge or reported_sha == sha:
             return HeadCommit(repository, ref.pr_number, sha)
         return HeadCommit(repository, ref.pr_number, ref.sha.lower(), is_outdated=True)
     try:
@@ -101,7 +101,7 @@ async def find_head(github: Github, ref: CommitRef, reported_sha: str = "") -> H
     if not candidates:
         # If the commit is in an open pull request but isn't its head, mark it as outdated so that
         # nothing is reported on it. Such a commit may exist only in a fork.
-        is_open = any(pull["state"] == "open" for pull in pulls)
-        return HeadCommit(repository, None, ref.sha.lower(), is_outdated=is_open)
+        is_in_open_pull = any(pull["state"] == "open" for pull in pulls)
+        return HeadCommit(repository, None, ref.sha.lower(), is_outdated=is_in_open_pull)
     newest = max(candidates, key=lambda pull: (pull["state"] == "open", pull["number"]))
     return HeadCommit(repository, newest["number"], newest["head"]["sha"])

@@ -80,7 +80,7 @@ class GithubReporter:
     async def report(self, plan: Plan, report: PlanReport) -> None:
         """Write the plan's comment and checks.
 
-        Raises Unavailable or RateLimited if the report has to be repeated. If GitHub rejects a
+        Raises Unavailable or RateLimited if the caller should retry. If GitHub rejects a
         request permanently, the worker logs `report.refused`.
         """
         ref = plan.request.github
@@ -90,7 +90,7 @@ class GithubReporter:
             path = make_page_path(report.workspace, report.deployment_slug, plan.id)
             report = replace(report, url=self._options.public_url + path)
         with structlog.contextvars.bound_contextvars(plan=plan.id):
-            # None means that the repository wasn't verified to belong to the workspace.
+            # The count is None if the server didn't verify that the workspace owns the repository.
             if plan.request.webhook.other_deployment_count is None:
                 _log.warning(
                     "report.refused", what="repository", error=_UNVERIFIED_REPOSITORY_MESSAGE
@@ -116,9 +116,9 @@ class GithubReporter:
             )
             superseded = plan.reason is PlanReason.SUPERSEDED
             if superseded or head.is_outdated:
-                await writer.cancel_checks(is_superseded=True)
+                await writer.cancel_checks(is_plan_outdated=True)
                 return
-            await writer.cancel_checks(is_superseded=False)  # the checks of older plans
+            await writer.cancel_checks(is_plan_outdated=False)  # the checks of older plans
             if head.pr_number is not None and lease.is_newest:
                 await writer.write_comment(report, lease, head.pr_number)
             await writer.write_checks(report, lease)
@@ -155,8 +155,8 @@ class _PlanWriter:
     async def write_comment(self, report: PlanReport, lease: Lease, pr_number: int) -> None:
         """Write the comment of this deployment and pull request.
 
-        If the deployment is one of several and wasn't requested by name (`is_silent`), a new
-        comment is only created for changes, possible changes or failures.
+        If the deployment is one of several and wasn't requested by name (`is_silent`), create a
+        comment only for changes, possible changes or failures.
         """
         webhook = self.plan.request.webhook
         may_create = not webhook.is_silent or needs_comment(
@@ -189,7 +189,7 @@ class _PlanWriter:
             await tx.save_comment(self.location, comment_id, body_digest)
 
     async def write_checks(self, report: PlanReport, lease: Lease) -> None:
-        """Write a check for each target, or one for all, as soon as the targets are known."""
+        """Write one check per target, or one for the whole plan, once the targets are known."""
         if report.summary is None and report.status is PlanStatus.COMPUTING:
             return
         for external_id, name, check in self._make_checks(report, lease):
@@ -202,10 +202,10 @@ class _PlanWriter:
             if previous is not None:  # None if a newer plan has claimed the check
                 await self._write_check(previous, name, check)
         if report.status is PlanStatus.COMPLETED:
-            await self._complete_removed_checks()
+            await self._complete_removed_target_checks()
 
-    async def _complete_removed_checks(self) -> None:
-        """Complete the checks of removed targets, which could block the merge.
+    async def _complete_removed_target_checks(self) -> None:
+        """Complete the checks of removed targets, so that they don't block the merge.
 
         Does nothing for a plan with selectors, where a missing target may just be filtered out.
         """
@@ -217,11 +217,11 @@ class _PlanWriter:
         for previous in removed_checks:
             await self._write_check(previous, previous.name, REMOVED_TARGET_CHECK)
 
-    async def cancel_checks(self, *, is_superseded: bool) -> None:
-        """Cancel unfinished checks: this plan's if `is_superseded` is true, else older plans'."""
+    async def cancel_checks(self, *, is_plan_outdated: bool) -> None:
+        """Cancel the unfinished checks of this plan if it's outdated, otherwise of older plans."""
         async with self.store.begin() as tx:
             outdated = await tx.list_outdated_checks(
-                self.location, self.plan, is_superseded=is_superseded
+                self.location, self.plan, is_plan_outdated=is_plan_outdated
             )
         for previous in outdated:
             await self._write_check(previous, previous.name, SUPERSEDED_CHECK)
@@ -236,7 +236,7 @@ class _PlanWriter:
                 await tx.save_check(self.location, written)
 
     def _make_checks(self, report: PlanReport, lease: Lease) -> list[tuple[str, str, Check]]:
-        """Return external id, name and content of each check: one per target, or one for all."""
+        """Return the external id, name and content of each check to write."""
         request, prefix = self.plan.request, self.options.prefix
         limit = self.options.checks_limit
         deployment = choose_deployment_name(report, has_duplicate_name=lease.has_duplicate_name)

@@ -38,7 +38,7 @@ class MergeRequest:
         self._pipeline_id = int(getenv("CI_PIPELINE_ID"))
         self.comments: Comments = Notes(gitlab, f"{self._path}/notes")
 
-    async def get_head(self) -> str:
+    async def get_head_sha(self) -> str:
         return str((await self._gitlab.send("GET", self._path)).json()["sha"])
 
     async def write_check(self, external_id: str, name: str, check: Check) -> None:

@@ -30,7 +30,7 @@ class Gitlab:
         body: Mapping[str, Any] | None = None,
         params: Mapping[str, str] | None = None,
     ) -> Response:
-        """Return the response if the request succeeds."""
+        """Send a request and return the response. Raises unless the status is 2xx."""
         response = await self._http.request(method, path, body=body, params=params)
         if 200 <= response.status < 300:
             return response
@@ -65,7 +65,7 @@ class Notes:
     gitlab: Gitlab
     path: str
 
-    async def list_own(self) -> Mapping[int, str]:
+    async def list_own_comments(self) -> Mapping[int, str]:
         user = (await self.gitlab.send("GET", "user")).json()
         return {
             note["id"]: note["body"]

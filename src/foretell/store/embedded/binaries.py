@@ -86,7 +86,7 @@ def _copy_binaries(bin_dir: Path, destination: Path) -> None:
             relative_path = source.relative_to(package.parent)
             shutil.copytree(source, staging_dir / relative_path, symlinks=True)
         for folder in (staging_dir, staging_dir / PACKAGE):
-            folder.chmod(0o755)  # whatever the umask is: the server runs as another user
+            folder.chmod(0o755)  # override the umask: the server runs as another user
         staging_dir.rename(destination)
     finally:
         shutil.rmtree(staging_dir, ignore_errors=True)

@@ -36,7 +36,7 @@ POLL_SECONDS = 0.01
 
 @asynccontextmanager
 async def lock_server(postgres_dir: Path) -> AsyncIterator[None]:
-    """Lock the server against other processes that start or stop it."""
+    """Keep other processes from starting or stopping the server."""
     fd = _open_lock_file(postgres_dir / "control.lock")
     try:
         while not _try_lock(fd, fcntl.LOCK_EX):
@@ -73,7 +73,7 @@ class UsageLock:
 
 
 def open_usage_lock(postgres_dir: Path) -> int:
-    """Open the file of `UsageLock` without acquiring it."""
+    """Open the lock file of `UsageLock`, without acquiring the lock."""
     return _open_lock_file(postgres_dir / "users.lock")
 
 
@@ -197,8 +197,8 @@ class Cluster:
     def _start_reaper(self, pid: int) -> None:
         """Start the process that stops the server if all its clients are killed.
 
-        It's no error if the reaper can't start. The server then outlives its killed clients, and
-        the next Foretell process reuses it.
+        A failure to start it is ignored. The server then keeps running if its clients are killed,
+        and the next Foretell process reuses it.
         """
         fd = open_usage_lock(self.postgres_dir)
         try:
@@ -214,15 +214,15 @@ class Cluster:
             os.close(fd)
 
     def _rotate_log(self) -> Path:
-        """Return the path of the server's log, after moving the file aside if it's too large."""
+        """Rotate the server's log if it's too large, and return its path."""
         log = self.postgres_dir / "server.log"
         if log.exists() and log.stat().st_size > LOG_LIMIT_BYTES:
             log.replace(self.postgres_dir / "server.log.old")
         return log
 
-    def _spawn(self, argv: list[str | Path], log: Path, user: Account | None) -> Daemon:
+    def _spawn(self, argv: list[str | Path], log: Path, account: Account | None) -> Daemon:
         try:
-            return spawn(argv, cwd=self.postgres_dir, log=log, env={"LC_ALL": "C"}, account=user)
+            return spawn(argv, cwd=self.postgres_dir, log=log, env={"LC_ALL": "C"}, account=account)
         except OSError as error:
             raise self._make_error("start", str(error)) from error
 
@@ -279,7 +279,7 @@ def _write_file(path: Path, text: str, flags: int) -> None:
 
 
 def _change_owner(path: Path, owner: Account | None) -> None:
-    """Give `path` and everything in it to `owner`, unless that is None."""
+    """Change the owner of `path` recursively. Does nothing if `owner` is None."""
     if owner is None:
         return
     os.chown(path, owner.uid, owner.gid)

@@ -69,7 +69,7 @@ class EmbeddedPostgres:
         """Create, start or reuse the server and return the DSN of its database. Idempotent."""
         if self._usage_lock is None:
             try:
-                await self._start_or_attach()
+                await self._start_or_reuse()
             except OSError as error:
                 raise Unavailable(
                     f"The embedded database in {self._postgres_dir} could not start: {error}\n"
@@ -78,7 +78,7 @@ class EmbeddedPostgres:
         return self._make_dsn()
 
     async def stop(self) -> None:
-        """Stop using the server. The last process stops it and waits until it exits. Idempotent."""
+        """Release the server. If no other process uses it, stop it and wait. Idempotent."""
         usage_lock, cluster = self._usage_lock, self._cluster
         if usage_lock is None or cluster is None:
             return
@@ -93,7 +93,7 @@ class EmbeddedPostgres:
                 self._symlink_folder.cleanup()
                 self._symlink_folder = None
 
-    async def _start_or_attach(self) -> None:
+    async def _start_or_reuse(self) -> None:
         bin_dir = binaries.find_bin_dir()
         _create_folders(self._data_dir, self._postgres_dir)
         account = choose_server_account()
@@ -112,7 +112,7 @@ class EmbeddedPostgres:
             self._usage_lock, self._cluster = usage_lock, cluster
 
     async def _restart_on_crash(self) -> None:
-        """Start the server again if it was killed, for example for lack of memory."""
+        """Start the server again if it was killed, for example by the OOM killer."""
         while self._cluster is not None:
             await asyncio.sleep(WATCHDOG_SECONDS)
             if self._cluster.read_server_pid() is not None:
@@ -129,7 +129,7 @@ class EmbeddedPostgres:
     async def _start_and_wait(self, cluster: Cluster) -> None:
         """Start the server unless it's running, and wait until a connection succeeds.
 
-        The pid file alone isn't proof, because a killed server can still look alive.
+        Checking the pid file isn't enough, because a killed server can still look alive.
         """
         async with asyncio.timeout(START_SECONDS):
             while True:
@@ -168,7 +168,7 @@ class EmbeddedPostgres:
 
 
 def _create_folders(data_dir: Path, postgres_dir: Path) -> None:
-    """Create the private folders. The server's account can pass through, but not list them.
+    """Create the private folders. The server's account can enter them, but not list them.
 
     Raises Unavailable if that account can't reach `postgres_dir`.
     """
@@ -179,11 +179,11 @@ def _create_folders(data_dir: Path, postgres_dir: Path) -> None:
         if account and is_private:
             os.chown(folder, -1, account.gid)
             folder.chmod(0o710)
-    parent = account and binaries.find_inaccessible_folder(postgres_dir, account)
-    if parent:
+    inaccessible_folder = account and binaries.find_inaccessible_folder(postgres_dir, account)
+    if inaccessible_folder:
         raise Unavailable(
             "The embedded database runs as a separate user, because it can't run as root. "
-            f"That user can't access {parent}, a parent folder of {postgres_dir}. "
+            f"That user can't access {inaccessible_folder}, a parent folder of {postgres_dir}. "
             "Choose a data folder that other users can access, such as /var/lib/foretell; "
             f"or {USE_EXTERNAL_DATABASE}."
         )
