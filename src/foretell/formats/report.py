@@ -95,8 +95,7 @@ class Column(Generic[R]):
 def _make_target_details_cell(rollup: TargetRollup) -> Cell:
     """Return a cell that names the target's changed objects, or says why it has no result."""
     changes = list_notable_changes(rollup)
-    # The Changes column doesn't count no-ops. Their tags, such as `moved from x`, tell the reader
-    # why they're listed here.
+    # The Changes column doesn't count no-ops, so show their tags, such as `moved from x`.
     parts = [
         CellPart(
             change.short_title,
@@ -216,7 +215,7 @@ CHANGE_COLUMNS: tuple[Column[ChangeRow], ...] = (
 """The table of a report on one target: a row for each object."""
 
 
-def format_change_title(row: ChangeRow) -> str:
+def format_change_heading(row: ChangeRow) -> str:
     """Return a row on one line: `Deployment/shop/web: modified (labels)`."""
     notes = ", ".join(part.text for part in _make_notes_cell(row).parts)
     return f"{row.name}: {describe_action(row.change)}" + (f" ({notes})" if notes else "")
@@ -241,18 +240,18 @@ def count_violations(rollup: TargetRollup) -> int:
 def list_notable_changes(rollup: TargetRollup) -> list[ResourceChange]:
     """Return the changes to list in a target's table row, the most dangerous first.
 
-    If the target has changes but none to an object, return those, such as Terraform outputs and
-    moves. Return [] for an errored target, because its row shows the error message instead.
+    Changes such as Terraform outputs and moves are listed only if no object changes. Return [] for
+    an errored target, because its row shows the error message instead.
     """
     if rollup.status is Status.ERRORED and rollup.message:
         return []
-    real_changes = [
+    object_changes = [
         change
         for change in rollup.resources
         if change.action is not Action.NO_OP or FORGET_TAG in change.tags
     ]
-    if real_changes or not rollup.has_changes:
-        return sorted(real_changes, key=rank_by_risk)
+    if object_changes or not rollup.has_changes:
+        return sorted(object_changes, key=rank_by_risk)
     return [change for change in rollup.resources if change.diff]
 
 
@@ -281,8 +280,8 @@ _MINOR_SUMMARIES = {
 def list_table_rows(changes: Iterable[ResourceChange]) -> list[ChangeRow]:
     """Return the rows of the table of objects, the most dangerous first.
 
-    If more than `_MAX_UNMERGED_ROWS` objects get the same update, they share one row. Updates of
-    schemas, of hooks, and of labels and annotations each count as the same, whatever their diffs.
+    If more than `_MAX_UNMERGED_ROWS` objects get the same update, they share one row. Updates with
+    a minor impact (schema, hook or metadata) are grouped by impact, even if their diffs differ.
     """
     groups: dict[Hashable, list[ChangeRow]] = {}
     for row in make_change_rows(changes):
@@ -318,7 +317,7 @@ def _merge_rows(rows: Sequence[ChangeRow]) -> ChangeRow:
 
 
 def list_highlights(edits: Sequence[Edit]) -> dict[str, list[CellPart]]:
-    """Return the lists "Replaced" and "Images" for the top of a report, as {title: items}."""
+    """Return the replaced objects and the new images for the top of a report, by list title."""
     replaced = (
         CellPart(change.title, Style.NAME, ", ".join(change.tags))
         for change in sorted((item.change for item in list_shared_changes(edits)), key=rank_by_risk)
@@ -382,7 +381,7 @@ def collect_findings(targets: Sequence[TargetRollup]) -> list[Section]:
         ("Deleted or replaced", "{}", _find_destructive_changes),
         ("Can't be updated in place", "{}", _find_immutable_updates),
         (VIOLATIONS, "denied by {}", _find_denials),
-        ("Rules that failed to evaluate", "{} failed to evaluate", _find_failed_rules),
+        ("Rules that failed to evaluate", "{} failed to evaluate", _find_errored_rules),
         ("Errors", "", lambda rollup: _find_messages(rollup, Status.ERRORED, "errored")),
         ("Not supported", "", lambda rollup: _find_messages(rollup, Status.UNSUPPORTED, "note")),
         ("Warnings", "warning from {}", _find_warnings),
@@ -391,11 +390,11 @@ def collect_findings(targets: Sequence[TargetRollup]) -> list[Section]:
     return [
         Section(title, template, targets_by_finding)
         for title, template, find in sections
-        if (targets_by_finding := _collect_target_names(targets, find))
+        if (targets_by_finding := _group_targets_by_finding(targets, find))
     ]
 
 
-def _collect_target_names(
+def _group_targets_by_finding(
     targets: Sequence[TargetRollup], find: Callable[[TargetRollup], Iterable[Finding]]
 ) -> dict[Finding, tuple[str, ...]]:
     """Return each finding that `find` yields, with the names of the targets that have it."""
@@ -416,7 +415,7 @@ def _find_denials(rollup: TargetRollup) -> Iterator[Finding]:
                 yield Finding(verdict.rule, denial.message + suffix, severity)
 
 
-def _find_failed_rules(rollup: TargetRollup) -> Iterator[Finding]:
+def _find_errored_rules(rollup: TargetRollup) -> Iterator[Finding]:
     for verdict in rollup.verdicts:
         if verdict.status is VerdictStatus.ERRORED:
             yield Finding(verdict.rule, verdict.message, "errored")
@@ -431,9 +430,9 @@ def _find_warnings(rollup: TargetRollup) -> Iterator[Finding]:
 def _find_destructive_changes(rollup: TargetRollup) -> Iterator[Finding]:
     for change in sorted(rollup.resources, key=rank_by_risk):
         if is_destructive(change):
-            replaced = ("replaced",) if change.action is Action.REPLACE else ()
+            action_tags = ("replaced",) if change.action is Action.REPLACE else ()
             yield Finding(
-                change.title, "", "denied", ", ".join((*replaced, *change.tags)), is_object=True
+                change.title, "", "denied", ", ".join((*action_tags, *change.tags)), is_object=True
             )
 
 

@@ -75,7 +75,7 @@ def format_side_by_side(before: str, after: str, layout: Layout) -> Iterator[Row
     """
     old, new = split_lines(before), split_lines(after)
     builder = _RowBuilder(layout, max(len(old), len(new)))
-    for block in _shorten_blocks(list(compare_lines(old, new)), layout.context):
+    for block in _omit_unchanged_lines(list(compare_lines(old, new)), layout.context):
         if isinstance(block, int):
             yield builder.make_omission_row(block)
             continue
@@ -83,7 +83,7 @@ def format_side_by_side(before: str, after: str, layout: Layout) -> Iterator[Row
             yield from builder.make_rows(pair, equal=block.equal)
 
 
-def _shorten_blocks(blocks: Sequence[Block], context: int) -> Iterator[Block | int]:
+def _omit_unchanged_lines(blocks: Sequence[Block], context: int) -> Iterator[Block | int]:
     """Yield the blocks, keeping only `context` unchanged lines before and after each change.
 
     Where lines are omitted, yield the number of those lines.
@@ -156,7 +156,7 @@ class _RowBuilder:
         return self._escape(text)
 
     def _make_cells(self, line: _Line | None, text: str, changed: range) -> Iterator[Cell]:
-        """Wrap a line into cells, each with its part of the `changed` range of characters."""
+        """Wrap a line into cells. `changed` is the range of characters to highlight."""
         line_number = "" if line is None else str(line.number)
         offset = 0
         for piece in _wrap_text(text, self._width):
@@ -174,13 +174,13 @@ class _RowBuilder:
 
 def _wrap_text(text: str, width: int) -> Iterator[str]:
     """Split the text into pieces of at most `width` columns. Empty text yields one empty piece."""
-    start, used = 0, 0
+    start, piece_width = 0, 0
     for index, character in enumerate(text):
-        needed = measure_display_width(character)
-        if used + needed > width and index > start:
+        character_width = measure_display_width(character)
+        if piece_width + character_width > width and index > start:
             yield text[start:index]
-            start, used = index, 0
-        used += needed
+            start, piece_width = index, 0
+        piece_width += character_width
     yield text[start:]
 
 

@@ -7,7 +7,7 @@ from foretell.formats.comparison import TargetReport
 from foretell.formats.report import CHANGE_COLUMNS, CellPart, list_highlights
 from foretell.formats.tfplan.plan import Plan
 from foretell.formats.tfplan.plan_text import format_counts, list_replacements
-from foretell.formats.tfplan.report import list_linked_lines, list_linked_rows
+from foretell.formats.tfplan.report import list_lines_with_anchors, list_rows_with_anchors
 from foretell.formats.tfplan.verdict import PlanVerdict
 from foretell.web.edit_view import ObjectDiff, list_objects
 from foretell.web.plan_view import EditRow, PlanView, Query
@@ -69,8 +69,8 @@ def render_terraform_file(plan: Plan, verdict: PlanVerdict) -> str:
         verdict=verdict.category.value,
         counts=format_counts(verdict),
         columns=CHANGE_COLUMNS,
-        rows=list(list_linked_rows(plan)),
-        lines=list_linked_lines(plan, verdict),
+        rows=list(list_rows_with_anchors(plan)),
+        lines=list_lines_with_anchors(plan, verdict),
     )
 
 

@@ -39,7 +39,7 @@ from foretell.formats.kubernetes import CompareOptions, Comparison, compare
 from foretell.formats.markdown.comment import format_comparison_comment
 from foretell.formats.report import (
     CHANGE_COLUMNS,
-    format_change_title,
+    format_change_heading,
     make_change_rows,
 )
 from foretell.formats.secrets.names import SecretNames
@@ -104,7 +104,7 @@ def _print_comparison(console: Console, report: TargetReport, display: DisplayOp
         console.print()
     else:
         for item in make_change_rows(report.target.resources):
-            console.print(Text(escape_invisible(format_change_title(item)), style="bold"))
+            console.print(Text(escape_invisible(format_change_heading(item)), style="bold"))
             if item.change.diff and display.output is DiffOutput.UNIFIED:
                 _print_unified(console, item.change.diff)
             elif item.change.diff:

@@ -16,7 +16,7 @@ from foretell.formats.tfplan.value_changes import (
     are_equal,
     diff_values,
     format_hidden_count,
-    format_unchanged,
+    format_unchanged_attribute,
     is_reformatted,
     is_unset,
     make_comment_line,
@@ -36,9 +36,9 @@ Path = tuple[Any, ...]
 SENSITIVITY_NOTE: Final = "sensitivity changes"
 NO_DIFFERENCE_NOTE: Final = "the plan shows no difference for this update"
 
-_TAG_PARENTS: Final = frozenset((*TAG_ATTRIBUTES, "metadata", "annotations"))
+_ATTRIBUTES_WITH_TAGS: Final = frozenset((*TAG_ATTRIBUTES, "metadata", "annotations"))
 _MAX_LISTED_UNKNOWNS: Final = 5
-_ALWAYS_SHOWN: Final = ("id", "name")
+_ALWAYS_SHOWN_ATTRIBUTES: Final = ("id", "name")
 """Unchanged attributes that are shown, because they identify the object."""
 
 
@@ -62,7 +62,7 @@ class Attribute:
         return bool(self.notes) or not are_equal(self.before, self.after)
 
     @property
-    def is_only_known_after_apply(self) -> bool:
+    def is_unknown_without_notes(self) -> bool:
         """Whether the new value is unknown, and there is no note such as "forces replacement"."""
         return self.after is UNKNOWN and not self.notes
 
@@ -161,7 +161,7 @@ def changes_sensitivity(
     return False
 
 
-def find_changed_tags(change: Change) -> tuple[str, ...]:
+def find_tag_only_changes(change: Change) -> tuple[str, ...]:
     """Return the paths of the changed tags and labels, or () if anything else changes too."""
     paths = list_changed_paths(change)
     return paths if is_metadata_only(change, paths) and "description" not in paths else ()
@@ -198,7 +198,7 @@ def _find_changed_paths(
             case (dict(old_tags), dict(new_tags)) | (
                 [dict(old_tags)],
                 [dict(new_tags)],
-            ) if name in _TAG_PARENTS:
+            ) if name in _ATTRIBUTES_WITH_TAGS:
                 yield from [*_find_changed_paths(old_tags, new_tags, f"{path}.")] or [path]
             case [dict(), *_], [dict(), *_] if name == "tag":
                 yield f"{path}[]"
@@ -211,7 +211,7 @@ def is_update_without_difference(change: Change, attributes: list[Attribute]) ->
     return change.actions == ("update",) and not any(item.differs for item in attributes)
 
 
-def format_body(attributes: list[Attribute], *, collapse_unknown: bool) -> Iterator[Line]:
+def format_block_body(attributes: list[Attribute], *, collapse_unknown: bool) -> Iterator[Line]:
     """Yield the diff lines between the braces of a resource block.
 
     If `collapse_unknown` is set, attributes that are known only after apply share one comment line.
@@ -219,7 +219,7 @@ def format_body(attributes: list[Attribute], *, collapse_unknown: bool) -> Itera
     collapsed = [
         item.name
         for item in attributes
-        if collapse_unknown and item.name and item.is_only_known_after_apply
+        if collapse_unknown and item.name and item.is_unknown_without_notes
     ]
     unchanged_count = 0
     for attribute in attributes:
@@ -227,8 +227,8 @@ def format_body(attributes: list[Attribute], *, collapse_unknown: bool) -> Itera
             continue
         if attribute.differs:
             yield from format_attribute(attribute)
-        elif attribute.name in _ALWAYS_SHOWN:
-            yield format_unchanged(attribute.name, attribute.after)
+        elif attribute.name in _ALWAYS_SHOWN_ATTRIBUTES:
+            yield format_unchanged_attribute(attribute.name, attribute.after)
         else:
             unchanged_count += 1
     if collapsed:
@@ -238,8 +238,8 @@ def format_body(attributes: list[Attribute], *, collapse_unknown: bool) -> Itera
 
 def summarize_unknowns(names: list[str]) -> str:
     """Count the attributes that are known only after apply, and name the first few."""
-    listed = join_names([format_key(name) for name in names], _MAX_LISTED_UNKNOWNS)
-    return f"{len(names)} known after apply: {listed}"
+    first_names = join_names([format_key(name) for name in names], _MAX_LISTED_UNKNOWNS)
+    return f"{len(names)} known after apply: {first_names}"
 
 
 def format_attribute(attribute: Attribute) -> Iterator[Line]:

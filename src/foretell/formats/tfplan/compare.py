@@ -37,8 +37,8 @@ class Difference:
     paths: tuple[str, ...] = ()
 
     def __str__(self) -> str:
-        where = f" for {', '.join(self.paths)}" if self.paths else ""
-        return f"{self.address}: {self.description}{where}"
+        suffix = f" for {', '.join(self.paths)}" if self.paths else ""
+        return f"{self.address}: {self.description}{suffix}"
 
 
 def compare(
@@ -73,7 +73,7 @@ def _compare_changes(first: Plan, second: Plan) -> Iterator[Difference]:
 
 
 def _group_by_address(plan: Plan) -> dict[tuple[str, str], list[Change]]:
-    """Group the changes by address and deposed key. Duplicates are unexpected, but kept."""
+    """Group the changes by address and deposed key. Normally, each group has one change."""
     changes: dict[tuple[str, str], list[Change]] = {}
     for change in select_hashed_changes(plan):
         changes.setdefault((change.address, change.deposed), []).append(change)
@@ -109,20 +109,20 @@ def _find_differing_paths(old: Change, new: Change) -> Iterator[str]:
         for side in (change.before_sensitive, change.after_sensitive)
     ]
     flags = reduce(merge_flags, all_flags)
-    paths = {tuple(truncate_sensitive_path(path, flags)) for path in _find_leaf_paths(old, new)}
+    paths = {tuple(truncate_sensitive_path(path, flags)) for path in _compare_leaves(old, new)}
     yield from map(format_path, sorted(paths, key=_make_path_sort_key))
 
 
-def _find_leaf_paths(first: Change, second: Change) -> set[Path]:
-    """Return the innermost paths at which two changes of one resource have different effects."""
+def _compare_leaves(first: Change, second: Change) -> set[Path]:
+    """Return the paths of the leaf values that two plans change differently in one resource."""
     if first.actions in (("create",), ("read",)):
-        # There are no values before the change, so compare only those after it.
+        # A new object has no old values, so compare only the new values.
         return {
-            *_find_differences(first.after, second.after),
-            *_find_differences(
+            *_compare_json(first.after, second.after),
+            *_compare_json(
                 normalize_flags(first.after_unknown), normalize_flags(second.after_unknown)
             ),
-            *_find_differences(
+            *_compare_json(
                 normalize_flags(first.after_sensitive), normalize_flags(second.after_sensitive)
             ),
         }
@@ -130,8 +130,8 @@ def _find_leaf_paths(first: Change, second: Change) -> set[Path]:
     return {path for path in old.keys() | new.keys() if old.get(path) != new.get(path)}
 
 
-def _find_differences(first: Any, second: Any) -> Iterator[Path]:
-    """Yield the paths where two JSON values differ, by treating them as the sides of an update."""
+def _compare_json(first: Any, second: Any) -> Iterator[Path]:
+    """Yield the paths where two JSON values differ."""
     old, new = ({} if side is None else side for side in (first, second))
     change = Change("", ("update",), before=old, after=new)
     yield from (path for path, _ in find_changed_leaves(change))
@@ -140,25 +140,25 @@ def _find_differences(first: Any, second: Any) -> Iterator[Path]:
 def _compare_actions_and_deferred_changes(first: Plan, second: Plan) -> Iterator[Difference]:
     """Yield the provider actions and deferred changes that only one of the plans has."""
     for plan, other_plan, side in ((first, second, ONLY_FIRST), (second, first, ONLY_SECOND)):
-        other_effects = {
-            dump_canonical(item.effect) for item in _list_actions_and_deferred_changes(other_plan)
+        other_contents = {
+            dump_canonical(item.content) for item in _list_actions_and_deferred_changes(other_plan)
         }
         yield from (
             Difference(item.address, side)
             for item in _list_actions_and_deferred_changes(plan)
-            if dump_canonical(item.effect) not in other_effects
+            if dump_canonical(item.content) not in other_contents
         )
 
 
 @dataclass(frozen=True, slots=True, repr=False)
 class _ActionOrDeferredChange:
     address: str
-    effect: Any
+    content: Any
 
 
 def _list_actions_and_deferred_changes(plan: Plan) -> Iterator[_ActionOrDeferredChange]:
     for item in (*plan.action_invocations, *plan.deferred_action_invocations):
-        yield _ActionOrDeferredChange(f"action {item.address}", item.effect)
+        yield _ActionOrDeferredChange(f"action {item.address}", item.entry)
     for deferred in plan.deferred:
         change = deferred.change
         yield _ActionOrDeferredChange(

@@ -21,7 +21,7 @@ Path = tuple[str | int, ...]
 
 
 class Siblings:
-    """The elements of a list. Finds the fields that tell one from the others, such as `name`."""
+    """The elements of a list. Finds the fields that identify each element, such as `name`."""
 
     def __init__(self, elements: list[Any]) -> None:
         self.elements = elements
@@ -71,7 +71,7 @@ class Element(NamedTuple):
     position: int
 
     def find_key_fields(self, fields: Collection[str]) -> dict[Path, Any]:
-        """Return the fewest of `fields` that identify the element in its list, by path."""
+        """Return the fewest fields that identify this element, chosen from `fields`."""
         return self.siblings.find_key_fields(self.position, fields)
 
     @property
@@ -123,11 +123,11 @@ def format_field(path: Path, value: Any) -> str:
 def find_moved_elements(pairs: Pairing) -> dict[int, int]:
     """Return {new index: old index} for the fewest moves that turn the old order into the new."""
     matched = [(old, new) for old, new in pairs if old is not None and new is not None]
-    in_order = _find_longest_increasing([old for old, _ in matched])
+    in_order = _find_longest_increasing_subsequence([old for old, _ in matched])
     return {new: old for old, new in matched if old not in in_order}
 
 
-def _find_longest_increasing(numbers: list[int]) -> set[int]:
+def _find_longest_increasing_subsequence(numbers: list[int]) -> set[int]:
     """Return the longest increasing subsequence of distinct numbers, by patience sorting."""
     pile_tops: list[int] = []
     previous: dict[int, int | None] = {}

@@ -24,20 +24,20 @@ _HASHED_WITHOUT_VALUES: Final = frozenset({("delete",), ("forget",)})
 
 
 def serialize_change(change: Change) -> str:
-    """Return what a change does as canonical JSON. Equal strings mean equal effects."""
+    """Return the canonical JSON that is hashed for a change."""
     fields = [
         *_dump_optional_field("importing", change.importing),
         *_dump_optional_field("previous_address", change.previous_address or None),
     ]
     if change.actions in _HASHED_IN_FULL:
-        fields += _dump_created_fields(change)
+        fields += _dump_new_object_fields(change)
     elif change.actions not in _HASHED_WITHOUT_VALUES:
         leaves = ",".join(leaf for _, leaf in find_changed_leaves(change))
         fields += [f'"paths":[{leaves}]'] if leaves else []
     return "{" + ",".join(fields) + "}"
 
 
-def _dump_created_fields(change: Change) -> list[str]:
+def _dump_new_object_fields(change: Change) -> list[str]:
     """Return the JSON fields that are hashed for a new object."""
     return [
         *_dump_optional_field("after", change.after),
@@ -108,13 +108,13 @@ def _dump_leaf_if_changed(
     if (
         unknown is not None
         or presence_differs
-        or _are_different(before, after)
+        or _differ_as_json(before, after)
         or normalize_flags(sensitive[0]) != normalize_flags(sensitive[1])
     ):
         yield path, _dump_leaf(path, before, after, unknown, sensitive)
 
 
-def _are_different(before: Any, after: Any) -> bool:
+def _differ_as_json(before: Any, after: Any) -> bool:
     """Return whether two values differ as JSON text. For example, `1` differs from `1.0`."""
     if isinstance(before, str) and isinstance(after, str):
         return before != after
@@ -182,22 +182,22 @@ def select_hashed_changes(plan: Plan) -> Iterator[Change]:
 
 
 def _list_lines_to_hash(plan: Plan, key: bytes) -> Iterator[str]:
-    """Yield `address|actions|HMAC of the effect` for each change."""
+    """Yield `address|actions|HMAC of the serialized change` for each change."""
     for change in select_hashed_changes(plan):
         mac = hmac.digest(key, serialize_change(change).encode(), "sha256").hex()
         yield f"{change.address}|{','.join(change.actions)}|{mac}"
 
 
-def choose_plan_key(configured: str | None, secret_key: bytes, context: DispatchContext) -> Key:
+def choose_plan_key(configured_key: str | None, secret_key: bytes, context: DispatchContext) -> Key:
     """Return the key for a target's plan hashes, and its id.
 
-    `configured` is the agent's `planKey` setting. Anyone with that key can compute the same hashes,
-    for example with `foretell apply`. If it's None, a key for this target is derived from
+    `configured_key` is the agent's `planKey` setting. Anyone with that key can compute the same
+    hashes, for example with `foretell apply`. If it's None, a key for this target is derived from
     `secret_key`, so two targets with the same changes get different hashes.
-    Raises InvalidRequest if `configured` is shorter than 32 bytes.
+    Raises InvalidRequest if `configured_key` is shorter than 32 bytes.
     """
-    if configured is not None:
-        return make_key_with_id(configured.encode())
+    if configured_key is not None:
+        return make_key_with_id(configured_key.encode())
     side = context.side
     target = [str(part["id"]) for part in (side.deployment, side.environment, side.resource)]
     return derive_key_with_id(secret_key, "plan key", str(context.workspace_id), *target)

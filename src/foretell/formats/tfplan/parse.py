@@ -21,8 +21,8 @@ _PLAN_START: Final = re.compile(
 )
 _VERSION: Final = re.compile(r"(\d+)\.(\d+)(?:\D.*)?\Z")
 _FAILED_STATUSES: Final = frozenset({"fail", "error"})
-_USAGE: Final = "pass the whole output of `terraform show -json PLANFILE`"
-_ONE_AT_A_TIME: Final = "pass one plan at a time (with terragrunt, use --json-out-dir)"
+_USAGE_HINT: Final = "pass the whole output of `terraform show -json PLANFILE`"
+_SEVERAL_PLANS_HINT: Final = "pass one plan at a time (with terragrunt, use --json-out-dir)"
 _DOCUMENT_KIND_BY_FIELD: Final = {
     "planned_values": "",
     "resource_changes": "",
@@ -53,13 +53,13 @@ def parse(text: str | bytes | dict[str, Any]) -> Plan:
     if isinstance(text, dict):
         text = dumps(text)
     if isinstance(text, bytes) and text.startswith(BINARY_PLAN):
-        raise InvalidRequest(f"this is a binary plan file: {_USAGE}")
+        raise InvalidRequest(f"this is a binary plan file: {_USAGE_HINT}")
     try:
         document = loads(_extract_json(text), source="the plan")
     except InvalidRequest as error:
         if len(_PLAN_START.findall(_decode_latin1(text))) > 1:
-            raise InvalidRequest(f"the input has several plans: {_ONE_AT_A_TIME}") from None
-        raise InvalidRequest(f"{error}; {_USAGE}") from None
+            raise InvalidRequest(f"the input has several plans: {_SEVERAL_PLANS_HINT}") from None
+        raise InvalidRequest(f"{error}; {_USAGE_HINT}") from None
     if not isinstance(document, dict):
         raise InvalidRequest(f"the plan must be a JSON object, not {describe_type(document)}")
     return parse_document(document)
@@ -118,17 +118,14 @@ def parse_document(document: dict[str, Any], *, redacted: bool = False) -> Plan:
 
 
 def _check_version(document: dict[str, Any], is_hcp_redacted: bool) -> str:
-    """Return the format version. Raises InvalidRequest if this isn't a supported plan.
-
-    `is_hcp_redacted` means the redacted JSON of HCP Terraform.
-    """
+    """Return the format version. Raises InvalidRequest if this isn't a supported plan."""
     key = "plan_format_version" if is_hcp_redacted else "format_version"
     kind = next((kind for field, kind in _DOCUMENT_KIND_BY_FIELD.items() if field in document), "")
     if kind and not is_hcp_redacted:
-        raise InvalidRequest(f"this is {kind}, not a plan; {_USAGE}")
+        raise InvalidRequest(f"this is {kind}, not a plan; {_USAGE_HINT}")
     version = document.get(key)
     if not isinstance(version, str):
-        raise InvalidRequest(f'the plan has no {key} like "1.2"; {_USAGE}')
+        raise InvalidRequest(f'the plan has no {key} like "1.2"; {_USAGE_HINT}')
     match = _VERSION.match(version)
     if match is None or int(match[1]) > 1 or (int(match[1]), int(match[2])) < (0, 1):
         raise InvalidRequest(f"{key} {version[:20]!r} is not supported: expected 0.1 to 1.x")
@@ -221,12 +218,12 @@ def _read_action_invocations(document: dict[str, Any], key: str) -> tuple[Action
 
 def _read_action_invocation(entry: dict[str, Any], field_path: str) -> ActionInvocation:
     """Parse a call of a provider action. A deferred one is nested under `action_invocation`."""
-    inner = entry.get("action_invocation")
-    invocation = inner if isinstance(inner, dict) else entry
+    nested_entry = entry.get("action_invocation")
+    invocation = nested_entry if isinstance(nested_entry, dict) else entry
     return ActionInvocation(
         _read_string(invocation, "address", "", field_path),
         _read_string(invocation, "type", "", field_path),
-        effect=entry,
+        entry=entry,
     )
 
 
@@ -243,8 +240,8 @@ def _read_failing_checks(document: dict[str, Any]) -> Iterator[Check]:
 
 
 def _read_check_messages(check: dict[str, Any], field_path: str) -> Iterator[str]:
-    for instance, inner_path in _read_objects(check, "instances", f"{field_path}.instances"):
-        for problem, _ in _read_objects(instance, "problems", f"{inner_path}.problems"):
+    for instance, instance_path in _read_objects(check, "instances", f"{field_path}.instances"):
+        for problem, _ in _read_objects(instance, "problems", f"{instance_path}.problems"):
             if isinstance(message := problem.get("message"), str):
                 yield message
 
@@ -259,10 +256,10 @@ def _read_objects(
     if not isinstance(entries, list):
         raise InvalidRequest(f"{list_path} must be a list, not {describe_type(entries)}")
     for index, entry in enumerate(entries):
-        inner_path = f"{list_path}[{index}]"
+        entry_path = f"{list_path}[{index}]"
         if not isinstance(entry, dict):
-            raise InvalidRequest(f"{inner_path} must be an object, not {describe_type(entry)}")
-        yield entry, inner_path
+            raise InvalidRequest(f"{entry_path} must be an object, not {describe_type(entry)}")
+        yield entry, entry_path
 
 
 def _read_object(parent: dict[str, Any], key: str, field_path: str) -> dict[str, Any]:
@@ -284,8 +281,8 @@ def _read_string(parent: dict[str, Any], key: str, default: str, field_path: str
     if value is None:
         return default
     if not isinstance(value, str):
-        inner_path = f"{field_path}.{key}" if field_path else key
-        raise InvalidRequest(f"{inner_path} must be a string, not {describe_type(value)}")
+        value_path = f"{field_path}.{key}" if field_path else key
+        raise InvalidRequest(f"{value_path} must be a string, not {describe_type(value)}")
     return value
 
 

@@ -11,8 +11,8 @@ from typing import Any, Final
 Json = Any
 
 NO_OP: Final = ("no-op",)
-REPLACE: Final = frozenset({("delete", "create"), ("create", "delete")})
-FORGET_AND_CREATE: Final = frozenset({("create", "forget"), ("forget", "create")})
+REPLACE_ACTIONS: Final = frozenset({("delete", "create"), ("create", "delete")})
+FORGET_AND_CREATE_ACTIONS: Final = frozenset({("create", "forget"), ("forget", "create")})
 """A new object is created and the old one is kept. Terraform and OpenTofu order the pair
 differently."""
 _SINGLE_ACTIONS: Final = frozenset({("create",), ("update",), ("delete",), ("read",), ("forget",)})
@@ -48,12 +48,12 @@ class Change:
 
     @property
     def is_replace(self) -> bool:
-        return self.actions in REPLACE
+        return self.actions in REPLACE_ACTIONS
 
     @property
     def has_known_actions(self) -> bool:
         """Return whether Foretell recognizes the actions. A newer Terraform may add others."""
-        known_actions = {NO_OP} | _SINGLE_ACTIONS | REPLACE | FORGET_AND_CREATE
+        known_actions = {NO_OP} | _SINGLE_ACTIONS | REPLACE_ACTIONS | FORGET_AND_CREATE_ACTIONS
         return self.actions in known_actions or self.is_ephemeral
 
     @property
@@ -75,7 +75,7 @@ class Change:
 
     @property
     def has_effect(self) -> bool:
-        """Return whether an apply would do anything, including a mere move or import."""
+        """Return whether an apply would do anything, even if it only moves or imports."""
         return not self.is_no_op or self.is_moved or self.is_imported
 
     @property
@@ -98,7 +98,7 @@ class ActionInvocation:
 
     address: str
     type: str
-    effect: Json
+    entry: Json
     """The action's whole entry in the plan JSON, because an action has no `before` and `after`."""
 
 

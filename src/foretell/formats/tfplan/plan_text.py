@@ -15,15 +15,15 @@ from foretell.formats.tfplan.attributes import (
     NO_DIFFERENCE_NOTE,
     SENSITIVITY_NOTE,
     Attribute,
-    find_changed_tags,
-    format_body,
+    find_tag_only_changes,
+    format_block_body,
     is_metadata_only,
     is_update_without_difference,
     list_attributes,
     list_changed_paths,
     summarize_unknowns,
 )
-from foretell.formats.tfplan.plan import FORGET_AND_CREATE, Change, Plan
+from foretell.formats.tfplan.plan import FORGET_AND_CREATE_ACTIONS, Change, Plan
 from foretell.formats.tfplan.value_changes import FORMATTING_NOTE, is_unset, make_comment_line
 from foretell.formats.tfplan.values import (
     ABSENT,
@@ -121,12 +121,12 @@ def describe_reason(reason: str) -> str:
     return _REASON_DESCRIPTIONS.get(reason, reason)
 
 
-def select_changes(plan: Plan) -> list[Change]:
+def list_shown_changes(plan: Plan) -> list[Change]:
     """Return the changes to show: resources, then outputs. Destructive ones come first."""
-    return [*select_resources(plan), *select_outputs(plan)]
+    return [*list_changed_resources(plan), *list_changed_outputs(plan)]
 
 
-def select_resources(plan: Plan) -> list[Change]:
+def list_changed_resources(plan: Plan) -> list[Change]:
     """Return the changed resources, highest impact first.
 
     At equal impact, bulk updates (the same attributes on many resources) come last.
@@ -142,8 +142,8 @@ def select_resources(plan: Plan) -> list[Change]:
     return sorted(changes, key=sort_key)
 
 
-def classify_resource(change: Change) -> Impact:
-    """Return the impact of a change by its action and the type of its resource.
+def determine_resource_impact(change: Change) -> Impact:
+    """Return the impact of a change, based on its action and resource type.
 
     Unknown actions and removals from the state (`forget`) get the impact `Impact.RECREATION`.
     """
@@ -159,21 +159,21 @@ def classify_resource(change: Change) -> Impact:
 
 def group_resources(plan: Plan) -> list[list[Change]]:
     """Group resources with the same update. Sort by impact, then single resources before groups."""
-    similar: dict[Hashable, list[Change]] = {}
-    ordered = select_resources(plan)
+    changes_by_key: dict[Hashable, list[Change]] = {}
+    ordered = list_changed_resources(plan)
     positions = {id(change): index for index, change in enumerate(ordered)}
     for change in ordered:
-        similar.setdefault(_make_similarity_key(change), []).append(change)
+        changes_by_key.setdefault(_make_similarity_key(change), []).append(change)
     groups: list[list[Change]] = []
-    for changes in similar.values():
-        is_merged = len(changes) > _GROUPING_THRESHOLD or (
-            find_changed_tags(changes[0]) and _have_identical_diffs(changes)
+    for changes in changes_by_key.values():
+        share_one_diff = len(changes) > _GROUPING_THRESHOLD or (
+            find_tag_only_changes(changes[0]) and _have_identical_diffs(changes)
         )
-        groups += [changes] if is_merged else [[change] for change in changes]
+        groups += [changes] if share_one_diff else [[change] for change in changes]
     return sorted(
         groups,
         key=lambda group: (
-            RANKS[classify_resource(group[0])],
+            RANKS[determine_resource_impact(group[0])],
             len(group) > 1,
             positions[id(group[0])],
         ),
@@ -187,7 +187,7 @@ def _make_similarity_key(change: Change) -> Hashable:
     """
     if change.actions != ("update",) or change.is_moved or change.is_imported:
         return id(change)
-    return find_changed_tags(change) or (change.type, _list_changed_lines(change))
+    return find_tag_only_changes(change) or (change.type, _list_changed_lines(change))
 
 
 def _have_identical_diffs(changes: Sequence[Change]) -> bool:
@@ -198,17 +198,17 @@ def _have_identical_diffs(changes: Sequence[Change]) -> bool:
 
 def _list_changed_lines(change: Change) -> tuple[Line, ...]:
     changed = [attribute for attribute in list_attributes(change) if attribute.differs]
-    return tuple(format_body(changed, collapse_unknown=False))
+    return tuple(format_block_body(changed, collapse_unknown=False))
 
 
 def _make_impact_sort_key(
     change: Change, *, is_bulk_update: bool = False
 ) -> tuple[int, bool, object]:
     """Return a sort key: highest impact first, then bulk updates after individual ones."""
-    return RANKS[classify_resource(change)], is_bulk_update, _make_action_sort_key(change)
+    return RANKS[determine_resource_impact(change)], is_bulk_update, _make_action_sort_key(change)
 
 
-def select_outputs(plan: Plan) -> list[Change]:
+def list_changed_outputs(plan: Plan) -> list[Change]:
     """Return the changed outputs."""
     changed = [output for output in plan.outputs if not output.is_no_op]
     return sorted(changed, key=_make_action_sort_key)
@@ -308,7 +308,7 @@ def list_replacements(plan: Plan) -> list[tuple[str, str]]:
     replaced = sorted(
         (change for change in visible_changes if change.is_replace), key=_make_impact_sort_key
     )
-    items = [(format_title(change), ", ".join(_list_action_tags(change))) for change in replaced]
+    items = [(format_address(change), ", ".join(_list_action_tags(change))) for change in replaced]
     if len(items) > _MAX_LISTED:
         items[_MAX_LISTED:] = [("", f"and {len(items) - _MAX_LISTED} more")]
     return items if len(visible_changes) > 1 else []
@@ -325,8 +325,8 @@ def _format_replacements(plan: Plan) -> Iterator[Line]:
 def _format_resources(plan: Plan) -> Iterator[Iterable[Line]]:
     """Yield a block of lines for each resource, or each group of resources with the same update."""
     groups = [group for group in group_resources(plan) if not is_move_only(group[0])]
-    ungrouped_paths = {
-        format_title(first): set(list_changed_paths(first))
+    paths_by_resource = {
+        format_address(first): set(list_changed_paths(first))
         for first, *others in groups
         if not others
     }
@@ -334,11 +334,11 @@ def _format_resources(plan: Plan) -> Iterator[Iterable[Line]]:
         if len(group) == 1:
             yield format_resource(group[0])
         else:
-            yield _format_similar_updates(group, ungrouped_paths)
+            yield _format_similar_updates(group, paths_by_resource)
 
 
 def is_move_only(change: Change) -> bool:
-    """Return whether only the resource's address changes. Assumes `change.has_effect`."""
+    """Return whether the resource only moves. Also True if it doesn't change at all."""
     return change.is_no_op and not change.is_imported
 
 
@@ -351,22 +351,22 @@ def format_resource(change: Change) -> Iterator[Line]:
 
 
 def _format_similar_updates(
-    changes: Sequence[Change], ungrouped_paths: Mapping[str, set[str]]
+    changes: Sequence[Change], paths_by_resource: Mapping[str, set[str]]
 ) -> Iterator[Line]:
     """Yield the first update and the total count, then the addresses of the others.
 
-    `ungrouped_paths` maps the address of each ungrouped resource to its changed paths. It's used to
-    point out resources that change these attributes and more: `x.a also changes timeout`.
+    `paths_by_resource` has the changed paths of each resource outside the groups. If one changes
+    this group's attributes and others too, a note says so: `x.a also changes timeout`.
     """
     first, *others = changes
     note = f"the same change on {len(changes)} resources"
-    if find_changed_tags(first):
+    if find_tag_only_changes(first):
         note = f"only these tags change, on {len(changes)} resources"
         if not _have_identical_diffs(changes):
             note += ". Values are from the first resource"
     yield from _format_heading(first, _ACTION_PHRASES[first.actions])
     yield Line(f"({note})", "#")
-    if outliers := describe_outliers(set(list_changed_paths(first)), ungrouped_paths):
+    if outliers := describe_outliers(set(list_changed_paths(first)), paths_by_resource):
         yield Line(f"({outliers})", "#")
     yield from _format_resource_block(first, "~")
     for change in others:
@@ -375,7 +375,7 @@ def _format_similar_updates(
 
 def _format_heading(change: Change, action_phrase: str) -> Iterator[Line]:
     """Yield the comment above a resource's diff, such as `# x.a will be created`, with reasons."""
-    yield Line(f"{format_title(change)} {action_phrase}", "#")
+    yield Line(f"{format_address(change)} {action_phrase}", "#")
     if change.reason:
         yield Line(f"({escape_text(describe_reason(change.reason))})", "#")
     if change.is_moved:
@@ -391,13 +391,13 @@ def _format_resource_block(change: Change, sign: str) -> Iterator[Line]:
     if is_update_without_difference(change, attributes):
         yield make_comment_line(NO_DIFFERENCE_NOTE).indent()
     yield from (
-        line.indent() for line in format_body(attributes, collapse_unknown=collapse_unknown)
+        line.indent() for line in format_block_body(attributes, collapse_unknown=collapse_unknown)
     )
     yield Line("}", "")
 
 
 def describe_import(change: Change) -> str:
-    """Return the id or identity that is imported."""
+    """Return the id or identity of the imported object."""
     source = change.importing if isinstance(change.importing, dict) else {}
     id = source.get("id") or source.get("identity")
     return format_scalar(id) if id is not None else "an id known after apply"
@@ -422,7 +422,7 @@ def _describe_moves(moves: list[Change]) -> Iterator[str]:
 
 
 def _format_outputs(plan: Plan) -> Iterator[Line]:
-    changed = select_outputs(plan)
+    changed = list_changed_outputs(plan)
     if changed:
         yield Line("Changes to outputs:")
         for output in changed:
@@ -435,7 +435,7 @@ def _format_output(change: Change) -> Iterator[Line]:
     if not attribute.differs:
         yield Line(f"{escape_text(change.name)} = (unchanged value)", "~")
         return
-    first, *others = format_body([attribute], collapse_unknown=False)
+    first, *others = format_block_body([attribute], collapse_unknown=False)
     yield first._replace(text=f"{escape_text(change.name)} = {first.text}")
     yield from others
 
@@ -448,14 +448,14 @@ def _format_other_sections(plan: Plan) -> Iterator[Iterable[Line]]:
         for item in plan.deferred
     ]
     deferred += [escape_text(item.address) for item in plan.deferred_action_invocations]
-    failing = [
+    failed_checks = [
         f"{escape_text(check.address)} ({escape_text(check.status)}): {escape_text(message)}"
         for check in plan.checks
         for message in check.messages or ("no message",)
     ]
     yield _format_titled_list("Actions to invoke:", actions)
     yield _format_titled_list("Deferred to a later plan:", deferred)
-    yield _format_titled_list("Failed checks:", failing)
+    yield _format_titled_list("Failed checks:", failed_checks)
 
 
 def _format_drift(plan: Plan, verdict: PlanVerdict) -> Iterator[Iterable[Line]]:
@@ -521,7 +521,7 @@ def format_actions(change: Change, separator: str = ", ") -> str:
 
 
 def list_tags(change: Change) -> tuple[str, ...]:
-    """Return the labels to show next to a change of a redacted plan, such as `deposed`."""
+    """Return the labels to show next to a change, such as `deposed`. Redact the plan first."""
     return (*_list_action_tags(change), *_list_value_tags(change))
 
 
@@ -558,16 +558,16 @@ def _list_value_tags(change: Change) -> Iterator[str]:
     changed = [item for item in list_attributes(change) if item.differs]
     if not changed:
         yield "no difference"
-    if find_changed_tags(change):
+    if find_tag_only_changes(change):
         yield "tags only"
-    if changed and all(_is_explained_by_note(item, SENSITIVITY_NOTE) for item in changed):
+    if changed and all(_has_only_noted_change(item, SENSITIVITY_NOTE) for item in changed):
         yield "sensitivity only"
-    if changed and all(_is_explained_by_note(item, FORMATTING_NOTE) for item in changed):
+    if changed and all(_has_only_noted_change(item, FORMATTING_NOTE) for item in changed):
         yield "formatting only"
 
 
-def _is_explained_by_note(attribute: Attribute, note: str) -> bool:
-    """Return whether `note`, such as "formatting only", explains the attribute's whole change."""
+def _has_only_noted_change(attribute: Attribute, note: str) -> bool:
+    """Return whether the attribute's only change is the one in `note`, such as its formatting."""
     if note == SENSITIVITY_NOTE:
         return attribute.notes == (note,) and attribute.before == attribute.after
     return attribute.notes == (note,)
@@ -588,7 +588,7 @@ def format_sides(change: Change) -> tuple[str, str]:
         return _format_move_or_import_sides(change)
     collapse_unknown = change.is_replace or "create" in change.actions
     before = after = ""
-    if change.before is not None and change.actions not in FORGET_AND_CREATE:
+    if change.before is not None and change.actions not in FORGET_AND_CREATE_ACTIONS:
         before = _join_lines(_format_before(change, attributes, collapse_unknown=collapse_unknown))
     if change.actions != ("delete",):
         after = _join_lines(_format_after(change, attributes, collapse_unknown=collapse_unknown))
@@ -618,7 +618,7 @@ def _annotate_invisible_changes(attribute: Attribute) -> Attribute:
     )
 
 
-def format_title(change: Change) -> str:
+def format_address(change: Change) -> str:
     """Return the address, with the key of a deposed object."""
     deposed = f" (deposed object {escape_text(change.deposed)})" if change.deposed else ""
     return escape_text(change.address) + deposed
@@ -627,8 +627,8 @@ def format_title(change: Change) -> str:
 def _format_forget_sides(change: Change) -> tuple[str, str]:
     """Return both sides of the diff for a resource that is only removed from the state."""
     return (
-        f"# {format_title(change)}\n",
-        f"# {format_title(change)} removed from state, object is kept\n",
+        f"# {format_address(change)}\n",
+        f"# {format_address(change)} removed from state, object is kept\n",
     )
 
 
@@ -636,7 +636,7 @@ def _format_move_or_import_sides(change: Change) -> tuple[str, str]:
     """Return both sides of the diff for a resource that is only moved or imported."""
     old = f"# {escape_text(change.previous_address)}\n" if change.is_moved else ""
     source = f" imported from {describe_import(change)}" if change.is_imported else ""
-    return old, f"# {format_title(change)}{source}\n"
+    return old, f"# {format_address(change)}{source}\n"
 
 
 def _format_before(
@@ -646,10 +646,10 @@ def _format_before(
 
     `collapse_unknown` omits the attributes whose new value is known only after apply.
     """
-    yield f"# {escape_text(change.previous_address) if change.is_moved else format_title(change)}"
+    yield f"# {escape_text(change.previous_address) if change.is_moved else format_address(change)}"
     yield _format_block_header(change)
     for attribute in attributes:
-        if not (collapse_unknown and attribute.is_only_known_after_apply) and not is_unset(
+        if not (collapse_unknown and attribute.is_unknown_without_notes) and not is_unset(
             attribute.before
         ):
             yield from _format_assignment(attribute, attribute.before, ())
@@ -664,12 +664,12 @@ def _format_after(
     If `collapse_unknown` is set, attributes that are known only after apply share one comment line.
     """
     source = f" imported from {describe_import(change)}" if change.is_imported else ""
-    yield f"# {format_title(change)}{source}"
+    yield f"# {format_address(change)}{source}"
     yield _format_block_header(change)
     collapsed = [
         attribute.name
         for attribute in attributes
-        if collapse_unknown and attribute.name and attribute.is_only_known_after_apply
+        if collapse_unknown and attribute.name and attribute.is_unknown_without_notes
     ]
     for attribute in attributes:
         if attribute.name not in collapsed and (attribute.notes or not is_unset(attribute.after)):

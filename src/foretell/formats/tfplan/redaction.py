@@ -46,7 +46,7 @@ _PUBLIC_FIELDS: Final = {
 
 Of these, only an address can contain a secret: in its `for_each` key.
 """
-_FLAG_TREES: Final = dict.fromkeys(
+_CACHEABLE_FIELDS: Final = dict.fromkeys(
     ("after_unknown", "before_sensitive", "after_sensitive"), CACHEABLE
 )
 _SCHEMA_KEY_BY_MODE: Final = {"managed": "resource_schemas", "data": "data_source_schemas"}
@@ -105,12 +105,12 @@ def redact_and_list_secrets(
     if plan.redacted:
         return plan, frozenset()
     flags = _SensitiveFlagsBuilder(plan.document, rules).make_plan_flags()
-    secrets = _collect_from_documents([(plan.document, flags)], rules)
+    secrets = _collect_document_secrets([(plan.document, flags)], rules)
     omitted = _OMITTED_SECTIONS if for_policies else _OMITTED_SECTIONS | _POLICY_SECTIONS
     document = {name: section for name, section in plan.document.items() if name not in omitted}
     masked = secrets.mask_value(document, flags)
     changes: dict[str, Any] = {
-        name: _annotate_changes(secrets, document[name], masked[name], flags[name])
+        name: _annotate_section(secrets, document[name], masked[name], flags[name])
         for name in _CHANGE_SECTIONS
         if name in document
     }
@@ -120,7 +120,7 @@ def redact_and_list_secrets(
 def collect_secrets(*plans: Plan, rules: MaskingRules = DEFAULT_RULES) -> Secrets:
     """Return the secrets of the plans, to mask them in messages and logs too."""
     documents = [plan.document for plan in plans]
-    return _collect_from_documents(
+    return _collect_document_secrets(
         [
             (document, _SensitiveFlagsBuilder(document, rules).make_plan_flags())
             for document in documents
@@ -129,7 +129,7 @@ def collect_secrets(*plans: Plan, rules: MaskingRules = DEFAULT_RULES) -> Secret
     )
 
 
-def _collect_from_documents(
+def _collect_document_secrets(
     documents: Sequence[tuple[dict[str, Any], dict[str, SensitiveFlags]]], rules: MaskingRules
 ) -> Secrets:
     """Return the secrets of plans, each given as its JSON and its tree of sensitive flags."""
@@ -162,14 +162,14 @@ def _omit_resource_changes(document: Mapping[str, Any]) -> dict[str, Any]:
         str(entry.get("address")): entry["change"].get("after")
         for entry in document.get("resource_changes") or ()
     }
-    are_duplicates = all(
+    repeats_changes = all(
         resource.get("values") == after_by_address.get(str(resource.get("address")))
         for resource in list_resources(get_map(document, "planned_values", "root_module"))
     )
     omitted = {
         "resource_changes",
         *_OMITTED_SECTIONS,
-        *(["planned_values"] if are_duplicates else ()),
+        *(["planned_values"] if repeats_changes else ()),
     }
     return {name: part for name, part in document.items() if name not in omitted}
 
@@ -194,28 +194,27 @@ def _find_object_names(document: Mapping[str, Any], flags: SensitiveFlags) -> It
 def _list_nonsensitive_names(attributes: Mapping[str, Any], flags: SensitiveFlags) -> Iterator[Any]:
     """Yield a resource's names: attributes such as `id`, its `Name` tag, its Kubernetes name.
 
-    Masking may leave a name readable even if a secret equals or contains it. The tag and the
-    Kubernetes name are yielded with a prefix, as in `tags.billing`. The word `billing` then doesn't
-    become a secret just because a longer secret contains it, but a password `billing` is masked.
+    The tag and the Kubernetes name get a prefix, as in `tags.billing`, so that a password that
+    equals `billing` is still masked. Being part of a longer password doesn't make it a secret.
     """
     keys = filter(_NAMING_ATTRIBUTE.fullmatch, attributes)
     yield from (attributes[key] for key in keys if not get_child_flags(flags, key))
     name_tag = get_map(attributes, "tags").get("Name")
     if name_tag and not get_child_flags(flags, "tags"):
         yield f"tags.{name_tag}"
-    for metadata in _list_items(attributes, "metadata"):
+    for metadata in _get_list(attributes, "metadata"):
         if isinstance(metadata, dict) and not get_child_flags(flags, "metadata"):
             yield from (f"metadata.{metadata.get(key)}" for key in ("name", "namespace"))
 
 
-def _annotate_changes(secrets: Secrets, value: Any, masked: Any, flags: SensitiveFlags) -> Any:
+def _annotate_section(secrets: Secrets, value: Any, masked: Any, flags: SensitiveFlags) -> Any:
     """Return `masked`, the masked copy of `value`, with a note at each secret that changes.
 
     Also removes the keys inside sensitive values from `after_unknown` and `replace_paths`.
     """
     if isinstance(value, list) and isinstance(masked, list):
         return [
-            _annotate_changes(secrets, item, masked_item, get_child_flags(flags, index))
+            _annotate_section(secrets, item, masked_item, get_child_flags(flags, index))
             for index, (item, masked_item) in enumerate(zip(value, masked, strict=True))
         ]
     if not (isinstance(value, dict) and isinstance(masked, dict)):
@@ -224,7 +223,7 @@ def _annotate_changes(secrets: Secrets, value: Any, masked: Any, flags: Sensitiv
         annotated = dict(masked)
         for key, masked_key in zip(value, masked, strict=True):
             if masked[masked_key] is not value[key]:
-                annotated[masked_key] = _annotate_changes(
+                annotated[masked_key] = _annotate_section(
                     secrets, value[key], masked[masked_key], get_child_flags(flags, key)
                 )
         return annotated
@@ -261,7 +260,7 @@ class _SensitiveFlagsBuilder:
         """Return a tree in the shape of the plan JSON that says which values are sensitive."""
         get = self._document.get
         configuration = get_map(self._document, "configuration", "root_module")
-        outputs = (
+        secret_outputs = (
             name
             for name in get("output_changes") or ()
             if name in self._sensitive_outputs or self._names.is_secret(name)
@@ -280,7 +279,7 @@ class _SensitiveFlagsBuilder:
                 }
                 for entry in get("deferred_changes") or ()
             ],
-            "output_changes": {name: _SENSITIVE_CHANGE for name in outputs},
+            "output_changes": {name: _SENSITIVE_CHANGE for name in secret_outputs},
             "variables": {
                 name: {"value": True}
                 for name in _list_sensitive_names(configuration.get("variables"))
@@ -304,12 +303,12 @@ class _SensitiveFlagsBuilder:
             old_flags, new_flags = merge_flags_across_sides(
                 change.get("before"), change.get("after"), old_flags, new_flags
             )
-        sides = {
+        change_flags = {
             "before": merge_flags(old_flags, type_flags),
             "after": merge_flags(new_flags, type_flags),
             "actions": PUBLIC,
         }
-        return {**_PUBLIC_FIELDS, "change": sides | _FLAG_TREES}
+        return {**_PUBLIC_FIELDS, "change": change_flags | _CACHEABLE_FIELDS}
 
     def _get_type_flags(self, entry: Mapping[str, Any]) -> SensitiveFlags:
         """Return which attributes are sensitive for every resource of the entry's type. Cached."""
@@ -338,10 +337,10 @@ class _SensitiveFlagsBuilder:
         """Return which resource attributes of a module and its child modules are sensitive."""
         return {
             "resources": [
-                self._make_resource_flags(resource) for resource in _list_items(module, "resources")
+                self._make_resource_flags(resource) for resource in _get_list(module, "resources")
             ],
             "child_modules": [
-                self._make_module_flags(child) for child in _list_items(module, "child_modules")
+                self._make_module_flags(child) for child in _get_list(module, "child_modules")
             ],
         }
 
@@ -373,7 +372,7 @@ def _make_configuration_flags(module: Mapping[str, Any]) -> SensitiveFlags:
 
 
 def _make_action_flags(node: Any) -> SensitiveFlags:
-    """Return which `config_values` of provider actions are sensitive, per `config_sensitive`."""
+    """Return flags for the provider actions' `config_values`, read from `config_sensitive`."""
     if isinstance(node, list):
         return [_make_action_flags(item) for item in node]
     if not isinstance(node, dict):
@@ -401,7 +400,7 @@ def _find_sensitive_outputs(document: Mapping[str, Any]) -> Iterator[str]:
         yield from _list_sensitive_names(get_map(document, *path))
 
 
-def _list_items(parent: Any, key: str) -> list[Any]:
+def _get_list(parent: Any, key: str) -> list[Any]:
     items = parent.get(key) if isinstance(parent, dict) else None
     return items if isinstance(items, list) else []
 
@@ -409,7 +408,7 @@ def _list_items(parent: Any, key: str) -> list[Any]:
 def list_resources(module: Any) -> Iterator[dict[str, Any]]:
     """Yield the resources of a module in a state, with those of its child modules."""
     yield from get_maps(module, "resources")
-    for child in _list_items(module, "child_modules"):
+    for child in _get_list(module, "child_modules"):
         yield from list_resources(child)
 
 

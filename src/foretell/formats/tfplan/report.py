@@ -19,18 +19,18 @@ from foretell.formats.report import ChangeRow
 from foretell.formats.tfplan.attributes import list_changed_paths
 from foretell.formats.tfplan.plan import Change, Plan
 from foretell.formats.tfplan.plan_text import (
-    classify_resource,
+    determine_resource_impact,
     format_actions,
+    format_address,
     format_counts,
     format_plan_lines,
     format_plan_text,
-    format_title,
     group_resources,
     is_move_only,
+    list_changed_outputs,
     list_replacements,
+    list_shown_changes,
     list_tags,
-    select_changes,
-    select_outputs,
 )
 from foretell.formats.tfplan.result import make_resource_change
 from foretell.formats.tfplan.values import Line
@@ -53,7 +53,7 @@ def make_summary(plan: Plan, verdict: PlanVerdict) -> dict[str, Any]:
         "destructive": verdict.destructive,
         "incompleteBecause": list(verdict.incomplete_because),
         "counts": verdict.counts.to_dict(),
-        "changes": [_describe_change(change) for change in select_changes(plan)],
+        "changes": [_describe_change(change) for change in list_shown_changes(plan)],
         "deferred": [
             {"address": item.change.address, "reason": item.reason} for item in plan.deferred
         ],
@@ -75,7 +75,7 @@ def _describe_change(change: Change) -> dict[str, Any]:
         "deposed": change.deposed or None,
         "actions": list(change.actions),
         "reason": change.reason or None,
-        "impact": classify_resource(change).value,
+        "impact": determine_resource_impact(change).value,
         "tags": list(list_tags(change)),
     }
 
@@ -83,22 +83,22 @@ def _describe_change(change: Change) -> dict[str, Any]:
 def format_markdown(plan: Plan, verdict: PlanVerdict, *, limit: int = _MAX_MARKDOWN_LENGTH) -> str:
     """Return a heading, a table of changes and the diff, cut to `limit` characters."""
     head = f"### Terraform plan: {verdict.category.value}\n\n**{format_counts(verdict)}**\n\n"
-    replaced = "".join(
+    replacement_list = "".join(
         f"- {format_code(address) + ' ' if address else ''}{escape_inline(reason)}\n"
         for address, reason in list_replacements(plan)
     )
-    if 0 < len(replaced) < limit // 8:
-        head += f"**Replaced**\n\n{replaced}\n"
-    if rows := _group_by_table_row(plan):
+    if 0 < len(replacement_list) < limit // 8:
+        head += f"**Replaced**\n\n{replacement_list}\n"
+    if groups := _group_by_table_row(plan):
         table_limit = min(_MAX_TABLE_LENGTH, limit // 2)
-        head += format_change_table(map(_make_table_row, rows), len(rows), table_limit) + "\n\n"
+        head += format_change_table(map(_make_table_row, groups), len(groups), table_limit) + "\n\n"
     text = format_plan_text(plan, verdict, Line.format_diff)
     return head + _format_diff_block(text, limit - len(head)) + "\n"
 
 
 def _group_by_table_row(plan: Plan) -> list[list[Change]]:
     """Return a group of changes for each row of the summary table: resources, then outputs."""
-    return [*group_resources(plan), *([output] for output in select_outputs(plan))]
+    return [*group_resources(plan), *([output] for output in list_changed_outputs(plan))]
 
 
 def _format_diff_block(text: str, limit: int) -> str:
@@ -109,11 +109,11 @@ def _format_diff_block(text: str, limit: int) -> str:
     truncated = truncate_lines(text, available - max(excess, 0))
     complete_changes, _, _ = truncated.rpartition("\n\n")
     if truncated != text and _HEADING.search(complete_changes):
-        # A partial change could show removed lines without the added ones.
+        # Cutting inside a diff could show its removed lines without the added ones.
         truncated = f"{complete_changes}\n\n…"
-    omitted = len(_HEADING.findall(text)) - len(_HEADING.findall(truncated))
-    subject = pluralize(omitted, "more change is", "more changes are")
-    note = f"\n\n{subject} not shown." if omitted else ""
+    omitted_count = len(_HEADING.findall(text)) - len(_HEADING.findall(truncated))
+    subject = pluralize(omitted_count, "more change is", "more changes are")
+    note = f"\n\n{subject} not shown." if omitted_count else ""
     return format_code_block(truncated, "diff") + note
 
 
@@ -128,10 +128,10 @@ def _make_table_row(changes: list[Change], anchor: str = "") -> ChangeRow:
         additions=change.additions * len(changes),
         deletions=change.deletions * len(changes),
     )
-    return ChangeRow(format_title(first), change, len(changes) - 1, format_actions(first), anchor)
+    return ChangeRow(format_address(first), change, len(changes) - 1, format_actions(first), anchor)
 
 
-def list_linked_rows(plan: Plan) -> Iterator[ChangeRow]:
+def list_rows_with_anchors(plan: Plan) -> Iterator[ChangeRow]:
     """Yield the summary table's rows, each with the HTML anchor of its diff, if it has one."""
     anchor_number = 0
     for changes in _group_by_table_row(plan):
@@ -142,9 +142,9 @@ def list_linked_rows(plan: Plan) -> Iterator[ChangeRow]:
             anchor_number += len(changes)
 
 
-def list_linked_lines(plan: Plan, verdict: PlanVerdict) -> Iterator[tuple[str, Line]]:
+def list_lines_with_anchors(plan: Plan, verdict: PlanVerdict) -> Iterator[tuple[str, Line]]:
     """Yield (HTML anchor, line) for each line. Only the heading of a change has an anchor."""
-    numbers = count()
+    anchor_numbers = count()
     for line in format_plan_lines(plan, verdict):
         is_heading = line.sign == "#" and not line.text.startswith("(")
-        yield f"change-{next(numbers)}" if is_heading else "", line
+        yield f"change-{next(anchor_numbers)}" if is_heading else "", line

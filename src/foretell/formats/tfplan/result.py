@@ -16,12 +16,12 @@ from foretell.formats.tfplan.hash import hash_plan
 from foretell.formats.tfplan.plan import ActionInvocation, Change, Check, Deferred, Plan
 from foretell.formats.tfplan.plan_text import (
     describe_reason,
+    format_address,
     format_plan_text,
     format_sides,
-    format_title,
+    list_changed_outputs,
+    list_changed_resources,
     list_tags,
-    select_outputs,
-    select_resources,
 )
 from foretell.formats.tfplan.redaction import DEFAULT_RULES, MaskingRules, redact_and_list_secrets
 from foretell.formats.tfplan.values import escape_text
@@ -63,11 +63,11 @@ def make_plan_result(
 
     In the result, `content_hash` is the plan hash, or "" if there is no key or `plan` is already
     redacted. `diff` is the text of the plan, `current` and `proposed` are the changed objects, and
-    `policy` is the JSON for rules. For `exit_code`, see `classify_plan`. Raises InvalidRequest for
-    a key under 32 bytes.
+    `policy` is the input of the rules. For `exit_code`, see `classify_plan`. Raises InvalidRequest
+    for a key under 32 bytes.
     """
     verdict = classify_plan(plan, exit_code)
-    hashable = key is not None and not plan.is_hcp_redacted and not plan.redacted
+    can_hash = key is not None and not plan.is_hcp_redacted and not plan.redacted
     redacted, secrets = redact_and_list_secrets(plan, rules)
     resources = tuple(_make_resource_changes(redacted))
     return PlanResult(
@@ -76,8 +76,8 @@ def make_plan_result(
             current="".join(change.before for change in resources),
             proposed="".join(change.after for change in resources),
             has_changes=verdict.has_changes,
-            content_hash=hash_plan(plan, key.secret) if key and hashable else "",
-            plan_key_id=key.id if key and hashable else "",
+            content_hash=hash_plan(plan, key.secret) if key and can_hash else "",
+            plan_key_id=key.id if key and can_hash else "",
             diff=format_plan_text(redacted, verdict),
             additions=sum(change.additions for change in resources),
             deletions=sum(change.deletions for change in resources),
@@ -102,7 +102,7 @@ def _list_notes(verdict: PlanVerdict) -> Iterator[str]:
 
 
 def _describe_failed_checks(checks: Sequence[Check]) -> Iterator[str]:
-    """Yield the first failed checks, with one message each."""
+    """Yield the address and first message of the first few failed checks."""
     for check in checks[:_MAX_CHECKS_IN_NOTES]:
         message = next(iter(check.messages), check.status)
         yield f"{check.address}: {' '.join(message.split())}"
@@ -110,8 +110,8 @@ def _describe_failed_checks(checks: Sequence[Check]) -> Iterator[str]:
 
 def _make_policy_sides(redacted: Plan) -> PolicySides:
     """Return the prior state and the plan as policy input. Omit the timestamp, which varies."""
-    stable = {name: part for name, part in redacted.document.items() if name != "timestamp"}
-    document = _convert_to_native_numbers(stable)
+    sections = {name: part for name, part in redacted.document.items() if name != "timestamp"}
+    document = _convert_to_native_numbers(sections)
     return PolicySides(document.get("prior_state"), document)
 
 
@@ -120,8 +120,8 @@ def _convert_to_native_numbers(document: dict[str, Any]) -> dict[str, Any]:
     try:
         json.dumps(document)
     except (TypeError, ValueError):  # the document contains an `ExactNumber`
-        plain: dict[str, Any] = json.loads(dumps(document), parse_float=_parse_float)
-        return plain
+        converted: dict[str, Any] = json.loads(dumps(document), parse_float=_parse_float)
+        return converted
     return document
 
 
@@ -132,10 +132,10 @@ def _parse_float(text: str) -> float | str:
 
 
 def _make_resource_changes(plan: Plan) -> Iterator[ResourceChange]:
-    for change in select_resources(plan):
+    for change in list_changed_resources(plan):
         if change.actions != ("read",):
             yield make_resource_change(change, list_tags(change))
-    for output in select_outputs(plan):
+    for output in list_changed_outputs(plan):
         tags = (f"output {escape_text('+'.join(output.actions))}", *list_tags(output))
         yield make_resource_change(output, tags)
     yield from (_make_deferred_change(item) for item in plan.deferred)
@@ -152,7 +152,7 @@ def make_resource_change(change: Change, tags: tuple[str, ...], context: int = 3
     is_output = change.mode == "output"
     resource = ResourceChange(
         kind="output" if is_output else change.type,
-        name=change.name if is_output else format_title(change),
+        name=change.name if is_output else format_address(change),
         action=Action.NO_OP if is_output else _RESULT_ACTIONS.get(change.actions, Action.NO_OP),
         before=before,
         after=after,
@@ -166,7 +166,7 @@ def make_resource_change(change: Change, tags: tuple[str, ...], context: int = 3
 
 
 def _make_deferred_change(item: Deferred) -> ResourceChange:
-    name = format_title(item.change)
+    name = format_address(item.change)
     return _make_one_line_change(
         item.change.type, name, f"deferred: {escape_text(describe_reason(item.reason))}"
     )

@@ -54,8 +54,8 @@ def _expand_json_strings(value: Any) -> Any:
     """
     match value:
         case str() if value is not UNKNOWN:
-            inner = parse_json_container(value)
-            return value if inner is None else {"": _expand_json_strings(inner)}
+            parsed = parse_json_container(value)
+            return value if parsed is None else {"": _expand_json_strings(parsed)}
         case dict():
             return {key: _expand_json_strings(item) for key, item in value.items()}
         case list():
@@ -84,7 +84,7 @@ def format_hidden_count(number: int, noun: str) -> Iterator[Line]:
         yield make_comment_line(f"({pluralize(number, noun)} hidden)")
 
 
-def format_unchanged(name: str, value: Any) -> Line:
+def format_unchanged_attribute(name: str, value: Any) -> Line:
     return Line(f"{format_key(name)} = {format_scalar_or_size(value)}", "")
 
 
@@ -133,8 +133,8 @@ def _diff_strings(prefix: str, before: str, after: str) -> list[Line]:
     old_decoded, new_decoded = decode(before), decode(after)
     old_text = old_decoded.text if old_decoded else before
     new_text = new_decoded.text if new_decoded else after
-    old_encoding = _describe_encoding(before) if old_decoded else "plain text"
-    new_encoding = _describe_encoding(after) if new_decoded else "plain text"
+    old_encoding = _describe_encoding_or_data_url(before) if old_decoded else "plain text"
+    new_encoding = _describe_encoding_or_data_url(after) if new_decoded else "plain text"
     is_masked = any(map(MASKED_VALUE_PATTERN.fullmatch, (before, after)))
     if old_encoding != new_encoding and not is_masked:
         note = f"encoding changes from {old_encoding} to {new_encoding}"
@@ -147,7 +147,7 @@ def _diff_strings(prefix: str, before: str, after: str) -> list[Line]:
     return [add_notes(first, [note]), *others]
 
 
-def _describe_encoding(encoded: str) -> str:
+def _describe_encoding_or_data_url(encoded: str) -> str:
     """Return the name of the encoding, or the start of a data URL with its media type."""
     if encoded.startswith("data:"):
         return format_scalar(encoded.partition(",")[0])
@@ -180,8 +180,8 @@ def _diff_decoded_strings(prefix: str, before: str, after: str) -> list[Line]:
 
 def _elide_common_ends(before: str, after: str) -> tuple[str, str]:
     """Shorten two long one-line strings to the part that differs and its surroundings."""
-    shorter = min(len(before), len(after))
-    if shorter < _LONG_TEXT_LENGTH:
+    min_length = min(len(before), len(after))
+    if min_length < _LONG_TEXT_LENGTH:
         return before, after
     changed, _ = find_changed_ranges(before, after)
     head, tail = changed.start, len(before) - changed.stop
@@ -212,8 +212,8 @@ def _diff_objects(
     """Return the diff lines of two objects.
 
     `element` is set if the object is in a list. The diff then starts with unchanged fields that
-    identify the element, such as `name = "web"`, or else with its index. If a field such as `name`
-    changes, the diff shows it anyway, so no such lines are added.
+    identify the element, such as `name = "web"`, or else with its index. Neither is added if a
+    field such as `name` changes, because that line already identifies the element.
     """
     lines: list[Line] = []
     unchanged: list[str] = []
@@ -245,8 +245,8 @@ def _diff_entry(
     element: Element | None = None,
 ) -> list[Line]:
     """Return the diff lines of a map entry or list element, noting a forced replacement."""
-    inner_paths = tuple(path[1:] for path in replace_paths if path[:1] == (key_or_index,))
-    lines = diff_values(prefix, before, after, inner_paths, element)
+    nested_replace_paths = tuple(path[1:] for path in replace_paths if path[:1] == (key_or_index,))
+    lines = diff_values(prefix, before, after, nested_replace_paths, element)
     if not lines:
         return []
     if not prefix:  # a list element
@@ -270,15 +270,15 @@ def _diff_lists(before: list[Any], after: list[Any], replace_paths: tuple[Path, 
     siblings = Siblings(after)
     moves = find_moved_elements(pairs)
     listed_moves = dict(islice(moves.items(), _MAX_MOVES))
-    blocks = [
+    diffs = [
         _diff_element(before, after, pair, replace_paths, siblings, listed_moves) for pair in pairs
     ]
-    if not (any(blocks) or moves):
+    if not (any(diffs) or moves):
         return []
     added_or_removed = {position for position, pair in enumerate(pairs) if None in pair}
     lines: list[Line] = []
     unchanged_count = 0
-    for position, ((_, new_index), changes) in enumerate(zip(pairs, blocks, strict=True)):
+    for position, ((_, new_index), changes) in enumerate(zip(pairs, diffs, strict=True)):
         is_context = position - 1 in added_or_removed or position + 1 in added_or_removed
         if not changes and new_index is not None and is_context:
             changes = [Line(f"{siblings.describe(new_index)},", "")]
@@ -322,15 +322,15 @@ def _diff_element(
 def _diff_multiline_strings(before: str, after: str) -> Iterator[Line]:
     """Yield the diff of two multiline strings. Hide unchanged lines that aren't near a change."""
     old, new = (side.removesuffix("\n").split("\n") for side in (before, after))
-    shown_until = 0
+    previous_end = 0
     for group in group_blocks(compare_lines(old, new), _CONTEXT_LINES):
-        yield from format_hidden_count(group[0].current.start - shown_until, "unchanged line")
+        yield from format_hidden_count(group[0].current.start - previous_end, "unchanged line")
         for block in group:
             sign = "" if block.equal else "-"
             yield from (Line(escape_text(old[i]), sign) for i in block.current)
             yield from (Line(escape_text(new[j]), "+") for j in block.proposed if not block.equal)
-        shown_until = group[-1].current.stop
-    yield from format_hidden_count(len(old) - shown_until, "unchanged line")
+        previous_end = group[-1].current.stop
+    yield from format_hidden_count(len(old) - previous_end, "unchanged line")
     ends_with_newline = after.endswith("\n")
     if before.endswith("\n") != ends_with_newline:
         yield make_comment_line(

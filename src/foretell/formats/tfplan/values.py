@@ -141,9 +141,9 @@ def _format_text(text: str, prefix: str, sign: str, depth: int) -> Iterator[Line
         first, *others = _format_text(decoded.text, prefix, sign, depth)
         yield add_notes(first, [decoded.note])
         yield from others
-    elif (inner := parse_json_container(text)) is not None:
+    elif (parsed := parse_json_container(text)) is not None:
         yield from append_to_last_line(
-            format_lines(inner, f"{prefix}jsonencode(", sign, depth), ")"
+            format_lines(parsed, f"{prefix}jsonencode(", sign, depth), ")"
         )
     elif is_multiline(text):
         yield Line(f"{prefix}<<-EOT", sign, depth)
@@ -161,8 +161,8 @@ def format_scalar_or_size(value: Any) -> str:
             return f"{{ {pluralize(len(value), 'member')} }}"
         case list() if value:
             return f"[ {pluralize(len(value), 'element')} ]"
-        case str() if value is not UNKNOWN and (inner := parse_json_container(value)) is not None:
-            return f"jsonencode({format_scalar_or_size(inner)})"
+        case str() if value is not UNKNOWN and (parsed := parse_json_container(value)) is not None:
+            return f"jsonencode({format_scalar_or_size(parsed)})"
         case str() if is_multiline(value):
             return f"({pluralize(len(value.splitlines()), 'line')})"
         case _:

@@ -12,7 +12,7 @@ from enum import StrEnum
 from typing import Final
 
 from foretell.formats.nested import get_map
-from foretell.formats.tfplan.plan import FORGET_AND_CREATE, Change, Plan
+from foretell.formats.tfplan.plan import FORGET_AND_CREATE_ACTIONS, Change, Plan
 from foretell.formats.tfplan.redaction import list_child_objects, list_resources
 
 _COUNT_FIELD_BY_ACTIONS: Final[dict[tuple[str, ...], str]] = {
@@ -59,12 +59,12 @@ class Counts:
 
     @property
     def add(self) -> int:
-        """Terraform's "to add". A replacement adds one object and destroys one."""
+        """The number that Terraform prints as "to add": creations and replacements."""
         return self.create + self.replace
 
     @property
     def destroy(self) -> int:
-        """Terraform's "to destroy"."""
+        """The number that Terraform prints as "to destroy": deletions and replacements."""
         return self.delete + self.replace
 
 
@@ -98,7 +98,7 @@ def _choose_count_field(change: Change) -> str | None:
         return None  # a data source doesn't create, change or destroy anything
     if change.is_replace:
         return "replace"
-    if change.actions in FORGET_AND_CREATE:
+    if change.actions in FORGET_AND_CREATE_ACTIONS:
         return "create"
     return _COUNT_FIELD_BY_ACTIONS.get(change.actions)
 
@@ -128,10 +128,10 @@ def _lacks_resources(plan: Plan) -> bool:
     """
     if _read_terraform_version(plan) < _FIRST_VERSION_WITH_FULL_ADDRESSES:
         return False
-    listed = {change.address for change in plan.changes}
+    planned_addresses = {change.address for change in plan.changes}
     resources = list_resources(get_map(plan.document, "prior_state", "values", "root_module"))
-    return bool(listed) and any(
-        resource.get("mode") == "managed" and resource.get("address") not in listed
+    return bool(planned_addresses) and any(
+        resource.get("mode") == "managed" and resource.get("address") not in planned_addresses
         for resource in resources
     )
 
@@ -182,7 +182,7 @@ class PlanVerdict:
 
     @property
     def has_changes(self) -> bool | None:
-        """Whether an apply would change anything, or None if the plan doesn't prove either."""
+        """Whether an apply would change anything, or None if that's unknown."""
         if self.counts.changes > self.counts.unknown:  # at least one change is recognized
             return True
         if self.category in (PlanCategory.NO_CHANGES, PlanCategory.DRIFT_ONLY):
@@ -197,15 +197,15 @@ def classify_plan(plan: Plan, exit_code: int | None = None) -> PlanVerdict:
     changes, 1 an error, and 2 changes.
     """
     counts = count_changes(plan)
-    reasons = _list_incomplete_reasons(plan)
-    drift = sum(change.has_effect for change in plan.drift)
-    category = _choose_category(plan, exit_code, counts, reasons, drift)
+    incomplete_reasons = _list_incomplete_reasons(plan)
+    drift_count = sum(change.has_effect for change in plan.drift)
+    category = _choose_category(plan, exit_code, counts, incomplete_reasons, drift_count)
     return PlanVerdict(
         category=category,
         counts=counts,
         destructive=any(change.is_destructive for change in plan.changes),
-        incomplete_because=reasons,
-        drift_count=drift,
+        incomplete_because=incomplete_reasons,
+        drift_count=drift_count,
         notes=tuple(_list_notes(plan, category, counts)),
     )
 
@@ -233,7 +233,7 @@ def _choose_category(
 
 
 def _proves_no_changes(plan: Plan, exit_code: int | None, drift_count: int) -> bool:
-    """Return whether a plan without counted changes can be trusted to change nothing.
+    """Return whether a plan with `Counts.changes == 0` really changes nothing.
 
     With `-detailed-exitcode`, Terraform exits with 0 for an empty plan, and 2 if it needs an apply.
     """
@@ -246,9 +246,8 @@ def _proves_no_changes(plan: Plan, exit_code: int | None, drift_count: int) -> b
 def _has_state_only_changes(plan: Plan, drift_count: int) -> bool:
     """Return whether the plan has drift, or reads or drops a data source.
 
-    Call this only for a plan without counted changes. Drift and data sources only update the state,
-    but they explain why Terraform asks for an apply. If it asks for one without them, the plan
-    contains a change that Foretell doesn't recognize.
+    Call this only if `Counts.changes` is 0. Terraform needs an apply to save these to the state.
+    If it needs an apply for another reason, the plan has a change that Foretell doesn't recognize.
     """
     return drift_count > 0 or any(change.has_effect for change in plan.changes)
 
@@ -272,7 +271,7 @@ def _list_notes(plan: Plan, category: PlanCategory, counts: Counts) -> Iterator[
 
 
 def _explain_inconclusive_plan(plan: Plan) -> str:
-    """Return why a plan without listed changes doesn't prove that nothing changes."""
+    """Return why the result is unknown although the plan lists no changes."""
     if plan.is_hcp_redacted:
         return "the plan lists no changes, but HCP Terraform's redacted JSON is not complete"
     if _has_resource_sections(plan):
