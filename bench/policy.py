@@ -17,7 +17,7 @@ from typing import Any
 from bench import Line
 from foretell.domain.verdict import Rule
 from foretell.policy.opa import Opa
-from foretell.policy.runtime import OpaLibrary, find_library
+from foretell.policy.runtime import OpaLibrary, find_or_download_library
 from foretell.settings import read_settings
 
 ROUNDS = 10
@@ -43,7 +43,7 @@ def run() -> Iterator[Line]:
     """Yield the ratio of the time per evaluation."""
     document = _make_document()
     rules = [Rule("bench", name, (EXAMPLES / f"{name}.rego").read_text()) for name in NAMES]
-    library = asyncio.run(find_library(read_settings().cache_dir))
+    library = asyncio.run(find_or_download_library(read_settings().cache_dir))
     ours, baseline = asyncio.run(_measure(library, rules, document))
     note = (
         f"ours {1000 * ours:.0f} ms, OPA alone {1000 * baseline:.0f} ms: {len(rules)} rules on "

@@ -14,7 +14,7 @@ import pytest
 from hypothesis import settings
 
 from foretell.domain.errors import InvalidRequest
-from foretell.policy.runtime import find_library
+from foretell.policy.runtime import find_or_download_library
 from foretell.settings import read_settings
 from foretell.store.embedded import EmbeddedPostgres
 from foretell.store.migrate import migrate
@@ -115,7 +115,7 @@ def database(shared_database: str) -> Iterator[str]:
 def opa_library() -> Path:
     """OPA's C library, downloaded once into Foretell's own cache folder."""
     try:
-        return asyncio.run(find_library(read_settings().cache_dir))
+        return asyncio.run(find_or_download_library(read_settings().cache_dir))
     except InvalidRequest as error:
         if os.environ.get("CI") == "true":
             pytest.fail(error.message, pytrace=False)

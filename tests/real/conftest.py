@@ -233,7 +233,7 @@ def cluster_with_operator() -> Iterator[Cluster]:
 async def manager_client(cluster: Cluster) -> AsyncIterator[KillableClient]:
     """Connect to `cluster` with the permissions of the operator."""
     context = cluster.manager
-    async with HttpClient(context.server, HttpOptions(tls=context.make_tls())) as http:
+    async with HttpClient(context.server, HttpOptions(tls=context.make_tls_context())) as http:
         yield KillableClient(http, context)
 
 

@@ -143,7 +143,7 @@ async def test_helm_charts_are_rendered_and_transformed_in_child_processes(
         "helmGlobals: {chartHome: ../../charts}\nhelmCharts:\n"
         "- {name: web, releaseName: api, valuesFile: values.yaml, valuesInline: {c: inline}}"
     )
-    async with FunctionSandbox(size=1) as isolation:
+    async with FunctionSandbox(max_processes=1) as isolation:
         planner = replace(planner, tools=replace(planner.tools, isolation=isolation))
         done = await planner.kustomize(files, {"charts/web/values.yaml": "{a: new, b: new}"})
     assert [c for c in list_changes(done) if "no-op" not in c] == ["modify ConfigMap/shop/api"]

@@ -18,7 +18,7 @@ from foretell.formats.tfplan.hash import EMPTY_HASH, hash_plan
 from foretell.formats.tfplan.parse import parse
 from foretell.formats.tfplan.result import make_plan_result
 from foretell.inventory.secrets import SecretResolver
-from foretell.kit.tree import remove
+from foretell.kit.tree import remove_read_only
 from foretell.settings import make_settings
 from foretell.testing.agents import (
     AgentCase,
@@ -490,4 +490,4 @@ async def test_locked_providers_are_shared_and_never_changed(
         path: status.st_mtime_ns for path, status in files.items()
     }
     assert list((registry / "users-cache").iterdir()) == [], "several plans would write to it"
-    remove(shared)
+    remove_read_only(shared)

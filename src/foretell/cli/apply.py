@@ -99,7 +99,7 @@ def apply(  # noqa: PLR0913 - a command's options are its parameters
         lock_timeout,
         backend_config=tuple(backend_config or ()),
         plan_options=(*var_file_options, "-destroy") if destroy else var_file_options,
-        apply_options=var_file_options if runtime.reads_variables_on_apply else (),
+        apply_options=var_file_options if runtime.needs_var_files_on_apply else (),
         expect_plan=expect_plan,
         rejects_provisioners=not allow_provisioners,
         verify_empty_plan=True,

@@ -42,7 +42,7 @@ def list_approvals(
 
     async def run(client: Client, namespace: str) -> None:
         if plans := await list_plans(
-            client, "" if all_namespaces else namespace, finished=finished
+            client, "" if all_namespaces else namespace, include_finished=finished
         ):
             _print_table(plans)
         else:

@@ -44,7 +44,7 @@ class Jobs:
     async def load(cls, scope: Scope) -> Self:
         """Read the Jobs that the target owns."""
         selector = ",".join(f"{key}={value}" for key, value in scope.owner_labels.items())
-        documents = await scope.client.select("Job", scope.target.namespace, labels=selector)
+        documents = await scope.client.list_objects("Job", scope.target.namespace, labels=selector)
         return cls(scope, [document for document in documents if scope.owns(document)])
 
     @property
@@ -127,7 +127,7 @@ class Jobs:
         # Prefer the UID: the name is predictable, so someone could label a fake pod in advance.
         if document := self.documents.get(job.name):
             selector = f"batch.kubernetes.io/controller-uid={document['metadata']['uid']}"
-        pods = await scope.client.select("Pod", scope.target.namespace, labels=selector)
+        pods = await scope.client.list_objects("Pod", scope.target.namespace, labels=selector)
         return sorted(pods, key=lambda pod: pod["metadata"]["creationTimestamp"])
 
 

@@ -36,7 +36,7 @@ class Plans:
     async def load(cls, scope: Scope) -> Self:
         """Read the plans that the target owns."""
         selector = f"spec.targetRef.name={scope.target.name}"
-        documents = await scope.client.select(KIND, scope.target.namespace, fields=selector)
+        documents = await scope.client.list_objects(KIND, scope.target.namespace, fields=selector)
         return cls(scope, [parse_plan(document) for document in documents if scope.owns(document)])
 
     @property

@@ -70,7 +70,7 @@ class Scope:
         """Load a pool's TerraformCluster and the defaults that it sets, if exactly one matches."""
         self.subscribe("Cluster", self.cluster_name)
         selector = f"{CLUSTER_LABEL}={self.cluster_name}"
-        clusters = await self.client.select(CLUSTER, self.target.namespace, labels=selector)
+        clusters = await self.client.list_objects(CLUSTER, self.target.namespace, labels=selector)
         if len(clusters) == 1:
             self.terraform_cluster = clusters[0]
             spec = self.terraform_cluster["spec"]

@@ -40,7 +40,7 @@ class Templates:
 
     def __init__(self, *, limits: Limits = LIMITS, size: int = 2) -> None:
         self._limits = limits
-        self._sandbox = Sandbox(_ENTRY_POINT, limits, size=size)
+        self._sandbox = Sandbox(_ENTRY_POINT, limits, max_processes=size)
 
     async def __aenter__(self) -> Self:
         return self

@@ -77,7 +77,7 @@ def _delete_if_unused(path: Path) -> bool:
         if time.time() - path.stat().st_mtime < MIN_EVICTION_AGE.total_seconds():
             return False
         if path.is_dir():
-            tree.remove(path)
+            tree.remove_read_only(path)
         else:
             path.unlink()
     return True

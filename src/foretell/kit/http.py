@@ -65,7 +65,7 @@ class Response:
             ) from error
 
     def text(self, limit: int = 2000) -> str:
-        """Return the end of the body without secrets, for messages."""
+        """Return the end of the body with credentials masked, for error messages."""
         return tail(self.body, limit)
 
 
@@ -109,7 +109,7 @@ class HttpClient:
             raise InvalidRequest(f"{error.message}, got {mask_credentials(base_url)!r}") from None
         self._sleep = sleep
         retry_policy = self._options.retry_policy
-        verify = self._options.tls or _load_certificates(self._options.ca_file)
+        verify = self._options.tls or _make_verify_option(self._options.ca_file)
         transport = self._options.transport
         if transport is None and self._options.network.private_hosts is not None:
             transport = _RestrictedTransport(self._options.network, verify)
@@ -152,10 +152,10 @@ class HttpClient:
         params: Mapping[str, str] | None = None,
         idempotent: bool | None = None,
     ) -> Response:
-        """Return the response. `body` is bytes, or a value that is sent as JSON.
+        """Send a request. `body` is bytes, or a value that is sent as JSON.
 
-        Retries if it can't connect. If the request is idempotent (by its method, or if `idempotent`
-        is set), it also retries after a broken connection and after the statuses 502, 503 and 504.
+        Retries if it can't connect. An idempotent request is also retried after a broken connection
+        and after status 502, 503 or 504. `idempotent` defaults to true for `IDEMPOTENT_METHODS`.
         Raises Unavailable if the last attempt gets no response. Raises InvalidRequest if TLS is
         misconfigured, or the response is too large or can't be decompressed.
         """
@@ -188,7 +188,7 @@ class HttpClient:
             ) as response:
                 yield response.status_code, response.aiter_lines()
         except httpx.TransportError as error:
-            raise self._make_unavailable("GET", path, error) from error
+            raise self._convert_error("GET", path, error) from error
 
     async def _send_with_retries(self, request: httpx.Request, *, idempotent: bool) -> Response:
         retry_policy = self._options.retry_policy
@@ -197,7 +197,7 @@ class HttpClient:
                 response = await self._send(request)
             except httpx.TransportError as error:
                 if not idempotent and not isinstance(error, _CONNECT_ERRORS):
-                    raise self._make_unavailable(request.method, request.url.path, error) from error
+                    raise self._convert_error(request.method, request.url.path, error) from error
                 retry_after = None
             else:
                 if not idempotent or response.status not in UNAVAILABLE_STATUSES:
@@ -207,7 +207,7 @@ class HttpClient:
         try:
             return await self._send(request)
         except httpx.TransportError as error:
-            raise self._make_unavailable(request.method, request.url.path, error) from error
+            raise self._convert_error(request.method, request.url.path, error) from error
 
     async def _send(self, request: httpx.Request) -> Response:
         await self._options.throttle(request.method, request.url.path)
@@ -215,7 +215,7 @@ class HttpClient:
             response = await self._client.send(request, stream=True)
         except httpx.ConnectError as error:
             if problem := _explain_tls_error(error):
-                raise InvalidRequest(f"{self._format_safe_url('')}: {problem}") from error
+                raise InvalidRequest(f"{self._format_masked_url('')}: {problem}") from error
             raise
         try:
             # Nested encodings could expand one chunk enormously before the size check sees it.
@@ -225,13 +225,13 @@ class HttpClient:
             async for chunk in response.aiter_bytes():
                 body += chunk
                 if len(body) > self._options.max_bytes:
-                    url = self._format_safe_url(request.url.path)
+                    url = self._format_masked_url(request.url.path)
                     raise InvalidRequest(
                         f"{request.method} {url}: the response has more than "
                         f"{self._options.max_bytes:,} bytes"
                     )
         except httpx.DecodingError as error:
-            url = self._format_safe_url(request.url.path)
+            url = self._format_masked_url(request.url.path)
             raise InvalidRequest(
                 f"{request.method} {url}: cannot unpack the response: {error}"
             ) from error
@@ -246,18 +246,18 @@ class HttpClient:
         """
         return f"{self._url}/{path.lstrip('/')}"
 
-    def _format_safe_url(self, path: str) -> str:
+    def _format_masked_url(self, path: str) -> str:
         # Omit the query, which can contain a signature.
         return mask_credentials(
             str(replace(self._url, path=f"/{path.partition('?')[0].lstrip('/')}"))
         )
 
-    def _make_unavailable(self, method: str, path: str, error: httpx.TransportError) -> Unavailable:
+    def _convert_error(self, method: str, path: str, error: httpx.TransportError) -> Unavailable:
         reason = self.mask(str(error)) or type(error).__name__
-        return Unavailable(f"{method} {self._format_safe_url(path)}: no response: {reason}")
+        return Unavailable(f"{method} {self._format_masked_url(path)}: no response: {reason}")
 
     def mask(self, text: str) -> str:
-        """Return `text` without this client's secrets and without known forms of credentials."""
+        """Mask this client's secrets in `text`, and anything else that looks like a credential."""
         for secret in sorted(self._options.secrets, key=len, reverse=True):
             text = text.replace(secret, MASK) if secret else text
         return mask_credentials(text)
@@ -301,7 +301,7 @@ def _explain_tls_error(error: BaseException | None) -> str:
     return ""
 
 
-def _load_certificates(ca_file: str) -> Any:
+def _make_verify_option(ca_file: str) -> Any:
     """Return httpx's `verify` argument: a context for `ca_file`, or True for the default CAs."""
     try:
         return ssl.create_default_context(cafile=ca_file) if ca_file else True

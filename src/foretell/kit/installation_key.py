@@ -54,7 +54,7 @@ def _check_length(key: bytes, source: str) -> bytes:
     return key
 
 
-async def check_shared_key(settings: Settings, store: Store) -> bytes:
+async def verify_installation_key(settings: Settings, store: Store) -> bytes:
     """Return the installation key, after checking that the other workers use the same key.
 
     The first worker saves its key's id in the database. Raises Conflict if our key's id differs.

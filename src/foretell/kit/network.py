@@ -62,24 +62,24 @@ class Network:
             reason = getattr(error, "strerror", None) or error
             raise Unavailable(f"cannot find {host}: {reason}") from error
         for *_, address in results:
-            if self._allows(host, str(address[0])):
+            if self._allows_address(host, str(address[0])):
                 return str(address[0])
         raise InvalidRequest(
             f"{host} is not a public server: add it to FORETELL_PRIVATE_HOSTS to allow "
             "connections to it"
         )
 
-    async def check(self, host: str) -> None:
-        """Raise an error, as `resolve` does, if the network is restricted and rejects `host`."""
+    async def check_host(self, host: str) -> None:
+        """If the network is restricted, raise an error unless `host` has an allowed address."""
         if self.private_hosts is not None:
             await self.resolve(host)
 
-    def is_listed(self, host: str) -> bool:
+    def allows_by_name(self, host: str) -> bool:
         """Return whether `host` is allowed by name, even if its IP addresses are private."""
         return self.private_hosts is None or host.rstrip(".").lower() in self.private_hosts
 
-    def _allows(self, host: str, address: str) -> bool:
-        if self.private_hosts is None or self.is_listed(host):
+    def _allows_address(self, host: str, address: str) -> bool:
+        if self.private_hosts is None or self.allows_by_name(host):
             return True
         ip = _find_embedded_address(ipaddress.ip_address(address.partition("%")[0]))
         return is_public(ip) or any(
@@ -95,7 +95,7 @@ class Network:
         cwd: Path | None = None,
         stdin: bytes | None = None,
     ) -> CompletedProcess:
-        """Run a program that uses HTTP, so that it reaches only allowed servers.
+        """Run a program that uses HTTP, and let it connect only to allowed servers.
 
         Same as `process.run`, but if the program failed because a server isn't allowed or can't be
         found, it raises InvalidRequest or Unavailable.
@@ -104,7 +104,7 @@ class Network:
             return await run(argv, limits=limits, env=env, cwd=cwd, stdin=stdin)
         async with _open_proxy(self) as proxy:
             # Go programs bypass the proxy for 127.0.0.1, so block all ports except the proxy's.
-            port = None if self._allows("", "127.0.0.1") else proxy.port
+            port = None if self._allows_address("", "127.0.0.1") else proxy.port
             completed = await run(
                 argv,
                 limits=replace(limits, allowed_port=port),
@@ -146,7 +146,7 @@ def _parse_networks(hosts: Sequence[str]) -> list[ipaddress.IPv4Network | ipaddr
 
 @dataclass(frozen=True, slots=True)
 class _Proxy:
-    """A SOCKS5 proxy (RFC 1928) for one program. `errors` say which servers it can't reach."""
+    """A SOCKS5 proxy (RFC 1928) for one program. `errors` has the blocked and unknown hosts."""
 
     network: Network
     port: int = 0

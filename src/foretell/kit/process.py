@@ -136,10 +136,10 @@ async def run(
     stdin: bytes | None = None,
     supervisor: Supervisor | None = None,
 ) -> CompletedProcess:
-    """Run a program to completion. It only gets `env`, PATH, a UTF-8 locale and OWNER_ENV_VAR.
+    """Run a program to completion. Its environment is only `env`, PATH, LANG and OWNER_ENV_VAR.
 
     Raises ExecutableNotFound, TimedOut, MemoryExceeded and OutputTooLarge. A nonzero exit code
-    doesn't raise: check `returncode`. Processes that it leaves in its session are killed.
+    doesn't raise: check `returncode`. When it exits, the rest of its session is killed.
     """
     environment = {"PATH": os.environ.get("PATH", os.defpath), "LANG": "C.UTF-8", **env}
     environment[OWNER_ENV_VAR] = str(get_scratch_folder())
@@ -196,7 +196,7 @@ def describe_network_isolation() -> str:
     """Describe how child processes are isolated from the network, for messages."""
     if _find_unshare_prefix():
         return "unshare (user and network namespaces)"
-    return "none (unshare -Urn doesn't work here, so nothing keeps programs off the network)"
+    return "none (unshare -Urn doesn't work here, so programs can access the network)"
 
 
 class _Child:
@@ -296,17 +296,17 @@ class _Child:
         with suppress(ProcessLookupError):
             os.kill(process.pid, self.limits.stop_signal)
         await asyncio.sleep(self.limits.grace_period.total_seconds())
-        process_tree.kill(process.pid)
+        process_tree.kill_session(process.pid)
 
     async def _wait(self, process: asyncio.subprocess.Process) -> int:
         """Wait for the exit code, kill leftover processes, and let the output pipes drain."""
         returncode = await process.wait()
-        process_tree.kill(process.pid)
+        process_tree.kill_session(process.pid)
         await asyncio.wait([output.closed for output in self.outputs], timeout=_DRAIN_SECONDS)
         return returncode
 
     async def _watch_memory(self, leader_pid: int) -> None:
-        """Kill all processes of a session, and raise, if together they exceed the memory limit."""
+        """Kill the session and raise MemoryExceeded if its total memory exceeds the limit."""
         for poll in itertools.count(1):
             await asyncio.sleep(_MEMORY_POLL_SECONDS)
             if poll % _POLLS_PER_FULL_SCAN == 0:
@@ -314,7 +314,7 @@ class _Child:
             else:
                 memory_by_pid = process_tree.measure_tree_memory(leader_pid)
             if sum(memory_by_pid.values()) > self.limits.memory_bytes:
-                process_tree.kill(leader_pid)
+                process_tree.kill_session(leader_pid)
                 raise MemoryExceeded(
                     f"{self.name} used more than {self.limits.memory_bytes:,} bytes of memory and "
                     "was killed: reduce its input"
@@ -329,7 +329,7 @@ class _Child:
             for transport in self.transports:
                 transport.close()
             if self.output_too_large.done():
-                self.output_too_large.exception()  # or asyncio logs an unretrieved exception
+                self.output_too_large.exception()  # read it, so that asyncio doesn't log it
             self.output_too_large.cancel()
 
     async def _terminate(self, process: asyncio.subprocess.Process) -> None:
@@ -341,7 +341,7 @@ class _Child:
         except TimeoutError:
             pass
         finally:
-            process_tree.kill(process.pid)
+            process_tree.kill_session(process.pid)
         await process.wait()
 
 

@@ -40,7 +40,7 @@ def can_measure_memory() -> bool:
 def measure_session_memory(leader_pid: int) -> dict[int, int]:
     """Return the memory in bytes, by pid, of the processes in a session and their descendants.
 
-    Shared pages count for each process that maps them. Empty without /proc.
+    Shared pages count for each process that maps them. Returns {} if the system has no /proc.
     """
     processes = _read_processes()
     pids = {pid for pid, process in processes.items() if process.session == leader_pid}
@@ -84,7 +84,7 @@ def _read_children(pid: int) -> list[int] | None:
     return children
 
 
-def kill(leader_pid: int) -> None:
+def kill_session(leader_pid: int) -> None:
     """Send SIGKILL to all processes of the session. Ignores processes that have ended."""
     pids = measure_session_memory(leader_pid)
     send_signal(leader_pid, signal.SIGKILL)
@@ -105,7 +105,7 @@ def kill_by_env_var(variable: str, value: str) -> None:
         except OSError:
             continue
         if assignment in environment.split(b"\0"):
-            kill(pid)
+            kill_session(pid)
             with suppress(ProcessLookupError, PermissionError):
                 os.kill(pid, signal.SIGKILL)
 

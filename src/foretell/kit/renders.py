@@ -50,7 +50,7 @@ class MemoryCache:
             return
         if failed:
             return self._evict(key)
-        self._sizes[key] = _measure_bytes(task.result())
+        self._sizes[key] = _estimate_memory_bytes(task.result())
         while sum(self._sizes.values()) > self._max_bytes:
             self._evict(next(key for key in self._tasks if key in self._sizes))
 
@@ -69,7 +69,7 @@ class _ByteCounter:
         return len(data)
 
 
-def _measure_bytes(result: object) -> int:
+def _estimate_memory_bytes(result: object) -> int:
     """Estimate a result's memory by the size of its pickle."""
     counter = _ByteCounter()
     # Objects that can't be pickled, such as locks, are small. Don't count them.

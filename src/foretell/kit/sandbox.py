@@ -33,7 +33,7 @@ from foretell.kit.process import (
     TimedOut,
     isolate_network,
 )
-from foretell.kit.sandbox_child import ANY_FUNCTION
+from foretell.kit.sandbox_child import NO_ENTRY_POINT
 from foretell.kit.scratch import OWNER_ENV_VAR, get_scratch_folder
 
 _LENGTH_BYTES: Final = 4
@@ -53,11 +53,11 @@ _CHILD_SCRIPT: Final = "from foretell.kit.sandbox_child import main; main()"
 
 
 class FunctionFailed(ForetellError):
-    """The function raised an exception. `kind` is the name of its type."""
+    """The function raised an exception. `error_type` is the name of its type."""
 
-    def __init__(self, kind: str, message: str) -> None:
-        super().__init__(message or kind)
-        self.kind = kind
+    def __init__(self, error_type: str, message: str) -> None:
+        super().__init__(message or error_type)
+        self.error_type = error_type
 
 
 class ChildDied(ProcessError):
@@ -68,7 +68,7 @@ T = TypeVar("T")
 
 
 class Sandbox:
-    """Up to `size` child processes that call `entry_point` ("package.module:function").
+    """A pool of child processes that call `entry_point` ("package.module:function").
 
     The function takes and returns one JSON value. Children start when they are needed, and stay for
     later calls. `limits.timeout` applies to a call, `limits.memory_bytes` to the child's address
@@ -76,9 +76,9 @@ class Sandbox:
     a network. Use the sandbox in one event loop, and close it there.
     """
 
-    def __init__(self, entry_point: str, limits: Limits, *, size: int = 1) -> None:
+    def __init__(self, entry_point: str, limits: Limits, *, max_processes: int = 1) -> None:
         self._entry_point, self._limits = entry_point, limits
-        self._semaphore = asyncio.Semaphore(size)
+        self._semaphore = asyncio.Semaphore(max_processes)
         self._idle: list[_Child] = []
         self._closed = False
 
@@ -147,8 +147,10 @@ class FunctionSandbox(Sandbox):
     Arguments and results are pickled, so a function has to be defined at module level.
     """
 
-    def __init__(self, limits: Limits = FUNCTION_LIMITS, *, size: int | None = None) -> None:
-        super().__init__(ANY_FUNCTION, limits, size=size or os.cpu_count() or 1)
+    def __init__(
+        self, limits: Limits = FUNCTION_LIMITS, *, max_processes: int | None = None
+    ) -> None:
+        super().__init__(NO_ENTRY_POINT, limits, max_processes=max_processes or os.cpu_count() or 1)
 
     async def run(self, function: Callable[..., T], *args: Any, **kwargs: Any) -> T:
         """Run the function in a child process. Return its result, or raise its ForetellError.
@@ -199,10 +201,10 @@ class _DataUnpickler(pickle.Unpickler):
     def find_class(self, module: str, name: str) -> Any:
         """Allow only data types in a pickle. Any other callable could run arbitrary code."""
         value = getattr(sys.modules.get(module), name, None)
-        is_data = isinstance(value, type) and (
+        is_data_type = isinstance(value, type) and (
             is_dataclass(value) or issubclass(value, Enum | ForetellError | PurePath | timedelta)
         )
-        if not is_data:
+        if not is_data_type:
             raise pickle.UnpicklingError(f"{module}.{name} isn't data")
         return value
 
@@ -216,11 +218,11 @@ class _Child:
     async def send_request(self, request: bytes, timeout: timedelta) -> bytes:
         if self._process is None or self._process.returncode is not None:
             self._process = await self._start()
-            ready = json.loads(
+            startup_message = json.loads(
                 await self._with_timeout(_START_TIMEOUT, self._receive(self._process))
             )
-            if "failure" in ready:
-                reason = "{type}: {message}".format_map(ready["failure"])
+            if "failure" in startup_message:
+                reason = "{type}: {message}".format_map(startup_message["failure"])
                 raise ChildDied(f"{self._entry_point} could not be loaded: {reason}")
         return await self._with_timeout(timeout, self._exchange(self._process, request))
 
@@ -232,10 +234,10 @@ class _Child:
         return used_bytes > self._limits.memory_bytes * _MAX_IDLE_MEMORY_RATIO
 
     async def kill(self) -> None:
-        """Kill the child process at once: it has nothing to clean up."""
+        """Kill the child and its descendants at once. They need no time to clean up."""
         if self._process is None:
             return
-        process_tree.kill(self._process.pid)
+        process_tree.kill_session(self._process.pid)
         # Wait until it exits, and close both pipes even if they still have data.
         with suppress(BrokenPipeError, ConnectionResetError):
             await self._process.communicate()

@@ -17,7 +17,7 @@ from typing import Any, BinaryIO
 
 from foretell.domain.errors import ForetellError
 
-ANY_FUNCTION = "-"
+NO_ENTRY_POINT = "-"
 """Passed in place of an entry point if each request contains the function to call, as a pickle."""
 _MAX_OPEN_FILES = 32
 """Enough for imports."""
@@ -38,22 +38,22 @@ def main() -> None:
         (resource.RLIMIT_CORE, 0),
     ):
         resource.setrlimit(limit, (value, value))
-    allow_cpu_seconds(cpu_seconds)
+    extend_cpu_limit(cpu_seconds)
     try:
         handle = (
             _handle_pickled_call
-            if entry_point == ANY_FUNCTION
+            if entry_point == NO_ENTRY_POINT
             else partial(_handle_json_call, _import_function(entry_point))
         )
     except BaseException as error:
         return _send(responses, _encode_failure(type(error).__name__, str(error)))
     _send(responses, b"{}")  # tells the parent that the child is ready
     while (request := _receive(requests)) is not None:
-        allow_cpu_seconds(cpu_seconds)
-        _send(responses, _limit_size(handle(request), max_response_bytes))
+        extend_cpu_limit(cpu_seconds)
+        _send(responses, _reject_if_too_large(handle(request), max_response_bytes))
 
 
-def allow_cpu_seconds(seconds: int) -> None:
+def extend_cpu_limit(seconds: int) -> None:
     """Allow `seconds` more of CPU time. The kernel counts from the start of the process."""
     used = resource.getrusage(resource.RUSAGE_SELF)
     limit = int(used.ru_utime + used.ru_stime) + seconds + 1
@@ -61,7 +61,7 @@ def allow_cpu_seconds(seconds: int) -> None:
 
 
 def _silence_standard_streams() -> None:
-    """Redirect stdin, stdout and stderr to /dev/null, so that a print can't corrupt a response."""
+    """Redirect stdin, stdout and stderr to /dev/null, so that `print` can't corrupt a response."""
     null = os.open(os.devnull, os.O_RDWR)
     for descriptor in (0, 1, 2):
         os.dup2(null, descriptor)
@@ -98,7 +98,7 @@ def _encode_failure(error_type: str, message: str) -> bytes:
     return json.dumps({"failure": {"type": error_type, "message": message}}).encode()
 
 
-def _limit_size(response: bytes, limit: int) -> bytes:
+def _reject_if_too_large(response: bytes, limit: int) -> bytes:
     return response if len(response) <= limit else _encode_failure("ResponseTooLarge", "")
 
 

@@ -74,10 +74,10 @@ def make_staging_dir(parent: Path, prefix: str = ".") -> Iterator[Path]:
 
 def remove_leftovers(cache_dir: Path | None = None) -> None:
     """Remove the temporary folders that this user's dead processes left behind."""
-    _remove_unlocked(Path(tempfile.gettempdir()), f"{_PREFIX}*")
+    _remove_abandoned_folders(Path(tempfile.gettempdir()), f"{_PREFIX}*")
     if cache_dir is not None:
         for parent in _STAGING_PARENTS:
-            _remove_unlocked(cache_dir, f"{parent}/*{process_tree.STAGING_SUFFIX}")
+            _remove_abandoned_folders(cache_dir, f"{parent}/*{process_tree.STAGING_SUFFIX}")
 
 
 def _lock_folder(folder: Path) -> int:
@@ -92,7 +92,7 @@ def _lock_folder(folder: Path) -> int:
     return descriptor
 
 
-def _remove_unlocked(root: Path, pattern: str) -> None:
+def _remove_abandoned_folders(root: Path, pattern: str) -> None:
     """Delete the folders that match `pattern` if no process holds their lock file."""
     for name in glob(f"{pattern}/{OWNER_LOCK_FILE}", root_dir=root, include_hidden=True):
         lock_file = root / name

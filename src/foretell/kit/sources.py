@@ -38,7 +38,7 @@ class SourceTree:
     def resolve(self) -> Path:
         """Return the real path, which may not exist.
 
-        Raises AgentRejected if it, or a link in it, leads out of `root`.
+        Raises AgentRejected if the path, or a symlink below it, points outside `root`.
         """
         path = safe_join(self.root, self.path)
         return safe_join_tree(self.root, self.path) if path.is_dir() else path
@@ -60,7 +60,7 @@ class AllowList:
         return self.entries is None or any(_is_within(location, entry) for entry in self.entries)
 
     def make_checkouts(self, settings: AgentSettings) -> Checkouts:
-        """Return a checkout cache that may use the listed folders and hosts, even private ones."""
+        """Return a checkout cache with access to the listed folders and hosts, public or not."""
         hosts = [entry.host for entry in self.entries or () if isinstance(entry, Url)]
         folders = [entry for entry in self.entries or () if isinstance(entry, Path)]
         return Checkouts(
@@ -87,9 +87,9 @@ class Sources:
 
     def __init__(self, settings: AgentSettings) -> None:
         self.cache_limit = CacheLimit.from_settings(settings)
-        self._allowed = AllowList.from_settings(settings, settings.chart_roots)
+        self._allow_list = AllowList.from_settings(settings, settings.chart_roots)
         self._roots = (Path("/"),) if settings.trusted else settings.chart_roots
-        self._checkouts = self._allowed.make_checkouts(settings)
+        self._checkouts = self._allow_list.make_checkouts(settings)
         self._unrestricted_checkouts = AllowList(None).make_checkouts(settings)
 
     async def find(
@@ -131,7 +131,7 @@ class Sources:
     async def _check_out(
         self, repository: UrlOrPath, revision: str, source: Source | None, plan_id: str = ""
     ) -> Path:
-        """Return a checkout of `revision`. Local paths must be allowed, except `source` itself."""
+        """Check out `revision`. A local path other than `source` must be on the allow list."""
         checkouts = self._checkouts
         if isinstance(repository, Path):
             if is_planned_repository(repository, source):
@@ -156,7 +156,7 @@ class Sources:
 
     def _resolve_allowed_path(self, path: Path) -> Path:
         """Return the real path. Raises AgentRejected unless `path` is absolute and allowed."""
-        if path.is_absolute() and self._allowed.allows(path):
+        if path.is_absolute() and self._allow_list.allows(path):
             return path.resolve()
         raise AgentRejected(
             f"reading {path} is not allowed: a server reads only the folders that "
@@ -164,22 +164,22 @@ class Sources:
         )
 
 
-def _is_within(location: UrlOrPath, allowed: UrlOrPath) -> bool:
-    """Return whether `location` is `allowed` or below it. `…/acme` doesn't allow `…/acme-evil`."""
-    if isinstance(location, Path) and isinstance(allowed, Path):
-        return location.is_absolute() and is_inside_any(location, [allowed])
-    if isinstance(location, Path) or isinstance(allowed, Path):
+def _is_within(location: UrlOrPath, parent: UrlOrPath) -> bool:
+    """Return whether `location` equals `parent` or is below it. `acme-evil` isn't below `acme`."""
+    if isinstance(location, Path) and isinstance(parent, Path):
+        return location.is_absolute() and is_inside_any(location, [parent])
+    if isinstance(location, Path) or isinstance(parent, Path):
         return False
     if (
         ".." in location.path
         or "%" in location.path
-        or _get_origin_and_credentials(location) != _get_origin_and_credentials(allowed)
+        or _get_origin_and_credentials(location) != _get_origin_and_credentials(parent)
     ):
         return False
-    path, allowed_path = (
-        url.path.removesuffix("/").removesuffix(".git") for url in (location, allowed)
+    path, parent_path = (
+        url.path.removesuffix("/").removesuffix(".git") for url in (location, parent)
     )
-    return path == allowed_path or path.startswith(f"{allowed_path}/")
+    return path == parent_path or path.startswith(f"{parent_path}/")
 
 
 def _get_origin_and_credentials(url: Url) -> tuple[str, ...]:

@@ -17,7 +17,7 @@ WORKTREE = "WORKTREE"
 def find_work_tree(path: Path) -> Path:
     """Return the git work tree that contains `path`. The path doesn't have to exist.
 
-    Links are not followed. Raises InvalidRequest if no folder above is a work tree.
+    Links are not followed. Raises InvalidRequest if the path isn't in a work tree.
     """
     for folder in (path, *path.parents):
         if (folder / ".git").exists():
@@ -34,7 +34,7 @@ def is_inside_any(path: Path, folders: Iterable[Path]) -> bool:
 def safe_join(root: Path, relative: str) -> Path:
     """Return the real path of `relative` in `root`. The path doesn't have to exist.
 
-    Raises AgentRejected if it leaves `root`: by `..`, as an absolute path or through a link.
+    Raises AgentRejected if `..`, an absolute path or a symlink leads outside `root`.
     """
     try:
         path = _resolve(root / relative)
@@ -80,7 +80,7 @@ def safe_join_tree(root: Path, relative: str) -> Path:
     return top
 
 
-def make_private(folder: Path) -> None:
+def make_private_folder(folder: Path) -> None:
     """Create the folder, or restrict an existing one, so that only this user can enter it.
 
     A folder of another user, or a shared one such as /tmp, isn't changed.
@@ -110,8 +110,8 @@ def publish_read_only(staging_dir: Path, folder: Path) -> Path:
     return folder
 
 
-def remove(folder: Path) -> None:
-    """Delete a read-only folder, if it exists. For readers, it disappears atomically."""
+def remove_read_only(folder: Path) -> None:
+    """Delete a read-only folder, if it exists. Other processes never see it partly deleted."""
     with make_staging_dir(folder.parent) as trash, suppress(FileNotFoundError):
         folder.chmod(0o700)
         folder.rename(trash / "tree")
@@ -126,8 +126,8 @@ def copy_files(source: Path, names: Iterable[str], destination: Path) -> None:
             shutil.copy2(path, copy, follow_symlinks=False)
 
 
-def link(source: str, destination: str) -> None:
-    """Create a hard link, or a copy if that fails. Treat `destination` as read-only."""
+def link_or_copy(source: str, destination: str) -> None:
+    """Create a hard link, or a copy if that fails. Never modify the new file in place."""
     try:
         os.link(source, destination)
     except OSError:

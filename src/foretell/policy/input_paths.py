@@ -63,10 +63,10 @@ def _explain_missing_top_level_key(reference: Reference) -> str:
     _, key, *subpath = reference.path
     # A plug-in can add a result kind with any name. So accept `input.KEY.proposed`, and any other
     # field that `input.plan` has too.
-    may_be_kind = not subpath or subpath[0] is None or subpath[0] in example[PLAN_KIND]
+    may_be_plugin_kind = not subpath or subpath[0] is None or subpath[0] in example[PLAN_KIND]
     # After `x := input.KEY.field`, report the assignment, and not each use of `x`.
-    is_reported_at_definition = reference.variable_path_length > 2
-    if may_be_kind or is_reported_at_definition:
+    is_reported_at_assignment = reference.variable_path_length > 2
+    if may_be_plugin_kind or is_reported_at_assignment:
         return ""
     return (
         f"the input has no `{key}` (the planned state is in `input.manifest.proposed` or "

@@ -58,7 +58,7 @@ class Opa:
         return warnings
 
     async def inspect(self, rego: str) -> Inspection:
-        """Compile a rule and find mistakes that would keep it from ever denying anything.
+        """Compile a rule and check it for mistakes, such as a misspelled field of `input`.
 
         Raises InvalidRequest if OPA is missing.
         """
@@ -80,8 +80,8 @@ class Opa:
     async def compile(self, rego: str, *dependencies: str) -> Module:
         """Compile a module that may import the modules in `dependencies`.
 
-        Raises EvaluationFailed with its errors, ProcessError, and InvalidRequest if OPA is
-        missing.
+        Raises EvaluationFailed if the module has errors, ProcessError if OPA fails to run, and
+        InvalidRequest if OPA is missing.
         """
         modules = {"module.rego": rego, **_assign_file_names(dependencies)}
         parse = 'rego.parse_module("module.rego", input)'
@@ -101,9 +101,9 @@ class Opa:
         return module
 
     async def query(self, modules: Sequence[str], query: str) -> Sequence[Any]:
-        """Evaluate a query on compiled modules; the result is empty if it is undefined.
+        """Evaluate a query on compiled modules. An undefined query returns no values.
 
-        Raises EvaluationFailed with OPA's error, or if it exceeds a limit.
+        Raises EvaluationFailed if OPA reports an error or exceeds a limit.
         """
         try:
             return await self._runtime.evaluate(_assign_file_names(modules), query, "{}")
@@ -111,7 +111,7 @@ class Opa:
             raise EvaluationFailed(_describe_error(error)) from error
 
     async def evaluate(self, rules: Sequence[Rule], document: JsonObject) -> Sequence[Verdict]:
-        """Return one verdict per rule, in order; a rule that fails to evaluate is errored."""
+        """Return one verdict per rule, in order. If a rule fails, its verdict is `errored`."""
         if not rules:
             return ()
         try:
@@ -161,7 +161,7 @@ class Opa:
         """Evaluate modules together. If that fails, evaluate each alone."""
         renamed = modules
         if len(modules) > 1:  # OPA would merge modules that have the same package
-            renamed = [module.prefix_package(f"rule{n}") for n, module in enumerate(modules)]
+            renamed = [module.with_package_prefix(f"rule{n}") for n, module in enumerate(modules)]
         files = _assign_file_names([module.text for module in renamed])
         query = f"[{', '.join(map(_build_query, renamed))}]"
         try:
@@ -177,12 +177,12 @@ class Opa:
 
 
 def _inspect_module(module: Module) -> Inspection:
-    """Find a module's mistakes: no `deny` or `warn` rule, and references that are undefined."""
+    """Check that a module has a `deny` or `warn` rule, and no undefined references."""
     errors = []
     if not module.deny_rules and not module.warn_rules:
         errors.append(RegoError(0, "the module has no `deny` and no `warn` rule"))
     for reference in module.references:
-        if reference.literal_path[0] == "data" and not _is_in_own_package(module, reference):
+        if reference.literal_path[0] == "data" and not _refers_to_own_package(module, reference):
             name = ".".join(key for key in reference.literal_path if isinstance(key, str))
             message = f"{name} is undefined: a rule can read `input` and its own package only"
             errors.append(RegoError(module.find_line(reference), message))
@@ -193,7 +193,7 @@ def _inspect_module(module: Module) -> Inspection:
     return Inspection(module, _sort_errors(errors), _sort_errors(warnings))
 
 
-def _is_in_own_package(module: Module, reference: Reference) -> bool:
+def _refers_to_own_package(module: Module, reference: Reference) -> bool:
     return reference.literal_path[: len(module.package)] == module.package
 
 
@@ -216,13 +216,13 @@ def _build_query(module: Module) -> str:
     would make the whole query undefined.
     """
 
-    def format_object(rules: Sequence[str]) -> str:
+    def format_values_by_rule(rules: Sequence[str]) -> str:
         items = (
             f"{json.dumps(rule)}: [x | x := {module.format_rule_reference(rule)}]" for rule in rules
         )
         return "{" + ", ".join(items) + "}"
 
-    deny, warn = format_object(module.deny_rules), format_object(module.warn_rules)
+    deny, warn = format_values_by_rule(module.deny_rules), format_values_by_rule(module.warn_rules)
     return f'{{"deny": {deny}, "warn": {warn}}}'
 
 

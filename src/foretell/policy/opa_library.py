@@ -18,10 +18,10 @@ _engines: dict[tuple[tuple[str, str], ...], int] = {}
 def evaluate(request: Mapping[str, Any]) -> dict[str, Any]:
     """Return `{"result": …}` as `opa eval --format json` does, or `{"error": text}`.
 
-    The request has the path of the `library`, the `modules` as sources by file name, a `query`, and
-    the `input` as JSON text.
+    `request` has the keys `library` (a path), `modules` (source code by file name), `query` and
+    `input` (JSON text).
     """
-    opa = _load(request["library"])
+    opa = _load_library(request["library"])
     modules = request["modules"]
     key = tuple(modules.items())
     try:
@@ -51,8 +51,8 @@ def _create_engine(opa: Any, modules: Mapping[str, str]) -> int:
 
 
 @cache
-def _load(path: str) -> Any:
-    """Load the library and declare the functions in use, as its Python bindings do."""
+def _load_library(path: str) -> Any:
+    """Load the library and declare the functions that we call, as its Python bindings do."""
     opa = ctypes.CDLL(path)
     opa.OpaNew.restype = ctypes.c_uint64
     opa.OpaDestroy.argtypes = [ctypes.c_uint64]

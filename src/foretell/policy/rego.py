@@ -56,7 +56,7 @@ class Module:
 
     @property
     def deny_rules(self) -> list[str]:
-        """Rules whose values are denials, by Conftest's naming convention."""
+        """The names of the `deny` and `violation` rules, by Conftest's naming convention."""
         return [name for name in self.rules if _DENY.fullmatch(name)]
 
     @property
@@ -73,13 +73,13 @@ class Module:
         )
         return not depends_on_package and _PACKAGE.match(self.text) is not None
 
-    def prefix_package(self, name: str) -> "Module":
-        """Return the module in the package `name.PACKAGE`, with the same line numbers."""
+    def with_package_prefix(self, name: str) -> "Module":
+        """Return a copy with the package renamed to `name.PACKAGE`. Line numbers don't change."""
         text = _PACKAGE.sub(lambda match: f"{match[0]}{name}.", self.text, count=1)
         return replace(self, text=text, package=(self.package[0], name, *self.package[1:]))
 
     def format_rule_reference(self, rule: str) -> str:
-        """Return the reference to a rule of this module for a query."""
+        """Return the query for one of this module's rules, such as `data["main"]["deny"]`."""
         return "data" + "".join(f"[{json.dumps(part)}]" for part in (*self.package[1:], rule))
 
     def find_line(self, reference: Reference) -> int:
@@ -101,7 +101,7 @@ def _make_segment_pattern(segment: Segment) -> str:
 
 
 def read_module(tree: Mapping[str, Any], text: str) -> Module:
-    """Return the module of a syntax tree. Raises RecursionError if it's nested too deeply."""
+    """Build a Module from a syntax tree. Raises RecursionError if it's nested too deeply."""
     rules = tree.get("rules", [])
     bindings: dict[str, RefPath] = {}
     references = []
@@ -129,13 +129,13 @@ def _read_references(node: Any, bindings: Mapping[str, RefPath]) -> Iterator[Ref
         yield from _read_body(node, bindings)
     elif isinstance(node, dict):
         if node.get("type") == "ref" and (path := _read_path(node)):
-            yield _resolve_reference(path, bindings)
+            yield _expand_variable(path, bindings)
         for value in node.values():
             yield from _read_references(value, bindings)
 
 
 def _read_body(node: Mapping[str, Any], bindings: Mapping[str, RefPath]) -> Iterator[Reference]:
-    """Yield the references in a rule, comprehension or `every`, which has its own variables."""
+    """Yield the references in a rule, comprehension or `every`. Each opens a new variable scope."""
     # `declared` pairs each declaration, such as `x` or `[key, value]`, with the path of its value.
     function_args = node.get("head", {}).get("args")
     declared: list[tuple[Any, RefPath]] = [(function_args, _UNKNOWN_PATH)]
@@ -148,17 +148,17 @@ def _read_body(node: Mapping[str, Any], bindings: Mapping[str, RefPath]) -> Iter
         scope |= dict.fromkeys(_find_bound_variables(pattern), _UNKNOWN_PATH)
     for pattern, path in declared:
         if path and isinstance(pattern, dict) and pattern["type"] == "var":
-            scope[pattern["value"]] = _resolve_reference(path, scope).path
+            scope[pattern["value"]] = _expand_variable(path, scope).path
         if path and path[-1] == _ANY_INDEX:
             # `some x in input.a` reads `input.a[_]`, although the source only says `input.a`.
-            yield replace(_resolve_reference(path, scope), literal_path=path[:-1])
+            yield replace(_expand_variable(path, scope), literal_path=path[:-1])
     for key, value in node.items():
         # The domain of `every` and an `else` branch are outside the body's scope.
         yield from _read_references(value, bindings if key in ("domain", "else") else scope)
 
 
 def _read_declarations(terms: Any) -> list[tuple[Any, RefPath]]:
-    """Return what `some` or `:=` declares, such as `x` or `[a, b]`, with the path of its value."""
+    """Return the variables or patterns that `some` or `:=` declares, each with its value's path."""
     match terms:
         case {"symbols": [{"type": "call", "value": [_, *keys, value, collection]}]}:
             path = _read_path(collection)
@@ -209,15 +209,15 @@ def _read_segment(term: Any) -> Segment:
             return None
 
 
-def _resolve_reference(path: RefPath, bindings: Mapping[str, RefPath]) -> Reference:
-    """Return the reference, with its leading variable expanded to the path that it's bound to."""
+def _expand_variable(path: RefPath, bindings: Mapping[str, RefPath]) -> Reference:
+    """Replace the variable at the start of `path` with the path that it's bound to."""
     variable, *segments = path
     prefix = bindings.get(str(variable), (variable,))
     return Reference(path, (*prefix, *segments) if prefix else _UNKNOWN_PATH, len(prefix))
 
 
 def _replaces_input(node: Any) -> bool:
-    """Return whether a `with` replaces `input`, so that references to it can't be checked."""
+    """Return whether the node has `with input as …`. Then the fields of `input` are unknown."""
     if isinstance(node, list):
         return any(map(_replaces_input, node))
     if not isinstance(node, dict):

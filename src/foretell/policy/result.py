@@ -31,7 +31,7 @@ class RuleResult:
     error: str = ""
 
     def make_verdict(self, rule: Rule) -> Verdict:
-        """Return the verdict: passed only without a denial and without an error."""
+        """Return the verdict: errored if there is an error, else denied or passed."""
         status = VerdictStatus.DENIED if self.denials else VerdictStatus.PASSED
         if self.error:
             status = VerdictStatus.ERRORED
@@ -48,42 +48,42 @@ class RuleResult:
 
 
 def parse_rule_result(deny: Mapping[str, list[Any]], warn: Mapping[str, list[Any]]) -> RuleResult:
-    """Parse OPA's output. Both maps have `[value]` for each rule name, or `[]` if undefined."""
+    """Parse OPA's output. Both arguments map a rule's name to `[value]`, or `[]` if undefined."""
     try:
         return RuleResult(
-            denials=tuple(_read_denials(deny)),
-            warnings=tuple(denial.message for denial in _read_denials(warn)),
+            denials=tuple(_collect_denials(deny)),
+            warnings=tuple(denial.message for denial in _collect_denials(warn)),
         )
     except InvalidRuleValue as error:
         return RuleResult(error=str(error))
 
 
-def _read_denials(rules: Mapping[str, list[Any]]) -> list[Denial]:
+def _collect_denials(rules: Mapping[str, list[Any]]) -> list[Denial]:
     """Return the denials, sorted so that their order doesn't depend on OPA."""
-    denials = [denial for name, values in rules.items() for denial in _read_values(name, values)]
+    denials = [denial for name, values in rules.items() for denial in _parse_denials(name, values)]
     return sorted(denials, key=lambda denial: (denial.message, json.dumps(denial.details)))
 
 
-def _read_values(name: str, values: list[Any]) -> Iterator[Denial]:
-    """Yield the messages of the Rego rule `name`. `values` is `[value]`, or `[]` if undefined.
+def _parse_denials(rule: str, values: list[Any]) -> Iterator[Denial]:
+    """Yield the denials of one Rego rule. `values` is `[value]`, or `[]` if undefined.
 
     Raises InvalidRuleValue unless the value is a set of at most `MAX_DENIALS` valid entries.
     """
     for entries in values:
         if not isinstance(entries, list):
             raise InvalidRuleValue(
-                f"`{name}` is {describe_type(entries)}, expected a set: "
-                f"write `{name} contains msg if {{ … }}`"
+                f"`{rule}` is {describe_type(entries)}, expected a set: "
+                f"write `{rule} contains msg if {{ … }}`"
             )
         if len(entries) > MAX_DENIALS:
             raise InvalidRuleValue(
-                f"`{name}` has {len(entries):,} entries, the limit is {MAX_DENIALS:,}: summarize "
+                f"`{rule}` has {len(entries):,} entries, the limit is {MAX_DENIALS:,}: summarize "
                 f"them in one message. The first one: {_truncate(entries[0])}"
             )
-        yield from (_read_entry(name, entry) for entry in entries)
+        yield from (_parse_denial(rule, entry) for entry in entries)
 
 
-def _read_entry(name: str, entry: Any) -> Denial:
+def _parse_denial(rule: str, entry: Any) -> Denial:
     """Parse one element of a `deny` or `warn` set: a string, or an object with `msg`."""
     match entry:
         case str():
@@ -92,18 +92,18 @@ def _read_entry(name: str, entry: Any) -> Denial:
             details = {key: value for key, value in entry.items() if key != "msg"}
         case _:
             raise InvalidRuleValue(
-                f"`{name}` contains {describe_type(entry)}, expected a string or an object with a "
+                f"`{rule}` contains {describe_type(entry)}, expected a string or an object with a "
                 f"string `msg`: {_truncate(entry)}"
             )
     if len(message) > MAX_MESSAGE_CHARACTERS:
         raise InvalidRuleValue(
-            f"`{name}` contains a message of {len(message):,} characters, the limit is "
+            f"`{rule}` contains a message of {len(message):,} characters, the limit is "
             f"{MAX_MESSAGE_CHARACTERS:,}: {_truncate(message)}"
         )
     size = len(json.dumps(details))
     if size > MAX_DETAIL_BYTES:
         raise InvalidRuleValue(
-            f"`{name}` contains an object with {size:,} bytes besides its `msg`, the limit is "
+            f"`{rule}` contains an object with {size:,} bytes besides its `msg`, the limit is "
             f"{MAX_DETAIL_BYTES:,}"
         )
     return Denial(message, details)

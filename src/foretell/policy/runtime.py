@@ -75,12 +75,12 @@ class EvaluationFailed(ForetellError):
 
     def __init__(self, errors: Sequence[RegoError] | str) -> None:
         if isinstance(errors, str):
-            errors = _read_errors(errors)
+            errors = _parse_errors(errors)
         super().__init__("; ".join(map(str, errors[:5])))
         self.errors = tuple(errors)
 
 
-def _read_errors(output: str) -> Sequence[RegoError]:
+def _parse_errors(output: str) -> Sequence[RegoError]:
     """Parse OPA's errors, and drop the duplicates that `rego.parse_module` can cause."""
     errors = [RegoError(int(line), text[:300]) for line, text in _ERROR_WITH_LINE.findall(output)]
     if errors:
@@ -141,7 +141,7 @@ class OpaCli:
         return _read_query_values(response)
 
     async def _read_capabilities(self) -> str:
-        """Return OPA's capabilities as JSON, with no hosts allowed, so it can't fetch schemas."""
+        """Return OPA's capabilities as JSON. `allow_net` is empty, so OPA can't fetch schemas."""
         if not self._capabilities:
             argv = [str(self._path), "capabilities", "--current"]
             completed = await run(argv, limits=self._limits, env=_ENVIRONMENT)
@@ -164,7 +164,9 @@ class OpaLibrary:
     def __init__(self, path: Path, limits: Limits = LIMITS, *, max_processes: int = 2) -> None:
         self._path = path
         limits = replace(limits, memory_bytes=_LIBRARY_ADDRESS_SPACE_BYTES)
-        self._sandbox = Sandbox("foretell.policy.opa_library:evaluate", limits, size=max_processes)
+        self._sandbox = Sandbox(
+            "foretell.policy.opa_library:evaluate", limits, max_processes=max_processes
+        )
 
     async def evaluate(
         self, modules: Mapping[str, str], query: str, input_json: str
@@ -212,7 +214,7 @@ class InstalledOpa:
         self._executable, self._cache_dir = executable, cache_dir
         self._lock = asyncio.Lock()
         self._runtime: Runtime | None = None
-        self._error: InvalidRequest | None = None
+        self._download_error: InvalidRequest | None = None
         self._retry_at = 0.0
 
     async def evaluate(
@@ -228,12 +230,12 @@ class InstalledOpa:
         executable = self._executable or shutil.which("opa")
         if executable:
             return OpaCli(Path(executable))
-        if self._error and monotonic() < self._retry_at:
-            raise self._error
+        if self._download_error and monotonic() < self._retry_at:
+            raise self._download_error
         try:
-            return OpaLibrary(await find_library(self._cache_dir))
+            return OpaLibrary(await find_or_download_library(self._cache_dir))
         except InvalidRequest as error:
-            self._error, self._retry_at = error, monotonic() + _DOWNLOAD_RETRY_SECONDS
+            self._download_error, self._retry_at = error, monotonic() + _DOWNLOAD_RETRY_SECONDS
             raise
 
     async def aclose(self) -> None:
@@ -241,16 +243,16 @@ class InstalledOpa:
             await self._runtime.aclose()
 
 
-async def find_library(cache_dir: Path) -> Path:
+async def find_or_download_library(cache_dir: Path) -> Path:
     """Return the path of OPA's shared library. Download it if `cache_dir` doesn't have it."""
     folder = cache_dir / "opa-1.20"
     if not folder.exists():
-        await _download(folder)
+        await _download_library(folder)
     return folder / _LIBRARY.name
 
 
-async def _download(folder: Path) -> None:
-    """Download OPA's shared library. `folder` appears atomically, so concurrent calls are safe."""
+async def _download_library(folder: Path) -> None:
+    """Download OPA's shared library. Concurrent calls are safe: `folder` is created atomically."""
     _log.info("opa.downloading", folder=str(folder), reason="no opa program on PATH")
     folder.parent.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory(dir=folder.parent, prefix=".opa-") as temp_dir:

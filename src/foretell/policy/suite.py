@@ -36,12 +36,12 @@ async def run_tests(opa: Opa, files: Mapping[str, str]) -> AsyncIterator[TestRes
 
     `files` maps file names to contents. A test or an example fails if its rule is missing.
     """
-    rules = [name for name in sorted(files) if is_rule(name)]
-    for name in rules:
+    rule_files = [name for name in sorted(files) if is_rule_file(name)]
+    for name in rule_files:
         async for result in _test_rule(opa, files, name):
             yield result
     for name in sorted(files):
-        if name not in rules and not any(_is_test_of(name, rule) for rule in rules):
+        if name not in rule_files and not any(_is_test_of(name, rule) for rule in rule_files):
             yield TestResult(name, "has a rule", f"{_guess_rule_file(name)} doesn't exist")
 
 
@@ -53,35 +53,38 @@ def _guess_rule_file(test_file: str) -> str:
     return folder + slash + basename.partition(".")[0] + RULE_SUFFIX
 
 
-def is_rule(name: str) -> bool:
+def is_rule_file(name: str) -> bool:
     return name.endswith(RULE_SUFFIX) and not name.endswith(TEST_SUFFIX)
 
 
-def _is_test_of(name: str, rule: str) -> bool:
-    stem = rule.removesuffix(RULE_SUFFIX)
-    return name == stem + TEST_SUFFIX or _is_example_of(name, rule)
+def _is_test_of(file: str, rule_file: str) -> bool:
+    stem = rule_file.removesuffix(RULE_SUFFIX)
+    return file == stem + TEST_SUFFIX or _is_example_of(file, rule_file)
 
 
-def _is_example_of(name: str, rule: str) -> bool:
-    """Return whether the file `name` is a test case, such as `NAME.CASE.yaml` for `NAME.rego`."""
-    return name.startswith(rule.removesuffix("rego")) and name.endswith(EXAMPLE_SUFFIXES)
+def _is_example_of(file: str, rule_file: str) -> bool:
+    """Return whether `file` is an example, such as `NAME.CASE.yaml` for `NAME.rego`."""
+    return file.startswith(rule_file.removesuffix("rego")) and file.endswith(EXAMPLE_SUFFIXES)
 
 
-async def _test_rule(opa: Opa, files: Mapping[str, str], name: str) -> AsyncIterator[TestResult]:
-    """Check that the rule in the file `name` compiles, then run its tests and its examples."""
-    inspection = await opa.inspect(files[name])
+async def _test_rule(
+    opa: Opa, files: Mapping[str, str], rule_file: str
+) -> AsyncIterator[TestResult]:
+    """Check that the rule compiles, then run its tests and its examples."""
+    inspection = await opa.inspect(files[rule_file])
     failure = "; ".join(map(str, inspection.errors))
-    yield TestResult(name, "compiles", failure)
+    yield TestResult(rule_file, "compiles", failure)
     if failure:
         return
-    test = name.removesuffix(RULE_SUFFIX) + TEST_SUFFIX
-    if test in files:
-        async for result in _run_test_module(opa, test, files[test], files[name]):
+    test_file = rule_file.removesuffix(RULE_SUFFIX) + TEST_SUFFIX
+    if test_file in files:
+        async for result in _run_test_module(opa, test_file, files[test_file], files[rule_file]):
             yield result
-    for example in sorted(files):
-        if _is_example_of(example, name):
-            failure = await _run_example(opa, Rule("", name, files[name]), example, files[example])
-            yield TestResult(example, "has the expected messages", failure)
+    for file in sorted(files):
+        if _is_example_of(file, rule_file):
+            rule = Rule("", rule_file, files[rule_file])
+            failure = await _run_example(opa, rule, file, files[file])
+            yield TestResult(file, "has the expected messages", failure)
 
 
 async def _run_test_module(
@@ -108,7 +111,7 @@ async def _run_test_module(
 
 
 async def _run_example(opa: Opa, rule: Rule, name: str, text: str) -> str:
-    """Evaluate a rule on the test case in `text`. Return why the test fails, or ""."""
+    """Evaluate a rule on the example in `text`. Return why the test fails, or ""."""
     try:
         example = _read_example(text, name)
     except InvalidRequest as error:
@@ -118,8 +121,8 @@ async def _run_example(opa: Opa, rule: Rule, name: str, text: str) -> str:
         return verdict.message
     denials = [denial.message for denial in verdict.denials]
     differences = [
-        _compare_messages("deny", denials, example.get("deny")),
-        _compare_messages("warn", verdict.warnings, example.get("warn")),
+        _describe_mismatch("deny", denials, example.get("deny")),
+        _describe_mismatch("warn", verdict.warnings, example.get("warn")),
     ]
     return "; ".join(filter(None, differences))
 
@@ -138,6 +141,6 @@ def _read_example(text: str, name: str) -> Mapping[str, Any]:
     return value
 
 
-def _compare_messages(rule: str, messages: Iterable[str], expected: Iterable[str] | None) -> str:
+def _describe_mismatch(rule: str, messages: Iterable[str], expected: Iterable[str] | None) -> str:
     actual, expected = sorted(messages), sorted(expected or ())
     return "" if actual == expected else f"{rule} is {actual}, expected {expected}"

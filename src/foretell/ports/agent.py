@@ -62,19 +62,19 @@ class Agent(ABC):
         """
         return frozenset()
 
-    async def abandon(  # noqa: B027 (most agents leave nothing to abandon)
+    async def abandon(  # noqa: B027 (optional for subclasses)
         self, context: DispatchContext, state: JsonObject | None
     ) -> None:
-        """Stop this invocation's work on other systems and delete its objects. Idempotent."""
+        """Stop this invocation's work and delete the temporary objects it created. Idempotent."""
 
     async def sweep(
         self, config: JsonObject, older_than: timedelta, live: frozenset[InvocationId]
     ) -> Leftovers:
-        """Delete objects left on other systems, except those of running invocations (`live`)."""
+        """Delete leftover temporary objects, unless their invocation is in `live` (running)."""
         return Leftovers()
 
-    async def close(self) -> None:  # noqa: B027 (most agents hold nothing)
-        """Stop all work and clean up on other systems. Called before the process ends."""
+    async def close(self) -> None:  # noqa: B027 (optional for subclasses)
+        """Stop all work and delete temporary objects. Called before the process ends."""
 
 
 class Agents(Protocol):
@@ -85,7 +85,7 @@ class Agents(Protocol):
     def list_types(self) -> Sequence[str]: ...
 
     def list_problems(self) -> Mapping[str, str]:
-        """Return the entry points that can't be loaded, with the reason."""
+        """Return the error message of each entry point that fails to load."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -123,7 +123,7 @@ class Templates(Protocol):
     """Renders templates in a sandboxed child process."""
 
     async def render(self, value: Any, variables: JsonObject) -> Any:
-        """Return `value` with rendered strings. Raises AgentRejected if a template fails."""
+        """Render the templates in `value`. Raises AgentRejected if one fails."""
 
 
 class Cache(Protocol):
@@ -167,7 +167,7 @@ class AgentSettings:
     declared: Mapping[type[Any], Any] = field(default_factory=dict)
 
     def get(self, model: type[T]) -> T:
-        """Return the settings of one agent, by the class that it declares.
+        """Return the instance of `model`, an agent's settings class.
 
         Raises LookupError if the class isn't an entry point of `foretell.agent_settings`.
         """

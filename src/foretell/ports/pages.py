@@ -73,4 +73,4 @@ class PageTx(Protocol):
         """Return the key that a plan was requested with, or ""."""
 
     async def get_summaries(self, plan_ids: Sequence[PlanId]) -> Mapping[PlanId, Summary]:
-        """Return the summaries of those plans that are completed."""
+        """Return the summary of each plan. Omits plans that aren't completed."""

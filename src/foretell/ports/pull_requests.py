@@ -25,10 +25,10 @@ class Forge(Protocol):
     """
 
     async def get_pull_request(self, owner: str, repo: str, number: int) -> PullRequest | None:
-        """Return the pull request, None if it doesn't exist or isn't visible."""
+        """Return the pull request, or None if it doesn't exist or isn't visible."""
 
     async def list_changed_files(self, owner: str, repo: str, number: int) -> frozenset[str] | None:
-        """Return all changed paths, with both paths of a rename.
+        """Return all changed paths, including the old and the new path of a renamed file.
 
         Returns None if the list is incomplete: GitHub lists at most 3,000 files.
         """
@@ -39,7 +39,7 @@ class Forge(Protocol):
     async def add_reaction(
         self, owner: str, repo: str, comment_id: int, reaction: Reaction
     ) -> None:
-        """React to a comment of the pull request's conversation. Idempotent."""
+        """Add an emoji reaction to a pull request comment. Idempotent."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -106,13 +106,13 @@ class PullRequestTx(Protocol):
         """Save a webhook event. Returns False if its id or its digest is already stored."""
 
     async def lock_pr_or_commit(self, pr_or_commit: str) -> bool:
-        """Lock a pull request or commit for this transaction. False if it's already locked."""
+        """Lock a pull request or commit for this transaction. Returns False if already locked."""
 
     async def list_pending_deliveries(self, pr_or_commit: str) -> Sequence[Delivery]:
         """Return the unhandled webhook events of a pull request or commit, oldest first."""
 
     async def finish_deliveries(self, deliveries: Sequence[Delivery]) -> None:
-        """Mark webhook events as handled. Their ids and digests stay, to detect duplicates."""
+        """Mark webhook events as handled. Keeps their ids and digests to detect duplicates."""
 
     async def prune_pull_requests(self, before: datetime) -> None:
         """Delete webhook events and pull request states that are older than `before`."""

@@ -95,7 +95,7 @@ class Masker:
         rules = replace(self.rules, secrets=values, patterns=self.rules.patterns + patterns)
         secrets = collect_secrets(*self._plans, rules=rules)
         masked = _SOURCE_EXCERPT.sub("", secrets.mask_text(output))
-        return read_diagnostics(masked, names=rules.names).replace(MASK, SENSITIVE)
+        return read_diagnostics(masked, secret_names=rules.names).replace(MASK, SENSITIVE)
 
 
 def find_sensitive_strings(value: Any, flags: SensitiveFlags) -> Iterator[str]:

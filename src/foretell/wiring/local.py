@@ -17,7 +17,7 @@ from foretell.kit.rate_limit import InMemoryRateLimiter
 from foretell.kit.renders import MemoryCache
 from foretell.kit.sandbox import ThreadIsolation
 from foretell.kit.scratch import remove_leftovers
-from foretell.kit.tree import make_private
+from foretell.kit.tree import make_private_folder
 from foretell.ports import Agents, AgentTools, Clock, Isolation, RateLimiter
 from foretell.settings import Settings, make_agent_settings
 
@@ -61,7 +61,7 @@ async def open_runner(settings: Settings, *, has_rules: bool) -> AsyncIterator[P
 
     OPA support is loaded only with `has_rules`, because it's slow to import.
     """
-    make_private(settings.cache_dir)
+    make_private_folder(settings.cache_dir)
     remove_leftovers(settings.cache_dir)
     secret_key = read_installation_key(settings)
     async with AsyncExitStack() as stack:

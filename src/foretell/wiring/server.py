@@ -8,10 +8,10 @@ from foretell.agents.registry import Registry
 from foretell.inventory.selectors import CelSelectors
 from foretell.inventory.template import Templates
 from foretell.kit.clock import RandomIds
-from foretell.kit.installation_key import check_shared_key, read_installation_key
+from foretell.kit.installation_key import read_installation_key, verify_installation_key
 from foretell.kit.sandbox import FunctionSandbox
 from foretell.kit.scratch import remove_leftovers
-from foretell.kit.tree import make_private
+from foretell.kit.tree import make_private_folder
 from foretell.policy.opa import Opa
 from foretell.policy.runtime import InstalledOpa
 from foretell.ports import Agents, Clock, IdGenerator, Isolation, Step, Store
@@ -65,7 +65,7 @@ async def open_backend(settings: Settings) -> AsyncIterator[Backend]:
 
     Starts an embedded database if none is configured. Raises Unavailable if it can't connect.
     """
-    make_private(settings.cache_dir)
+    make_private_folder(settings.cache_dir)
     remove_leftovers(settings.cache_dir)
     async with (
         open_database(settings, read_installation_key(settings)) as (dsn, store),
@@ -74,7 +74,7 @@ async def open_backend(settings: Settings) -> AsyncIterator[Backend]:
         FunctionSandbox() as request_isolation,
         Opa(InstalledOpa(settings.opa, settings.cache_dir)) as validator,
     ):
-        key = await check_shared_key(settings, store)
+        key = await verify_installation_key(settings, store)
         tools = make_tools(
             settings, templates, store.rate_limiter, key, clock=store.clock, isolation=isolation
         )

@@ -31,7 +31,7 @@ async def test_a_child_process_returns_the_same_inventory_errors_and_targets(
     expected = parse_inventory({"a.yaml": INVENTORY}, agents=FakeAgents())
     monkeypatch.delattr("foretell.inventory.selectors.compile_selector")
     monkeypatch.delattr("foretell.inventory.load.read.parse_source_file")
-    async with FunctionSandbox(size=1) as sandbox:
+    async with FunctionSandbox(max_processes=1) as sandbox:
         loaded = await parse_untrusted_inventory({"a.yaml": INVENTORY}, FakeAgents(), sandbox)
         for old, new in (("github-actions", "missing"), ("type", "typo")):
             files = {"a.yaml": INVENTORY.replace(old, new)}

@@ -9,9 +9,9 @@ from pydantic import SecretStr
 from foretell.domain.errors import Conflict, InvalidRequest
 from foretell.kit.installation_key import (
     FILE_NAME,
-    check_shared_key,
     make_installation_key_id,
     read_installation_key,
+    verify_installation_key,
 )
 from foretell.settings import Settings
 from foretell.store.postgres import open_store
@@ -59,12 +59,12 @@ def test_an_unwritable_data_folder_is_an_error_with_a_solution(tmp_path: Path) -
 async def test_a_worker_with_a_different_key_does_not_start(tmp_path: Path, database: str) -> None:
     store = await open_store(database, size=2)
     try:
-        assert await check_shared_key(_make_settings(tmp_path, KEY), store) == KEY.encode()
-        assert await check_shared_key(_make_settings(tmp_path, KEY), store) == KEY.encode()
+        assert await verify_installation_key(_make_settings(tmp_path, KEY), store) == KEY.encode()
+        assert await verify_installation_key(_make_settings(tmp_path, KEY), store) == KEY.encode()
         with pytest.raises(Conflict, match="a different secret key"):
-            await check_shared_key(_make_settings(tmp_path, KEY + "!"), store)
+            await verify_installation_key(_make_settings(tmp_path, KEY + "!"), store)
         async with store.begin() as tx:
             await tx.replace_installation_key_id(make_installation_key_id(f"{KEY}!".encode()))
-        assert await check_shared_key(_make_settings(tmp_path, KEY + "!"), store)
+        assert await verify_installation_key(_make_settings(tmp_path, KEY + "!"), store)
     finally:
         await store.close()

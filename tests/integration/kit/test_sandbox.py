@@ -47,10 +47,10 @@ async def test_exceptions_are_returned_and_the_child_keeps_running(sandbox: Sand
     pid = await sandbox.call("__import__('os').getpid()")
     with pytest.raises(FunctionFailed, match="division by zero") as caught:
         await sandbox.call("1/0")
-    assert caught.value.kind == "ZeroDivisionError"
+    assert caught.value.error_type == "ZeroDivisionError"
     with pytest.raises(FunctionFailed) as caught:
         await sandbox.call("__import__('sys').exit(0)")
-    assert caught.value.kind == "SystemExit"
+    assert caught.value.error_type == "SystemExit"
     assert await sandbox.call("__import__('os').getpid()") == pid
 
 
@@ -112,7 +112,7 @@ async def test_the_child_has_no_network(sandbox: Sandbox) -> None:
 
 
 async def test_concurrent_calls_get_their_own_results() -> None:
-    async with Sandbox(EVAL, LIMITS, size=2) as sandbox:
+    async with Sandbox(EVAL, LIMITS, max_processes=2) as sandbox:
         results = await asyncio.gather(*(sandbox.call(str(n)) for n in range(100)))
         assert results == list(range(100))
         pids = await asyncio.gather(*(sandbox.call("__import__('os').getpid()") for _ in range(20)))
@@ -139,7 +139,7 @@ async def test_the_result_of_a_canceled_call_is_discarded(sandbox: Sandbox) -> N
 @pytest.fixture
 async def functions() -> AsyncIterator[FunctionSandbox]:
     limits = Limits(timedelta(seconds=20), 512 * MIB, MIB, network=False)
-    async with FunctionSandbox(limits, size=1) as functions:
+    async with FunctionSandbox(limits, max_processes=1) as functions:
         yield functions
 
 

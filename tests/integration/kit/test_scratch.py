@@ -29,7 +29,7 @@ async def main():
     (get_scratch_folder() / "password").write_text("canary")
     print(get_scratch_folder(), flush=True)
     limits = Limits(timedelta(minutes=10), 2**30, 1000, network=False)
-    async with FunctionSandbox(size=1) as functions:
+    async with FunctionSandbox(max_processes=1) as functions:
         await asyncio.gather(
             run(["sh", "-c", "sleep 600 & (exec env -i sleep 601) & wait"], limits=limits),
             functions.run(eval, "all(True for _ in iter(int, 1))"),

@@ -15,7 +15,7 @@ from foretell.agents.terraform.running_plans import (
 )
 from foretell.domain.errors import AgentRejected
 from foretell.kit.terraform.cli import TerraformCli
-from foretell.kit.tree import remove
+from foretell.kit.tree import remove_read_only
 
 TOFU = TerraformCli(Path("/usr/bin/tofu"), "tofu", "1.12.6")
 
@@ -115,7 +115,7 @@ async def test_providers_are_downloaded_once_and_shared_read_only(
         (linked,) = [folder.resolve() for folder in own if folder.is_symlink()]
     assert all(path.stat().st_mode & 0o222 == 0 for path in linked.rglob("*"))
     assert (linked / "provider").read_text() == "binary"
-    remove(linked)
+    remove_read_only(linked)
 
 
 @pytest.mark.parametrize("reason", ["no lock file", "incomplete lock file"])

@@ -123,6 +123,6 @@ def test_an_error_without_output_says_so() -> None:
 def test_configured_names_decide_what_is_masked() -> None:
     output = 'Error: no\n  3: pin = "4711"\n  4: token = "word"\n'
     error = make_error(
-        "terraform plan", output, {}, names=SecretNames(mask=("pin",), show=("token",))
+        "terraform plan", output, {}, secret_names=SecretNames(mask=("pin",), show=("token",))
     )
     assert error.message.endswith('pin = ***\n  4: token = "word"')

@@ -29,7 +29,7 @@ from foretell.formats.yaml import load_documents
 from foretell.formats.yaml.scalar import Scalar, format_json_key
 from foretell.kit.scratch import make_staging_dir
 from foretell.kit.sources import Sources, SourceTree
-from foretell.kit.tree import remove, safe_join_tree
+from foretell.kit.tree import remove_read_only, safe_join_tree
 from foretell.ports import Isolation
 
 MAX_CHART_BYTES = 64 * 1024 * 1024
@@ -582,7 +582,7 @@ def prune_charts(cache: Path) -> None:
     for path in cache.iterdir():
         with suppress(OSError):  # another process deleted it first
             if time.time() - path.stat().st_mtime > _CACHE_TTL.total_seconds():
-                remove(path)
+                remove_read_only(path)
 
 
 def _copy_with_dependencies(

@@ -213,7 +213,7 @@ async def pull_chart(
     with tempfile.TemporaryDirectory(dir=get_scratch_folder()) as name:
         folder = Path(name)
         try:
-            await network.check(reference.url.host)
+            await network.check_host(reference.url.host)
         except InvalidRequest as error:
             raise AgentRejected(error.message) from error
         except Unavailable as error:

@@ -63,7 +63,7 @@ class ProviderCache:
             path for path in self._cache.glob("*") if now - path.stat().st_mtime > older_than_s
         ]
         for path in expired:
-            tree.remove(path)
+            tree.remove_read_only(path)
         return len(expired)
 
 
@@ -89,6 +89,6 @@ def _cache_providers(data_dir: Path, cache_entry: Path) -> bool:
         return False
     with make_staging_dir(cache_entry.parent) as staging_dir:
         content = staging_dir / "providers"
-        shutil.copytree(providers, content, copy_function=tree.link)
+        shutil.copytree(providers, content, copy_function=tree.link_or_copy)
         tree.publish_read_only(content, cache_entry)
     return True

@@ -18,7 +18,7 @@ from foretell.domain.plan import InvocationId
 from foretell.kit import process_tree
 from foretell.kit.scratch import OWNER_LOCK_FILE, make_staging_dir
 from foretell.kit.terraform.repositories import CONFIGURATION_SUFFIXES
-from foretell.kit.tree import link, safe_join
+from foretell.kit.tree import link_or_copy, safe_join
 
 MEMORY_PER_PLAN_BYTES: Final = 1024**3
 """Memory that a plan may need: Terraform and one large provider."""
@@ -189,7 +189,7 @@ def _link_tree(folder: str, destination: str, *, module: str) -> None:
                 shutil.copyfile(entry.path, target)
                 os.chmod(target, 0o600 | (entry.stat().st_mode & 0o111))
             else:
-                link(entry.path, target)
+                link_or_copy(entry.path, target)
 
 
 def remove_if_orphaned(root: Path, *, stop: bool = True) -> bool:

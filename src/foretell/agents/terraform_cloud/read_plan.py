@@ -112,7 +112,7 @@ class PlanLog:
     def describe_failure(self, names: SecretNames) -> str:
         """Return why the plan failed, or ""."""
         errors = "; ".join(self.errors[:_MAX_DIAGNOSTICS])
-        return read_diagnostics(errors or self.excerpt, names=names)
+        return read_diagnostics(errors or self.excerpt, secret_names=names)
 
 
 async def read_plan_log(client: SignedUrlClient, url: str, *, require_https: bool) -> PlanLog:

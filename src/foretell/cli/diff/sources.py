@@ -15,7 +15,7 @@ from foretell.domain.errors import InvalidRequest, NotFound
 from foretell.formats.secrets.masking import mask_credentials
 from foretell.formats.yaml import Limits
 from foretell.kit.git import Checkouts
-from foretell.kit.tree import WORKTREE, find_work_tree, remove, safe_join
+from foretell.kit.tree import WORKTREE, find_work_tree, remove_read_only, safe_join
 
 STDIN = "-"
 EXTENSIONS = (".yaml", ".yml", ".json")
@@ -60,7 +60,7 @@ async def read_revision(checkouts: Checkouts, path: Path, revision: str) -> Side
         try:
             return _read_in_checkout(snapshot, relative, revision)
         finally:
-            remove(snapshot)
+            remove_read_only(snapshot)
     sha = await checkouts.resolve(repository, revision)
     return _read_in_checkout(await checkouts.check_out(repository, sha), relative, revision)
 

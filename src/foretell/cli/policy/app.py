@@ -44,7 +44,7 @@ from foretell.inventory.load import has_inventory, load_inventory, make_policy_s
 from foretell.inventory.selectors import CelSelectors
 from foretell.policy.opa import Opa
 from foretell.policy.runtime import InstalledOpa
-from foretell.policy.suite import EXAMPLE_SUFFIXES, RULE_SUFFIX, is_rule
+from foretell.policy.suite import EXAMPLE_SUFFIXES, RULE_SUFFIX, is_rule_file
 from foretell.policy.suite import run_tests as run_rule_tests
 from foretell.settings import read_settings
 
@@ -171,7 +171,7 @@ async def _record_examples(folder: Path, rule: str, server: Server, plan: PlanRe
     rules = {
         name: read_text(folder / name)
         for name in names
-        if is_rule(name) and rule in ("", name, name.removesuffix(RULE_SUFFIX))
+        if is_rule_file(name) and rule in ("", name, name.removesuffix(RULE_SUFFIX))
     }
     if not rules:
         missing = f"rule {rule!r}" if rule else "rules (.rego)"
@@ -329,7 +329,7 @@ def _find_standalone_rules(path: Path) -> list[Path]:
         return [path]
     if not path.is_dir() or has_inventory(path):
         return []
-    return [file for file in find_files(path) if is_rule(file.name)]
+    return [file for file in find_files(path) if is_rule_file(file.name)]
 
 
 def find_files(folder: Path) -> list[Path]:

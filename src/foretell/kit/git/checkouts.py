@@ -230,7 +230,7 @@ class Checkouts:
         remote = Remote(repository, self._network)
         completed = await run_git(f"--git-dir={mirror}", *arguments, remote=remote, env=self._env)
         if completed.returncode != 0 and b"File too large" in completed.stderr:
-            await asyncio.to_thread(tree.remove, mirror)
+            await asyncio.to_thread(tree.remove_read_only, mirror)
             raise AgentRejected(
                 f"{repository} is too large: a fetch is limited to {MAX_FETCH_BYTES:,} bytes. Move "
                 "large files to Git LFS or to another repository"
@@ -266,7 +266,7 @@ class Checkouts:
         with open(mirror.with_suffix(".lock"), "w") as lock:
             await _acquire_lock(lock)
             if _must_recreate_mirror(mirror):
-                await asyncio.to_thread(tree.remove, mirror)
+                await asyncio.to_thread(tree.remove_read_only, mirror)
             if not (mirror / "HEAD").exists():
                 await self._run_git("init", "--quiet", "--bare", "--template=", str(mirror))
             os.utime(mirror)  # marks it as recently used
@@ -433,6 +433,6 @@ def _prune(checkouts_dir: Path, mirrors_dir: Path, older_than: timedelta, max_fo
         # A copy of a work tree is never reused.
         is_evictable = index >= max_folders or folder.parent.name == _WORKTREE_COPIES
         if age > older_than or (is_evictable and age > MIN_EVICTION_AGE):
-            tree.remove(folder)
+            tree.remove_read_only(folder)
             deleted += 1
     return deleted

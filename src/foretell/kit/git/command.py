@@ -85,7 +85,7 @@ class Remote:
     async def run(
         self, argv: Sequence[str], *, limits: Limits, env: Mapping[str, str], stdin: bytes | None
     ) -> CompletedProcess:
-        """Run git so that it reaches only servers that the network allows.
+        """Run git, and let it connect only to allowed servers.
 
         Raises InvalidRequest if it needs any other server.
         """
@@ -95,7 +95,7 @@ class Remote:
         if url.scheme != "ssh":
             raise InvalidRequest(f"{url}: use https or ssh, because {url.scheme} isn't encrypted")
         # Don't resolve a host that is allowed by name: it may be an alias in ~/.ssh/config.
-        if not network.is_listed(url.host):
+        if not network.allows_by_name(url.host):
             # ssh doesn't use our SOCKS proxy, so pin it to the IP address that was checked.
             address = await network.resolve(url.host)
             name = url.host if url.port in (None, 22) else f"[{url.host}]:{url.port}"
@@ -121,12 +121,12 @@ async def run_git(
     if "fetch" in arguments:
         limits = replace(limits, file_bytes=MAX_FETCH_BYTES)
     # Local commands must not fetch: a partial clone could run a program named in its git config.
-    transports = {} if remote else {"GIT_ALLOW_PROTOCOL": "none"}
+    protocol_env = {} if remote else {"GIT_ALLOW_PROTOCOL": "none"}
     try:
         return await (remote.run if remote else run)(
             ["git", *arguments],
             limits=limits,
-            env={**_SAFE_ENVIRONMENT, **transports, **_make_config_variables(config), **env},
+            env={**_SAFE_ENVIRONMENT, **protocol_env, **_make_config_env(config), **env},
             stdin=stdin,
         )
     except TimedOut as error:
@@ -137,7 +137,7 @@ async def run_git(
         raise AgentRejected(error.message) from error
 
 
-def _make_config_variables(config: Mapping[str, str]) -> dict[str, str]:
+def _make_config_env(config: Mapping[str, str]) -> dict[str, str]:
     """Return the variables that pass a configuration to git (git-config, "GIT_CONFIG_COUNT")."""
     env = {"GIT_CONFIG_COUNT": str(len(config))}
     for number, (key, value) in enumerate(config.items()):

@@ -56,7 +56,7 @@ class Client:
             return await self.request("GET", _make_path(kind, namespace, name))
         return None
 
-    async def select(
+    async def list_objects(
         self, kind: str, namespace: str, *, labels: str = "", fields: str = ""
     ) -> list[Object]:
         """Return the objects that match a label selector and a field selector."""
@@ -103,15 +103,17 @@ class Client:
         """Return the client's username, as `kubectl auth whoami` does."""
         return str((await self.create("SelfSubjectReview", {}))["status"]["userInfo"]["username"])
 
-    async def watch(self, kind: str, version: str, on_change: Callable[[Object], None]) -> str:
+    async def watch(
+        self, kind: str, resource_version: str, on_change: Callable[[Object], None]
+    ) -> str:
         """Call `on_change` with the metadata of each changed object, for up to 5 minutes.
 
-        `version` is a resourceVersion. With "", all existing objects count as changed. Returns the
+        If `resource_version` is "", all existing objects count as changed. Returns the
         resourceVersion to resume from, or "" if it has expired.
         """
         query = f"watch=true&allowWatchBookmarks=true&timeoutSeconds={_WATCH_SECONDS}"
         async with self._http.stream_lines(
-            f"{_make_path(kind, '')}?{query}&resourceVersion={version}",
+            f"{_make_path(kind, '')}?{query}&resourceVersion={resource_version}",
             headers=await self._make_auth_headers() | _WATCH_HEADERS,
             read_timeout=timedelta(seconds=_WATCH_SECONDS + 30),
         ) as (status, lines):
@@ -125,10 +127,10 @@ class Client:
                     return ""
                 # The initial events aren't ordered, so only a bookmark is safe to resume from.
                 if event["type"] == "BOOKMARK":
-                    version = event["object"]["metadata"]["resourceVersion"]
+                    resource_version = event["object"]["metadata"]["resourceVersion"]
                 else:
                     on_change(event["object"]["metadata"])
-        return version
+        return resource_version
 
     async def request(
         self, method: str, path: str, body: Any = None, media_subtype: str = "json", **query: str
@@ -149,10 +151,10 @@ class Client:
             else:
                 break
         if response.status >= 300:
-            error = _ERRORS.get(
+            error_class = _ERRORS.get(
                 response.status, InvalidRequest if response.status < 500 else Unavailable
             )
-            raise error(f"Kubernetes at {self._http.host}: {_read_message(response)}")
+            raise error_class(f"Kubernetes at {self._http.host}: {_read_error_message(response)}")
         return dict(response.json())
 
     async def _make_auth_headers(self) -> dict[str, str]:
@@ -164,7 +166,7 @@ class Client:
 @asynccontextmanager
 async def connect(context: Context) -> AsyncIterator[Client]:
     """Yield a client for the context's API server."""
-    async with HttpClient(context.server, HttpOptions(tls=context.make_tls())) as http:
+    async with HttpClient(context.server, HttpOptions(tls=context.make_tls_context())) as http:
         yield Client(http, context)
 
 
@@ -188,7 +190,7 @@ def _make_object_path(obj: Object) -> str:
     return _make_path(obj["kind"], metadata.get("namespace", ""), metadata["name"])
 
 
-def _read_message(response: Response) -> str:
+def _read_error_message(response: Response) -> str:
     try:
         return str(response.json()["message"])
     except (InvalidRequest, KeyError, TypeError):

@@ -34,7 +34,7 @@ class Context:
     namespace: str = "default"
     settings: Mapping[str, Any] = field(default_factory=dict, repr=False)
 
-    def make_tls(self) -> ssl.SSLContext:
+    def make_tls_context(self) -> ssl.SSLContext:
         """Return the TLS configuration. Raises InvalidRequest for unreadable certificates."""
         try:
             tls = ssl.create_default_context(
@@ -92,7 +92,7 @@ def load_context(name: str = "", environment: Mapping[str, str] = os.environ) ->
 def _select_context(files: list[Path], name: str) -> Context:
     entries: dict[str, Any] = {}
     for file in reversed(files):  # the first file wins
-        entries |= _read_entries(file)
+        entries |= _read_kubeconfig(file)
     try:
         context = entries[f"context {name or entries['current-context']}"]
         user = entries[f"user {context['user']}"] if context.get("user") else {}
@@ -107,7 +107,7 @@ def _select_context(files: list[Path], name: str) -> Context:
     return Context(server, context.get("namespace") or "default", settings)
 
 
-def _read_entries(file: Path) -> dict[str, Any]:
+def _read_kubeconfig(file: Path) -> dict[str, Any]:
     """Read a kubeconfig into one map, with keys such as "user alice" and "current-context".
 
     Relative paths of certificates, keys and tokens are joined to the kubeconfig's folder.

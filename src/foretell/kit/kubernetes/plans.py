@@ -10,14 +10,16 @@ from foretell.kit.kubernetes.client import Client
 _KIND: Final = "TerraformPlan"
 
 
-async def list_plans(client: Client, namespace: str, *, finished: bool = False) -> list[StoredPlan]:
+async def list_plans(
+    client: Client, namespace: str, *, include_finished: bool = False
+) -> list[StoredPlan]:
     """Return TerraformPlans, Pending ones first, and destructive ones first within each phase.
 
-    Applied, Superseded and Failed plans are only included if `finished` is true.
+    Applied, Superseded and Failed plans are only included if `include_finished` is true.
     """
-    selector = "" if finished else f"{PHASE_LABEL} notin ({','.join(sorted(TERMINAL))})"
+    selector = "" if include_finished else f"{PHASE_LABEL} notin ({','.join(sorted(TERMINAL))})"
     try:
-        documents = await client.select(_KIND, namespace, labels=selector)
+        documents = await client.list_objects(_KIND, namespace, labels=selector)
     except NotFound as error:
         raise NotFound(
             f"the cluster has no {_KIND} CRD: see `foretell operator manifests`"

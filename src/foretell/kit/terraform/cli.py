@@ -39,7 +39,7 @@ class TerraformCli:
     version: str
 
     @property
-    def reads_variables_on_apply(self) -> bool:
+    def needs_var_files_on_apply(self) -> bool:
         """Return whether `apply PLAN_FILE` needs the same `-var-file` options that `plan` got.
 
         The plan file omits ephemeral variables, and OpenTofu checks that the other variables still
@@ -56,13 +56,13 @@ async def find_terraform(executable: str) -> TerraformCli:
     names = (executable,) if executable else EXECUTABLE_NAMES
     for name in names:
         if path := shutil.which(name):
-            return await _check_executable(Path(path).absolute())
+            return await _inspect_executable(Path(path).absolute())
     raise AgentRejected(
         f"{' or '.join(names)} not found: install it on PATH, or set its path in FORETELL_TERRAFORM"
     )
 
 
-async def _check_executable(path: Path) -> TerraformCli:
+async def _inspect_executable(path: Path) -> TerraformCli:
     """Return the CLI with its version. Raises AgentRejected if it doesn't run or is too old."""
     limits = Limits(timedelta(seconds=30), memory_bytes=1024**3, output_bytes=65_536, network=True)
     try:

@@ -57,16 +57,16 @@ _ADVICE: Final[tuple[tuple[str, str], ...]] = (
 def make_error(
     command: str,
     output: str,
-    aliases: Mapping[Path, str],
+    path_aliases: Mapping[Path, str],
     mask: Callable[[str], str] = str,
-    names: SecretNames = DEFAULT_NAMES,
+    secret_names: SecretNames = DEFAULT_NAMES,
 ) -> AgentError:
     """Return the error for a failed command: AgentUnavailable if a retry may help.
 
-    `command` is a name such as "terraform init". `aliases` maps local paths to shorter names.
-    `mask` masks known secrets, and `names` recognizes the variables that hold secrets.
+    `command` is a name such as "terraform init". `path_aliases` maps paths to shorter names.
+    `mask` masks known secrets, and `secret_names` recognizes the variables that hold secrets.
     """
-    text = read_diagnostics(output, aliases, mask, names)
+    text = read_diagnostics(output, path_aliases, mask, secret_names)
     message = f"{command} failed: {text or 'no reason given'}"
     if _STATE_LOCK_ERROR in output:
         return AgentUnavailable(f"{message}\nanother run has locked the state; trying again")
@@ -79,28 +79,28 @@ def make_error(
 
 def read_diagnostics(
     output: str,
-    aliases: Mapping[Path, str] = NO_ALIASES,
+    path_aliases: Mapping[Path, str] = NO_ALIASES,
     mask: Callable[[str], str] = str,
-    names: SecretNames = DEFAULT_NAMES,
+    secret_names: SecretNames = DEFAULT_NAMES,
 ) -> str:
     """Return the errors in `output`, without box drawing, warnings, local paths and secrets.
 
     The text is cut at `MAX_CHARS`. See `make_error` for the parameters.
     """
     text = _PREAMBLE.sub("", _RULER.sub("", _BOX.sub("", output)))
-    for path, name in sorted(aliases.items(), key=lambda alias: -len(str(alias[0]))):
+    for path, name in sorted(path_aliases.items(), key=lambda alias: -len(str(alias[0]))):
         text = text.replace(f"{path}/", f"{name}/" if name else "").replace(str(path), name or ".")
-    if first := _FIRST_ERROR.search(text):
-        text = _WARNING.sub("", text[first.start() :])
-    text = mask_credentials(mask(_ASSIGNMENT.sub(partial(_mask_secret, names), text)))
+    if first_error := _FIRST_ERROR.search(text):
+        text = _WARNING.sub("", text[first_error.start() :])
+    text = mask_credentials(mask(_ASSIGNMENT.sub(partial(_mask_assignment, secret_names), text)))
     text = _BLANK_LINES.sub("\n", text).strip().removeprefix("Error: ")
     return text if len(text) <= MAX_CHARS else text[:MAX_CHARS].rsplit("\n", 1)[0] + "\n…"
 
 
-def _mask_secret(names: SecretNames, match: re.Match[str]) -> str:
+def _mask_assignment(secret_names: SecretNames, match: re.Match[str]) -> str:
     """Mask `password = "…"` or `var.password is "…"` in a Terraform error message.
 
     An unquoted value is only masked if it has a digit, so "the token is expired" stays readable.
     """
     name, separator, _ = match.groups()
-    return f"{name}{separator}{MASK}" if names.is_secret(name.split(".")[-1]) else match[0]
+    return f"{name}{separator}{MASK}" if secret_names.is_secret(name.split(".")[-1]) else match[0]

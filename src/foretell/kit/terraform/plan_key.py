@@ -25,7 +25,7 @@ def read_key_file(path: Path) -> bytes:
 
 
 def check_key(key: bytes, source: str) -> bytes:
-    """Return the key. Raises InvalidRequest, which names `source`, if it's under 32 bytes."""
+    """Return the key. Raises InvalidRequest if it's under 32 bytes. `source` is for the message."""
     if len(key) < MIN_KEY_BYTES:
         raise InvalidRequest(
             f"the plan key in {source} is shorter than {MIN_KEY_BYTES} bytes. Create one with: "

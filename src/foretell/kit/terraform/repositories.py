@@ -52,15 +52,15 @@ class Repositories:
     """
 
     checkouts: Checkouts
-    allowed: AllowList
+    allow_list: AllowList
     cache: Cache
 
     @classmethod
     def from_tools(cls, tools: AgentTools) -> "Repositories":
-        """Return the repositories that the settings allow, including those on private servers."""
-        names = tools.settings.get(TerraformRepositorySettings).terraform_repositories
-        allowed = AllowList.from_settings(tools.settings, map(parse_url_or_path, names))
-        return cls(allowed.make_checkouts(tools.settings), allowed, tools.cache)
+        """Allow the repositories that the settings list, even if they are on private servers."""
+        locations = tools.settings.get(TerraformRepositorySettings).terraform_repositories
+        allow_list = AllowList.from_settings(tools.settings, map(parse_url_or_path, locations))
+        return cls(allow_list.make_checkouts(tools.settings), allow_list, tools.cache)
 
     async def find_commit(
         self, location: RepositoryLocation, plan: PlanId, side: Side, head: CommitRef | None
@@ -91,16 +91,16 @@ class Repositories:
     async def _resolve_commit(
         self, location: RepositoryLocation, side: Side, head: CommitRef | None
     ) -> Commit:
-        """Find the commit for `find_commit`, without the cache. `?ref=` in the URL has priority."""
+        """Find the commit without the cache. `?ref=` in the URL overrides any other revision."""
         url, _, revision = location.url.partition(_REF_SEPARATOR)
-        source = _match_source(url, side.source)
+        source = _get_source_if_same_repository(url, side.source)
         if source is None and url == LOCAL_REPOSITORY:
             raise AgentRejected(
                 f"repository.url {LOCAL_REPOSITORY!r} works only with `foretell plan --local`. "
                 "Set the repository's URL"
             )
         repository = Path(source.repository) if source else parse_url_or_path(url)
-        self._check_repository(repository)
+        self._check_repository_allowed(repository)
         if not revision:
             revision = (
                 source.revision if source else _choose_revision(repository, side.version, head)
@@ -109,23 +109,23 @@ class Repositories:
             return Commit(repository, "")
         repository = _add_token(repository, location.token)
         sha = await self.checkouts.resolve(repository, revision)
-        await self._check_commit(repository, sha)
+        await self._reject_fork_commit(repository, sha)
         return Commit(repository, sha)
 
-    def _check_repository(self, repository: UrlOrPath) -> None:
-        if self.allowed.allows(repository):
+    def _check_repository_allowed(self, repository: UrlOrPath) -> None:
+        if self.allow_list.allows(repository):
             return
         raise AgentRejected(
             f"{repository} is not allowed: a plan runs code from the repository, so a server "
             "plans only the repositories in FORETELL_TERRAFORM_REPOSITORIES"
         )
 
-    async def _check_commit(self, repository: UrlOrPath, sha: str) -> None:
+    async def _reject_fork_commit(self, repository: UrlOrPath, sha: str) -> None:
         """On a server, reject a commit that isn't on a branch or tag, since it may be from a fork.
 
         GitHub, for example, also serves a fork's commits at the URL of the parent repository.
         """
-        if self.allowed.entries is None or await self.checkouts.is_on_branch_or_tag(
+        if self.allow_list.entries is None or await self.checkouts.is_on_branch_or_tag(
             repository, sha
         ):
             return
@@ -142,7 +142,7 @@ def _add_token(repository: UrlOrPath, token: str) -> UrlOrPath:
     return replace(repository, user="x-access-token", password=token)
 
 
-def _match_source(url: str, source: Source | None) -> Source | None:
+def _get_source_if_same_repository(url: str, source: Source | None) -> Source | None:
     """Return `source`, the repository being planned locally, if `url` refers to it."""
     return (
         source
