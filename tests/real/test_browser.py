@@ -8,7 +8,7 @@ import pytest
 from axe_playwright_python.async_playwright import Axe  # type: ignore[import-untyped]
 from playwright.async_api import Page, async_playwright, expect
 
-from foretell.api.approvals import Approvals
+from foretell.api.approvals import ApprovalReader
 from foretell.auth.sessions import SESSION_TTL
 from foretell.domain.diff import diff_texts
 from foretell.domain.result import Action, Done, Kind, KindResult, ResourceChange
@@ -72,7 +72,7 @@ def make_change(name: str, before: str, after: str) -> ResourceChange:
     )
 
 
-class FixedApprovals(Approvals):
+class FixedApprovals(ApprovalReader):
     """A pending and an approved plan. test_operator_pages.py reads them from a real cluster."""
 
     async def list_unfinished(self, workspace: str) -> list[StoredPlan]:

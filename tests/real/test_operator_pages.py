@@ -6,7 +6,7 @@ from html import unescape
 
 import pytest
 
-from foretell.api.approvals import Approvals
+from foretell.api.approvals import ApprovalReader
 from foretell.approval.names import POOL
 from foretell.approval.plan import format_approve_command
 from foretell.controller.scope import decode_secret_data
@@ -38,7 +38,7 @@ async def test_a_workspace_sees_its_own_waiting_plans_in_order(cluster, manager_
     for name, body in plans.items():
         namespace.create("TerraformPlan", name, body["metadata"], spec=body["spec"])
     cluster.create_namespace().create("TerraformPlan", "foreign", spec=plan()["spec"])
-    fleet.api.app.state.approvals = Approvals(manager_client, {"shop": [namespace.name]})
+    fleet.api.app.state.approvals = ApprovalReader(manager_client, {"shop": [namespace.name]})
     browser, rival = await fleet.sign_in("viewer"), await fleet.sign_in("rival")
 
     assert 'href="/approvals/shop"' in (await browser.get("/w/shop")).text
@@ -56,7 +56,7 @@ async def test_a_workspace_sees_its_own_waiting_plans_in_order(cluster, manager_
 
     anonymous = Context(cluster.api.address, settings={"insecure-skip-tls-verify": True})
     async with connect(anonymous) as client:
-        fleet.api.app.state.approvals = Approvals(client, {"shop": [namespace.name]})
+        fleet.api.app.state.approvals = ApprovalReader(client, {"shop": [namespace.name]})
         assert "Cannot read the plans" in (await browser.get("/approvals/shop")).text
 
 
@@ -90,7 +90,7 @@ async def test_the_agent_gets_the_same_hash_and_the_page_and_the_api_link_to_the
         )
     assert get_result(outcome).content_hash == pool.plan()["spec"]["planHash"]
 
-    fleet.api.app.state.approvals = Approvals(manager_client, {"shop": [namespace.name]})
+    fleet.api.app.state.approvals = ApprovalReader(manager_client, {"shop": [namespace.name]})
     namespace.create("TerraformPlan", "unrelated", spec=plan()["spec"])
     browser, path = await fleet.sign_in(), await fleet.plan()
     links = re.findall('href="/approvals/shop#(.*?)"', (await browser.get(path)).text)
@@ -111,7 +111,7 @@ async def test_the_agent_gets_the_same_hash_and_the_page_and_the_api_link_to_the
     # The stored plan keeps the workspace's old slug.
     admin, approvals = fleet.api.client("admin"), fleet.api.app.state.approvals
     (await admin.put("/v1/workspaces/shop", json={"slug": "store"})).raise_for_status()
-    fleet.api.app.state.approvals = Approvals(manager_client, {"store": [namespace.name]})
+    fleet.api.app.state.approvals = ApprovalReader(manager_client, {"store": [namespace.name]})
     [link] = (await api.get(address.replace("/shop/", "/store/"))).json()["terraformPlans"]
     assert link["url"] == f"/approvals/store#{links[0]}"
     (await admin.put("/v1/workspaces/store", json={"slug": "shop"})).raise_for_status()
@@ -121,9 +121,9 @@ async def test_the_agent_gets_the_same_hash_and_the_page_and_the_api_link_to_the
     assert "/approvals/" not in (await browser.get(path)).text
     response = await api.get(address, headers={"If-None-Match": response.headers["ETag"]})
     assert response.json()["terraformPlans"] == []
-    fleet.api.app.state.approvals = Approvals(manager_client, {"shop": ["not/readable"]})
+    fleet.api.app.state.approvals = ApprovalReader(manager_client, {"shop": ["not/readable"]})
     assert (await api.get(address + "?diff=none")).json()["terraformPlans"] is None
-    fleet.api.app.state.approvals = Approvals(manager_client, {"rival": [namespace.name]})
+    fleet.api.app.state.approvals = ApprovalReader(manager_client, {"rival": [namespace.name]})
     assert "terraformPlans" not in (await api.get(address)).json()
 
 
@@ -132,7 +132,7 @@ async def test_a_workspace_cannot_gain_namespaces_by_changing_its_slug(fleet):
         client = fleet.api.client(token_name)
         return (await client.put("/v1/workspaces/shop", json={"slug": slug})).status_code
 
-    fleet.api.app.state.approvals = Approvals(namespaces={"shop": ["shop"], "bank": ["vault"]})
+    fleet.api.app.state.approvals = ApprovalReader(namespaces={"shop": ["shop"], "bank": ["vault"]})
     assert await rename("admin", "bank") == 403
     assert await rename("admin", "shop") == 200
     assert await rename("root", "bank") == 200

@@ -60,10 +60,10 @@ class TestRunner(Agent):
         Each round takes `delay` seconds. If `pendingRounds` is 0, sleep for `delay` seconds once.
         """
         config = CONFIG.read(await self._render_config(context.side))
-        rounds = int((state or {}).get("round", 0))
-        if rounds < config.pending_rounds:
-            message = f"round {rounds + 1} of {config.pending_rounds}"
-            return Pending({"round": rounds + 1}, timedelta(seconds=config.delay), message)
+        past_rounds = int((state or {}).get("round", 0))
+        if past_rounds < config.pending_rounds:
+            message = f"round {past_rounds + 1} of {config.pending_rounds}"
+            return Pending({"round": past_rounds + 1}, timedelta(seconds=config.delay), message)
         if config.delay and not config.pending_rounds:
             await asyncio.sleep(config.delay)
         if config.fail:
@@ -101,14 +101,14 @@ def _make_content(side: Side | None, size: int) -> str:
         return ""
     target = f"{side.environment.get('name')}/{side.resource.get('identifier')}"
     text = f"target: {target}\nversion: {side.version.tag}\n"
-    lines = (size - len(text)) // len(_PADDING_LINE.format(0))
-    return text + "".join(_PADDING_LINE.format(number) for number in range(lines))
+    line_count = (size - len(text)) // len(_PADDING_LINE.format(0))
+    return text + "".join(_PADDING_LINE.format(number) for number in range(line_count))
 
 
 def _make_changes(
     context: DispatchContext, current: str, proposed: str, diff: TextDiff
 ) -> tuple[ResourceChange, ...]:
-    """Return a single change that stands for the whole target, or () if the sides are equal."""
+    """Return a single change for the whole target, or () if the sides are equal."""
     if current == proposed:
         return ()
     action = Action.MODIFY

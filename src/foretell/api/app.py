@@ -12,10 +12,10 @@ from fastapi.openapi.utils import get_openapi
 from pydantic import BaseModel
 
 from foretell.api import requests, webhook
-from foretell.api.approvals import Approvals
+from foretell.api.approvals import ApprovalReader
 from foretell.api.items import MODELS
 from foretell.api.middleware import RequestMiddleware
-from foretell.api.responses import add_error_handlers, list_response_schemas
+from foretell.api.responses import add_error_handlers, build_response_schemas
 from foretell.api.routes import health, inventory, overrides, plans
 from foretell.api.services import Services
 from foretell.auth.dependencies import Authentication
@@ -45,19 +45,19 @@ _AUTH_PATH_PARAMETERS = {
 
 
 def create_app(
-    services: Services, oidc: Oidc | None = None, approvals: Approvals | None = None
+    services: Services, oidc: Oidc | None = None, approvals: ApprovalReader | None = None
 ) -> FastAPI:
     """Return the API. Without `oidc`, only Foretell's own tokens are valid.
 
-    Raises InvalidRequest for an empty webhook secret, which anybody could sign with.
+    Raises InvalidRequest for an empty webhook secret, because anybody could forge its signatures.
     """
     if services.webhook_secret is not None and not services.webhook_secret.strip():
         raise InvalidRequest("the webhook secret is empty; set a secret, or remove the setting")
     app = create_bare_app()
     app.state.services = services
-    app.state.approvals = approvals or Approvals()
+    app.state.approvals = approvals or ApprovalReader()
     app.state.authentication = Authentication(services.store, services.clock, oidc)
-    app.add_middleware(RequestMiddleware, new_id=services.ids.new)
+    app.add_middleware(RequestMiddleware, make_request_id=services.ids.new)
     return app
 
 
@@ -126,7 +126,7 @@ def _add_auth_path_parameters(path: str, operation: dict[str, Any]) -> None:
 
 
 def _collect_schemas() -> dict[str, Any]:
-    schemas = list_response_schemas()
+    schemas = build_response_schemas()
     for model in _REQUEST_MODELS:
         schema = model.model_json_schema(ref_template="#/components/schemas/{model}")
         schemas |= schema.pop("$defs", {})

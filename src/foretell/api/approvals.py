@@ -27,7 +27,7 @@ _log = structlog.get_logger()
 
 
 @dataclass(frozen=True, slots=True)
-class Approvals:
+class ApprovalReader:
     """Reads TerraformPlans. `namespaces` maps a workspace's slug to its Kubernetes namespaces."""
 
     client: Client | None = None
@@ -36,7 +36,7 @@ class Approvals:
     async def list_unfinished(self, workspace: str) -> list[StoredPlan] | None:
         """Return the unfinished plans, or None if the cluster can't be read.
 
-        Raises NotFound if the workspace has no namespaces.
+        Raises NotFound if no namespaces are configured for the workspace.
         """
         if self.client is None or workspace not in self.namespaces:
             raise NotFound("to see approvals, add this workspace to FORETELL_APPROVAL_NAMESPACES")
@@ -62,10 +62,10 @@ class Approvals:
         return [stored for stored in plans if stored.plan.plan_hash in hashes]
 
 
-def get_approvals(request: Request) -> Approvals:
+def get_approval_reader(request: Request) -> ApprovalReader:
     """Return the app's reader of TerraformPlan objects in Kubernetes."""
-    approvals: Approvals = request.app.state.approvals
-    return approvals
+    reader: ApprovalReader = request.app.state.approvals
+    return reader
 
 
 async def link_terraform_plans(
@@ -76,21 +76,21 @@ async def link_terraform_plans(
     The field lists the unfinished TerraformPlans in Kubernetes that have the same plan hash as one
     of the plan's results.
     """
-    approvals = get_approvals(request)
-    if workspace not in approvals.namespaces:
+    reader = get_approval_reader(request)
+    if workspace not in reader.namespaces:
         return document
     # Search the raw JSON: decoding a large plan for each poll would block the event loop.
     hashes = {digest.decode() for digest in _PLAN_HASH_FIELD.findall(document.body)}
     if not hashes:
         return document
-    plans = await approvals.find_matching(workspace, hashes)
+    plans = await reader.find_matching(workspace, hashes)
     page_url = f"{get_services(request).public_url}/approvals/{workspace}"
-    links = None if plans is None else [_make_link(page_url, stored) for stored in plans]
+    links = None if plans is None else [_make_plan_link(page_url, plan) for plan in plans]
     return add_etag(add_terraform_plans(document.body, links))
 
 
-def _make_link(page_url: str, stored: StoredPlan) -> TerraformPlanDocument:
-    plan, namespace = stored.plan, stored.target.namespace
+def _make_plan_link(page_url: str, stored_plan: StoredPlan) -> TerraformPlanDocument:
+    plan, namespace = stored_plan.plan, stored_plan.target.namespace
     return TerraformPlanDocument(
         namespace=namespace,
         name=plan.name,
@@ -107,10 +107,12 @@ def list_plan_hashes(report: PlanReport) -> set[str]:
 
 
 @asynccontextmanager
-async def open_approvals(namespaces: Mapping[str, Sequence[str]]) -> AsyncIterator[Approvals]:
-    """Connect to Kubernetes if any workspace has namespaces."""
+async def open_approval_reader(
+    namespaces: Mapping[str, Sequence[str]],
+) -> AsyncIterator[ApprovalReader]:
+    """Yield a reader. Connect to Kubernetes only if `namespaces` isn't empty."""
     if not namespaces:
-        yield Approvals()
+        yield ApprovalReader()
         return
     async with connect(load_context()) as client:
-        yield Approvals(client, namespaces)
+        yield ApprovalReader(client, namespaces)

@@ -1,4 +1,4 @@
-"""Server-sent events of a plan: one for each settled target, then the summary.
+"""Server-sent events of a plan: one for each settled target, progress updates, then the summary.
 
 Targets settle in any order, so an event's id is a hexadecimal bitmap of all targets sent so far.
 For example, the id `5` (binary 101) means the first and the third target of the plan. A client can
@@ -34,7 +34,7 @@ _MAX_PAUSE_SECONDS = 1.0
 _HEARTBEAT = b": still computing\n\n"
 
 
-def parse_event_id(last_event_id: str | None) -> int:
+def parse_sent_bitmap(last_event_id: str | None) -> int:
     """Return the bitmap of sent targets in a `Last-Event-ID`, or 0 for an invalid id."""
     if not last_event_id or len(last_event_id) > _MAX_ID_LENGTH or not _HEX.match(last_event_id):
         return 0
@@ -54,7 +54,7 @@ def stream_plan_events(
     expired, the stream ends without a summary.
     """
     return _Stream(
-        services, plan.id, mode, authorize, parse_event_id(last_event_id)
+        services, plan.id, mode, authorize, parse_sent_bitmap(last_event_id)
     ).stream_events()
 
 
@@ -82,8 +82,8 @@ class _Stream:
                 if has_ended:
                     return
                 # A large plan is slow to read and changes often, so read it less often.
-                seconds = time.monotonic() - started
-                await asyncio.sleep(min(_PAUSE_FACTOR * seconds, _MAX_PAUSE_SECONDS))
+                read_seconds = time.monotonic() - started
+                await asyncio.sleep(min(_PAUSE_FACTOR * read_seconds, _MAX_PAUSE_SECONDS))
 
     async def _read_next_events(self) -> tuple[list[bytes], bool]:
         """Return the events to send now, and whether the stream ends."""
@@ -132,9 +132,9 @@ class _Stream:
         if has_ended:
             events.append(_format_event("summary", END, encode(make_end_document(report))))
             return events
-        planned = sum(target.is_planned for target in report.targets)
-        if planned > self.sent_bitmap.bit_count():  # some targets await policy checks
-            progress = encode({"planned": planned, "total": len(report.targets)})
+        planned_count = sum(target.is_planned for target in report.targets)
+        if planned_count > self.sent_bitmap.bit_count():  # some targets await policy checks
+            progress = encode({"planned": planned_count, "total": len(report.targets)})
             events.append(_format_event("progress", f"{self.sent_bitmap:x}", progress))
         return events
 

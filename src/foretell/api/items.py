@@ -51,7 +51,7 @@ SINGULAR_NAMES: Mapping[InventoryKind, str] = {
     InventoryKind.AGENT: "job agent",
     InventoryKind.POLICY: "policy",
 }
-_FILE_KEYS = {
+_INVENTORY_KEYS = {
     InventoryKind.DEPLOYMENT: "deployments",
     InventoryKind.ENVIRONMENT: "environments",
     InventoryKind.RESOURCE: "resources",
@@ -75,10 +75,10 @@ class ItemLookup:
 
     def find(self, inventory: Inventory) -> InventoryItem | None:
         """Return the item, or None."""
-        by_ref = index_items(inventory, self.kind)
+        items_by_ref = index_items(inventory, self.kind)
         if (id := parse_uuid(self.ref)) is not None:
-            return next((item for item in by_ref.values() if item.id == id), None)
-        return by_ref.get(self.ref)
+            return next((item for item in items_by_ref.values() if item.id == id), None)
+        return items_by_ref.get(self.ref)
 
     def get(self, inventory: Inventory) -> InventoryItem:
         """Return the item. Raises NotFound."""
@@ -152,13 +152,13 @@ async def _replace_inventory(
     items_to_save = []
     for kind in InventoryKind:
         old_items = index_items(old, kind)
-        deleted = [
+        deleted_ids = [
             old_items[change.ref].id
             for change in changes
             if change.kind is kind and change.action is ItemAction.DELETE
         ]
-        if deleted:
-            await tx.delete_items(workspace.id, kind, deleted)
+        if deleted_ids:
+            await tx.delete_items(workspace.id, kind, deleted_ids)
         for ref, item in index_items(new, kind).items():
             items_to_save.append(
                 _copy_with_id(item, old_items[ref].id) if ref in old_items else item
@@ -182,7 +182,7 @@ async def _check_rules(services: Services, policies: Iterable[Policy]) -> list[P
 
 @asynccontextmanager
 async def _translate_conflict() -> AsyncIterator[None]:
-    """Re-raise a database Conflict with a message for users, which doesn't name tables."""
+    """Replace the message of a database Conflict, which names tables, with one for users."""
     try:
         yield
     except Conflict as error:
@@ -194,11 +194,11 @@ async def _translate_conflict() -> AsyncIterator[None]:
 async def _parse_item(
     services: Services, workspace: str, lookup: ItemLookup, body: Mapping[str, Any]
 ) -> InventoryItem:
-    """Return the item in `body`, with the id or name of its URL.
+    """Return the item in `body`, with the id or name from the URL.
 
-    Raises InvalidRequest whose problems name the fields of the body.
+    Raises InvalidRequest. Its field paths are relative to the body.
     """
-    key, id = _FILE_KEYS[lookup.kind], parse_uuid(lookup.ref)
+    key, id = _INVENTORY_KEYS[lookup.kind], parse_uuid(lookup.ref)
     value = {lookup.ref_field: lookup.ref, **body} if id is None else dict(body)
     # Wrap the item in an inventory file, to reuse its validation.
     text = json.dumps({key: [value]}, ensure_ascii=False)
@@ -228,8 +228,8 @@ def _convert_to_item_error(error: InvalidRequest, prefix: str) -> InvalidRequest
 
 async def _parse_inventory(services: Services, workspace: str, text: str) -> LoadedInventory:
     """Parse the inventory in `text`. Raises InvalidRequest if it names another workspace."""
-    # The parser rejects files that name different workspaces. So an extra file with the URL's
-    # workspace makes it check the body's workspace.
+    # Add a file with the URL's workspace. If the body names another workspace, the parser rejects
+    # the two files as inconsistent.
     files = {_URL_FILE: f"workspace: {json.dumps(workspace)}\n", _BODY_FILE: text}
     try:
         return await parse_untrusted_inventory(files, services.agents, services.isolation)
@@ -262,7 +262,7 @@ def make_item_document(item: InventoryItem) -> dict[str, Any]:
         case AgentSpec():
             fields = {"name": item.name, "type": item.type, "config": dict(item.config)}
             if item.request_keys is not None:
-                # Leave it a tuple: the filter below would drop an empty list.
+                # Keep the tuple: the filter below drops `[]`, but not `()`.
                 fields["requestKeys"] = item.request_keys
         case Policy():
             fields = _serialize_policy(item)
@@ -305,10 +305,10 @@ def _serialize_deployment(item: Deployment) -> dict[str, Any]:
 
 
 def _serialize_ignore_entry(entry: IgnoreEntry) -> dict[str, Any]:
-    ignored = {"pointers": entry.pointers, "names": entry.names, "jq": entry.jq}
+    ignored_fields = {"pointers": entry.pointers, "names": entry.names, "jq": entry.jq}
     globs = {name: getattr(entry, name) for name in ("group", "kind", "namespace", "name")}
     return {
-        **{name: list(items) for name, items in ignored.items() if items},
+        **{name: list(items) for name, items in ignored_fields.items() if items},
         **{name: glob for name, glob in globs.items() if glob != "*"},
     }
 

@@ -19,7 +19,7 @@ _REQUEST_DURATION = Histogram(
     "foretell_http_request_seconds", "Time to the last byte, by route.", ["route", "method"]
 )
 _SECURITY_HEADERS = ((b"x-content-type-options", b"nosniff"),)
-_UNKNOWN = "unknown"
+_UNKNOWN_LABEL = "unknown"
 _CLIENT_CLOSED = 499
 """The status in logs and metrics if the client left before it had sent its request, as in nginx."""
 _log = structlog.get_logger()
@@ -28,17 +28,17 @@ _log = structlog.get_logger()
 class RequestMiddleware:
     """ASGI middleware. Its log lines never contain headers or bodies."""
 
-    def __init__(self, app: ASGIApp, new_id: Callable[[], str]) -> None:
+    def __init__(self, app: ASGIApp, make_request_id: Callable[[], str]) -> None:
         self._app = app
-        self._new_id = new_id
+        self._make_request_id = make_request_id
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Handle a request."""
         if scope["type"] != "http":
             await self._app(scope, receive, send)
             return
-        response = _Response(send, self._new_id())
-        with structlog.contextvars.bound_contextvars(request=response.id):
+        response = _ResponseSender(send, self._make_request_id())
+        with structlog.contextvars.bound_contextvars(request=response.request_id):
             started = time.perf_counter()
             try:
                 await self._app(scope, receive, response.send)
@@ -50,24 +50,24 @@ class RequestMiddleware:
                 _record_request(scope, response.status, time.perf_counter() - started)
 
 
-class _Response:
+class _ResponseSender:
     """Adds the request's id to the response, and remembers its status."""
 
-    def __init__(self, send: Send, id: str) -> None:
-        self.id = id
+    def __init__(self, send: Send, request_id: str) -> None:
+        self.request_id = request_id
         self.status = 0
         self._send = send
 
     async def send(self, message: Message) -> None:
         if message["type"] == "http.response.start":
             self.status = int(message["status"])
-            headers = [*_SECURITY_HEADERS, (b"x-request-id", self.id.encode())]
+            headers = [*_SECURITY_HEADERS, (b"x-request-id", self.request_id.encode())]
             message = {**message, "headers": [*message.get("headers", ()), *headers]}
         await self._send(message)
 
 
 async def _handle_crash(
-    scope: Scope, receive: Receive, response: _Response, error: Exception
+    scope: Scope, receive: Receive, response: _ResponseSender, error: Exception
 ) -> None:
     # Log the stack trace, but not the error's message, which may contain secrets.
     frames = traceback.extract_tb(error.__traceback__)
@@ -77,10 +77,10 @@ async def _handle_crash(
         frames=[f"{frame.filename}:{frame.lineno} {frame.name}" for frame in frames[-15:]],
     )
     if response.status:
-        # The response has begun, so all that is left is to close the connection.
-        raise ConnectionAbortedError("the response failed halfway") from None
+        # The status is already sent, so the only way to signal the error is to disconnect.
+        raise ConnectionAbortedError("the request failed after its response had started") from None
     detail = "internal error; search the server's log for this id"
-    error_response = make_problem_response(500, "internal", detail, id=response.id)
+    error_response = make_problem_response(500, "internal", detail, id=response.request_id)
     await error_response(scope, receive, response.send)
 
 
@@ -91,11 +91,11 @@ def _get_metrics(route: str, method: str, status: int) -> tuple[Counter, Histogr
 
 def _record_request(scope: Scope, status: int, seconds: float) -> None:
     # Label metrics with the route's template, because actual paths have too many distinct values.
-    route = getattr(scope.get("route"), "path", _UNKNOWN)
-    method = scope["method"] if route != _UNKNOWN else _UNKNOWN
-    requests, durations = _get_metrics(route, method, status)
-    requests.inc()
-    durations.observe(seconds)
+    route = getattr(scope.get("route"), "path", _UNKNOWN_LABEL)
+    method = scope["method"] if route != _UNKNOWN_LABEL else _UNKNOWN_LABEL
+    counter, histogram = _get_metrics(route, method, status)
+    counter.inc()
+    histogram.observe(seconds)
     _log.info(
         "request",
         method=scope["method"],

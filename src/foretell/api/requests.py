@@ -50,8 +50,8 @@ async def read_chunks(request: Request, max_bytes: int) -> AsyncIterator[bytes]:
     """Yield the body. Raises 413 as soon as it is over `max_bytes`, 415 if it is compressed."""
     if request.headers.get("content-encoding", "identity") != "identity":
         raise HTTPException(415, "compressed bodies are not supported: remove Content-Encoding")
-    declared = request.headers.get("content-length", "")
-    _check_size(int(declared) if declared.isdecimal() else 0, max_bytes)
+    content_length = request.headers.get("content-length", "")
+    _check_size(int(content_length) if content_length.isdecimal() else 0, max_bytes)
     size = 0
     async for chunk in request.stream():
         size += len(chunk)
@@ -143,7 +143,7 @@ def _reject_nan_and_infinity(name: str) -> None:
 def _check_structure(body: dict[str, Any], max_values: int) -> None:
     """Raise InvalidRequest for a body whose validation would block the server for too long."""
     pending: list[tuple[Any, int, int]] = [(body, 0, 0)]
-    count = 0
+    value_count = 0
     while pending:
         value, depth, path_length = pending.pop()
         if path_length > MAX_PATH_LENGTH:
@@ -155,8 +155,8 @@ def _check_structure(body: dict[str, Any], max_values: int) -> None:
             continue
         if depth > MAX_DEPTH:
             raise _make_body_error(f"is nested deeper than {MAX_DEPTH} levels")
-        count += len(value)
-        if count > max_values:
+        value_count += len(value)
+        if value_count > max_values:
             raise _make_body_error(f"has more than {max_values:,} values")
         items = value.items() if isinstance(value, dict) else (("", item) for item in value)
         pending += [(item, depth + 1, path_length + len(key)) for key, item in items]
@@ -217,13 +217,13 @@ _PULL_REQUEST_LABEL = "github/pull-request"
 
 def _check_github_name(value: str) -> str:
     if not _GITHUB_NAME.match(value):
-        raise PydanticCustomError("github", "expected a name on GitHub: letters, digits and . _ -")
+        raise PydanticCustomError("github", "expected a GitHub name: letters, digits and . _ -")
     return value
 
 
 def _check_sha(value: str) -> str:
     if not _SHA.match(value):
-        raise PydanticCustomError("sha", "expected a commit: 4 to 64 hexadecimal digits")
+        raise PydanticCustomError("sha", "expected a commit SHA: 4 to 64 hexadecimal digits")
     return value
 
 
@@ -309,9 +309,9 @@ def _make_plan_request(
 
 
 def _read_github_ref(metadata: JsonObject) -> CommitRef | None:
-    """Return the commit in the labels `github/owner`, `github/repo` and `git/sha`, if all exist.
+    """Return the commit if `metadata` has `github/owner`, `github/repo` and `git/sha`.
 
-    The pull request comes from `github/pull-request`. Raises InvalidRequest for an invalid label.
+    The pull request comes from `github/pull-request`. Raises InvalidRequest for an invalid value.
     """
     values: dict[str, Any] = {name: metadata.get(label) for name, label in _COMMIT_LABELS.items()}
     if None in values.values():

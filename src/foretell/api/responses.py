@@ -56,7 +56,7 @@ class ETaggedDocument:
 
 
 def add_etag(body: bytes) -> ETaggedDocument:
-    """Return the document with a digest of its bytes as ETag."""
+    """Return `body` together with its ETag, which is a hash of `body`."""
     return ETaggedDocument(body, f'"{blake2b(body, digest_size=16).hexdigest()}"')
 
 
@@ -219,7 +219,7 @@ def add_error_handlers(app: FastAPI) -> None:
 
 
 async def handle_foretell_error(request: Request, error: Exception) -> Response:
-    """Return the problem document of an expected error. Others are raised again."""
+    """Return the error as a problem document. Re-raise it if its type has no HTTP status."""
     assert isinstance(error, ForetellError)
     if isinstance(error, OutcomeUnknown):
         _log.warning("request.outcome_unknown", error=error.message)
@@ -313,14 +313,14 @@ READ_ERRORS = (401, 403, 404, 422, 503)
 WRITE_ERRORS = (401, 403, 404, 409, 413, 415, 422, 503, 504)
 
 
-def list_response_schemas() -> dict[str, Any]:
+def build_response_schemas() -> dict[str, Any]:
     """Return the JSON schemas of all responses by name."""
     _, schemas = msgspec.json.schema_components(_RESPONSE_MODELS, ref_template=_SCHEMA_REF_TEMPLATE)
     return schemas
 
 
 def describe_problems(*statuses: int) -> dict[int | str, dict[str, Any]]:
-    """Return the OpenAPI entries for these errors."""
+    """Return the OpenAPI entries for these HTTP error statuses."""
     return {
         status: _describe_response(ProblemDocument, _ERROR_DESCRIPTIONS[status], _PROBLEM_JSON)
         for status in statuses
@@ -335,9 +335,9 @@ def describe_success(model: type, description: str, *headers: str) -> dict[str, 
     return entry
 
 
-def _describe_response(model: type, description: str, media: str) -> dict[str, Any]:
+def _describe_response(model: type, description: str, media_type: str) -> dict[str, Any]:
     schema = {"$ref": _SCHEMA_REF_TEMPLATE.format(name=model.__name__)}
-    return {"description": description, "content": {media: {"schema": schema}}}
+    return {"description": description, "content": {media_type: {"schema": schema}}}
 
 
 def describe_body(*models: type[BaseModel], media: tuple[str, ...] = ("application/json",)) -> Any:

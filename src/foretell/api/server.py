@@ -73,7 +73,7 @@ class _Server(uvicorn.Server):
 async def serve_app(
     app: FastAPI, host: str, port: int, tls: ssl.SSLContext | None = None
 ) -> AsyncIterator[str]:
-    """Serve `app` and yield its URL. Port 0 takes a free port.
+    """Serve `app` and yield its URL. If `port` is 0, use any free port.
 
     Raises InvalidRequest if the address is not available.
     """
@@ -88,12 +88,12 @@ async def serve_app(
         ssl_context_factory=(lambda *_: tls) if tls else None,
     )
     server = _Server(config)
-    serving = asyncio.create_task(server.serve(sockets=[listener]))
+    server_task = asyncio.create_task(server.serve(sockets=[listener]))
     try:
         yield f"{'https' if tls else 'http'}://{_format_host(host)}:{listener.getsockname()[1]}"
     finally:
         server.should_exit = True
-        await serving
+        await server_task
         listener.close()
 
 
@@ -106,8 +106,8 @@ def _listen(host: str, port: int) -> socket.socket:
             f"cannot listen on {_format_host(host)}:{port}: {os.strerror(error.errno or 0)}; "
             "choose another address with --host and --port"
         ) from error
-    # asyncio sets this only on its own sockets. Without it, Nagle's algorithm delays a small
-    # response body by 40 ms.
+    # asyncio sets TCP_NODELAY only on its own sockets. Without it, Nagle's algorithm delays a
+    # small response body by 40 ms.
     listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     if hasattr(socket, "TCP_USER_TIMEOUT"):
         milliseconds = WRITE_TIMEOUT_SECONDS * 1000

@@ -57,9 +57,9 @@ class DocumentCache:
     def add(
         self, key: Hashable, document: ETaggedDocument, now: datetime, expires_at: datetime
     ) -> None:
-        """Add a document. Expired and the least recently used ones are removed to make room."""
-        for expired in [key for key, (_, expiry) in self._documents.items() if expiry <= now]:
-            self._remove(expired)
+        """Add a document. Evict expired ones, and the least recently used if the cache is full."""
+        for expired_key in [key for key, (_, expiry) in self._documents.items() if expiry <= now]:
+            self._remove(expired_key)
         if key in self._documents or len(document.body) > self._max_bytes:
             return
         self._documents[key] = document, expires_at
@@ -116,7 +116,7 @@ def require_uuid(text: str, kind: str) -> str:
     return id
 
 
-async def find_deployment(tx: Tx, access: Access) -> Deployment:
+async def require_deployment(tx: Tx, access: Access) -> Deployment:
     """Return the deployment in the URL. Raises NotFound."""
     ref = access.refs.deployment
     deployment = await tx.find_deployment(access.workspace.id, ref)
@@ -139,19 +139,19 @@ def require_plan(services: Services, access: Access) -> Plan:
 
 async def read_plan_document(services: Services, plan: Plan, mode: DiffMode) -> ETaggedDocument:
     """Return the plan as JSON. A completed plan's full JSON is stored, and cached in memory."""
-    is_stored = mode is DiffMode.FULL and plan.status is PlanStatus.COMPLETED
+    is_cacheable = mode is DiffMode.FULL and plan.status is PlanStatus.COMPLETED
     key = plan.id, plan.overrides  # only an override changes a completed plan
-    if is_stored and (cached := services.documents.get(key)):
+    if is_cacheable and (cached := services.documents.get(key)):
         return cached
     async with services.store.begin() as tx:
-        body = await tx.get_report_json(plan.id) if is_stored else None
+        body = await tx.get_report_json(plan.id) if is_cacheable else None
         if body is None:
             report = await tx.get_report(plan.id)
             if report is None:
                 raise NotFound(f"plan {plan.id!r} not found, or expired")
             body = encode_report(withhold_details(report), mode)
     document = add_etag(body)
-    if is_stored:
+    if is_cacheable:
         services.documents.add(key, document, services.clock.now(), plan.expires_at)
     return document
 

@@ -66,8 +66,8 @@ _BODY = {
 async def receive_event(
     request: Request,
     signature: Annotated[str | None, Security(_signature)],
-    event: Annotated[str, Header(alias="X-GitHub-Event")] = "",
-    delivery: Annotated[str, Header(alias="X-GitHub-Delivery")] = "",
+    event_name: Annotated[str, Header(alias="X-GitHub-Event")] = "",
+    delivery_id: Annotated[str, Header(alias="X-GitHub-Delivery")] = "",
 ) -> Response:
     """Handles GitHub's `pull_request`, `issue_comment`, `check_run` and `check_suite` events.
 
@@ -85,13 +85,13 @@ async def receive_event(
     )
     if read_media_type(request) != "application/json":
         raise HTTPException(415, "set the webhook's content type on GitHub to application/json")
-    received = _read_delivery(delivery, event, body, services.clock.now())
-    if received is None:
+    delivery = _read_delivery(delivery_id, event_name, body, services.clock.now())
+    if delivery is None:
         return Response(status_code=204)
     async with services.store.begin() as tx:
-        is_new = await tx.insert_delivery(received)
+        is_new = await tx.insert_delivery(delivery)
         if is_new:
-            await tx.enqueue([Job(Step.PULL_REQUEST, received.pr_or_commit)])
+            await tx.enqueue([Job(Step.PULL_REQUEST, delivery.pr_or_commit)])
     return Response(status_code=202 if is_new else 204)
 
 
@@ -107,7 +107,7 @@ async def _read_signed_body(chunks: AsyncIterator[bytes], secret: bytes, signatu
             file.write(chunk)
         if not hmac.compare_digest(f"sha256={digest.hexdigest()}".encode(), signature.encode()):
             raise HTTPException(
-                401, "wrong signature: use the same secret on GitHub and in the settings"
+                401, "invalid signature: set the same webhook secret on GitHub and in Foretell"
             )
         file.seek(0)
         return file.read()

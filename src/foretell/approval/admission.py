@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Mapping
 from typing import Any, Final, Literal, NamedTuple
 
-from foretell.approval.plan import PHASE_LABEL, TERMINAL, Phase
+from foretell.approval.plan import FINISHED_PHASES, PHASE_LABEL, Phase
 
 _IMMUTABLE: Final = ("targetRef", "planHash", "inputsHash", "reason", "summary")
 _LABEL_FIELD: Final = f"metadata.labels[{PHASE_LABEL}]"
@@ -18,20 +18,19 @@ class Violation(NamedTuple):
 
 
 def validate_admission(
-    old: _Object | None, new: _Object, user: str, manager: str
+    old: _Object | None, new: _Object, user: str, operator_user: str
 ) -> list[Violation]:
     """Return all violations of a create (`old` is None) or an update by `user`.
 
-    The objects must match the CRD's schema. `manager` is the operator's username. If it's empty,
-    no user counts as the operator.
+    The objects must match the CRD's schema. If `operator_user` is empty, nobody is the operator.
     """
-    is_manager = bool(manager) and user == manager
+    is_operator = bool(operator_user) and user == operator_user
     violations = list(_check_approval_fields(new["spec"]))
     if old is not None:
         violations += _check_update(old, new, user)
-        if not is_manager and _get_phase_label(old) != _get_phase_label(new):
-            violations.append(Violation(_LABEL_FIELD, "only the manager may change this label"))
-    elif not is_manager:
+        if not is_operator and _get_phase_label(old) != _get_phase_label(new):
+            violations.append(Violation(_LABEL_FIELD, "only the operator may change this label"))
+    elif not is_operator:
         violations += _check_create(new, user)
     return violations
 
@@ -59,12 +58,12 @@ def _check_approver(spec: _Object, user: str) -> Iterator[Violation]:
 
 
 def _check_create(plan: _Object, user: str) -> Iterator[Violation]:
-    label, approved = _get_phase_label(plan), plan["spec"].get("approved")
-    if label in TERMINAL:
+    phase, approved = _get_phase_label(plan), plan["spec"].get("approved")
+    if phase in FINISHED_PHASES:
         return  # `clusterctl move` copies finished plans with their original approver
     if approved:
         yield from _check_approver(plan["spec"], user)
-    if label not in (None, Phase.PENDING) and not (approved and label == Phase.APPROVED):
+    if phase not in (None, Phase.PENDING) and not (approved and phase == Phase.APPROVED):
         yield Violation(_LABEL_FIELD, "must be Pending, or Approved on an approved plan")
 
 
@@ -82,6 +81,6 @@ def _check_update(old: _Object, new: _Object, user: str) -> Iterator[Violation]:
         if _get_controller_uid(new) not in (None, _get_controller_uid(old)):
             yield Violation("metadata.ownerReferences", "an approved plan can't get a new owner")
     elif after.get("approved"):
-        if (label := _get_phase_label(old)) in TERMINAL:
-            yield Violation("spec.approved", f"the plan is {label} and can no longer be approved")
+        if (phase := _get_phase_label(old)) in FINISHED_PHASES:
+            yield Violation("spec.approved", f"the plan is {phase} and can no longer be approved")
         yield from _check_approver(after, user)

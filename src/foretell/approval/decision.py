@@ -60,9 +60,9 @@ class Snapshot:
 
     @property
     def approval_hash(self) -> str:
-        """`Exports.approval_hash` if a pool's next apply needs approval for deletions, else ""."""
-        is_guarded = self.exports_mode in (ExportsMode.GUARDED, ExportsMode.GUARDED_NO_FALLBACK)
-        return self.exports.approval_hash if self.exports and is_guarded else ""
+        """The hash to approve if a pool's next apply deletes resources, or "" if none is needed."""
+        needs_approval = self.exports_mode in (ExportsMode.NEW, ExportsMode.NEW_WITHOUT_FALLBACK)
+        return self.exports.approval_hash if self.exports and needs_approval else ""
 
     @property
     def is_state_lost(self) -> bool:
@@ -101,40 +101,39 @@ def decide(snapshot: Snapshot) -> Decision:
     else:
         decision = _decide_automatic_apply(snapshot, reason)
     # While the apply waits, check for drift only if the inputs are unchanged. Otherwise, the check
-    # would report the waiting change as drift.
+    # would report the unapplied change as drift.
     if decision.operation is None and snapshot.next_inputs_hash == snapshot.state_hash:
         return _schedule_drift_check_or_refresh(snapshot, decision)
     return _back_off(snapshot, decision)
 
 
 def find_apply_reason(snapshot: Snapshot) -> str:
-    """Return why an apply is due, or ""."""
+    """Return why the target needs an apply, or "" if it needs none."""
     history = snapshot.history
-    may_retry = history.remediation_failures < max(snapshot.failed_jobs_limit, 1)
+    has_attempts_left = history.remediation_failures < max(snapshot.failed_jobs_limit, 1)
     reasons = {
         "NoState": snapshot.state_hash is None,
         "StateWithoutInputsHash": not snapshot.state_hash,
         "InputsChanged": snapshot.next_inputs_hash != snapshot.state_hash,
         "LastApplyFailed": history.needs_retry,
-        REMEDIATION: snapshot.should_remediate and history.has_drift and may_retry,
+        REMEDIATION: snapshot.should_remediate and history.has_drift and has_attempts_left,
     }
-    return next((reason for reason, applies in reasons.items() if applies), "")
+    return next((reason for reason, is_true in reasons.items() if is_true), "")
 
 
-def compute_retry_delay(failures: int, failed_jobs_limit: int) -> timedelta:
+def compute_retry_delay(failure_count: int, failed_jobs_limit: int) -> timedelta:
     """Return an exponential backoff, or `MAX_DELAY` once a nonzero failure limit is reached."""
-    if 0 < failed_jobs_limit <= failures:
+    if 0 < failed_jobs_limit <= failure_count:
         return MAX_DELAY
-    return min(MINUTE * 2.0 ** min(failures - 1, 4), MAX_DELAY)
+    return min(MINUTE * 2.0 ** min(failure_count - 1, 4), MAX_DELAY)
 
 
 def _decide_special_cases(snapshot: Snapshot) -> Decision | None:
     """Return the decision for a busy, paused, deleted or broken target, or None."""
-    deleting, destroy = snapshot.is_deleting, Decision("Deleting", Operation.DESTROY)
-    run = snapshot.history.last_run
+    deleting, run = snapshot.is_deleting, snapshot.history.last_run
     has_succeeded = run and run.outcome is Outcome.SUCCEEDED
     is_destroyed = run and has_succeeded and run.job.operation is Operation.DESTROY
-    rules = (
+    cases = (
         (snapshot.history.active, Decision("JobActive")),
         (snapshot.is_paused, Decision("Paused", requeue_after=MAX_DELAY)),
         (deleting and snapshot.should_retain, Decision("Retained", removes_finalizer=True)),
@@ -143,24 +142,24 @@ def _decide_special_cases(snapshot: Snapshot) -> Decision | None:
         # An apply without a state would create all resources again, without waiting for approval.
         (snapshot.is_state_lost, Decision("StateLost")),
         (deleting and snapshot.state_hash is None, Decision("NoState", removes_finalizer=True)),
-        (deleting, _back_off(snapshot, destroy)),
+        (deleting, _back_off(snapshot, Decision("Deleting", Operation.DESTROY))),
         (not snapshot.inputs_hash, Decision("InputsUnavailable")),
     )
-    return next((decision for applies, decision in rules if applies), None)
+    return next((decision for condition, decision in cases if condition), None)
 
 
-def _decide_manual_apply(snapshot: Snapshot, reason: str) -> Decision:
+def _decide_manual_apply(snapshot: Snapshot, apply_reason: str) -> Decision:
     """Decide whether to plan, wait or apply when every change needs an approval."""
     plan = snapshot.plan
     # If the plan of these inputs had no changes, there is nothing to approve.
     if snapshot.history.empty_plan_inputs_hash == snapshot.next_inputs_hash:
-        return Decision(reason, Operation.APPLY, expect_plan=EMPTY_HASH)
+        return Decision(apply_reason, Operation.APPLY, expect_plan=EMPTY_HASH)
     if plan and plan.reason is Reason.MANUAL and plan.inputs_hash == snapshot.next_inputs_hash:
-        return _decide_apply_or_wait(plan, reason, "PlanAwaitingApproval")
-    return Decision(reason, Operation.PLAN)
+        return _decide_apply_or_wait(plan, apply_reason, "PlanAwaitingApproval")
+    return Decision(apply_reason, Operation.PLAN)
 
 
-def _decide_automatic_apply(snapshot: Snapshot, reason: str) -> Decision:
+def _decide_automatic_apply(snapshot: Snapshot, apply_reason: str) -> Decision:
     """Decide whether to wait or apply when only destructive changes need an approval."""
     plan = snapshot.plan
     if snapshot.exports:
@@ -168,29 +167,29 @@ def _decide_automatic_apply(snapshot: Snapshot, reason: str) -> Decision:
     else:
         plan_reason, inputs_hash = Reason.DESTRUCTIVE, snapshot.next_inputs_hash
     if plan and plan.reason is plan_reason and plan.inputs_hash == inputs_hash:
-        return _decide_apply_or_wait(plan, reason, "DestructivePlanBlocked")
+        return _decide_apply_or_wait(plan, apply_reason, "DestructivePlanBlocked")
     run = snapshot.history.stopped_apply
     if run and is_blocked_without_plan(snapshot):
         retry_in = run.finished_at + MAX_DELAY - snapshot.now
         if retry_in > timedelta(0):
             return Decision("DestructivePlanBlocked", requeue_after=retry_in)
-    return Decision(reason, Operation.APPLY)
+    return Decision(apply_reason, Operation.APPLY)
 
 
 def is_blocked_without_plan(snapshot: Snapshot) -> bool:
-    """Return whether an apply of the current inputs was blocked, and left nothing to approve."""
+    """Return whether an apply of the current inputs was blocked but reported no plan to approve."""
     run = snapshot.history.stopped_apply
     if run is None or run.outcome is not Outcome.BLOCKED or run.has_planned_changes:
         return False
-    if snapshot.exports_mode is ExportsMode.GUARDED_NO_FALLBACK and run.job.approval_hash:
+    if snapshot.exports_mode is ExportsMode.NEW_WITHOUT_FALLBACK and run.job.approval_hash:
         return run.job.approval_hash == snapshot.approval_hash
     return run.job.inputs_hash == snapshot.next_inputs_hash
 
 
-def _decide_apply_or_wait(plan: Plan, reason: str, wait_reason: str) -> Decision:
+def _decide_apply_or_wait(plan: Plan, apply_reason: str, wait_reason: str) -> Decision:
     if not plan.approved_by:
         return Decision(wait_reason, requeue_after=MAX_DELAY, plan=plan.name)
-    apply = Decision(reason, Operation.APPLY, plan=plan.name)
+    apply = Decision(apply_reason, Operation.APPLY, plan=plan.name)
     if plan.reason is Reason.EXPORTS_CHANGE:
         # A pool's plan hash changes whenever its bootstrap data rotates. So the approval refers to
         # the hash of the pool's other inputs, not to the plan hash.
@@ -201,8 +200,8 @@ def _decide_apply_or_wait(plan: Plan, reason: str, wait_reason: str) -> Decision
 def _schedule_drift_check_or_refresh(snapshot: Snapshot, fallback: Decision) -> Decision:
     """Return the decision to run a drift check or refresh, if one is due.
 
-    Otherwise return `fallback`, with its wait shortened to end when the next check or refresh is
-    due. If one is due but failed recently, the decision can be a backoff instead.
+    Otherwise return `fallback`, but requeue no later than the next check or refresh. If one is due
+    but failed recently, the decision can be a backoff instead.
     """
     history, decisions = snapshot.history, []
     for reason, operation, interval, last_at in (

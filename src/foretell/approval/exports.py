@@ -1,4 +1,4 @@
-"""Guard a machine pool against destructive changes of its cluster's exports.
+"""Protect a machine pool from destructive changes of its cluster's exports.
 
 While such a change waits for approval, the pool is *held*: it keeps applying with the previous
 exports. Applies must go on because Cluster API rotates the pool's bootstrap data, which new
@@ -28,30 +28,30 @@ class ExportsMode(Enum):
 
     UNCHANGED = auto()
     """The exports haven't changed, or this is the first apply. Deletions need no approval."""
-    GUARDED = auto()
+    NEW = auto()
     """The apply uses the new exports. It stops if it would delete resources without approval."""
     HELD = auto()
     """The apply uses the previous exports."""
-    GUARDED_NO_FALLBACK = auto()
-    """Like GUARDED, but the pool can't fall back to the previous exports."""
+    NEW_WITHOUT_FALLBACK = auto()
+    """Like NEW, but the pool can't fall back to the previous exports."""
 
 
 def choose_exports_mode(
     exports: Exports, history: History, plan: Plan | None, state_hash: str
 ) -> ExportsMode:
-    """Decide which exports a machine pool's next apply uses, and whether that apply is guarded.
+    """Decide which exports a machine pool's next apply uses, and whether deletions need approval.
 
-    A guarded apply stops before unapproved deletions. `plan` is the pending or approved plan.
+    `plan` is the pending or approved plan.
     """
     if history.partial_apply:
-        return ExportsMode.GUARDED_NO_FALLBACK
+        return ExportsMode.NEW_WITHOUT_FALLBACK
     if history.applied is None:
-        return ExportsMode.GUARDED_NO_FALLBACK if state_hash else ExportsMode.UNCHANGED
+        return ExportsMode.NEW_WITHOUT_FALLBACK if state_hash else ExportsMode.UNCHANGED
     if exports.hash == history.applied.exports_hash:
         return ExportsMode.UNCHANGED
     if history.vanished_apply or not exports.held_inputs_hash:
-        return ExportsMode.GUARDED_NO_FALLBACK
+        return ExportsMode.NEW_WITHOUT_FALLBACK
     is_pending = plan and plan.phase is Phase.PENDING and plan.reason is Reason.EXPORTS_CHANGE
     if plan and is_pending and plan.inputs_hash == exports.approval_hash:
         return ExportsMode.HELD
-    return ExportsMode.GUARDED
+    return ExportsMode.NEW

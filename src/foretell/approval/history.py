@@ -124,12 +124,12 @@ class History(msgspec.Struct, frozen=True):
 
 
 def record_start(history: History, job: Job) -> History:
-    """Return the history with an active Job."""
+    """Return the history with `job` as its active Job."""
     return replace(history, attempt=job.attempt, active=job)
 
 
 def record_run(history: History, run: Run) -> History:
-    """Return the history with the result of the active Job. Other results are ignored."""
+    """Return the history with `run` added, or unchanged if `run` isn't the active Job's result."""
     if run.job != history.active:
         return history
     operation = run.job.operation
@@ -149,7 +149,7 @@ def record_run(history: History, run: Run) -> History:
 
 
 def _count_failures(history: History, run: Run) -> dict[Operation, Failures]:
-    """Return the consecutive failures of each operation after `run`. A success resets them."""
+    """Return the consecutive failures of each operation, updated with the outcome of `run`."""
     failures, operation = dict(history.failures), run.job.operation
     if run.outcome is Outcome.SUCCEEDED:
         failures.pop(operation, None)
@@ -165,14 +165,14 @@ def _record_apply(history: History, run: Run) -> History:
     if run.outcome in (Outcome.BLOCKED, Outcome.PLAN_CHANGED):
         return replace(history, stopped_apply=run)
     # A held apply uses the previous exports, so the apply of the new exports stays blocked.
-    stopped = history.stopped_apply if job.is_held else None
+    stopped_apply = history.stopped_apply if job.is_held else None
     if run.outcome is Outcome.SUCCEEDED:
         return History(
             attempt=history.attempt,
             last_run=run,
             failures=history.failures,
             applied=job,
-            stopped_apply=stopped,
+            stopped_apply=stopped_apply,
             refreshed_at=run.finished_at,
             drift_checked_at=history.drift_checked_at or run.finished_at,
         )
@@ -182,7 +182,7 @@ def _record_apply(history: History, run: Run) -> History:
     return replace(
         history,
         failed=run,
-        stopped_apply=stopped,
+        stopped_apply=stopped_apply,
         needs_retry=history.needs_retry or was_deleted or is_partial or not job.is_remediation,
         vanished_apply=job if was_deleted else history.vanished_apply,
         partial_apply=history.partial_apply or (job if is_partial else None),

@@ -44,8 +44,8 @@ def sync_plans(
         # Move this run's plan to the front. If it already existed, it can be behind an older plan
         # that was created in the same second.
         synced.sort(key=lambda plan: plan.name != name)
-    unfinished = find_unfinished_plan(synced)
-    return [plan if plan is unfinished else supersede(plan) for plan in synced]
+    kept_plan = find_unfinished_plan(synced)
+    return [plan if plan is kept_plan else supersede(plan) for plan in synced]
 
 
 def _find_phase_after_run(plan: Plan, run: Run | None) -> Phase:
@@ -94,7 +94,7 @@ def select_plans_to_prune(plans: Sequence[Plan]) -> list[Plan]:
 
 
 def make_job(target: Target, snapshot: Snapshot, decision: Decision) -> Job | None:
-    """Return the Job that a decision starts, or None if it waits."""
+    """Return the Job that the decision starts, or None if the decision is to wait."""
     if decision.operation is None:
         return None
     history, inputs_hash = snapshot.history, snapshot.next_inputs_hash

@@ -31,8 +31,8 @@ def describe_transition(plan: Plan, cause: str) -> Event | None:
     """Return the event for a plan that entered its phase. `cause` says why it was superseded."""
     subject, approver = f"TerraformPlan {plan.name}", plan.approved_by
     if plan.phase is Phase.SUPERSEDED:
-        ignored = f". The approval by {approver} is ignored" if approver else ""
-        note = f"{subject} is superseded: {cause}{ignored}"
+        warning = f". The approval by {approver} is ignored" if approver else ""
+        note = f"{subject} is superseded: {cause}{warning}"
         return Event("PlanSuperseded", note, is_warning=bool(approver))
     if plan.phase is Phase.APPROVED:
         return Event("PlanApproved", f"{subject} was approved by {approver}")
@@ -43,13 +43,13 @@ def describe_transition(plan: Plan, cause: str) -> Event | None:
 
 def describe_run(target: Target, run: Run, plan: Plan | None) -> Event:
     """Return the event for a finished Job. `plan` is the pending or approved plan, if any."""
-    job = f"Job {run.job.name}"
+    subject = f"Job {run.job.name}"
     instructions = ""
-    if plan and _is_plan_of_run(target, run, plan):
+    if plan and _produced_plan(target, run, plan):
         instructions = _format_approval_instructions(target, plan)
     match run.outcome:
         case Outcome.BLOCKED:
-            note = f"{job} was blocked. {instructions or _NOTHING_TO_APPROVE}"
+            note = f"{subject} was blocked. {instructions or _NOTHING_TO_APPROVE}"
             return Event(_BLOCKED, note, is_warning=True)
         case Outcome.PLAN_CHANGED:
             is_empty = run.plan_hash == EMPTY_HASH
@@ -58,10 +58,10 @@ def describe_run(target: Target, run: Run, plan: Plan | None) -> Event:
             return Event("PlanChanged", note, is_warning=True)
         case Outcome.SUCCEEDED if run.job.operation is Operation.PLAN:
             instructions = instructions or "No changes, so no approval is needed"
-            note = f"{job} computed a plan for inputs {run.job.inputs_hash}. {instructions}"
+            note = f"{subject} computed a plan for inputs {run.job.inputs_hash}. {instructions}"
             return Event("PlanReady", note)
         case Outcome.SUCCEEDED:
-            return Event("JobSucceeded", f"{job} succeeded")
+            return Event("JobSucceeded", f"{subject} succeeded")
         case Outcome.FAILED:
             return Event("JobFailed", _describe_failure(run), is_warning=True)
         case _:
@@ -74,13 +74,13 @@ def describe_apply(target: Target, snapshot: Snapshot, job_names: Container[str]
     last_run, stopped = history.last_run, history.stopped_apply
     held_apply_failed = snapshot.exports_mode is ExportsMode.HELD and last_run == history.failed
     if plan and plan.phase is Phase.PENDING:
-        run_of_plan = None
-        if stopped and stopped.job.name in job_names and _is_plan_of_run(target, stopped, plan):
-            run_of_plan = stopped
+        source_run = None
+        if stopped and stopped.job.name in job_names and _produced_plan(target, stopped, plan):
+            source_run = stopped
         if plan.reason is not Reason.MANUAL and not held_apply_failed:
-            return _describe_blocked_apply(target, snapshot, plan, run_of_plan)
+            return _describe_blocked_apply(target, snapshot, plan, source_run)
         if snapshot.is_manual and not snapshot.is_deleting:
-            return _describe_pending_approval(target, plan, run_of_plan)
+            return _describe_pending_approval(target, plan, source_run)
     if not find_apply_reason(snapshot):
         return _describe_last_apply(history, needs_apply=False)
     if stopped and is_blocked_without_plan(snapshot):
@@ -96,8 +96,8 @@ def describe_drift(snapshot: Snapshot) -> Condition:
     if not history.has_drift:
         if Operation.DRIFT in history.failures:
             return Condition(None, "DriftCheckFailed", "See the event JobFailed")
-        is_checked = history.drift_checked_at and snapshot.drift_interval
-        return Condition(False, "NoDrift") if is_checked else Condition(None, "DriftNotChecked")
+        was_checked = history.drift_checked_at and snapshot.drift_interval
+        return Condition(False, "NoDrift") if was_checked else Condition(None, "DriftNotChecked")
     if not snapshot.should_remediate:
         return Condition(True, "DriftReported", "To correct it, set spec.drift.action to Remediate")
     if history.active and history.active.is_remediation:
@@ -106,7 +106,7 @@ def describe_drift(snapshot: Snapshot) -> Condition:
     return Condition(True, "DriftPending", note)
 
 
-def _is_plan_of_run(target: Target, run: Run, plan: Plan) -> bool:
+def _produced_plan(target: Target, run: Run, plan: Plan) -> bool:
     return plan.name == target.make_plan_name(run.job.name, run.plan_hash)
 
 
@@ -139,21 +139,21 @@ def _describe_blocked_apply(
     if snapshot.is_deleting:
         advice = "No apply runs, because the object is being deleted"
     else:
-        detail = f". {_explain_exports_mode(snapshot)}" if snapshot.exports else ""
+        detail = f". {_describe_exports_fallback(snapshot)}" if snapshot.exports else ""
         advice = _format_approval_instructions(target, plan, detail)
     message = f"{_describe_failure(stopped_apply)}. {advice}" if stopped_apply else advice
     return Condition(False, _BLOCKED, message)
 
 
-def _explain_exports_mode(snapshot: Snapshot) -> str:
-    """Explain whether a pool keeps the cluster's previous exports while it awaits approval."""
+def _describe_exports_fallback(snapshot: Snapshot) -> str:
+    """Say whether a pool can use the cluster's previous exports while it awaits approval."""
     history, exports = snapshot.history, snapshot.exports
-    if snapshot.exports_mode is not ExportsMode.GUARDED_NO_FALLBACK:
+    if snapshot.exports_mode is not ExportsMode.NEW_WITHOUT_FALLBACK:
         return "Until it's approved, the pool is held at the previous exports"
-    unfinished = history.partial_apply or history.vanished_apply
-    if unfinished is None:
+    unfinished_job = history.partial_apply or history.vanished_apply
+    if unfinished_job is None:
         return "The pool can't fall back to the previous exports: only a hash of them is recorded"
-    cause = f"Job {unfinished.name} may have applied some of its changes"
+    cause = f"Job {unfinished_job.name} may have applied some of its changes"
     if exports and history.applied and exports.hash == history.applied.exports_hash:
         return f"The exports are unchanged, but an approval is needed: {cause}"
     return f"The pool can't fall back to the previous exports: {cause}"
@@ -167,5 +167,5 @@ def _describe_last_apply(history: History, *, needs_apply: bool) -> Condition:
     message = f"Job {history.applied.name} succeeded"
     if history.stopped_apply:
         stopped_job = history.stopped_apply.job.name
-        message += f". Job {stopped_job} applied nothing, but its change is no longer needed"
+        message += f". Job {stopped_job} applied nothing, and its change is no longer needed"
     return Condition(True, "ApplySucceeded", message)

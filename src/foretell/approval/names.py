@@ -13,7 +13,7 @@ _MAX_JOB_NAME: Final = 57  # Kubernetes adds 6 characters for a pod's name, whic
 
 
 def short_hash(text: str, length: int = 16) -> str:
-    """Return the first hex digits of the SHA-256."""
+    """Return the first `length` hex digits of the text's SHA-256."""
     return hashlib.sha256(text.encode()).hexdigest()[:length]
 
 
@@ -26,7 +26,7 @@ class Target(NamedTuple):
 
     @property
     def label(self) -> str:
-        """The name as the value of a label."""
+        """The name, or its hash if the name is too long for a label value."""
         return self._format_name("{}", _MAX_LABEL)
 
     @property
@@ -39,9 +39,9 @@ class Target(NamedTuple):
         """Return the name of one of the target's Secrets. `purpose` is "inputs" or "plankey"."""
         return self._format_name(f"captf-{purpose}-{_SHORT_KINDS[self.kind]}-{{}}", _MAX_NAME)
 
-    def make_plan_name(self, job: str, plan_hash: str) -> str:
-        """Return the name of the TerraformPlan that a Job made."""
-        suffix = "-" + short_hash(f"{job}\n{plan_hash}", 10)
+    def make_plan_name(self, job_name: str, plan_hash: str) -> str:
+        """Return the name of the TerraformPlan for the plan that a Job computed."""
+        suffix = "-" + short_hash(f"{job_name}\n{plan_hash}", 10)
         return self.name[: _MAX_NAME - len(suffix)].rstrip(".") + suffix
 
     def make_job_name(self, operation: str, attempt: int, inputs_hash: str) -> str:
@@ -50,7 +50,7 @@ class Target(NamedTuple):
         pattern = f"captf-{_SHORT_KINDS[self.kind]}-{{}}-{operation}-a{attempt}-{digest}"
         return self._format_name(pattern, _MAX_JOB_NAME)
 
-    def _format_name(self, pattern: str, limit: int) -> str:
-        """Insert the name into `pattern`, or its hash if the result exceeds `limit` characters."""
+    def _format_name(self, pattern: str, max_length: int) -> str:
+        """Insert the name into `pattern`. If the result is too long, insert the name's hash."""
         name = pattern.format(self.name)
-        return name if len(name) <= limit else pattern.format(short_hash(self.name))
+        return name if len(name) <= max_length else pattern.format(short_hash(self.name))

@@ -31,7 +31,7 @@ class Phase(StrEnum):
     FAILED = "Failed"
 
 
-TERMINAL: Final = frozenset({Phase.APPLIED, Phase.SUPERSEDED, Phase.FAILED})
+FINISHED_PHASES: Final = frozenset({Phase.APPLIED, Phase.SUPERSEDED, Phase.FAILED})
 
 
 class Reason(StrEnum):
@@ -64,14 +64,14 @@ class Plan:
 
     @property
     def phase(self) -> Phase:
-        """The phase, derived from label and spec because `clusterctl move` drops the status."""
-        if self.phase_label in TERMINAL:
+        """The phase from the label and the spec. `clusterctl move` drops `status.phase`."""
+        if self.phase_label in FINISHED_PHASES:
             return Phase(self.phase_label)
         return Phase.APPROVED if self.approved_by else Phase.PENDING
 
     @property
     def is_finished(self) -> bool:
-        return self.phase in TERMINAL
+        return self.phase in FINISHED_PHASES
 
     @property
     def is_destructive(self) -> bool:
@@ -98,20 +98,20 @@ class Plan:
         return {"Ready": Condition(is_ready, self.phase), "Approved": approved}
 
 
-def make_plan_summary(reported: Mapping[str, Any]) -> Summary:
+def make_plan_summary(runner_plan: Mapping[str, Any]) -> Summary:
     """Return `spec.summary` for the `plan` of a runner's result, within the limits of the CRD."""
-    entries = [entry for entry in reported.get("resources") or () if entry]
-    optional = {
-        **{name: reported.get(name) for name in _OPTIONAL_COUNTS},
+    entries = [entry for entry in runner_plan.get("resources") or () if entry]
+    optional_fields = {
+        **{name: runner_plan.get(name) for name in _OPTIONAL_COUNTS},
         "resources": [truncate(entry, MAX_RESOURCE_BYTES) for entry in entries[:MAX_RESOURCES]],
-        "truncated": reported.get("truncated") or len(entries) > MAX_RESOURCES,
+        "truncated": runner_plan.get("truncated") or len(entries) > MAX_RESOURCES,
     }
-    counts = {name: reported.get(name, 0) for name in _COUNTS}
-    return counts | {name: value for name, value in optional.items() if value}
+    counts = {name: runner_plan.get(name, 0) for name in _COUNTS}
+    return counts | {name: value for name, value in optional_fields.items() if value}
 
 
 def describe_counts(summary: Summary) -> str:
-    """Format the change counts as "1 to create, 0 to update, …". Omit optional counts of 0."""
+    """Format the counts as "1 to create, 0 to update, …". Omit `_OPTIONAL_COUNTS` that are 0."""
     parts = [f"{summary.get(name, 0)} to {name}" for name in _COUNTS]
     parts += [
         f"{summary[key]} {text}" for key, text in _OPTIONAL_COUNTS.items() if summary.get(key)
@@ -127,5 +127,5 @@ def format_approve_command(namespace: str, name: str) -> str:
 
 
 def truncate(text: str, max_bytes: int) -> str:
-    """Cut text to a size in UTF-8, without splitting a character."""
+    """Cut text to at most `max_bytes` bytes of UTF-8, without splitting a character."""
     return text.encode(errors="replace")[:max_bytes].decode(errors="ignore")

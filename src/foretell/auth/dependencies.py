@@ -10,7 +10,7 @@ from fastapi.security.base import SecurityBase
 from fastapi.security.utils import get_authorization_scheme_param
 
 from foretell.auth.oidc import InvalidToken, Oidc, OidcCaller, is_jwt
-from foretell.auth.tokens import Caller, check_role, check_workspace, find_caller, hash_token
+from foretell.auth.tokens import Caller, check_role, find_caller, hash_token, require_workspace
 from foretell.domain.plan import Plan
 from foretell.ports import Clock, RequestContext, Role, Store, Token, Workspace
 
@@ -30,14 +30,16 @@ class Authentication:
     clock: Clock
     oidc: Oidc | None = None
 
-    async def read_context(self, *refs: str, is_session: bool = False) -> RequestContext:
+    async def read_context(
+        self, digest: str, *refs: str, is_session: bool = False
+    ) -> RequestContext:
         """Look up a request's token, workspace and plan. See `Tx.get_request_context`.
 
-        `refs` are the digest of the token or session, followed by the URL's `PathRefs`.
+        `digest` is the hash of the token or session. `refs` are the URL's `PathRefs`.
         """
         return await self.store.read_cached(
-            ("request context", refs, is_session),
-            lambda tx: tx.get_request_context(*refs, is_session=is_session),
+            ("request context", (digest, *refs), is_session),
+            lambda tx: tx.get_request_context(digest, *refs, is_session=is_session),
         )
 
 
@@ -86,10 +88,10 @@ class _RequireAccess(_RequireRole):
         oidc_caller = await _find_oidc_caller(authentication, bearer_token)
         context = await authentication.read_context(hash_token(bearer_token), *refs)
         if oidc_caller:
-            caller = oidc_caller.in_workspace(context.workspace, refs.workspace)
+            caller = oidc_caller.to_workspace_caller(context.workspace, refs.workspace)
         else:
-            caller = _check_token(authentication, bearer_token, context.token)
-        workspace = check_workspace(caller, context.workspace, refs.workspace)
+            caller = _authenticate_token(authentication, bearer_token, context.token)
+        workspace = require_workspace(caller, context.workspace, refs.workspace)
         check_role(caller, self._role)
         structlog.contextvars.bind_contextvars(workspace=workspace.slug)
         return Access(caller, refs, workspace, context.deployment_slug, context.plan)
@@ -102,11 +104,11 @@ class _RequireCaller(_RequireRole):
         authentication: Authentication = request.app.state.authentication
         bearer_token = _read_bearer_token(request)
         if oidc_caller := await _find_oidc_caller(authentication, bearer_token):
-            caller = oidc_caller.outside_workspaces()
+            caller = oidc_caller.to_viewer()
         else:
             async with authentication.store.begin() as tx:
                 token = await tx.find_token(hash_token(bearer_token))
-            caller = _check_token(authentication, bearer_token, token)
+            caller = _authenticate_token(authentication, bearer_token, token)
         check_role(caller, self._role)
         return caller
 
@@ -127,31 +129,29 @@ async def _find_oidc_caller(authentication: Authentication, bearer_token: str) -
     try:
         caller = await oidc.authenticate(bearer_token)
     except InvalidToken as error:
-        raise _make_unauthorized(f"invalid token: {error}", _INVALID_TOKEN_CHALLENGE) from None
+        raise _make_401_error(f"invalid token: {error}", _INVALID_TOKEN_CHALLENGE) from None
     structlog.contextvars.bind_contextvars(token=caller.id)
     return caller
 
 
-def _check_token(
+def _authenticate_token(
     authentication: Authentication,
     bearer_token: str,
     stored_token: Token | None,
 ) -> Caller:
     """Return the token's caller. Raises 401 for a missing, unknown, revoked or expired token."""
     if not bearer_token:
-        raise _make_unauthorized(
+        raise _make_401_error(
             "a token is required: Authorization: Bearer ft_…", 'Bearer realm="foretell"'
         )
     caller = find_caller(stored_token, authentication.clock.now())
     if caller is None:
-        raise _make_unauthorized(
-            "the token is unknown, revoked or expired", _INVALID_TOKEN_CHALLENGE
-        )
+        raise _make_401_error("the token is unknown, revoked or expired", _INVALID_TOKEN_CHALLENGE)
     structlog.contextvars.bind_contextvars(token=caller.token_id)
     return caller
 
 
-def _make_unauthorized(detail: str, challenge: str) -> HTTPException:
+def _make_401_error(detail: str, challenge: str) -> HTTPException:
     return HTTPException(401, detail, headers={"WWW-Authenticate": challenge})
 
 

@@ -61,7 +61,7 @@ class OidcCaller:
     name: str
     grants: tuple[OidcGrant, ...]
 
-    def in_workspace(self, workspace: Workspace | None, ref: str) -> Caller:
+    def to_workspace_caller(self, workspace: Workspace | None, ref: str) -> Caller:
         """Return the caller with its highest role in the workspace. Raises NotFound without a role.
 
         `ref` is the requested slug or id, for the error message.
@@ -69,11 +69,11 @@ class OidcCaller:
         names = (workspace.slug, workspace.id) if workspace else ()
         roles = [grant.role for grant in self.grants if grant.workspace in names]
         if workspace is None or not roles:
-            available = ", ".join(sorted({grant.workspace for grant in self.grants}))
-            raise NotFound(f"this token has no role in workspace {ref!r}, only in: {available}")
+            workspaces = ", ".join(sorted({grant.workspace for grant in self.grants}))
+            raise NotFound(f"this token has no role in workspace {ref!r}, only in: {workspaces}")
         return Caller(self.id, self.name, _find_highest_role(roles), workspace.id, is_pipeline=True)
 
-    def outside_workspaces(self) -> Caller:
+    def to_viewer(self) -> Caller:
         """Return the caller as a viewer without a workspace, for routes such as `/metrics`."""
         return Caller(self.id, self.name, Role.VIEWER, _NO_WORKSPACE, is_pipeline=True)
 
@@ -110,18 +110,18 @@ class Oidc:
         self._grants = tuple(grants)
         self._clock = clock
         issuers = {grant.issuer for grant in grants}
-        self._keys = {issuer: IssuerKeys(issuer, clock, connect) for issuer in issuers}
+        self._keys_by_issuer = {issuer: IssuerKeys(issuer, clock, connect) for issuer in issuers}
 
     async def authenticate(self, token: str) -> OidcCaller:
-        """Return the owner of the token.
+        """Verify the token and return its caller.
 
         Raises InvalidToken if the token isn't valid, Forbidden if it's valid but matches no grant,
         and Unavailable if the issuer's keys can't be fetched.
         """
-        key_id, issuer = _read_unverified(token)
-        if issuer not in self._keys:
+        key_id, issuer = _read_key_id_and_issuer(token)
+        if issuer not in self._keys_by_issuer:
             raise InvalidToken(f"its `iss` is {_quote(issuer)}, which matches no configured grant")
-        key = await self._keys[issuer].find(key_id)
+        key = await self._keys_by_issuer[issuer].find(key_id)
         if key is None:
             raise InvalidToken(f"its `kid` is {_quote(key_id)}, but the issuer has no such key")
         claims = _verify_signature(token, key)
@@ -134,8 +134,8 @@ def is_jwt(text: str) -> bool:
     return len(text) <= _MAX_TOKEN_LENGTH and text.count(".") == 2 and text.startswith("ey")
 
 
-def _read_unverified(token: str) -> tuple[str, Any]:
-    """Return the key id and the issuer. Use them only to find the key."""
+def _read_key_id_and_issuer(token: str) -> tuple[str, Any]:
+    """Return the key id and the issuer. They aren't verified, so use them only to find the key."""
     header_part, claims_part, _ = token.split(".")
     header, claims = _decode_segment(header_part), _decode_segment(claims_part)
     if header.get("alg") != ALGORITHM:
@@ -167,7 +167,7 @@ def _verify_signature(token: str, key: RSAPublicKey) -> Mapping[str, Any]:
         # No `from error`: its message may quote the token.
         raise InvalidToken("its signature doesn't match the issuer's key") from None
     claims = json.loads(payload)
-    assert isinstance(claims, dict), "_read_unverified checked it"
+    assert isinstance(claims, dict), "_read_key_id_and_issuer checked it"
     return claims
 
 
@@ -178,7 +178,7 @@ def _check_times(claims: Mapping[str, Any], now: datetime) -> None:
     start_claims = ("iat", "nbf") if "nbf" in claims else ("iat",)
     for name in start_claims:
         if _read_timestamp(claims, name) > now_seconds + skew:
-            raise InvalidToken(f"its `{name}` is in the future; check the clocks")
+            raise InvalidToken(f"its `{name}` is in the future; check the server's clock")
 
 
 def _read_timestamp(claims: Mapping[str, Any], name: str) -> float:
@@ -194,18 +194,18 @@ def _match_grants(claims: Mapping[str, Any], grants: Sequence[OidcGrant]) -> Oid
     """Return the caller with all grants that match the claims."""
     audience = claims.get("aud")
     audiences = audience if isinstance(audience, list) else [audience]
-    for_audience = [grant for grant in grants if grant.audience in audiences]
-    if not for_audience:
+    audience_grants = [grant for grant in grants if grant.audience in audiences]
+    if not audience_grants:
         raise InvalidToken(f"its `aud` is {_quote(audience)}, which matches no configured grant")
-    mismatches = [(grant, _find_mismatched_claims(claims, grant)) for grant in for_audience]
-    matching = tuple(grant for grant, names in mismatches if not names)
-    if not matching:
+    mismatches = [(grant, _find_mismatched_claims(claims, grant)) for grant in audience_grants]
+    matching_grants = tuple(grant for grant, names in mismatches if not names)
+    if not matching_grants:
         # Report a mismatched claim of the grant with the fewest mismatches. Don't reveal the value
         # that the grant expects.
         names = min((names for _, names in mismatches), key=len)
         value = _quote(claims.get(names[0]))
         raise Forbidden(f"the token's `{names[0]}` is {value}, which matches no grant")
-    return OidcCaller(f"{claims.get('repository')}@{claims.get('ref')}"[:300], matching)
+    return OidcCaller(f"{claims.get('repository')}@{claims.get('ref')}"[:300], matching_grants)
 
 
 def _find_mismatched_claims(claims: Mapping[str, Any], grant: OidcGrant) -> list[str]:
@@ -222,12 +222,12 @@ def matches_pattern(pattern: str, value: Any) -> bool:
     """Return whether `value` is a string that matches; `*` stands for any characters."""
     if not isinstance(value, str):
         return False
-    first, *others = pattern.split("*")
-    if not others:
+    first, *other_parts = pattern.split("*")
+    if not other_parts:
         return value == pattern
     if not value.startswith(first):
         return False
-    *middle, last = others
+    *middle, last = other_parts
     position = len(first)
     for part in middle:
         start = value.find(part, position)
@@ -244,7 +244,7 @@ def _quote(value: Any) -> str:
 @dataclass(frozen=True, slots=True)
 class _FetchedKeys:
     keys: Mapping[str, RSAPublicKey]
-    at: datetime
+    fetched_at: datetime
 
 
 class IssuerKeys:
@@ -254,7 +254,7 @@ class IssuerKeys:
         self._issuer = issuer
         self._clock = clock
         self._connect = connect
-        self._fetched: _FetchedKeys | None = None
+        self._cache: _FetchedKeys | None = None
         self._last_attempt_at: datetime | None = None
         self._lock = asyncio.Lock()
 
@@ -274,17 +274,17 @@ class IssuerKeys:
         return keys.get(key_id) if keys is not None else None
 
     def _get_cached_keys(self, max_age: timedelta) -> Mapping[str, RSAPublicKey] | None:
-        if self._fetched is None or self._clock.now() - self._fetched.at >= max_age:
+        if self._cache is None or self._clock.now() - self._cache.fetched_at >= max_age:
             return None
-        return self._fetched.keys
+        return self._cache.keys
 
     async def _refresh(self) -> Mapping[str, RSAPublicKey]:
-        """Fetch and return the keys. If that fails or was just tried, return the cached ones."""
+        """Fetch the keys, at most once per `MIN_FETCH_INTERVAL`. Fall back to the cached keys."""
         now = self._clock.now()
         if self._last_attempt_at is None or now - self._last_attempt_at >= MIN_FETCH_INTERVAL:
             self._last_attempt_at = now
             try:
-                self._fetched = _FetchedKeys(await self._fetch(), now)
+                self._cache = _FetchedKeys(await self._fetch(), now)
             except ForetellError as error:
                 _log.warning("oidc.no_keys", issuer=self._issuer, error=error.message)
         keys = self._get_cached_keys(STALE_KEYS_TTL)
@@ -298,7 +298,7 @@ class IssuerKeys:
         )
         url = configuration.get("jwks_uri")
         if configuration.get("issuer") != self._issuer:
-            raise Unavailable(f"the configuration of {self._issuer} names another issuer")
+            raise Unavailable(f"the configuration of {self._issuer} has a different `issuer`")
         if not isinstance(url, str) or not url.startswith("https://"):
             raise Unavailable(f"the configuration of {self._issuer} has no jwks_uri with https://")
         keys = (await self._fetch_json(url)).get("keys")
@@ -306,10 +306,10 @@ class IssuerKeys:
 
     async def _fetch_json(self, url: str) -> Mapping[str, Any]:
         parts = parse_url(url)
-        # Only the issuer's own host may be private. The URL of the keys comes from a response, so
-        # it could point to another host in our network.
+        # Allow a private address only for the issuer's host. The URL of the keys comes from a
+        # response, so it could point to another host in our network.
         is_same_host = parts.host == parse_url(self._issuer).host
-        network = UNRESTRICTED if is_same_host else Network(())
+        network = UNRESTRICTED if is_same_host else Network(private_hosts=())
         async with self._connect(str(replace(parts, path="")), network) as http:
             response = await http.request("GET", parts.path)
         if response.status != 200:

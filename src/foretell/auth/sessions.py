@@ -29,12 +29,12 @@ async def create_login_code(tx: Tx, token_id: str, now: datetime) -> str:
     return await _create_session(tx, token_id, now + LOGIN_CODE_TTL, is_code=True)
 
 
-async def exchange_login_code(tx: Tx, plaintext: str, now: datetime) -> str:
+async def exchange_login_code(tx: Tx, code: str, now: datetime) -> str:
     """Redeem a code, start a session and return its secret. Raises Forbidden."""
-    code = await tx.delete_session(hash_token(plaintext), is_code=True)
-    if code is None or code.expires_at <= now:
+    record = await tx.delete_session(hash_token(code), is_code=True)
+    if record is None or record.expires_at <= now:
         raise Forbidden("This link was already used, or has expired. Sign in with a token.")
-    return await _create_session(tx, code.token_id, now + SESSION_TTL, is_code=False)
+    return await _create_session(tx, record.token_id, now + SESSION_TTL, is_code=False)
 
 
 async def _create_session(tx: Tx, token_id: str, expires_at: datetime, *, is_code: bool) -> str:

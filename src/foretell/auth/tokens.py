@@ -45,10 +45,10 @@ def includes_role(role: Role, required: Role) -> bool:
 def check_role(caller: Caller, required: Role) -> None:
     """Raise Forbidden unless the caller has the role."""
     if not includes_role(caller.role, required):
-        raise Forbidden(f"this needs the role {required}; the token has the role {caller.role}")
+        raise Forbidden(f"the role {required} is required, but the token's role is {caller.role}")
 
 
-def check_workspace(caller: Caller, workspace: Workspace | None, ref: str) -> Workspace:
+def require_workspace(caller: Caller, workspace: Workspace | None, ref: str) -> Workspace:
     """Return the workspace. Raises NotFound if it doesn't exist or the caller may not see it.
 
     `ref` is the requested slug or id, for the error message.
@@ -114,7 +114,7 @@ async def ensure_first_token(store: Store, clock: Clock) -> str | None:
 
 
 def find_caller(token: Token | None, now: datetime) -> Caller | None:
-    """Return the caller with this token, or None if it is unknown, revoked or expired."""
+    """Return the token's caller, or None if the token is unknown, revoked or expired."""
     if token is None or token.revoked_at is not None:
         return None
     if token.expires_at is not None and token.expires_at <= now:

@@ -15,11 +15,11 @@ def agents() -> None:
     from foretell.kit.process import describe_network_isolation
     from foretell.wiring.local import find_installed_agents
 
-    installed = find_installed_agents(read_settings())
-    for name in installed.list_types():
+    registry = find_installed_agents(read_settings())
+    for name in registry.list_types():
         typer.echo(name)
     typer.echo(f"Network isolation of renders: {describe_network_isolation()}")
-    for entry_point, problem in installed.list_problems().items():
+    for entry_point, problem in registry.list_problems().items():
         typer.echo(f"foretell: {entry_point} can't be loaded: {problem}", err=True)
-    if installed.list_problems():
+    if registry.list_problems():
         raise CommandExit(EXIT_ERROR)

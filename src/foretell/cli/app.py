@@ -123,7 +123,7 @@ def main(arguments: Sequence[str] | None = None) -> None:
 def run(arguments: Sequence[str] | None = None) -> int:
     """Run one command line and return its exit code. Prints errors on standard error.
 
-    Errors, including usage errors, return 1. Some commands also return 2 or 3 as a result.
+    Errors, including usage errors, return 1. Some commands report their result with 2 or 3.
     """
     try:
         app(args=arguments)
@@ -136,7 +136,7 @@ def run(arguments: Sequence[str] | None = None) -> int:
         typer.echo(_format_error(error), err=True)
         return EXIT_ERROR
     except BrokenPipeError:
-        # The reader has closed the pipe (`| head`). Python would print an error at exit.
+        # The pipe was closed, as by `| head`. Close stderr, or Python prints an error at exit.
         sys.stderr.close()
         return EXIT_ERROR
     except Exception as error:
@@ -155,7 +155,7 @@ def _format_error(error: object) -> str:
 
 
 def _describe_unexpected_error(error: Exception) -> object:
-    """Describe a bug by its exception type and location: the message may contain a secret.
+    """Describe a bug by exception type and location. Omit its message, which may contain secrets.
 
     A ForetellError or an OSError is returned unchanged.
     """

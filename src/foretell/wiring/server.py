@@ -109,7 +109,7 @@ async def open_backend(settings: Settings) -> AsyncIterator[Backend]:
 async def serve_api(backend: Backend) -> AsyncIterator[str]:
     """Serve the API and the web UI, and yield the URL. Waits for running requests on exit."""
     from foretell.api.app import create_app  # slow to import, and `worker` doesn't need it
-    from foretell.api.approvals import open_approvals
+    from foretell.api.approvals import open_approval_reader
     from foretell.api.server import serve_app
     from foretell.api.services import Services
     from foretell.auth.oidc import Oidc
@@ -133,7 +133,7 @@ async def serve_api(backend: Backend) -> AsyncIterator[str]:
     )
     oidc = Oidc(backend.settings.oidc_grants, backend.clock)
     try:
-        async with open_approvals(backend.settings.approval_namespaces) as approvals:
+        async with open_approval_reader(backend.settings.approval_namespaces) as approvals:
             app = create_app(services, oidc, approvals)
             add_pages(app)
             async with serve_app(app, backend.settings.host, backend.settings.port) as url:

@@ -61,7 +61,7 @@ def make_run(status: str, **attributes: Any) -> Any:
 )
 def test_each_status_has_a_stage(status: str, stage: Stage) -> None:
     assert make_run(status).stage is stage
-    assert make_run(status).ended is (stage in TERMINAL_STAGES or status == "applied")
+    assert make_run(status).has_ended is (stage in TERMINAL_STAGES or status == "applied")
 
 
 @pytest.mark.parametrize("content", [None, [], {}, {"attributes": 1, "relationships": []}])

@@ -4,7 +4,7 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from foretell.api.events import parse_event_id
+from foretell.api.events import parse_sent_bitmap
 from foretell.cli.client import Event, parse_events
 
 
@@ -12,12 +12,12 @@ from foretell.cli.client import Event, parse_events
     "event_id", [None, "", "x", "-1", "+1", "0x1", " 1", "1_0", "F", "f" * 100_001]
 )
 def test_an_unknown_event_id_is_the_empty_set(event_id: str | None) -> None:
-    assert parse_event_id(event_id) == 0
+    assert parse_sent_bitmap(event_id) == 0
 
 
 @pytest.mark.parametrize("sent_targets", [0, 1, 5, 2**1000 - 1])
 def test_an_event_id_is_the_set_of_sent_targets(sent_targets: int) -> None:
-    assert parse_event_id(f"{sent_targets:x}") == sent_targets
+    assert parse_sent_bitmap(f"{sent_targets:x}") == sent_targets
 
 
 async def read_events(text: str) -> list[Event]:

@@ -128,7 +128,7 @@ async def expect_rejection(harness: OidcHarness, token: str) -> str:
 async def test_a_valid_token_has_the_role_of_its_grant() -> None:
     harness = make_harness()
     bearer = await harness.oidc.authenticate(harness.make_token())
-    caller = bearer.in_workspace(SHOP, "shop")
+    caller = bearer.to_workspace_caller(SHOP, "shop")
     assert (caller.role, caller.workspace_id) == (Role.PLANNER, SHOP.id)
     assert caller.name == "acme/shop@refs/pull/7/merge"
 
@@ -140,8 +140,8 @@ async def test_the_highest_role_of_several_grants_wins() -> None:
         GRANT.model_copy(update={"role": Role.ADMIN, "workspace": LAB.id}),
     )
     bearer = await harness.oidc.authenticate(harness.make_token())
-    assert bearer.in_workspace(SHOP, "shop").role is Role.PLANNER
-    assert bearer.in_workspace(LAB, "lab").role is Role.ADMIN
+    assert bearer.to_workspace_caller(SHOP, "shop").role is Role.PLANNER
+    assert bearer.to_workspace_caller(LAB, "lab").role is Role.ADMIN
 
 
 async def test_a_workspace_without_a_grant_is_not_found() -> None:
@@ -150,14 +150,14 @@ async def test_a_workspace_without_a_grant_is_not_found() -> None:
     messages = set()
     for workspace in (LAB, None):
         with pytest.raises(NotFound) as caught:
-            bearer.in_workspace(workspace, "lab")
+            bearer.to_workspace_caller(workspace, "lab")
         messages.add(str(caught.value))
     assert len(messages) == 1
 
 
 async def test_outside_workspaces_the_caller_is_a_viewer() -> None:
     harness = make_harness(GRANT.model_copy(update={"role": Role.ADMIN}))
-    caller = (await harness.oidc.authenticate(harness.make_token())).outside_workspaces()
+    caller = (await harness.oidc.authenticate(harness.make_token())).to_viewer()
     assert caller.role is Role.VIEWER
     assert caller.workspace_id is not None
 

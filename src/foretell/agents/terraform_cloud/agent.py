@@ -84,7 +84,7 @@ async def sweep_organization(
 def _is_orphaned(run: Run, installation_id: str, live: frozenset[InvocationId]) -> bool:
     """Return whether the run is ours, its invocation isn't in `live`, and it can be canceled."""
     invocation_id = parse_invocation_id(run.message, installation_id)
-    if invocation_id is None or InvocationId(invocation_id) in live or run.ended:
+    if invocation_id is None or InvocationId(invocation_id) in live or run.has_ended:
         return False
     return run.force_cancelable or not run.is_canceling
 

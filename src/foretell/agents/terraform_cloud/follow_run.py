@@ -34,7 +34,7 @@ async def cancel_run(client: Client, run_id: str, *, force: bool = False) -> boo
     """
     for _ in range(_MAX_CANCEL_ATTEMPTS):
         run = await client.get_run(run_id)
-        if run is None or run.ended or (run.is_canceling and not run.force_cancelable):
+        if run is None or run.has_ended or (run.is_canceling and not run.force_cancelable):
             return True
         for action in _choose_actions(run, force=force):
             if await client.post_run_action(run_id, action, _CANCEL_COMMENT):

@@ -115,7 +115,7 @@ class Run:
         return _STAGE_BY_STATUS.get(self.status, Stage.PLANNING)
 
     @property
-    def ended(self) -> bool:
+    def has_ended(self) -> bool:
         """Return whether the run has ended, so that nothing needs to be canceled."""
         return self.status in TERMINAL_STATUSES
 
@@ -130,7 +130,7 @@ def make_message_prefix(installation_id: str, invocation_id: str) -> str:
 
 
 def parse_invocation_id(message: str, installation_id: str) -> str | None:
-    """Return the invocation id in a run's message, or None if the run isn't ours."""
+    """Return the invocation id in a run's message, or None if it isn't from this installation."""
     prefix = f"{MESSAGE_MARKER} {installation_id}/"
     invocation_id, colon, _ = message.removeprefix(prefix).partition(":")
     return invocation_id if colon and message.startswith(prefix) else None

@@ -4,7 +4,7 @@ from typing import Annotated, Any
 
 from fastapi import APIRouter, HTTPException, Path, Query, Request, Response
 
-from foretell.api.approvals import get_approvals
+from foretell.api.approvals import get_approval_reader
 from foretell.api.items import (
     MODELS,
     SINGULAR_NAMES,
@@ -32,9 +32,9 @@ from foretell.api.responses import (
     describe_success,
     make_json_response,
 )
-from foretell.api.services import find_deployment, get_services
+from foretell.api.services import get_services, require_deployment
 from foretell.auth.dependencies import Admin, AnyAdmin, Planner, Viewer
-from foretell.auth.tokens import Caller, check_workspace
+from foretell.auth.tokens import Caller, require_workspace
 from foretell.domain.errors import Conflict, Forbidden, InvalidRequest, Problem
 from foretell.domain.plan import EnvironmentId, ResourceId, WorkspaceId
 from foretell.domain.secret_reference import reject_secret_references
@@ -94,12 +94,12 @@ async def put_workspace(request: Request, ref: WorkspaceRef, caller: AnyAdmin) -
 async def _find_workspace(tx: Tx, ref: str, caller: Caller) -> Workspace | None:
     """Return the workspace, or None if it doesn't exist and the caller may create it.
 
-    Raises NotFound for other callers, and if the caller may not see the workspace.
+    Raises NotFound if the caller may not see it, or if it's missing and they may not create it.
     """
     workspace = await tx.find_workspace(ref)
     if workspace is None and caller.workspace_id is None:
         return None
-    return check_workspace(caller, workspace, ref)
+    return require_workspace(caller, workspace, ref)
 
 
 def _check_new_slug(request: Request, caller: Caller, slug: str) -> None:
@@ -107,7 +107,7 @@ def _check_new_slug(request: Request, caller: Caller, slug: str) -> None:
 
     With that slug, the workspace could read the TerraformPlans in the listed namespaces.
     """
-    if caller.workspace_id is not None and slug in get_approvals(request).namespaces:
+    if caller.workspace_id is not None and slug in get_approval_reader(request).namespaces:
         raise Forbidden(
             f"the slug {slug!r} is reserved by FORETELL_APPROVAL_NAMESPACES. Choose another one, "
             "or ask an instance admin to rename the workspace"
@@ -200,7 +200,7 @@ async def put_recorded_version(
     body = await read_model(request, DeployedVersionBody)
     reject_secret_references({"config": body.config, "variables": body.variables})
     async with services.store.begin() as tx:
-        deployment = await find_deployment(tx, access)
+        deployment = await require_deployment(tx, access)
         inventory = await tx.get_inventory(access.workspace.id)
         environment = ItemLookup(InventoryKind.ENVIRONMENT, environment_ref).get(inventory)
         resource = ItemLookup(InventoryKind.RESOURCE, resource_ref).get(inventory)
@@ -215,9 +215,9 @@ async def put_recorded_version(
     return Response(status_code=204)
 
 
-def _check_deployed_version_size(body: DeployedVersionBody, possible_targets: int) -> None:
-    """Raise 413 if the version exceeds one target's share of `MAX_DEPLOYED_VERSIONS_BYTES`."""
-    limit = max(MAX_DEPLOYED_VERSIONS_BYTES // possible_targets, _MIN_BYTES_PER_TARGET)
+def _check_deployed_version_size(body: DeployedVersionBody, max_target_count: int) -> None:
+    """Raise 413 if the version is too large. The more targets, the lower the limit."""
+    limit = max(MAX_DEPLOYED_VERSIONS_BYTES // max_target_count, _MIN_BYTES_PER_TARGET)
     if len(body.model_dump_json().encode()) > limit:
         raise HTTPException(
             413,
@@ -232,7 +232,7 @@ def _add_item_routes(kind: InventoryKind) -> None:
     parameter = "{itemId}" if kind is InventoryKind.DEPLOYMENT else "{itemId:path}"
     path = f"/{{workspaceId}}/{kind}/{parameter}"
     name = SINGULAR_NAMES[kind]
-    operation = name.title().replace(" ", "")
+    pascal_name = name.title().replace(" ", "")
     article = "an" if name[0] in "aeiou" else "a"
     # Only admins can read job agents, because their config says where secrets are stored.
     Reader: Any = Admin if kind is InventoryKind.AGENT else Viewer
@@ -255,28 +255,28 @@ def _add_item_routes(kind: InventoryKind) -> None:
             await tx.delete_items(access.workspace.id, kind, [item.id])
         return Response(status_code=204)
 
-    existing, new = (
+    ok, created = (
         describe_success(ItemDocument, "The item."),
         describe_success(ItemDocument, "The new item."),
     )
     router.get(
         path,
-        operation_id=f"get{operation}",
+        operation_id=f"get{pascal_name}",
         summary=f"Get {article} {name}",
-        responses={200: existing, **describe_problems(*READ_ERRORS)},
+        responses={200: ok, **describe_problems(*READ_ERRORS)},
         tags=["inventory"],
     )(get_item)
     router.put(
         path,
-        operation_id=f"put{operation}",
+        operation_id=f"put{pascal_name}",
         summary=f"Add or replace {article} {name}",
-        responses={200: existing, 201: new, **describe_problems(*WRITE_ERRORS)},
+        responses={200: ok, 201: created, **describe_problems(*WRITE_ERRORS)},
         openapi_extra=describe_body(MODELS[kind]),
         tags=["inventory"],
     )(put_item)
     router.delete(
         path,
-        operation_id=f"delete{operation}",
+        operation_id=f"delete{pascal_name}",
         summary=f"Delete {article} {name}",
         status_code=204,
         response_class=Response,

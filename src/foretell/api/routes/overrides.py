@@ -54,7 +54,7 @@ async def override_rule(request: Request, access: Viewer) -> Response:
     plan = require_plan(services, access)
     override_request = OverrideRequest(plan.id, body.rule, body.reason, body.policy, body.target)
     result = await override(services.store, services.clock, services.ids, person, override_request)
-    return make_json_response(encode(_make_override_response(result)), 201)
+    return make_json_response(encode(_make_result_document(result)), 201)
 
 
 def require_person(caller: Caller) -> Person:
@@ -72,7 +72,7 @@ def require_person(caller: Caller) -> Person:
     return Person(caller.name, caller.token_id, has_role)
 
 
-def _make_override_response(result: OverrideResult) -> OverrideResultDocument:
+def _make_result_document(result: OverrideResult) -> OverrideResultDocument:
     return OverrideResultDocument(
         id=result.record.id,
         **_serialize_override(result.record),
@@ -111,9 +111,9 @@ async def list_overrides(
 ) -> Response:
     """The audit log of the workspace. Entries are kept after their plan has expired."""
     services = get_services(request)
-    before = require_uuid(cursor, "override") if cursor else ""
+    before_id = require_uuid(cursor, "override") if cursor else ""
     async with services.store.begin() as tx:
-        records = await tx.list_override_log(access.workspace.id, before, limit + 1)
+        records = await tx.list_override_log(access.workspace.id, before_id, limit + 1)
     page = records[:limit]
     document = OverridePageDocument(
         overrides=tuple(map(_make_entry_document, page)),

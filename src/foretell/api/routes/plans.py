@@ -33,9 +33,9 @@ from foretell.api.responses import (
 )
 from foretell.api.services import (
     Services,
-    find_deployment,
     get_services,
     read_plan_document,
+    require_deployment,
     require_plan,
     require_uuid,
     wait_for_plan,
@@ -116,24 +116,24 @@ async def create_plan(request: Request, access: Planner, key: IdempotencyKey = N
     services = get_services(request)
     plan_request = parse_plan_request(await read_json_object(request, ignore_content_type=True))
     async with services.store.begin() as tx:
-        deployment = await find_deployment(tx, access)
+        deployment = await require_deployment(tx, access)
         if services.github_host is not None:
             plan_request = await services.repositories.check_request(
                 tx, services.github_host, plan_request, access.workspace.id, deployment.id
             )
-    await _check_config(services, access, deployment, plan_request)
-    created = await services.submit(
+    await _check_agent_config(services, access, deployment, plan_request)
+    new_plan = await services.submit(
         Submission(access.workspace.id, deployment.id, plan_request, key)
     )
     wait_seconds = read_wait_seconds(request.headers.getlist("prefer"))
     try:
-        plan, document = await _wait_for_document(services, created, wait_seconds)
+        plan, document = await _wait_for_document(services, new_plan, wait_seconds)
     except Unavailable as error:
-        if created.status is not PlanStatus.COMPUTING:
+        if new_plan.status is not PlanStatus.COMPUTING:
             raise
         # Don't fail: the plan is saved, and a client that retries would create a duplicate.
-        _log.warning("request.without_targets", plan=created.id, error=error.message)
-        plan, document = created, _make_fallback_document(access, deployment, created)
+        _log.warning("request.without_targets", plan=new_plan.id, error=error.message)
+        plan, document = new_plan, _encode_without_targets(access, deployment, new_plan)
     if plan.status is not PlanStatus.COMPUTING:
         document = await link_terraform_plans(request, access.workspace.slug, document)
         return _add_page_link(services, access, plan, make_etag_response(request, document))
@@ -158,7 +158,7 @@ def _add_page_link(services: Services, access: Access, plan: Plan, response: Res
     return response
 
 
-def _make_fallback_document(access: Access, deployment: Deployment, plan: Plan) -> ETaggedDocument:
+def _encode_without_targets(access: Access, deployment: Deployment, plan: Plan) -> ETaggedDocument:
     """Return the plan's JSON without targets, for use when the database is unavailable."""
     names = (deployment.slug, deployment.name)
     plan = replace(plan, fanned_out_at=None)  # omits the summary, which would count 0 targets
@@ -174,13 +174,13 @@ async def _wait_for_document(
             plan = await wait_for_plan(services, plan, seconds)
             return plan, await read_plan_document(services, plan, DiffMode.FULL)
     except TimeoutError as error:
-        raise Unavailable(f"the plan can't be read within {READ_TIMEOUT_SECONDS} s") from error
+        raise Unavailable(f"reading the plan timed out after {READ_TIMEOUT_SECONDS} s") from error
 
 
-async def _check_config(
+async def _check_agent_config(
     services: Services, access: Access, deployment: Deployment, request: PlanRequest
 ) -> None:
-    """Raise InvalidRequest unless all agents of the deployment accept the config of the request.
+    """Raise InvalidRequest unless all agents of the deployment accept the request's config.
 
     The fan-out step repeats this check, because the inventory may change before that step runs.
     """
@@ -244,14 +244,14 @@ async def cancel_plan(request: Request, access: Planner) -> Response:
     services = get_services(request)
     plan = require_plan(services, access)
     async with services.store.begin() as tx:
-        deployment = await find_deployment(tx, access)
+        deployment = await require_deployment(tx, access)
     plan = await cancel(services.store, services.clock, plan.id) or plan
     try:
         document = await read_plan_document(services, plan, DiffMode.NONE)
     except Unavailable:
         if plan.status is PlanStatus.COMPLETED:
             raise
-        document = _make_fallback_document(access, deployment, plan)
+        document = _encode_without_targets(access, deployment, plan)
     return make_json_response(document.body)
 
 
@@ -273,7 +273,7 @@ async def list_plans(
     """Omits expired plans, and the targets of each plan."""
     services = get_services(request)
     async with services.store.begin() as tx:
-        deployment = await find_deployment(tx, access)
+        deployment = await require_deployment(tx, access)
         if cursor:
             await _check_cursor(tx, deployment, cursor)
         plans = await tx.list_plans(access.workspace.id, deployment.id, cursor, limit + 1)
@@ -288,12 +288,12 @@ async def list_plans(
 async def _check_cursor(tx: Tx, deployment: Deployment, cursor: str) -> None:
     """Raise InvalidRequest unless `cursor` is the id of an existing plan of the deployment.
 
-    Otherwise the client would get an empty page, and conclude that there are no more plans.
+    Without this check, the client would get an empty page and assume that it has all plans.
     """
     id = parse_uuid(cursor)
     plan = await tx.get_plan(PlanId(id)) if id else None
     if plan is None or plan.deployment_id != deployment.id:
-        message = "the plan of this cursor no longer exists; start again with the first page"
+        message = "the cursor refers to a plan that no longer exists; start at the first page"
         raise InvalidRequest(message, [Problem("query", "cursor", message)])
 
 

@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from foretell.approval.plan import PHASE_LABEL, TERMINAL, Phase
+from foretell.approval.plan import FINISHED_PHASES, PHASE_LABEL, Phase
 from foretell.domain.errors import Conflict, NotFound
 from foretell.formats.terraformplan_crd import StoredPlan, parse_plan, sort_for_review
 from foretell.kit.kubernetes.client import Client
@@ -17,7 +17,8 @@ async def list_plans(
 
     Applied, Superseded and Failed plans are only included if `include_finished` is true.
     """
-    selector = "" if include_finished else f"{PHASE_LABEL} notin ({','.join(sorted(TERMINAL))})"
+    phases = ",".join(sorted(FINISHED_PHASES))
+    selector = "" if include_finished else f"{PHASE_LABEL} notin ({phases})"
     try:
         documents = await client.list_objects(_KIND, namespace, labels=selector)
     except NotFound as error:

@@ -14,7 +14,7 @@ from foretell.api.requests import read_chunks
 from foretell.api.responses import handle_foretell_error
 from foretell.api.services import get_services
 from foretell.auth.dependencies import Access, Authentication, PathRefs
-from foretell.auth.tokens import Caller, check_role, check_workspace, find_caller, hash_token
+from foretell.auth.tokens import Caller, check_role, find_caller, hash_token, require_workspace
 from foretell.domain.errors import (
     Forbidden,
     ForetellError,
@@ -99,7 +99,7 @@ async def authorize(request: Request, role: Role = Role.VIEWER) -> Access:
     path = request.path_params
     refs = PathRefs(path["workspace"], path.get("deployment", ""), path.get("plan", ""))
     caller, context = await _authenticate_session(request, refs)
-    workspace = check_workspace(caller, context.workspace, refs.workspace)
+    workspace = require_workspace(caller, context.workspace, refs.workspace)
     check_role(caller, role)
     return Access(caller, refs, workspace, context.deployment_slug, context.plan)
 

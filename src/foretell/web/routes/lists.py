@@ -9,8 +9,8 @@ from typing import NamedTuple
 
 from fastapi import Request, Response
 
-from foretell.api.approvals import get_approvals
-from foretell.api.services import find_deployment, get_services, require_uuid
+from foretell.api.approvals import get_approval_reader
+from foretell.api.services import get_services, require_deployment, require_uuid
 from foretell.domain.errors import InvalidRequest
 from foretell.domain.summary import Summary
 from foretell.ports import Tx
@@ -45,7 +45,7 @@ async def list_deployments(request: Request) -> Response:
     workspace = (await authorize(request)).workspace
     async with services.store.begin() as tx:
         rows = await _make_rows(tx, await tx.list_newest_plans(workspace.id), services.clock.now())
-    has_approvals = workspace.slug in get_approvals(request).namespaces
+    has_approvals = workspace.slug in get_approval_reader(request).namespaces
     return render_response(
         request, "deployments.html", workspace=workspace, rows=rows, has_approvals=has_approvals
     )
@@ -57,7 +57,7 @@ async def list_plans(request: Request) -> Response:
     before = request.query_params.get("before", "")
     cursor = before and require_uuid(before, "plan")
     async with services.store.begin() as tx:
-        deployment = await find_deployment(tx, access)
+        deployment = await require_deployment(tx, access)
         plans = await tx.list_plan_history(deployment.id, cursor, PAGE_SIZE + 1)
         page = [
             DeploymentPlan(deployment.slug, deployment.name, plan) for plan in plans[:PAGE_SIZE]
@@ -114,6 +114,6 @@ async def _make_rows(tx: Tx, deployments: Sequence[DeploymentPlan], now: datetim
 async def list_approvals(request: Request) -> Response:
     """List unfinished TerraformPlans, each with the CLI command that approves it."""
     workspace = (await authorize(request)).workspace
-    plans = await get_approvals(request).list_unfinished(workspace.slug)
+    plans = await get_approval_reader(request).list_unfinished(workspace.slug)
     status = HTTPStatus.BAD_GATEWAY if plans is None else HTTPStatus.OK
     return render_response(request, "approvals.html", status, workspace=workspace, plans=plans)

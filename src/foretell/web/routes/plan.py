@@ -8,7 +8,7 @@ from typing import NamedTuple
 from fastapi import Request, Response
 from fastapi.responses import HTMLResponse
 
-from foretell.api.approvals import get_approvals, list_plan_hashes
+from foretell.api.approvals import get_approval_reader, list_plan_hashes
 from foretell.api.requests import OverrideBody, validate
 from foretell.api.responses import add_etag
 from foretell.api.routes.overrides import require_person
@@ -159,7 +159,7 @@ async def _render_template(
 ) -> tuple[bytes, bool]:
     """Return the HTML, and whether it can be cached."""
     query = Query.parse(request.query_params)
-    view, approvals = await load_view(request, access, plan), get_approvals(request)
+    view, approvals = await load_view(request, access, plan), get_approval_reader(request)
     workspace = access.workspace.slug
     hashes = list_plan_hashes(view.report) if workspace in approvals.namespaces else set()
     shows_approvals = template == "plan.html" and bool(hashes)
