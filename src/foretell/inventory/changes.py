@@ -2,7 +2,7 @@
 
 import json
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import asdict, dataclass, fields
+from dataclasses import asdict, dataclass, fields, is_dataclass
 from datetime import timedelta
 from enum import StrEnum
 from typing import Any
@@ -112,9 +112,9 @@ def _flatten(item: InventoryItem) -> dict[str, Any]:
 
 
 def _index_by_name(value: Any) -> Mapping[str, Any] | None:
-    """Index a tuple's items by `key` or `name`. Return a map unchanged, and None otherwise."""
+    """Index variables or rules by `key` or `name`. Return a map unchanged, and None otherwise."""
     if isinstance(value, Mapping):
         return value
-    if isinstance(value, tuple):
+    if isinstance(value, tuple) and all(map(is_dataclass, value)):
         return {getattr(item, "key", None) or item.name: item for item in value}
     return None

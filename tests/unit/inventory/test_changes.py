@@ -46,3 +46,13 @@ def test_equal_inventories_have_no_changes() -> None:
 
 def test_changes_contain_no_values() -> None:
     assert "secret" not in repr(compare_inventories(make_inventory(BEFORE), make_inventory(AFTER)))
+
+
+def test_a_list_of_strings_is_compared_as_one_field() -> None:
+    before, after = (
+        make_inventory(f"jobAgents: [{{name: helm, type: helm, requestKeys: {keys}}}]")
+        for keys in ("[values]", "[values, revision]")
+    )
+    assert compare_inventories(before, before) == []
+    (change,) = compare_inventories(before, after)
+    assert change.fields == ("requestKeys",)
