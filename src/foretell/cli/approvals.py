@@ -59,9 +59,9 @@ def show(name: Name, namespace: Namespace = "", context: ContextName = "") -> No
     """
 
     async def run(client: Client, namespace: str) -> None:
-        stored = await fetch_plan(client, namespace, name)
-        _print_plan(stored)
-        if stored.plan.phase is Phase.PENDING:
+        stored_plan = await fetch_plan(client, namespace, name)
+        _print_plan(stored_plan)
+        if stored_plan.plan.phase is Phase.PENDING:
             option = f" --context {shlex.quote(context)}" if context else ""
             write(f"\nTo approve it: foretell approvals approve {name} -n {namespace}{option}")
 
@@ -96,15 +96,15 @@ def _print_table(plans: list[StoredPlan]) -> None:
     table = Table(box=None, pad_edge=False, header_style="bold")
     for title in ("Namespace", "Name", "Reason", "Phase", "Changes"):
         table.add_column(title, overflow="fold")
-    for stored in plans:
-        plan = stored.plan
+    for stored_plan in plans:
+        plan = stored_plan.plan
         changes = Text(describe_counts(plan.summary), style="red" if plan.is_destructive else "")
-        table.add_row(stored.target.namespace, plan.name, plan.reason, plan.phase, changes)
+        table.add_row(stored_plan.target.namespace, plan.name, plan.reason, plan.phase, changes)
     make_console().print(table)
 
 
-def _print_plan(stored: StoredPlan) -> None:
-    plan = stored.plan
-    lines = [f"{name + ':':<13}{value}" for name, value in stored.details.items()]
+def _print_plan(stored_plan: StoredPlan) -> None:
+    plan = stored_plan.plan
+    lines = [f"{name + ':':<13}{value}" for name, value in stored_plan.details.items()]
     lines += [f"  {resource}" for resource in plan.summary.get("resources", ())]
-    write("\n".join(map(escape_invisible, [*lines, *stored.caveats])))
+    write("\n".join(map(escape_invisible, [*lines, *stored_plan.caveats])))

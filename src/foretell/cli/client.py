@@ -84,15 +84,15 @@ class Client:
             headers={"Idempotency-Key": idempotency_key, "Prefer": f"wait={wait_seconds}"},
             idempotent=True,
         )
-        return _read_plan(response)
+        return _parse_plan(response)
 
-    async def get(
+    async def read_plan(
         self, deployment: DeploymentRef, plan_id: PlanId, mode: DiffMode = DiffMode.FULL
     ) -> PlanReport:
         """Return the plan, finished or not."""
         path = deployment.make_plan_path(plan_id)
         response = await self._http.request("GET", path, params={"diff": mode.value})
-        return _read_plan(response)
+        return _parse_plan(response)
 
     async def read_changes(
         self, deployment: DeploymentRef, plan_id: PlanId, result_id: ResultId
@@ -210,7 +210,7 @@ async def parse_events(lines: AsyncIterator[str]) -> AsyncIterator[Event]:
             fields[name] = value
 
 
-def _read_plan(response: Response) -> PlanReport:
+def _parse_plan(response: Response) -> PlanReport:
     """Parse a plan report, and add the URL of its web page from the Link header."""
     page = re.search(
         r'<(https?://[\w.:/%~\[\]-]+)>; rel="alternate"', response.headers.get("link", "")

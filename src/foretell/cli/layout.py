@@ -118,16 +118,16 @@ class RepositoryLayout:
             and excluded_folders.isdisjoint(path.parents)
             and path not in self._kustomization_references
         ]
-        # The root of a repository has all kinds of files, so its manifests are planned one by one.
+        # The repository's root also has unrelated files, so each manifest there is its own target.
         folders = {file.parent for file in files} - {Path()}
         groups = defaultdict(list)
         for file in files:
             groups[_find_manifest_root(file, folders)].append(file)
-        planned_separately = sorted({*excluded_folders, *groups})
+        separate_paths = sorted({*excluded_folders, *groups})
         for root, group in groups.items():
             target = _make_folder_target("manifests", root)
             config = dict(target.config)
-            if nested := [path for path in planned_separately if root in path.parents]:
+            if nested := [path for path in separate_paths if root in path.parents]:
                 config["exclude"] = [str(path.relative_to(root)) for path in nested]
             yield replace(target, config=config, files=tuple(group))
 
@@ -189,7 +189,7 @@ class RepositoryLayout:
 
 
 def _find_manifest_root(file: Path, folders: set[Path]) -> Path:
-    """Return the folder whose target includes `file`, or `file` itself if there is none.
+    """Return the folder to plan `file` with, or `file` itself if it's planned on its own.
 
     It picks the outermost of `folders` that contains the file and has the file's environment. For
     example, `k8s/db/pvc.yaml` can belong to `k8s`, but `k8s/prod/pvc.yaml` belongs to `k8s/prod`.
@@ -202,7 +202,7 @@ def _find_manifest_root(file: Path, folders: set[Path]) -> Path:
 
 def _get_environment(path: Path) -> str:
     """Return the environment name in a path, such as "prod" for `overlays/prod`, or ""."""
-    return _extract_environment(path)[0]
+    return _extract_environment_and_template(path)[0]
 
 
 def _is_file_inside(path: Path, root: Path) -> bool:
@@ -220,7 +220,7 @@ def _list_references(folder: Path, kustomization: str) -> set[Path]:
     return {Path(os.path.normpath(folder / reference)) for reference in references} - {folder}
 
 
-def _extract_environment(path: Path) -> tuple[str, str]:
+def _extract_environment_and_template(path: Path) -> tuple[str, str]:
     """Return the environment name in a path, and the path with that name replaced by a template.
 
     `overlays/prod` gives ("prod", "overlays/{{ environment.name }}"). If the path names no
@@ -245,7 +245,7 @@ def _extract_environment(path: Path) -> tuple[str, str]:
 
 def _make_folder_target(agent: str, path: Path) -> DetectedTarget:
     """Return a target whose name and environment are derived from the folder's path."""
-    environment, template = _extract_environment(path)
+    environment, template = _extract_environment_and_template(path)
     name_parts = [
         re.sub(r"\.ya?ml$", "", part)
         for part in Path(template).parts
@@ -272,24 +272,25 @@ def _split_by_environment(
     If the environment files follow several naming patterns, only the most common pattern is used.
     If there are no environment files, it returns one copy, with all `files` as its `unused_files`.
     """
-    patterns: dict[str, dict[str, Path]] = defaultdict(dict)
+    files_by_pattern: dict[str, dict[str, Path]] = defaultdict(dict)
     candidates = list(files)
     for file in candidates:
-        environment, pattern = _extract_environment(file.relative_to(base))
+        environment, pattern = _extract_environment_and_template(file.relative_to(base))
         if environment and not _SHARED_FILE.fullmatch(file.stem):
-            patterns[pattern][environment] = file
-    if not patterns:
+            files_by_pattern[pattern][environment] = file
+    if not files_by_pattern:
         return [replace(target, unused_files=tuple(candidates))]
-    pattern, file_by_environment = max(patterns.items(), key=lambda entry: len(entry[1]))
+    pattern, file_by_environment = max(files_by_pattern.items(), key=lambda entry: len(entry[1]))
     folder = (base / pattern).parent
-    shared = [
+    shared_files = [
         file for file in candidates if file.parent == folder and _SHARED_FILE.fullmatch(file.stem)
     ]
-    config = {**target.config, key: [*(str(file.relative_to(base)) for file in shared), pattern]}
-    unused = tuple(
-        file for file in candidates if file not in (*shared, *file_by_environment.values())
+    paths = [*(str(file.relative_to(base)) for file in shared_files), pattern]
+    unused_files = tuple(
+        file for file in candidates if file not in (*shared_files, *file_by_environment.values())
     )
+    target = replace(target, config={**target.config, key: paths}, unused_files=unused_files)
     return [
-        replace(target, environment=name, config=config, files=(*shared, file), unused_files=unused)
+        replace(target, environment=name, files=(*shared_files, file))
         for name, file in file_by_environment.items()
     ]

@@ -26,7 +26,7 @@ def configure_logging(settings: Settings) -> None:
     logging.getLogger("psycopg.pool").setLevel(logging.ERROR)
     secrets = Secrets(values=settings.list_secrets())
 
-    @lru_cache(maxsize=256)  # most texts repeat: events, routes and ids
+    @lru_cache(maxsize=256)  # the same events, routes and ids are logged many times
     def sanitize(text: str) -> str:
         # Request paths are logged, and any client can put control characters in them.
         return escape_invisible(secrets.mask_text(text))

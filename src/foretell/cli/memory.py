@@ -20,7 +20,7 @@ def restart_with_system_allocator() -> None:
 def release_memory() -> None:
     """Collect garbage, and return free memory pages to the system.
 
-    Python collects garbage only when it allocates objects, so an idle process would keep it.
+    Python collects garbage only when it allocates objects, so an idle process never does.
     """
     import ctypes
 

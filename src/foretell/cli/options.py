@@ -71,7 +71,7 @@ class Server:
 
 
 def require_options(*, hint: str = "", **options: str) -> None:
-    """Raise InvalidRequest if one of `options`, which a request to a server needs, is empty.
+    """Raise InvalidRequest if any of `options` is empty. Only for commands that use a server.
 
     `hint` is appended to the error message.
     """
@@ -93,9 +93,9 @@ def get_command_name(*, absolute: bool = False) -> str:
 
     Set `absolute` if the command has to work in another folder.
     """
-    invoked, installed = sys.argv[0], shutil.which("foretell")
-    if os.path.basename(invoked) != "foretell":
+    program, installed_path = sys.argv[0], shutil.which("foretell")
+    if os.path.basename(program) != "foretell":
         return "foretell"
-    if installed is not None and os.path.realpath(installed) == os.path.realpath(invoked):
+    if installed_path is not None and os.path.realpath(installed_path) == os.path.realpath(program):
         return "foretell"
-    return os.path.abspath(invoked) if absolute else invoked
+    return os.path.abspath(program) if absolute else program

@@ -171,7 +171,7 @@ def print_highlights(console: Console, edits: Sequence[Edit]) -> None:
 
 
 def print_table(console: Console, columns: Sequence[Column[R]], rows: Iterable[R]) -> None:
-    """Print a table of a report."""
+    """Print the rows as a table without borders."""
     table = Table(box=None, pad_edge=False, header_style="bold")
     for column in columns:
         table.add_column(column.title, overflow="fold")
@@ -236,12 +236,12 @@ def print_omitted_line_count(console: Console, count: int, untruncated_format: s
 def _format_target_suffix(target_names: Sequence[str]) -> str:
     """List targets grouped by environment, such as `  in production / eu, us; staging / eu`."""
     omitted = len(target_names) - MAX_LISTED_TARGETS
-    environments = groupby(
+    names_by_prefix = groupby(
         target_names[:MAX_LISTED_TARGETS], key=lambda name: "".join(name.rpartition(" / ")[:2])
     )
     listing = "; ".join(
         prefix + ", ".join(name.removeprefix(prefix) for name in names)
-        for prefix, names in environments
+        for prefix, names in names_by_prefix
     )
     return escape_invisible(
         f"  in {listing} and {omitted} more" if omitted > 0 else f"  in {listing}"

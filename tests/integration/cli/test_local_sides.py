@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from foretell.cli.plan.local import InventoryRevision, _merge_policies, read_sides
+from foretell.cli.plan.local import InventoryRevision, _merge_policies, read_inventory_revisions
 from foretell.domain.errors import AgentRejected, InvalidRequest
 from foretell.kit.git import Checkouts
 from foretell.kit.tree import WORKTREE
@@ -48,7 +48,7 @@ def commit(folder: Path) -> None:
 async def load_sides(
     repository: Path, *, base: str = "HEAD"
 ) -> tuple[InventoryRevision, InventoryRevision]:
-    return await read_sides(
+    return await read_inventory_revisions(
         Checkouts(repository.parent / "cache"),
         repository / "inventory.yaml",
         (base, WORKTREE),

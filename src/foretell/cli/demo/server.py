@@ -45,7 +45,7 @@ async def create_example(backend: "Backend") -> Path:
     shutil.rmtree(folder, ignore_errors=True)
     await make_repository(folder)
     file = folder / "inventory.yaml"
-    file.write_text(add_repository(file.read_text(), folder))
+    file.write_text(add_repository_fields(file.read_text(), folder))
     loaded = load_inventory([file])
     await _save_inventory(backend, loaded)
     await _record_base_version_as_deployed(backend, loaded.inventory)
@@ -78,12 +78,12 @@ def _get_repository_folder(settings: Settings) -> Path:
     return settings.cache_dir / "demo" / "storefront"
 
 
-def add_repository(inventory: str, repository: Path) -> str:
+def add_repository_fields(inventory: str, repository: Path) -> str:
     """Add the chart's `repoURL` and `revision`, and GitHub metadata, to the demo inventory."""
     source = f"      repoURL: {repository}\n      revision: '{{{{ version.tag }}}}'\n"
-    labels = "    metadata: {github/owner: acme, github/repo: shop}\n"
+    metadata = "    metadata: {github/owner: acme, github/repo: shop}\n"
     return inventory.replace(_CHART_LINE, _CHART_LINE + source).replace(
-        _SLUG_LINE, _SLUG_LINE + labels
+        _SLUG_LINE, _SLUG_LINE + metadata
     )
 
 

@@ -103,12 +103,12 @@ def _print_comparison(console: Console, report: TargetReport, display: DisplayOp
         print_diffs(console, report.list_diffs(), "unified")
         console.print()
     else:
-        for item in make_change_rows(report.target.resources):
-            console.print(Text(escape_invisible(format_change_heading(item)), style="bold"))
-            if item.change.diff and display.output is DiffOutput.UNIFIED:
-                _print_unified(console, item.change.diff)
-            elif item.change.diff:
-                _print_side_by_side(console, item.change, display)
+        for row in make_change_rows(report.target.resources):
+            console.print(Text(escape_invisible(format_change_heading(row)), style="bold"))
+            if row.change.diff and display.output is DiffOutput.UNIFIED:
+                _print_unified(console, row.change.diff)
+            elif row.change.diff:
+                _print_side_by_side(console, row.change, display)
             console.print()
     for note in report.list_notes(MAX_NOTES):
         style = "bold red" if note.startswith("deletes everything") else "yellow"
@@ -152,7 +152,7 @@ def _format_cell(cell: Cell, style: str) -> Text:
 
 
 @dataclass(frozen=True, slots=True)
-class Request:
+class DiffRequest:
     """What to compare: two `paths`, or one path at the revisions `base` and `head`.
 
     `second_render_paths` are `--again-before` and `--again-after`. A value that differs between
@@ -229,7 +229,7 @@ def diff(  # noqa: PLR0913 - a command's options are its parameters
 
       foretell diff --base origin/main --head HEAD manifests/ -o markdown
     """
-    request = Request(tuple(paths), base, head, (again_before, again_after), ignore)
+    request = DiffRequest(tuple(paths), base, head, (again_before, again_after), ignore)
     _check_arguments(request)
     options = CompareOptions(
         default_namespace=namespace,
@@ -237,15 +237,15 @@ def diff(  # noqa: PLR0913 - a command's options are its parameters
         live=live,
         context=context,
     )
-    comparison, names = asyncio.run(_read_and_compare(request, options))
+    comparison, side_names = asyncio.run(_read_and_compare(request, options))
     report = make_target_report(comparison)
-    write_comparison(report, names, DisplayOptions(output, context, full, line_numbers))
+    write_comparison(report, side_names, DisplayOptions(output, context, full, line_numbers))
     raise CommandExit(
         choose_exit_code(PlanStatus.COMPLETED, report.summary, detailed=detailed_exitcode)
     )
 
 
-def _check_arguments(request: Request) -> None:
+def _check_arguments(request: DiffRequest) -> None:
     if request.head and not request.base:
         raise InvalidRequest("--head needs --base. Pass both revisions, or compare two paths")
     expected = 1 if request.base else 2
@@ -263,7 +263,7 @@ def _check_arguments(request: Request) -> None:
 
 
 async def _read_and_compare(
-    request: Request, options: CompareOptions
+    request: DiffRequest, options: CompareOptions
 ) -> tuple[Comparison, tuple[str, str]]:
     """Return the comparison, and the names of its two sides."""
     before, after = await _read_sides(request)
@@ -279,7 +279,7 @@ async def _read_and_compare(
     return replace(comparison, warnings=warnings), (before.name, after.name)
 
 
-async def _read_sides(request: Request) -> tuple[Side, Side]:
+async def _read_sides(request: DiffRequest) -> tuple[Side, Side]:
     if not request.base:
         before_path, after_path = request.paths
         return read_side(before_path), read_side(after_path)

@@ -54,24 +54,24 @@ async def read_revision(checkouts: Checkouts, path: Path, revision: str) -> Side
     WORKTREE includes untracked files, but not ignored ones.
     """
     repository = find_work_tree(path)
-    relative = str(path.relative_to(repository))
+    relative_path = str(path.relative_to(repository))
     if revision == WORKTREE:
         snapshot = await checkouts.copy_worktree(repository)
         try:
-            return _read_in_checkout(snapshot, relative, revision)
+            return _read_in_checkout(snapshot, relative_path, revision)
         finally:
             remove_read_only(snapshot)
     sha = await checkouts.resolve(repository, revision)
-    return _read_in_checkout(await checkouts.check_out(repository, sha), relative, revision)
+    return _read_in_checkout(await checkouts.check_out(repository, sha), relative_path, revision)
 
 
-def _read_in_checkout(tree: Path, relative: str, revision: str) -> Side:
+def _read_in_checkout(tree: Path, relative_path: str, revision: str) -> Side:
     checkout = _Checkout(tree, f" at {revision}")
-    target = safe_join(tree, relative)
-    if not target.exists():
-        name = relative + checkout.name_suffix
+    path = safe_join(tree, relative_path)
+    if not path.exists():
+        name = relative_path + checkout.name_suffix
         return Side(name, [], (f"{name} does not exist; this side is empty",))
-    return _read_file_or_folder(target, relative, checkout)
+    return _read_file_or_folder(path, relative_path, checkout)
 
 
 @dataclass(frozen=True, slots=True)
@@ -109,7 +109,7 @@ def _list_manifests(folder: Path, name: str) -> tuple[list[str], list[str]]:
     if not any(folder.iterdir()):
         return [], [f"{name} is an empty folder"]
     files, warnings = [], []
-    for path in _walk(folder):
+    for path in _walk_files(folder):
         relative = str(path.relative_to(folder))
         if path.is_dir():
             warnings.append(f"{name}/{relative} is skipped: it is a link to a folder")
@@ -139,7 +139,7 @@ def _reject_chart_or_special_file(path: Path, name: str) -> None:
         raise InvalidRequest(f"{name} is neither a file nor a folder")
 
 
-def _walk(folder: Path) -> Iterator[Path]:
+def _walk_files(folder: Path) -> Iterator[Path]:
     """Yield all files below `folder`, and all symlinks to folders. Skips hidden names."""
     for parent, folders, files in os.walk(folder):
         folders[:] = sorted(name for name in folders if not name.startswith("."))
@@ -168,13 +168,13 @@ def _read_limited(file: BinaryIO, name: str, remaining_bytes: int) -> bytes:
     return content
 
 
-def _make_size_error(name: str, size: str, remaining_bytes: int) -> InvalidRequest:
+def _make_size_error(name: str, size_text: str, remaining_bytes: int) -> InvalidRequest:
     detail = (
         ""
         if remaining_bytes == MAX_BYTES
         else f", of which {remaining_bytes:,} are left for this file"
     )
     return InvalidRequest(
-        f"{name} is {size}. The limit for one side is {MAX_BYTES:,} bytes{detail}. Compare it "
+        f"{name} is {size_text}. The limit for one side is {MAX_BYTES:,} bytes{detail}. Compare it "
         "in parts"
     )

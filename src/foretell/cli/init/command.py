@@ -60,8 +60,8 @@ def init(
         environments = escape_invisible(", ".join(target.environment for target in targets))
         typer.echo(f"  {slug:{width}}  {targets[0].agent:9}  {environments}")
     for slug, targets in deployments.items():
-        for unused in sorted({file for target in targets for file in target.unused_files}):
-            message = f"warning: {slug} is planned without {unused}: add the file if you deploy it"
+        for path in sorted({file for target in targets for file in target.unused_files}):
+            message = f"warning: {slug} is planned without {path}: add the file if you deploy it"
             typer.echo(escape_invisible(message), err=True)
     exit_code = _show_first_plan(root, file, deployments) if plan else 0
     option = "" if file == Path(_DEFAULT_FILE) else f" --file {file}"
@@ -115,8 +115,8 @@ def _show_first_plan(root: Path, file: Path, deployments: Deployments) -> int:
 async def _choose_base(root: Path, deployments: Deployments) -> tuple[str, str]:
     """Return the base revision for the first plan, and a description of the planned change.
 
-    To have something to show, it picks the parent of the last commit that changed a deployed
-    file. It picks HEAD instead if such files have uncommitted changes, or if a target's path is
+    It picks the parent of the last commit that changed a deployed file, so that the plan shows
+    changes. It picks HEAD instead if such files have uncommitted changes, or if a target's path is
     missing in that parent. The revision is "" if the repository has no commit.
     """
 

@@ -81,7 +81,7 @@ def format_inventory(deployments: Deployments) -> str:
         )
         for slug, group in deployments.items()
         for target in group
-        for name in _list_applications(target)
+        for name in _list_applications_with_own_row(target)
     ]
     if applications:
         lines += [_APPLICATIONS_COMMENT, *applications]
@@ -93,7 +93,7 @@ def format_inventory(deployments: Deployments) -> str:
     return "\n".join(lines)
 
 
-def _list_applications(target: DetectedTarget) -> list[str]:
+def _list_applications_with_own_row(target: DetectedTarget) -> list[str]:
     """Return the names of the target's Applications and Flux Kustomizations, if it has several."""
     # Skip names that would clash with the cluster's own resource, or that contain a placeholder.
     names = [
@@ -105,7 +105,7 @@ def _list_applications(target: DetectedTarget) -> list[str]:
 def _format_resource(identifier: str, name: str, environment: str) -> str:
     """Return a resource as a YAML list item.
 
-    For a cluster or an account, `identifier` equals `environment`, such as "prod". Any other
+    A cluster or cloud account has its environment's name as `identifier`, such as "prod". Any other
     identifier, such as "apps.prod.web", is an Application or Flux Kustomization. It's marked as
     `part-of` the environment's cluster.
     """
@@ -124,7 +124,7 @@ def _format_deployment(
 ) -> Iterator[str]:
     agent, environments = targets[0].agent, sorted(target.environment for target in targets)
     yield f"  - name: {_quote(slug)}"
-    has_own_applications = any(map(_list_applications, targets))
+    has_own_applications = any(map(_list_applications_with_own_row, targets))
     if inventory_has_applications:
         selector = f"resource.identifier in {json.dumps(environments)}"
         selector += f' || resource.identifier.startsWith("{slug}.")' if has_own_applications else ""

@@ -43,8 +43,8 @@ def find_repo_aliases(layout: RepositoryLayout, root: Path, origin: str) -> list
     """Return the URLs that Flux and Argo CD objects may use for this repository.
 
     The list includes `origin`, the URL of the git remote. In a fork, the objects still use the
-    upstream URL. So if no object mentions `origin`, the list also includes a guess: the most
-    common URL in the GitOps files that have a `path:` which exists in this repository.
+    upstream URL. So if no object mentions `origin`, the list also includes the most common URL
+    in these objects' files. A file counts only if it has a `path:` that exists in this repository.
     """
     mention_counts = Counter[Url]()
     for file in _list_gitops_files(layout):
@@ -130,13 +130,13 @@ async def select_top_level_targets(
             recorder.paths.update(_list_plugin_folders(tree, recorder))
         if has_gitops_objects or "helm" in target.config:
             applications = tuple(list_leaf_applications(tree))
-            root_target = replace(
+            gitops_target = replace(
                 target, config={**target.config, **repository_config}, applications=applications
             )
             targets = [
-                root_target if other is target else other
+                gitops_target if other is target else other
                 for other in targets
-                if other.path == target.path or not _is_deployed_by_others(other, recorder.paths)
+                if other.path == target.path or not _is_deployed_by_gitops(other, recorder.paths)
             ]
     return targets
 
@@ -166,7 +166,7 @@ def _make_source(target: DetectedTarget) -> SourceSpec:
     return Folder(location, exclude=tuple(target.config.get("exclude", ())))
 
 
-def _is_deployed_by_others(target: DetectedTarget, deployed_paths: set[Path]) -> bool:
+def _is_deployed_by_gitops(target: DetectedTarget, deployed_paths: set[Path]) -> bool:
     """Return whether the target is already deployed through Flux or Argo CD.
 
     `deployed_paths` are the files and folders that another target deploys.

@@ -57,11 +57,11 @@ def validate(files: Files = DEFAULT_FILES) -> None:
         typer.echo(f"and {len(loaded.targets) - _MAX_LISTED} more deployments")
 
 
-def _describe_targets(selected: DeploymentTargets) -> str:
+def _describe_targets(selection: DeploymentTargets) -> str:
     """Count the targets by environment: `3 targets (production 2, staging 1)`."""
-    counts = Counter(target.environment.name for target in selected.targets)
+    counts = Counter(target.environment.name for target in selection.targets)
     breakdown = ", ".join(f"{name} {count}" for name, count in sorted(counts.items()))
-    return pluralize(len(selected.targets), "target") + (f" ({breakdown})" if breakdown else "")
+    return pluralize(len(selection.targets), "target") + (f" ({breakdown})" if breakdown else "")
 
 
 @app.command("diff")
@@ -114,7 +114,7 @@ def _send_inventory(
         typer.echo(f"{change['action']} {change['kind']}/{change['ref']}{fields}")
     if not response["changes"]:
         typer.echo("no changes")
-    # The server repeats the warnings that were already printed here.
+    # The server also returns the warnings that `_load_and_check` has printed. Skip those.
     printed = {warning.message for warning in loaded.warnings}
     for warning in response["warnings"]:
         if warning["message"] not in printed:
@@ -151,7 +151,7 @@ def _load_and_check(files: list[Path]) -> LoadedInventory:
 def merge_files(paths: Sequence[Path], inventory: Inventory) -> str:
     """Return one YAML document with the items of all files, with rule files inlined.
 
-    `inventory` is the valid inventory that was loaded from `paths`.
+    `inventory` must have been loaded from the same `paths`.
     """
     merged: dict[str, Any] = {}
     for file in find_inventory_files(paths):

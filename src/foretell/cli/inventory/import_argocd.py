@@ -58,7 +58,7 @@ def import_argo_cd(
         repository=repo,
         workspace=workspace,
         ca_file=argo_cd_server.ca_file,
-        tree=asyncio.run(_read_clone(repo)),
+        tree=asyncio.run(_read_file_tree_of_clone(repo)),
     )
     _write(dump(document), output)
     if output != STDOUT:
@@ -71,7 +71,7 @@ def import_argo_cd(
     _warn_about_secrets(applications)
 
 
-async def _read_clone(repository: str) -> FileTree | None:
+async def _read_file_tree_of_clone(repository: str) -> FileTree | None:
     """Return the files at HEAD, or None if the current folder isn't in a clone of `repository`."""
     with suppress(ForetellError):
         clone = find_work_tree(Path.cwd())

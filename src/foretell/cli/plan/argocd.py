@@ -61,12 +61,12 @@ class ArgoPlanOptions:
 class Inventories:
     """The affected Applications, before and after the commit.
 
-    `unknown` maps an Application's identifier to the reason why its proposed definition is unknown.
+    `unknown_reasons` says, by identifier, why an Application's proposed definition is unknown.
     """
 
     current: LoadedInventory
     proposed: LoadedInventory
-    unknown: Mapping[str, str] = field(default_factory=dict)
+    unknown_reasons: Mapping[str, str] = field(default_factory=dict)
 
 
 async def plan_argo_cd(options: ArgoPlanOptions, progress: ProgressCallback) -> list[PlanReport]:
@@ -91,7 +91,7 @@ async def plan_argo_cd(options: ArgoPlanOptions, progress: ProgressCallback) -> 
         workspace = inventories.proposed.workspace
         plans = await run_plans(runner, workspace, request, all_inputs, (), progress)
     reports = [make_report_with_context_lines(plan, options.context) for plan in plans]
-    return [_mark_unknown(report, inventories.unknown) for report in reports]
+    return [_mark_unknown(report, inventories.unknown_reasons) for report in reports]
 
 
 def _mark_unknown(report: PlanReport, reasons: Mapping[str, str]) -> PlanReport:
@@ -153,16 +153,16 @@ async def _read_inventories(options: ArgoPlanOptions) -> Inventories:
         repository=options.repository, commit=options.sha, branch=options.branch
     )
     async with server.open_client() as argo:
-        live_applications = await argo.list_applications()
-        existing = convert_applications(live_applications, options.repository)
-        current = select_by_source(server, options.repository, existing.values())
-        discovery = await discover_applications(argo, live_applications, commit, change)
-    unknown_reasons = _map_parent_errors_to_applications(discovery)
+        live_manifests = await argo.list_applications()
+        live_apps = convert_applications(live_manifests, options.repository)
+        applications = select_by_source(server, options.repository, live_apps.values())
+        discovery = await discover_applications(argo, live_manifests, commit, change)
+    unknown_reasons = _collect_parent_render_errors(discovery)
     affected = [item.application for item in discovery.affected]
-    all_identifiers = {make_identifier(application) for application in (*current, *affected)}
+    all_identifiers = {make_identifier(application) for application in (*applications, *affected)}
     _print_affected(discovery.affected, len(all_identifiers))
-    before = [item for item in affected if item.key in existing]
-    before += [existing[item.namespace, item.former_name] for item in affected if item.former_name]
+    before = [item for item in affected if item.key in live_apps]
+    before += [live_apps[app.namespace, app.former_name] for app in affected if app.former_name]
     after = [item for item in affected if not item.is_removed]
     return Inventories(
         _make_inventory(server, options, before),
@@ -171,7 +171,7 @@ async def _read_inventories(options: ArgoPlanOptions) -> Inventories:
     )
 
 
-def _map_parent_errors_to_applications(discovery: Discovery) -> dict[str, str]:
+def _collect_parent_render_errors(discovery: Discovery) -> dict[str, str]:
     """Return the render errors of apps of apps and ApplicationSets, by Application identifier.
 
     A parent's error is reported on the parent and on each of its children. Raises InvalidRequest

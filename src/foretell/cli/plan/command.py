@@ -75,7 +75,7 @@ The help lists each option under the heading of its first mode.
 
 
 def select_mode(context: typer.Context, *, local: bool, argocd: str) -> PlanMode:
-    """Return where the command line asks to plan: locally, with Argo CD, or on a server.
+    """Return the mode that the options select: local, Argo CD or server.
 
     Raises InvalidRequest for an option that has no effect in this mode, unless it comes from an
     environment variable.
@@ -227,11 +227,9 @@ def plan(  # noqa: PLR0913 - a command's options are its parameters
                 file, base or "HEAD", head or WORKTREE, deployment, tag, context, policy_input
             )
             if comment:
-                from foretell.cli.plan.comment import select_pull_request
+                from foretell.cli.plan.comment import with_pull_request
 
-                local_options = asyncio.run(
-                    select_pull_request(local_options, base, head or "HEAD")
-                )
+                local_options = asyncio.run(with_pull_request(local_options, base, head or "HEAD"))
             reports = _run_with_progress(lambda progress: plan_locally(local_options, progress))
         case PlanMode.ARGO_CD:
             from foretell.cli.plan.argocd import ArgoPlanOptions, plan_argo_cd
@@ -271,9 +269,9 @@ def plan(  # noqa: PLR0913 - a command's options are its parameters
 def _print_show_command(report: "PlanReport", workspace: str, deployment: str) -> None:
     """Print on standard error the command that shows this plan again."""
     is_computing = report.status == "computing"
-    state = "The plan is computing. To see it" if is_computing else "To see it again"
-    show = f"foretell show {report.id} -w {workspace} -d {deployment}"
-    typer.echo(f"\n{state}: {show}", err=True)
+    intro = "The plan is computing. To see it" if is_computing else "To see it again"
+    command = f"foretell show {report.id} -w {workspace} -d {deployment}"
+    typer.echo(f"\n{intro}: {command}", err=True)
 
 
 def _run_with_progress(plan: "Callable[[ProgressCallback], Coroutine[Any, Any, T]]") -> T:

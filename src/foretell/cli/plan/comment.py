@@ -17,7 +17,7 @@ from foretell.reporters.registry import open_pull_request
 from foretell.settings import read_settings
 
 
-async def select_pull_request(options: LocalPlanOptions, base: str, head: str) -> LocalPlanOptions:
+async def with_pull_request(options: LocalPlanOptions, base: str, head: str) -> LocalPlanOptions:
     """Return the options with the revisions of the CI job's pull request.
 
     If `base` is "", the pull request's merge base is used.

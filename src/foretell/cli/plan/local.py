@@ -18,8 +18,8 @@ import typer
 from foretell.cli.log import configure_logging
 from foretell.cli.plan.unplanned import (
     RevisionFiles,
+    add_unplanned_file_warnings,
     list_config_strings,
-    warn_about_unplanned_files,
 )
 from foretell.cli.progress import ProgressCallback
 from foretell.domain.context import Source
@@ -61,10 +61,10 @@ class _Checkout:
         return str(problem).replace(f"{self.folder}/", "")
 
 
-async def read_sides(
+async def read_inventory_revisions(
     checkouts: Checkouts, inventory: Path, revisions: tuple[str, str], agents: Agents
 ) -> tuple[InventoryRevision, InventoryRevision]:
-    """Return the inventories at the base and the head, in the order of `revisions`.
+    """Return the inventories at the two `revisions`: the base, then the head.
 
     If the base revision has no inventory yet, the head's inventory is used for it, minus the
     deployments whose files are new. Prints warnings about the inventory and the revisions. Raises
@@ -142,7 +142,7 @@ def _load_inventory_at(
 
 
 def _remove_new_deployments(loaded: LoadedInventory, head: Path, base: Path) -> LoadedInventory:
-    """Remove the deployments that use a path which exists at `head` but not at `base`."""
+    """Remove the deployments that use a path which exists in the folder `head`, but not `base`."""
     inventory = loaded.inventory
 
     def exists_at_base(deployment: Deployment) -> bool:
@@ -160,8 +160,7 @@ class LocalPlanOptions:
 
     An empty `deployment` plans all deployments, and `tag` defaults to the head's revision.
     `context` is the number of unchanged lines around each change, or None for the default.
-    `policy_input` is the folder to write the policy input to. `pull_request` is passed to the
-    agents, as on a server.
+    `pull_request` is passed to the agents, as on a server.
     """
 
     inventory: Path
@@ -170,7 +169,7 @@ class LocalPlanOptions:
     deployment: str = ""
     tag: str = ""
     context: int | None = None
-    policy_input: Path | None = None
+    policy_input_folder: Path | None = None
     pull_request: CommitRef | None = None
 
 
@@ -183,9 +182,9 @@ async def plan_locally(
     """
     settings = settings or read_settings()
     configure_logging(settings)
-    if options.policy_input:
-        _create_policy_input_folder(options.policy_input)
-    base, head = await read_sides(
+    if options.policy_input_folder:
+        _create_policy_input_folder(options.policy_input_folder)
+    base, head = await read_inventory_revisions(
         Checkouts(settings.cache_dir / "checkouts"),
         options.inventory,
         (options.base, options.head),
@@ -202,10 +201,10 @@ async def plan_locally(
         plans = await run_plans(runner, workspace, request, all_inputs, policies, progress)
         if runner.validator:
             await _print_rule_warnings(runner.validator, policies)
-    if options.policy_input:
+    if options.policy_input_folder:
         from foretell.cli.policy.inputs import write_policy_inputs  # slow to import
 
-        await write_policy_inputs(plans, options.policy_input)
+        await write_policy_inputs(plans, options.policy_input_folder)
     # Uncommitted files have no revision. They were planned with the base's `version.tag`, so that
     # the tag doesn't show up as a change. In the report, call them WORKTREE instead.
     display_tag = options.tag or head.source.revision or WORKTREE
@@ -214,7 +213,7 @@ async def plan_locally(
         for plan in plans
     ]
     files = (RevisionFiles(side.folder, side.loaded.inventory, reports) for side in (base, head))
-    return warn_about_unplanned_files(reports, *files)
+    return add_unplanned_file_warnings(reports, *files)
 
 
 async def run_plans(

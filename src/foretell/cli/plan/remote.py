@@ -56,7 +56,7 @@ async def plan_remotely(
         )
         if options.wait and report.status is PlanStatus.COMPUTING:
             await _wait_for_plan(client, deployment, report, progress)
-            report = await client.get(deployment, report.id)
+            report = await client.read_plan(deployment, report.id)
         return await _apply_context_lines(client, deployment, report, options.context_lines)
 
 
@@ -65,8 +65,8 @@ async def _apply_context_lines(
 ) -> PlanReport:
     """Return the report with `context_lines` unchanged lines around each change.
 
-    Returns the report unchanged until it's fully masked. Before that, the extra lines of one target
-    could show a secret of another target.
+    A report that isn't fully masked yet is returned unchanged, because the extra lines of one
+    target could show a secret of another target.
     """
     if context_lines is None or not report.is_fully_masked:
         return report
@@ -80,18 +80,18 @@ async def _apply_context_lines(
 async def _wait_for_plan(
     client: Client, deployment: DeploymentRef, report: PlanReport, progress: ProgressCallback
 ) -> None:
-    settled: set[str] = set()
-    planned = 0
+    settled_ids: set[str] = set()
+    planned_count = 0
     total = report.summary.total if report.summary else 0
     async for event in client.stream_events(deployment, report.id):
         if event.name == "progress":
-            planned, total = event.data["planned"], event.data["total"]
+            planned_count, total = event.data["planned"], event.data["total"]
         elif event.name == "target":
-            settled.add(event.id)
-            planned = max(planned, len(settled))
+            settled_ids.add(event.id)
+            planned_count = max(planned_count, len(settled_ids))
         else:
             continue
-        progress(report.deployment_name, planned, max(total, planned), "")
+        progress(report.deployment_name, planned_count, max(total, planned_count), "")
 
 
 async def fetch_report(
@@ -99,15 +99,15 @@ async def fetch_report(
 ) -> PlanReport:
     """Return the report of a plan in its current state."""
     async with open_client(server.url, server.token) as client:
-        report = await client.get(deployment, PlanId(plan_id))
+        report = await client.read_plan(deployment, PlanId(plan_id))
         return await _apply_context_lines(client, deployment, report, context_lines)
 
 
 def make_github_ref(repo: str, sha: str, pr: int | None) -> CommitRef | None:
     """Return the commit that gets the comment and checks, or None without a repository.
 
-    Raises InvalidRequest if `repo` isn't OWNER/NAME, or if --repo, --sha or --pr lacks an option
-    that it needs.
+    Raises InvalidRequest if `repo` isn't OWNER/NAME, if `sha` or `pr` is given without `repo`, or
+    if `repo` is given without `sha`.
     """
     if not repo:
         if sha or pr is not None:

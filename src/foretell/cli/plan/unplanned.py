@@ -32,14 +32,14 @@ class RevisionFiles:
             deployment.slug: set(map(os.path.normpath, list_config_strings(inventory, deployment)))
             for deployment in inventory.deployments
         }
-        by_slug = {report.deployment_slug: report for report in reports}
+        report_by_slug = {report.deployment_slug: report for report in reports}
         patterns = {
             pattern
             for slug, strings in self.config_strings.items()
             for text in strings
-            for pattern in _template_to_globs(text, by_slug.get(slug))
+            for pattern in _template_to_globs(text, report_by_slug.get(slug))
         }
-        self.unreferenced = [
+        self.unreferenced_paths = [
             (target, path)
             for target in self.layout.list_targets()
             for path in _list_unreferenced_paths(target, patterns)
@@ -50,12 +50,12 @@ class RevisionFiles:
         config_strings = self.config_strings.get(slug, set())
         return {
             path
-            for target, path in self.unreferenced
-            if _get_path_template(target) in config_strings
+            for target, path in self.unreferenced_paths
+            if _get_configured_path(target) in config_strings
         }
 
 
-def warn_about_unplanned_files(
+def add_unplanned_file_warnings(
     reports: Sequence[PlanReport], base: RevisionFiles, head: RevisionFiles
 ) -> list[PlanReport]:
     """Add a warning to each report whose deployment has changed files that no target reads.
@@ -64,14 +64,14 @@ def warn_about_unplanned_files(
     a message keeps it, and gets no warning.
     """
     before, after = base.layout.contents, head.layout.contents
-    changed = _with_parent_folders(
+    changed_paths = _with_parent_folders(
         file for file in before | after if before.get(file) != after.get(file)
     )
-    deleted = changed - _with_parent_folders(after)
+    deleted_paths = changed_paths - _with_parent_folders(after)
     paths_by_slug = {}
     for report in reports:
-        changed_at_head = head.find_unreferenced_paths(report.deployment_slug) & changed
-        deleted_from_base = base.find_unreferenced_paths(report.deployment_slug) & deleted
+        changed_at_head = head.find_unreferenced_paths(report.deployment_slug) & changed_paths
+        deleted_from_base = base.find_unreferenced_paths(report.deployment_slug) & deleted_paths
         paths_by_slug[report.deployment_slug] = changed_at_head | deleted_from_base
     # Warn about new folders only if all deployments were planned: a skipped one might read them.
     has_all_deployments = all(slug in paths_by_slug for slug in head.config_strings)
@@ -89,15 +89,15 @@ def warn_about_unplanned_files(
 def _find_unreferenced_folders(reports: Sequence[PlanReport], head: RevisionFiles) -> set[Path]:
     """Return the charts, overlays and Terraform configurations that no deployment seems to read."""
     changes = (change for report in reports for row in report.targets for change in row.resources)
-    rendered = _with_parent_folders(map(Path, {change.file for change in changes}))
+    rendered_paths = _with_parent_folders(map(Path, {change.file for change in changes}))
     # If Flux or Argo CD deploys an overlay, the inventory doesn't name it, and `change.file`
     # may point to its base. The overlay would look unused, so don't warn about overlays then.
     has_gitops = any(map(_GITOPS_GROUP.search, head.layout.contents.values()))
     skipped_agents = ("manifests", "kustomize") if has_gitops else ("manifests",)
     return {
         path
-        for target, path in head.unreferenced
-        if path == target.path and path not in rendered and target.agent not in skipped_agents
+        for target, path in head.unreferenced_paths
+        if path == target.path and path not in rendered_paths and target.agent not in skipped_agents
     }
 
 
@@ -113,7 +113,7 @@ def list_config_strings(inventory: Inventory, deployment: Deployment) -> list[st
     return list(find_strings(configs))
 
 
-def _template_to_globs(text: str, report: PlanReport | None) -> set[str]:
+def _template_to_globs(template: str, report: PlanReport | None) -> set[str]:
     """Convert a path template to one glob for each environment in the report.
 
     For example, `{{ environment.name }}/{{ resource.name }}.yaml` gives `prod/*.yaml`. Without a
@@ -122,12 +122,12 @@ def _template_to_globs(text: str, report: PlanReport | None) -> set[str]:
 
     def make_glob(environment: str) -> str:
         return _EXPRESSION.sub(
-            lambda match: environment if match[1].strip() == "environment.name" else "*", text
+            lambda match: environment if match[1].strip() == "environment.name" else "*", template
         )
 
     environments = {row.target.environment_name for row in report.targets} if report else {"*"}
     globs = map(make_glob, environments)
-    # Skip globs without a literal name: "{{ version.tag }}" would match every file.
+    # Skip globs that have only wildcards and punctuation: they would match unrelated files.
     return {glob for glob in globs if glob.strip("*/-_.:") or glob == "."}
 
 
@@ -146,7 +146,7 @@ def _matches_glob(path: Path, pattern: str) -> bool:
     return str(path).count("/") == pattern.count("/") and fnmatchcase(str(path), pattern)
 
 
-def _get_path_template(target: DetectedTarget) -> str:
+def _get_configured_path(target: DetectedTarget) -> str:
     """Return the chart or path in the target's config. It's the same for all environments."""
     config = target.config.get("repository", target.config)
     return str(config.get("chart") or config["path"])

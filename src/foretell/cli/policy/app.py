@@ -157,17 +157,17 @@ def run_tests(  # noqa: PLR0913 - a command's options are its parameters
         plan = PlanRef(DeploymentRef(workspace, deployment), PlanId(record), target)
         for path in asyncio.run(_record_examples(folder, rule, Server(server, token), plan)):
             typer.echo(f"saved {path}")
-    files = {str(path.relative_to(folder)): read_text(path) for path in find_files(folder)}
+    files = {str(path.relative_to(folder)): read_text(path) for path in find_policy_files(folder)}
     if not any(name.endswith(RULE_SUFFIX) for name in files):
         raise InvalidRequest(f"{folder} has no rules (.rego)")
-    tests, failures = asyncio.run(_run_tests(files))
-    typer.echo(f"{tests - failures} of {tests} passed")
-    if failures:
+    test_count, failure_count = asyncio.run(_run_tests(files))
+    typer.echo(f"{test_count - failure_count} of {test_count} passed")
+    if failure_count:
         raise CommandExit(EXIT_ERROR)
 
 
 async def _record_examples(folder: Path, rule: str, server: Server, plan: PlanRef) -> list[Path]:
-    names = (str(path.relative_to(folder)) for path in find_files(folder))
+    names = (str(path.relative_to(folder)) for path in find_policy_files(folder))
     rules = {
         name: read_text(folder / name)
         for name in names
@@ -182,13 +182,13 @@ async def _record_examples(folder: Path, rule: str, server: Server, plan: PlanRe
 
 async def _run_tests(files: Mapping[str, str]) -> tuple[int, int]:
     """Print each test's result, and return the number of tests and of failures."""
-    tests = failures = 0
+    test_count = failure_count = 0
     async with _open_opa() as opa:
         async for result in run_rule_tests(opa, files):
-            tests, failures = tests + 1, failures + bool(result.failure)
+            test_count, failure_count = test_count + 1, failure_count + bool(result.failure)
             line = f"{result.file}: {result.name}"
             typer.echo(f"FAIL  {line}: {result.failure}" if result.failure else f"pass  {line}")
-    return tests, failures
+    return test_count, failure_count
 
 
 @app.command("eval")
@@ -213,10 +213,10 @@ def evaluate(  # noqa: PLR0913 - a command's options are its parameters
     require_options(workspace=workspace, deployment=deployment, plan=plan)
     plan_ref = PlanRef(DeploymentRef(workspace, deployment), PlanId(plan), target)
     policies = [*_read_standalone_policies(files), *read_inventory(files).policies]
-    raise CommandExit(asyncio.run(_evaluate(Server(server, token), plan_ref, policies)))
+    raise CommandExit(asyncio.run(_evaluate_and_print(Server(server, token), plan_ref, policies)))
 
 
-async def _evaluate(server: Server, plan: PlanRef, policies: Sequence[Policy]) -> int:
+async def _evaluate_and_print(server: Server, plan: PlanRef, policies: Sequence[Policy]) -> int:
     """Print every verdict, and return the most severe exit code."""
     codes = {0}
     async with _open_opa() as opa:
@@ -329,10 +329,10 @@ def _find_standalone_rules(path: Path) -> list[Path]:
         return [path]
     if not path.is_dir() or has_inventory(path):
         return []
-    return [file for file in find_files(path) if is_rule_file(file.name)]
+    return [file for file in find_policy_files(path) if is_rule_file(file.name)]
 
 
-def find_files(folder: Path) -> list[Path]:
+def find_policy_files(folder: Path) -> list[Path]:
     """Return the rules, tests and examples in a folder and its subfolders, except hidden files."""
     if not folder.is_dir():
         raise InvalidRequest(f"{folder} is not a folder")

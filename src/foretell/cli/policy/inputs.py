@@ -59,21 +59,21 @@ async def fetch_policy_inputs(server: Server, plan: PlanRef) -> AsyncIterator[Po
     Raises InvalidRequest if no agent has completed any of the targets.
     """
     async with open_client(server.url, server.token) as client:
-        report = await client.get(plan.deployment, plan.plan_id, DiffMode.NONE)
+        report = await client.read_plan(plan.deployment, plan.plan_id, DiffMode.NONE)
         if not any(_find_completed_invocations(report, plan.target)):
             target = f"target {plan.target!r}" if plan.target else "any target"
             raise InvalidRequest(f"plan {plan.plan_id} has no result for {target}")
-        read = partial(client.read_policy_input, plan.deployment, plan.plan_id)
-        async for policy_input in read_report_inputs(report, read, plan.target):
+        read_input = partial(client.read_policy_input, plan.deployment, plan.plan_id)
+        async for policy_input in read_report_inputs(report, read_input, plan.target):
             yield policy_input
 
 
 async def read_report_inputs(
-    report: PlanReport, read: ReadInput, target: str = ""
+    report: PlanReport, read_input: ReadInput, target: str = ""
 ) -> AsyncIterator[PolicyInput]:
     """Yield one input for each completed invocation, optionally only for one `target`."""
     for row, invocation in _find_completed_invocations(report, target):
-        yield await _read_input(read, row, invocation)
+        yield await _read_input(read_input, row, invocation)
 
 
 def _find_completed_invocations(
@@ -87,9 +87,9 @@ def _find_completed_invocations(
 
 
 async def _read_input(
-    read: ReadInput, row: TargetRollup, invocation: InvocationState
+    read_input: ReadInput, row: TargetRollup, invocation: InvocationState
 ) -> PolicyInput:
-    """Fetch one invocation's policy input with `read`. If it's unavailable, set `error`."""
+    """Fetch one invocation's policy input. If it's unavailable, set `error`."""
     agent, target = invocation.agent, row.target
     parts = [target.environment_name, target.resource_identifier]
     target_name = format_target_name(row)
@@ -98,7 +98,7 @@ async def _read_input(
         target_name = f"{target_name} ({agent.name})"
     file_stem = "-".join(re.sub(r"[^A-Za-z0-9]+", "-", part).strip("-") or "x" for part in parts)
     try:
-        document = await read(invocation.id)
+        document = await read_input(invocation.id)
     except (Conflict, InvalidRequest) as error:
         return PolicyInput(target_name, file_stem, {}, {}, error.message)
     scope = {key: document[key] for key in ("deployment", "environment", "resource")}
@@ -114,22 +114,22 @@ async def record_examples(
     `rules` maps paths in `folder` to Rego source. Each test case expects the denials and warnings
     that the rule produces now. Raises InvalidRequest if a file already exists or a rule fails.
     """
-    written = []
+    new_files = []
     stem_counts: Counter[str] = Counter()
     async for policy_input in inputs:
         if policy_input.error:
             raise InvalidRequest(f"{policy_input.target_name}: {policy_input.error}")
         stem = policy_input.file_stem
         stem_counts[stem] += 1
-        if stem_counts[stem] > 1:  # identifiers that differ in punctuation only
+        if stem_counts[stem] > 1:  # "a.b" and "a-b" get the same file name
             stem = f"{stem}_{stem_counts[stem]}"
         for name, rego in rules.items():
             path = folder / f"{name.removesuffix('.rego')}.{stem}.yaml"
             if path.exists():
                 raise InvalidRequest(f"{path} already exists: remove it to record it again")
             path.write_text(await _make_example(opa, name, rego, policy_input), encoding="utf-8")
-            written.append(path)
-    return written
+            new_files.append(path)
+    return new_files
 
 
 async def _make_example(opa: Opa, name: str, rego: str, policy_input: PolicyInput) -> str:
@@ -160,7 +160,7 @@ async def write_policy_inputs(plans: Iterable[FinishedPlan], folder: Path) -> No
                 typer.echo(f"warning: {policy_input.target_name}: {policy_input.error}", err=True)
                 continue
             name = f"{plan.report.deployment_slug}-{policy_input.file_stem}"
-            if folder / f"{name}.yaml" in written:  # identifiers that differ in punctuation only
+            if folder / f"{name}.yaml" in written:  # "a.b" and "a-b" get the same file name
                 name = f"{name}-{len(written)}"
             path = folder / f"{name}.yaml"
             path.write_text(dump({"input": policy_input.document}), encoding="utf-8")
