@@ -12,7 +12,7 @@ from typing import Any, Final
 from foretell.formats.nested import get_map
 from foretell.formats.secrets.masking import MASK
 from foretell.formats.secrets.names import SecretNames
-from foretell.formats.secrets.readable import is_harmless
+from foretell.formats.secrets.readable import looks_non_secret
 from foretell.formats.secrets.sensitivity import SensitiveFlags, get_child_flags, normalize_flags
 from foretell.formats.tfplan.plan import Plan
 from foretell.formats.tfplan.redaction import (
@@ -127,7 +127,7 @@ def _find_sensitive_values(plan: Plan) -> Iterator[str]:
 
 
 def _is_secret_env(name: str, value: str, names: SecretNames) -> bool:
-    may_be_secret_input = name.startswith("TF_VAR_") and not is_harmless(value)
+    may_be_secret_input = name.startswith("TF_VAR_") and not looks_non_secret(value)
     return may_be_secret_input or names.is_secret(name, is_variable=True)
 
 

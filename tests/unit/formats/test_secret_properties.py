@@ -15,7 +15,7 @@ from hypothesis import strategies as st
 from foretell.formats.kubernetes import compare
 from foretell.formats.secrets.names import NAMING_ATTRIBUTE
 from foretell.formats.secrets.randomness import resembles_name
-from foretell.formats.secrets.readable import is_common_value, may_name_object
+from foretell.formats.secrets.readable import is_common_value, may_be_object_name
 from foretell.formats.tfplan.parse import parse
 from foretell.formats.tfplan.result import make_plan_result
 from tests.unit.formats.manifests import config_map, deployment, fuzz_settings, secret, stream
@@ -146,7 +146,7 @@ def test_a_secret_that_is_marked_once_is_in_no_output(plan: Any, data: Any, toke
     index, path, text = data.draw(st.sampled_from(texts))
     keys = [str(step) for _, other_path, other in texts if text in other for step in other_path]
     is_used_as_name = any(re.fullmatch(f"{NAMING_ATTRIBUTE}|username|Name", key) for key in keys)
-    assume(not (is_used_as_name and may_name_object(token)))  # names stay readable
+    assume(not (is_used_as_name and may_be_object_name(token)))  # names stay readable
     changed = json.loads(json.dumps(plan))
     for entry in changed["resource_changes"]:
         entry["change"] |= replace_text(

@@ -19,7 +19,7 @@ from foretell.domain.plan import InvocationId, JsonObject
 from foretell.domain.result import Done, Leftovers, Outcome, join_notes
 from foretell.formats.secrets.masking import Secrets as KnownSecrets
 from foretell.formats.secrets.names import DEFAULT_NAMES, SecretNames
-from foretell.formats.secrets.readable import is_harmless
+from foretell.formats.secrets.readable import looks_non_secret
 from foretell.formats.tfplan.fingerprint import make_fingerprint
 from foretell.formats.tfplan.hash import choose_plan_key
 from foretell.formats.tfplan.parse import parse
@@ -75,7 +75,7 @@ def select_env_variables(
 
 def _is_secret(name: str, value: str, secret_names: SecretNames) -> bool:
     """Return whether the name or the value may be secret. False for `AWS_REGION=eu-west-1`."""
-    return secret_names.is_secret(name, is_variable=True) or not is_harmless(value)
+    return secret_names.is_secret(name, is_variable=True) or not looks_non_secret(value)
 
 
 @dataclass(frozen=True, slots=True)

@@ -72,7 +72,7 @@ def classify_minor_changes(kind: GroupKind, before: KubeObject, after: KubeObjec
 
 
 def _remove_status(value: KubeObject, kind: GroupKind) -> KubeObject:
-    """Remove the status from built-in kinds. For custom kinds, its effect depends on the CRD."""
+    """Remove the status from built-in kinds. A custom kind may store the applied status."""
     group, _ = kind
     if "." in group and not group.endswith(".k8s.io"):
         return value
@@ -94,7 +94,7 @@ def _remove_labels(value: KubeObject, kind: GroupKind) -> KubeObject:
 
 
 def _remove_pod_metadata(value: KubeObject, kind: GroupKind) -> KubeObject:
-    """Remove a pod template's metadata. A change there restarts pods, but keeps their spec."""
+    """Remove a pod template's metadata. Changing it restarts pods with the same spec."""
     group, _ = kind
     if group not in ("apps", "batch"):
         return value

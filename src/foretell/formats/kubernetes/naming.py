@@ -17,8 +17,8 @@ from dataclasses import dataclass
 from foretell.formats.kubernetes.identity import GENERATED, Identity, read_hook_phases
 from foretell.formats.kubernetes.manifests import Manifest, Render
 from foretell.formats.kubernetes.pairing import (
-    collect_nested_lines,
     dump_without_name,
+    extract_indented_lines,
     match_similar,
     remove_matched,
 )
@@ -34,7 +34,7 @@ SideRenders = Sequence[Render]
 """One side of a comparison, rendered once or twice."""
 
 
-def unify_identities(sides: Sequence[SideRenders]) -> list[list[Render]]:
+def stabilize_identities(sides: Sequence[SideRenders]) -> list[list[Render]]:
     """Rename objects with random or duplicate names, so that they match across renders."""
     return _number_duplicates(_replace_random_names(_replace_random_namespaces(sides)))
 
@@ -158,10 +158,8 @@ def _replace_random_parts(
 
     `stable_identities` are in every render of both sides, so their names aren't random.
     """
-    first, *second_renders = renders
-    in_both_renders = (
-        first.identities & second_renders[0].identities if second_renders else frozenset()
-    )
+    first, *rerenders = renders
+    in_both_renders = first.identities & rerenders[0].identities if rerenders else frozenset()
 
     def make_identity(manifest: Manifest) -> Identity:
         identity = manifest.identity
@@ -205,13 +203,13 @@ class _ObjectContent:
 
 
 def _extract_content(manifest: Manifest) -> _ObjectContent:
-    """Return what is compared to match objects: the text without the name, and hook phases."""
+    """Return an object's text without its name, and its hook phases, for matching objects."""
     name = manifest.value["metadata"].get("name")
     text = dump_without_name(manifest.value)
     text = text.replace(name, RANDOM) if name else text
     annotations = read_hook_phases(manifest.value)
     phases = (phase.strip() for annotation in annotations for phase in annotation.split(","))
-    return _ObjectContent(text, collect_nested_lines(text), frozenset(phases))
+    return _ObjectContent(text, extract_indented_lines(text), frozenset(phases))
 
 
 def _match_by_content(
@@ -277,17 +275,17 @@ def _number_duplicates(sides: Sequence[SideRenders]) -> list[list[Render]]:
 
 def _find_duplicates(renders: Sequence[Render]) -> list[list[list[Manifest]]]:
     """For each identity that occurs twice in a render, return its objects in every render."""
-    shared = {
+    duplicate_identities = {
         identity
         for render in renders
-        for identity, times in Counter(item.identity for item in render.manifests).items()
-        if times > 1
+        for identity, count in Counter(item.identity for item in render.manifests).items()
+        if count > 1
     }
     duplicates: dict[Identity, list[list[Manifest]]] = {
-        identity: [[] for _ in renders] for identity in shared
+        identity: [[] for _ in renders] for identity in duplicate_identities
     }
     for index, render in enumerate(renders):
         for manifest in render.manifests:
-            if manifest.identity in shared:
+            if manifest.identity in duplicate_identities:
                 duplicates[manifest.identity][index].append(manifest)
     return list(duplicates.values())

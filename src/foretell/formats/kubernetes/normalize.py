@@ -65,7 +65,7 @@ def _is_tracking_annotation(annotation: str, text: Any) -> bool:
 def remove_empty_metadata(value: KubeObject) -> KubeObject:
     """Remove metadata that the API server doesn't store, including in pod and Job templates.
 
-    Some versions of generators write `creationTimestamp: null` and `labels: {}`.
+    Some manifest generators write `creationTimestamp: null` and `labels: {}`.
     """
     result = dict(value)
     metadata = value.get("metadata")

@@ -61,7 +61,7 @@ def pair_objects(
         {identity: new[identity] for identity in added - uncertain},
     )
     renamed_from = {after: before for before, after in renamed_to.items()}
-    new_kinds = read_crd_scopes(new[identity] for identity in added)
+    added_crd_kinds = read_crd_scopes(new[identity] for identity in added)
     return [
         Pair(
             identity,
@@ -71,7 +71,7 @@ def pair_objects(
             renamed_to=renamed_to.get(identity),
             prerequisites=(
                 _list_prerequisites(identity, added)
-                if identity.group_kind in new_kinds and identity in added
+                if identity.group_kind in added_crd_kinds and identity in added
                 else ()
             ),
         )
@@ -91,7 +91,7 @@ def _list_prerequisites(custom_resource: Identity, added: Set[Identity]) -> tupl
 def find_renamed(
     deleted: Mapping[Identity, KubeObject], added: Mapping[Identity, KubeObject]
 ) -> dict[Identity, Identity]:
-    """Map deleted objects to the added ones that they became, whatever the order of the input.
+    """Return {old identity: new identity} for renamed objects. Input order doesn't matter.
 
     Within a group, kind and namespace, objects are matched first by identical content, then by name
     without a trailing hash or version, then by having at least 60% of their lines in common.
@@ -99,7 +99,7 @@ def find_renamed(
     """
     if not deleted or not added:
         return {}
-    old, new = _index_lines(deleted), _index_lines(added)
+    old, new = _dump_lines_by_identity(deleted), _dump_lines_by_identity(added)
     old_by_scope, new_by_scope = _group_by_scope(old), _group_by_scope(new)
     renamed: dict[Identity, Identity] = {}
     for scope in old_by_scope.keys() & new_by_scope.keys():
@@ -107,9 +107,9 @@ def find_renamed(
     return renamed | _match_moved(*remove_matched(old, new, renamed))
 
 
-def _index_lines(objects: Mapping[Identity, KubeObject]) -> dict[Identity, Lines]:
+def _dump_lines_by_identity(objects: Mapping[Identity, KubeObject]) -> dict[Identity, Lines]:
     """Return the YAML lines of each object without its name, sorted by identity."""
-    return {key: collect_nested_lines(dump_without_name(objects[key])) for key in sorted(objects)}
+    return {key: extract_indented_lines(dump_without_name(objects[key])) for key in sorted(objects)}
 
 
 def _group_by_scope(objects: dict[Identity, Lines]) -> dict[Hashable, dict[Identity, Lines]]:
@@ -136,12 +136,12 @@ def _match_moved(
     old: dict[Identity, Lines], new: dict[Identity, Lines]
 ) -> dict[Identity, Identity]:
     """Match similar objects with the same kind and name in different namespaces."""
-    same_name = _match_by_key(
+    matches_by_name = _match_by_key(
         old, new, lambda identity, _: (identity.group, identity.kind, identity.name)
     )
     return {
         before: after
-        for before, after in same_name.items()
+        for before, after in matches_by_name.items()
         if old[before] == new[after]
         or _measure_similarity(old[before], new[after]) >= _MIN_SIMILARITY
     }
@@ -151,10 +151,10 @@ def remove_matched(
     old: dict[K, Lines], new: dict[K, Lines], matches: dict[K, K]
 ) -> tuple[dict[K, Lines], dict[K, Lines]]:
     """Return `old` and `new` without the objects in `matches`, which maps old to new keys."""
-    matched = set(matches.values())
+    matched_new_keys = set(matches.values())
     return (
         {key: lines for key, lines in old.items() if key not in matches},
-        {key: lines for key, lines in new.items() if key not in matched},
+        {key: lines for key, lines in new.items() if key not in matched_new_keys},
     )
 
 
@@ -173,8 +173,8 @@ def _match_by_key(
     candidates.pop(None, None)
     matches: dict[Identity, Identity] = {}
     for identity, lines in old.items():
-        if same_key := candidates.get(key(identity, lines)):
-            matches[identity] = same_key.pop()
+        if new_identities := candidates.get(key(identity, lines)):
+            matches[identity] = new_identities.pop()
     return matches
 
 
@@ -199,7 +199,7 @@ def dump_without_name(value: KubeObject) -> str:
     return dump(value | {"metadata": metadata})
 
 
-def collect_nested_lines(text: str) -> Lines:
+def extract_indented_lines(text: str) -> Lines:
     """Return the indented lines of a manifest. Top-level lines are similar in all objects."""
     return frozenset(line for line in text.split("\n") if line.startswith((" ", "-")))
 
@@ -221,12 +221,12 @@ def match_similar(
         for candidate in _score_candidates(key, lines, rare_lines, old, min_similarity)
     ]
     matches: dict[K, K] = {}
-    matched: set[K] = set()
+    matched_new_keys: set[K] = set()
     candidates.sort()  # break ties by key
     for _, old_key, new_key in sorted(candidates, key=itemgetter(0), reverse=True):
-        if old_key not in matches and new_key not in matched:
+        if old_key not in matches and new_key not in matched_new_keys:
             matches[old_key] = new_key
-            matched.add(new_key)
+            matched_new_keys.add(new_key)
     return matches
 
 

@@ -27,7 +27,7 @@ def normalize_secret(secret: KubeObject) -> KubeObject:
     string_data, data = secret.get("stringData"), secret.get("data")
     if not isinstance(string_data, dict | None) or not isinstance(data, dict | None):
         return secret
-    joined = {
+    stripped = {
         key: "".join(item.split()) if isinstance(decode_secret_value(item), bytes) else item
         for key, item in (data or {}).items()
     }
@@ -36,7 +36,7 @@ def normalize_secret(secret: KubeObject) -> KubeObject:
         for key, item in (string_data or {}).items()
     }
     merged = {key: item for key, item in secret.items() if key != "stringData"}
-    return {**merged, "data": joined | encoded} if joined or encoded else merged
+    return {**merged, "data": stripped | encoded} if stripped or encoded else merged
 
 
 def is_redacted_by_server(secret: KubeObject) -> bool:
@@ -45,11 +45,11 @@ def is_redacted_by_server(secret: KubeObject) -> bool:
     return any(isinstance(item, str) and _SERVER_MASK.fullmatch(item) for item in values)
 
 
-def decode_secret_value(item: Any) -> Any:
-    """Return the bytes of a value under `data`, or the value itself if it isn't base64."""
-    if not isinstance(item, str):
-        return item
+def decode_secret_value(value: Any) -> Any:
+    """Decode a value under `data` to bytes. Return it unchanged if it isn't base64."""
+    if not isinstance(value, str):
+        return value
     try:
-        return base64.b64decode("".join(item.split()), validate=True)
+        return base64.b64decode("".join(value.split()), validate=True)
     except (binascii.Error, ValueError):
-        return item
+        return value

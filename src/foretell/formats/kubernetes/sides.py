@@ -12,7 +12,7 @@ from foretell.domain.wording import pluralize
 from foretell.formats.kubernetes.identity import GroupKind, Identity, summarize_titles
 from foretell.formats.kubernetes.live import has_controller, records_applied_fields, select_applied
 from foretell.formats.kubernetes.manifests import RawRender, Render, parse_renders
-from foretell.formats.kubernetes.naming import RANDOM, has_random_name, unify_identities
+from foretell.formats.kubernetes.naming import RANDOM, has_random_name, stabilize_identities
 from foretell.formats.kubernetes.normalize import Normalizer
 from foretell.formats.kubernetes.options import CompareOptions, ManifestInput
 from foretell.formats.nested import (
@@ -83,11 +83,9 @@ def read_sides(
 
     For an invalid manifest, raises InvalidRequest with its document, source and line.
     """
-    before, after, *second_renders = parse_renders(
-        list(_list_raw_renders(current, proposed, options))
-    )
-    second_before = [second_renders.pop(0)] if options.current_second_render is not None else []
-    sides = unify_identities([[before, *second_before], [after, *second_renders]])
+    before, after, *rerenders = parse_renders(list(_list_raw_renders(current, proposed, options)))
+    before_rerenders = [rerenders.pop(0)] if options.current_second_render is not None else []
+    sides = stabilize_identities([[before, *before_rerenders], [after, *rerenders]])
     normalizer = Normalizer()
 
     old_renders, new_renders = (list(map(normalizer.normalize_render, side)) for side in sides)
@@ -103,11 +101,11 @@ def read_sides(
     for manifest in (*before.manifests, *after.manifests):
         if "stringData" in manifest.value:  # it may override a value under `data`
             secrets.collect(manifest.value)
-    old = unstable.replace_in_renders(old_renders, new_renders, secrets)
-    new = unstable.replace_in_renders(new_renders, old_renders, secrets)
+    old = unstable.merge_renders(old_renders, new_renders, secrets)
+    new = unstable.merge_renders(new_renders, old_renders, secrets)
     warnings = [*before.warnings, *after.warnings]
     if options.live:
-        warnings += _warn_about_removed_fields(old, new)
+        warnings += _list_untracked_object_warnings(old, new)
         old = {
             identity: select_applied(value, new.get(identity))
             for identity, value in old.items()
@@ -115,7 +113,7 @@ def read_sides(
         }
     added_or_removed = old.keys() ^ new.keys()
     uncertain = dict.fromkeys(unstable.objects & added_or_removed, "is missing from some renders")
-    for identity in _find_overridden_changes((before, after), (old, new), normalizer):
+    for identity in _find_changed_overridden_definitions((before, after), (old, new), normalizer):
         uncertain[identity] = "is defined several times, and an overridden definition changes"
     uncertain |= _find_hidden_changes(unstable, (old_renders, new_renders), (old, new))
     return Sides(old, new, unstable, secrets, tuple(warnings), uncertain)
@@ -137,7 +135,7 @@ def _list_raw_renders(
         yield RawRender(options.proposed_second_render, source, namespace)
 
 
-def _find_overridden_changes(
+def _find_changed_overridden_definitions(
     renders: tuple[Render, Render], objects: tuple[Objects, Objects], normalizer: Normalizer
 ) -> list[Identity]:
     """Return the objects that are defined several times, and change only in an unused definition.
@@ -158,7 +156,7 @@ def _find_overridden_changes(
     ]
 
 
-def _warn_about_removed_fields(live: Objects, desired: Objects) -> Iterator[str]:
+def _list_untracked_object_warnings(live: Objects, desired: Objects) -> Iterator[str]:
     """Warn about live objects that don't record which fields were applied.
 
     In such an object, a field that was removed from the manifest looks like a server default.
@@ -194,14 +192,14 @@ class UnstableValues:
     objects: frozenset[Identity] = frozenset()
     keys: dict[Identity, frozenset[FieldPath]] = field(default_factory=dict)
 
-    def replace_in_renders(
+    def merge_renders(
         self, renders: Sequence[Objects], other_side: Sequence[Objects], secrets: Secrets
     ) -> Objects:
         """Merge repeated renders of one input, with a placeholder for each value that varies."""
         # A side that was rendered once is compared with both renders of the other side.
         others = renders[1:] or other_side
         return {
-            identity: self._replace_in_object(
+            identity: self._insert_placeholders(
                 identity,
                 value,
                 [other.get(identity) for other in others],
@@ -211,7 +209,7 @@ class UnstableValues:
             for identity, value in (renders[-1] | renders[0]).items()
         }
 
-    def _replace_in_object(
+    def _insert_placeholders(
         self,
         identity: Identity,
         value: dict[str, Any],
@@ -250,14 +248,14 @@ class UnstableValues:
         count = sum(len(paths) for paths in self.fields.values())
         if not count:
             return []
-        restarting = sorted(
+        workloads = sorted(
             identity.title
             for identity, paths in self.fields.items()
             if identity.group_kind in _KINDS_WITH_POD_TEMPLATE
             and any(path[:2] == ("spec", "template") for path in paths)
         )
         fields = pluralize(count, "field differs", "fields differ")
-        effect = f"; a sync will restart {', '.join(restarting)}" if restarting else ""
+        effect = f"; a sync will restart {', '.join(workloads)}" if workloads else ""
         return [f"{fields} on each render{effect}"]
 
 
@@ -266,10 +264,10 @@ def find_unstable_values(sides: Iterable[Sequence[Objects]]) -> UnstableValues:
     fields: dict[Identity, frozenset[FieldPath]] = defaultdict(frozenset)
     keys: dict[Identity, frozenset[FieldPath]] = defaultdict(frozenset)
     objects: set[Identity] = set()
-    for first, *second_renders in sides:
+    for first, *rerenders in sides:
         for identity in filter(has_random_name, first):
             fields[identity] |= {_NAME_PATH}
-        for second in second_renders:
+        for second in rerenders:
             objects |= first.keys() ^ second.keys()
             for identity in first.keys() & second.keys():
                 renders = first[identity], second[identity]
@@ -311,7 +309,7 @@ def _find_path_with_hidden_change(
     `old` and `new` are the same object in each render of the current and the proposed side.
 
     A placeholder replaces a whole word, such as all of `postgres://app:RANDOM@db`, so it also hides
-    a change of the host. Replacing less could expose part of a secret, which masking wouldn't find.
+    a change of the host. Replacing less could leave a fragment of a secret that isn't masked.
     """
     is_secret = is_secret_manifest(old[0])
     if is_secret and len(old) != len(new):  # the values of a deployed Secret may be redacted
@@ -377,8 +375,8 @@ def _merge_random_keys(value: dict[str, Any], paths: Iterable[FieldPath]) -> dic
         if get_at(value, path) is not MISSING:
             keys_by_parent[path[:-1]].add(path[-1])
     for parent, random_keys in keys_by_parent.items():
-        stable = {k: item for k, item in get_at(value, parent).items() if k not in random_keys}
-        value = replace_at(value, {parent: stable | {RANDOM: _RANDOM_PLACEHOLDER}})
+        fields = {k: item for k, item in get_at(value, parent).items() if k not in random_keys}
+        value = replace_at(value, {parent: fields | {RANDOM: _RANDOM_PLACEHOLDER}})
     return value
 
 

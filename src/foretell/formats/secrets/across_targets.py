@@ -50,7 +50,7 @@ class PlanMasker:
     def mask_results(
         self, results: tuple[KindResult, ...], message: str
     ) -> tuple[tuple[KindResult, ...], str]:
-        """Return the results and the message of one invocation without the plan's secrets.
+        """Mask the plan's secrets in the results and the message of one invocation.
 
         Each secret becomes `(sensitive value N)` with its own number, so a change stays visible.
         Hashes, counts, actions and `has_changes` stay as they are.
@@ -67,7 +67,7 @@ class PlanMasker:
         return tuple(_mask_result(result, mask) for result in results), mask(message)
 
     def _search_line(self, line: str) -> list[Span]:
-        """Return where the line has secrets. Caches the lines that have none."""
+        """Return the spans of secrets in a line. Cache the line if it has none."""
         spans = [*_trim_to_values(line, self._find_spans(line, _MAX_ENCODING_DEPTH))]
         if not spans:
             if self._cached_characters > _MAX_CACHED_CHARACTERS:
@@ -79,7 +79,7 @@ class PlanMasker:
     def _find_spans(
         self, text: str, max_depth: int, max_expansion: float = MAX_SEARCHED_EXPANSION
     ) -> Iterator[Span]:
-        """Yield where secrets are, even inside `max_depth` layers of encodings such as base64."""
+        """Yield the spans of secrets, decoding up to `max_depth` layers of base64 or the like."""
         yield from self._secret_hashes.find_spans(text)
         for (start, end), decoded in find_encoded_texts(text, max_expansion) if max_depth else ():
             # All layers share `max_expansion`. Otherwise, gzip in gzip would multiply it.
@@ -107,7 +107,7 @@ def _trim_to_values(line: str, spans: Iterable[Span]) -> Iterator[Span]:
         value = line[max(start, value_start) : end].lstrip(_QUOTES)
         secret = value.rstrip(_QUOTES)
         # After trimming, the rest of a span may be too common to mask, such as `true`.
-        if secret == line[start:end] or not is_common_value(secret, has_secret_name=True):
+        if secret == line[start:end] or not is_common_value(secret, name_looks_secret=True):
             secret_start = end - len(value)
             secret_end = secret_start + len(secret)
             yield _move_before_escape(line, secret_start), _move_before_escape(line, secret_end)
@@ -136,7 +136,7 @@ class _NumberedMasks:
         self, spans: dict[str, list[Span]], object_names: str, existing_masks: set[str]
     ) -> None:
         self._spans_by_line = spans
-        # A retry reuses masked results. Giving their numbers to other secrets could hide a change.
+        # A retry reuses results that already have masks. Reusing a number could hide a change.
         all_masks = (f"(sensitive value {number})" for number in count(1))
         unused_masks = (mask for mask in all_masks if mask not in existing_masks)
         self._mask_by_secret: dict[str, str] = defaultdict(lambda: next(unused_masks))

@@ -91,15 +91,15 @@ def _mask_lines(secrets: Secrets, text: str) -> list[tuple[str, str]]:
 
 
 def _describe_change(before: Any, after: Any) -> str:
-    """Return the note for a secret that changed. For lists, it says how many elements change."""
+    """Return the note for a changed secret. For a list, it counts the changed elements."""
     if not (isinstance(before, list) and isinstance(after, list)):
         return _CHANGED_VALUE
     total = max(len(before), len(after))
-    equal = sum(
+    equal_count = sum(
         i is not None and j is not None and is_same_value(before[i], after[j])
         for i, j in align(before, after)
     )
-    return f"(sensitive value: {total - equal} of {total} elements changed)"
+    return f"(sensitive value: {total - equal_count} of {total} elements changed)"
 
 
 def _annotate_lines(
@@ -109,13 +109,13 @@ def _annotate_lines(
 
     Both arguments have (original, masked) for each line.
     """
-    old = set(before)
+    old_lines = set(before)
     old_masked = {masked for _, masked in before}
-    looks_equal = [masked for _, masked in before] == [masked for _, masked in after]
+    are_masked_lines_equal = [masked for _, masked in before] == [masked for _, masked in after]
     for index, (line, masked) in enumerate(after):
-        if looks_equal:
+        if are_masked_lines_equal:
             # Compare the lines at the same index, so that swapping two secrets shows as a change.
             is_changed = line != before[index][0]
         else:
-            is_changed = line != masked and masked in old_masked and (line, masked) not in old
+            is_changed = line != masked and masked in old_masked and (line, masked) not in old_lines
         yield masked + _CHANGED_PART if is_changed else masked

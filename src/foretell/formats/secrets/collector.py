@@ -39,7 +39,7 @@ class Collector(Walker):
             value
             for value in map(str.strip, configured_secrets)
             if readable.is_ambiguous_reference(value)
-            or not readable.is_common_value(value, has_secret_name=True)
+            or not readable.is_common_value(value, name_looks_secret=True)
         }
         self.scan = cache(partial(scan_string, names))
         self.object_names: set[str] = set()
@@ -54,7 +54,7 @@ class Collector(Walker):
         self._name_parts = None
 
     def visit_sensitive(self, value: Any, key: str) -> Any:
-        self.walk(value)  # also find the parts that are secret by their name or format
+        self.walk(value)  # also find secrets inside it, such as a password in a URL
         if isinstance(value, dict | list):
             self._collect_sensitive_fields(value, key)
         elif value is not None:
@@ -72,12 +72,12 @@ class Collector(Walker):
         if self.names.is_secret(key):
             self._collect_sensitive(text, key)
         elif not (self._is_name_field(key, text) or readable.is_account_or_host_field(key, text)):
-            self._collect_value(text, key, has_secret_name=False)
+            self._collect_value(text, key, name_looks_secret=False)
         return value
 
     def visit_secret_by_name(self, value: Any, key: str) -> Any:
         self.walk(value)
-        self._collect_value(self._decode(value), key, has_secret_name=True)
+        self._collect_value(self._decode(value), key, name_looks_secret=True)
         return value
 
     def visit_string(self, text: str, key: str = "") -> str:
@@ -101,8 +101,8 @@ class Collector(Walker):
     def _decode(self, value: Any) -> str:
         """Return a string or integer as text, decoded if it's base64. Return "" for other types.
 
-        If the decoded text is too common to search for, such as `admin`, this adds the base64 form
-        to the secrets.
+        A decoded word such as `admin` is too common to mask everywhere, so this adds its base64
+        form to the secrets.
         """
         text = str(value) if type(value) in (str, int) else ""
         if (encoded := decode_text(text)) is None or self._is_object_name(text):
@@ -114,11 +114,11 @@ class Collector(Walker):
     def _collect_sensitive_fields(self, parent: Any, parent_key: str) -> None:
         """Add the keys and values of a sensitive object or list to the secrets.
 
-        Skips ordinary field names, and values that only name something, such as a user.
+        Skips ordinary field names, and values that are just names, such as a user name.
         """
         for key, value in list_descendants(parent, parent_key):
             is_field_name = key.isidentifier() and not find_random_words(key)
-            if key != parent_key and not is_field_name and not self._is_public(key):
+            if key != parent_key and not is_field_name and not self._is_public_or_name_part(key):
                 self._add(key)
             if not self._is_name_field(key, text := self._decode(value)):
                 self._collect_sensitive(text, key)
@@ -132,17 +132,17 @@ class Collector(Walker):
         subdomain = _SUBDOMAIN.match(text)  # the URL of a webhook can have its token there
         if readable.is_ambiguous_reference(text) or (subdomain and find_tokens(subdomain[1])):
             self.secrets.add(text)
-        self._collect_value(text, key, has_secret_name=self.names.is_secret(key))
+        self._collect_value(text, key, name_looks_secret=self.names.is_secret(key))
 
-    def _collect_value(self, text: str, key: str, *, has_secret_name: bool) -> None:
+    def _collect_value(self, text: str, key: str, *, name_looks_secret: bool) -> None:
         """Add a value to the secrets. If it's JSON, YAML, a URL or the like, search its fields."""
-        if (text, key, has_secret_name) in self._seen_values:
+        if (text, key, name_looks_secret) in self._seen_values:
             return
-        self._seen_values.add((text, key, has_secret_name))
-        # A long word or number counts as a secret under a key such as `password`, but not if only
-        # a parent has such a name.
-        has_own_secret_name = has_secret_name and (key == "value" or self.names.is_secret(key))
-        if readable.is_common_value(text, has_secret_name=has_own_secret_name):
+        self._seen_values.add((text, key, name_looks_secret))
+        # A long word or number is secret only if its own key, not just a parent's key, looks like
+        # `password`.
+        own_name_looks_secret = name_looks_secret and (key == "value" or self.names.is_secret(key))
+        if readable.is_common_value(text, name_looks_secret=own_name_looks_secret):
             return
         if (
             self._document_depth < _MAX_NESTED_DOCUMENTS
@@ -151,55 +151,55 @@ class Collector(Walker):
             self._document_depth += 1
             self.walk(fields, INSIDE_SECRET, key)
             self._document_depth -= 1
-            if has_secret_name or _is_single_value(text):
+            if name_looks_secret or _is_single_value(text):
                 self._add(text)
-        elif has_secret_name or not self._is_public(text):
-            self._add_with_tokens(text, has_secret_name=has_own_secret_name)
-            self._add_parts(text, has_secret_name=has_own_secret_name)
+        elif name_looks_secret or not self._is_public_or_name_part(text):
+            self._add_with_tokens(text, name_looks_secret=own_name_looks_secret)
+            self._add_parts(text, name_looks_secret=own_name_looks_secret)
 
     def _collect_span(self, text: str, start: int, end: int) -> None:
-        """Collect `text[start:end]`, which is secret by its format or by the key before it."""
+        """Collect the secret that `scan` found at `text[start:end]`."""
         secret = text[start:end].strip("\"'")
         is_url_user = text.endswith("://", 0, start) and ":" not in secret
         if is_url_user and secret.islower() and readable.is_name_field("user", secret):
             return  # a plain user name in a URL
         if (encoded := decode_text(secret)) is not None:
             secret = encoded.text
-        self._add_with_tokens(secret, has_secret_name=True)
+        self._add_with_tokens(secret, name_looks_secret=True)
         if secret.count("\n") <= 1:
             # Also add it without its prefix (`user:`, `Bearer ` or YAML's `|`) or its comment.
             self._add(_PREFIX_SEPARATOR.split(secret)[-1])
             self._add(_TRAILING_COMMENT.split(secret)[0].strip(" \"'"))
 
-    def _add_with_tokens(self, secret: str, *, has_secret_name: bool) -> None:
+    def _add_with_tokens(self, secret: str, *, name_looks_secret: bool) -> None:
         """Add a secret and the random words in it, such as the token in `user/TOKEN@host`."""
-        self._add(secret, has_secret_name=has_secret_name)
+        self._add(secret, name_looks_secret=name_looks_secret)
         for word in find_random_words(secret) if _is_single_value(secret) else ():
             is_name = word.islower() and word in self.object_names  # as in `NAME.example.com`
-            if not (is_name or word.isdigit() or self._is_public(word)):
+            if not (is_name or word.isdigit() or self._is_public_or_name_part(word)):
                 self._add(word)
 
-    def _add_parts(self, secret: str, *, has_secret_name: bool) -> None:
+    def _add_parts(self, secret: str, *, name_looks_secret: bool) -> None:
         """Add the passwords and tokens inside a secret.
 
-        Also add what YAML would parse the secret into if a template rendered it without quotes,
-        such as `Winter2024` for `Winter2024 #10`.
+        A template may render the secret without quotes, so also add the values that YAML would
+        read: `Winter2024` for `Winter2024 #10`.
         """
         for part in _list_secret_parts(secret):
-            if not self._is_public(part):
+            if not self._is_public_or_name_part(part):
                 self._add(part)
-        for part in list_unquoted_parts(secret, split_at_commas=has_secret_name):
-            if part != secret and not self._is_public(part):
-                self._add(part, has_secret_name=has_secret_name)
+        for part in list_unquoted_parts(secret, split_at_commas=name_looks_secret):
+            if part != secret and not self._is_public_or_name_part(part):
+                self._add(part, name_looks_secret=name_looks_secret)
 
-    def _add(self, secret: str, *, has_secret_name: bool = False) -> None:
+    def _add(self, secret: str, *, name_looks_secret: bool = False) -> None:
         """Add a secret and its URL-decoded form, unless it's a common value or an object's name."""
         if self._is_object_name(secret) or readable.is_common_value(
-            secret, has_secret_name=has_secret_name
+            secret, name_looks_secret=name_looks_secret
         ):
             return
         self.secrets.add(secret)
-        if not readable.is_common_value(unescaped := unquote(secret), has_secret_name=True):
+        if not readable.is_common_value(unescaped := unquote(secret), name_looks_secret=True):
             self.secrets.add(unescaped)
 
     def _is_object_name(self, text: str) -> bool:
@@ -207,16 +207,16 @@ class Collector(Walker):
         return text in self.object_names and readable.is_name(text)
 
     def _is_name_field(self, key: str, text: str) -> bool:
-        """Return whether a field of a secret only contains a name, such as that of a user."""
+        """Return whether a field of a secret contains just a name, such as a user name."""
         if self.names.is_secret(key) or not is_non_secret_key(key):
             return False
         return text in self.object_names or readable.is_name_field(key, text)
 
-    def _is_public(self, text: str) -> bool:
+    def _is_public_or_name_part(self, text: str) -> bool:
         """Return whether the text is a well-known identifier, or part of an object's name."""
         if readable.is_public_identifier(text):
             return True
-        if not readable.may_name_object(text):
+        if not readable.may_be_object_name(text):
             return False
         if self._name_parts is None:
             self._name_parts = {

@@ -9,7 +9,7 @@ import re2
 
 from foretell.formats.secrets.gitleaks_rules import PATTERNS
 from foretell.formats.secrets.names import SecretNames
-from foretell.formats.secrets.readable import is_reference
+from foretell.formats.secrets.readable import is_ref_or_setting
 from foretell.formats.secrets.search import PatternSet, Span
 
 _EXTRA_PATTERNS: Final = (
@@ -63,7 +63,7 @@ def find_credentials(text: str, names: SecretNames) -> Iterator[Span]:
 
 def _find_header_credentials(text: str) -> Iterator[Span]:
     for match in _HEADER.finditer(text):
-        if not is_reference(match[1].split()[-1]):  # `Authorization: Bearer $TOKEN`
+        if not is_ref_or_setting(match[1].split()[-1]):  # `Authorization: Bearer $TOKEN`
             yield match.span(1)
 
 
@@ -91,7 +91,7 @@ def _compile_token_formats() -> PatternSet:
 
 
 def _find_tokens(text: str) -> Iterator[Span]:
-    """Yield where tokens and private keys are. The spans may overlap."""
+    """Yield the spans of tokens and private keys, which may overlap."""
     if len(text) < _MIN_TOKEN_LENGTH:
         return
     for pattern in _compile_token_formats().find_matching(text):

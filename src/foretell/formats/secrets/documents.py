@@ -39,7 +39,7 @@ def parse_fields(text: str) -> Any:
 
 
 def list_unquoted_parts(secret: str, *, split_at_commas: bool) -> Iterator[str]:
-    """Yield the values that YAML parses a one-line secret into if it's rendered without quotes.
+    """Parse a one-line secret as unquoted YAML, and yield the resulting keys and values.
 
     `abc #10` loses its comment, `{abc}` becomes a key, and `0x10` becomes 16. With
     `split_at_commas`, the secret is read as if it were inside `[…]`, so `a,b` yields `a` and `b`.
@@ -74,7 +74,7 @@ def _parse_url(text: str) -> Any:
 
 
 def _parse_settings(text: str, separator: str) -> dict[str, list[str]] | None:
-    """Return the values of each key in a connection string or an `.env` file.
+    """Parse a connection string or an `.env` file into {key: values}.
 
     Returns None for other text, and for a single unquoted `a=b`, which may be a password with `=`.
     """

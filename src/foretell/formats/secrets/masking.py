@@ -22,7 +22,7 @@ from foretell.formats.secrets.readable import (
     is_field_name,
     is_name_fragment,
     is_object_type_field,
-    may_name_object,
+    may_be_object_name,
 )
 from foretell.formats.secrets.search import SecretIndex, Span, merge_spans
 from foretell.formats.secrets.sensitivity import SensitiveFlags
@@ -78,15 +78,15 @@ class Secrets:
         Unlike in a document, text isn't masked just because it follows a key such as `token`. That
         would hide messages such as `token: expected a string`.
         """
-        copies = self._get_masker().find_copies(text)
-        return _mask_spans(text, [*copies, *find_credentials(text, self._names)])
+        spans = self._get_masker().find_known_secrets(text)
+        return _mask_spans(text, [*spans, *find_credentials(text, self._names)])
 
     def mask_title(self, text: str) -> str:
-        """Mask the secrets in an object's title or a warning. Name-like secrets stay readable."""
+        """Mask the secrets in an object's title or a warning, except those that look like names."""
         return self._get_masker().mask_title(text)
 
     def find_spans(self, text: str) -> list[Span]:
-        """Return where secrets are in a string value, in order and without overlaps."""
+        """Return the spans of secrets in a string value, in order and without overlaps."""
         return merge_spans(self._get_masker().find_spans(text))
 
     def _get_masker(self) -> "_Masker":
@@ -125,8 +125,8 @@ class _Masker(Walker):
         return masked
 
     def visit_number(self, number: Any) -> Any:
-        is_copy = type(number) is int and str(number) in self._collector.secrets
-        if is_copy or (self._patterns and self._matches_pattern(format_json_literal(number))):
+        is_collected = type(number) is int and str(number) in self._collector.secrets
+        if is_collected or (self._patterns and self._matches_pattern(format_json_literal(number))):
             return MASKED_VALUE
         return number
 
@@ -154,25 +154,25 @@ class _Masker(Walker):
         return masked
 
     def visit_key_without_value(
-        self, fields: dict[str, Any], parent_key: str, has_secret_name: bool
+        self, fields: dict[str, Any], parent_key: str, name_looks_secret: bool
     ) -> Any:
         """Mask `{abc: null}` as a whole if it may be the password `{abc}` without quotes."""
         (key,) = fields
-        is_setting = is_field_name(key) and (
+        is_real_key = is_field_name(key) and (
             key == "value" or has_secret_word(key) or is_non_secret_key(key)
         )
-        if f"{{{key}}}" in self._collector.secrets or (has_secret_name and not is_setting):
+        if f"{{{key}}}" in self._collector.secrets or (name_looks_secret and not is_real_key):
             return MASKED_VALUE
-        return super().visit_key_without_value(fields, parent_key, has_secret_name)
+        return super().visit_key_without_value(fields, parent_key, name_looks_secret)
 
     def mask_title(self, text: str) -> str:
-        """Mask the copies of secrets, except for those that look like part of a name."""
-        spans = merge_spans(self.find_copies(text))
+        """Mask the known secrets, except for those that look like part of a name."""
+        spans = merge_spans(self.find_known_secrets(text))
         return _mask_spans(
             text, [(start, end) for start, end in spans if not is_name_fragment(text[start:end])]
         )
 
-    def find_copies(self, text: str) -> list[Span]:
+    def find_known_secrets(self, text: str) -> list[Span]:
         """Return the spans of collected secrets and of matches of the configured patterns."""
         spans = list(self._index.find_spans(text))
         for pattern in self._patterns:
@@ -181,9 +181,9 @@ class _Masker(Walker):
 
     def find_spans(self, text: str) -> list[Span]:
         """Return the spans of all secrets in a string value. They may overlap."""
-        spans = [*self._scan(text), *self.find_copies(text)]
+        spans = [*self._scan(text), *self.find_known_secrets(text)]
         for span, decoded in find_base64_blocks(text, gunzip=True):
-            if decoded is None or self._scan(decoded) or self.find_copies(decoded):
+            if decoded is None or self._scan(decoded) or self.find_known_secrets(decoded):
                 spans.append(span)
         return spans
 
@@ -196,7 +196,7 @@ class _Masker(Walker):
         return MASK if masked == MASKED_VALUE else masked
 
     def _mask_string(self, text: str) -> str:
-        """Return the masked string, which is the same object if it has no secret."""
+        """Mask the secrets in a string. If it has none, return the same object."""
         if len(text) < MIN_SECRET_LENGTH and not self._patterns:
             return text
         if (masked := self._string_cache.get(text)) is None:
@@ -231,7 +231,7 @@ class _Masker(Walker):
         if not text.islower() or text not in self._collector.object_names:
             return False
         is_secret = text in self._collector.secrets or self._has_recognizable_secret(text)
-        return may_name_object(text) and not is_secret and self.mask_title(text) == text
+        return may_be_object_name(text) and not is_secret and self.mask_title(text) == text
 
     def _has_recognizable_secret(self, text: str) -> bool:
         """Return whether the text would be masked even if no secrets had been collected."""

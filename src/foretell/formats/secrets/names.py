@@ -1,4 +1,4 @@
-"""Decide by its name whether a value is secret.
+"""Decide whether a value's name, such as `password`, indicates a secret.
 
 Names are compared in snake case, so `db_password`, `DB-PASSWORD` and `dbPassword` are the same.
 """
@@ -144,7 +144,7 @@ class SecretNames:
         return None
 
     def may_occur_in(self, text: str) -> bool:
-        """Return False if the text certainly has no name such as `password`. A fast check."""
+        """Return whether the text may have a name such as `password`. Fast, but not exact."""
         return bool(self.mask or _ANY_SPELLING.find_matching(text))
 
 
@@ -153,7 +153,7 @@ DEFAULT_NAMES: Final = SecretNames()
 
 @lru_cache(maxsize=16_384)
 def has_secret_word(name: str, *, is_variable: bool = False) -> bool:
-    """Return whether a name has a word such as `password` in it, even as in `password_length`."""
+    """Return whether a name contains a word such as `password`. True for `password_length` too."""
     if _is_too_long_for_name(name):
         return False
     words = normalize_name(name)
@@ -165,7 +165,7 @@ def has_secret_word(name: str, *, is_variable: bool = False) -> bool:
 
 @lru_cache(maxsize=16_384)
 def is_non_secret_key(name: str) -> bool:
-    """Return whether a key names something that isn't secret, as `host` and `token_ttl` do."""
+    """Return whether a key indicates a non-secret value, as `host` and `token_ttl` do."""
     if _is_too_long_for_name(name):
         return True
     words = normalize_name(name)

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from foretell.formats.secrets.names import SecretNames
-from foretell.formats.secrets.readable import is_reference
+from foretell.formats.secrets.readable import is_ref_or_setting
 from foretell.formats.secrets.search import PatternSet, Span
 
 _QUOTED: Final = r""""[^"\n]*"|'[^'\n]*'"""
@@ -73,8 +73,8 @@ _SECRET_LOOKUP = re.compile(
 _COMMAND_HINTS: Final = PatternSet(f"(?i){re.escape(hint)}" for hint, _ in _COMMANDS)
 
 
-def may_have_secret_name(text: str, names: SecretNames) -> bool:
-    """Return False if the text has no name such as `token`, and no command with a password."""
+def may_have_named_secret(text: str, names: SecretNames) -> bool:
+    """Return whether the text may have a name such as `token`, or a command with a password."""
     return names.may_occur_in(text) or bool(_COMMAND_HINTS.find_matching(text))
 
 
@@ -83,10 +83,10 @@ def find_secrets_in_script(text: str, names: SecretNames) -> Iterator[Span]:
 
     Skips references such as `$TOKEN`. The spans may overlap.
     """
-    # In `aws secretsmanager … --secret-id NAME`, the value only names a secret.
-    lookups = {match.start(1) for match in _SECRET_LOOKUP.finditer(text)} if "--sec" in text else ()
+    # In `aws secretsmanager … --secret-id NAME`, the value is just the secret's name.
+    skipped = {match.start(1) for match in _SECRET_LOOKUP.finditer(text)} if "--sec" in text else ()
     for start, end in _match_patterns(text, names):
-        if start not in lookups and not is_reference(text[start:end].strip(" \t\r\"',")):
+        if start not in skipped and not is_ref_or_setting(text[start:end].strip(" \t\r\"',")):
             yield start, end
 
 

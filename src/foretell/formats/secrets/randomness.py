@@ -67,7 +67,7 @@ def resembles_name(text: str) -> bool:
 
 
 def find_tokens(text: str) -> list[str]:
-    """Return the words that may be access tokens: random, and unlike an abbreviated name."""
+    """Return the words that may be access tokens: they're random and don't resemble a name."""
     return [word for word in find_random_words(text) if not resembles_name(word)]
 
 

@@ -72,7 +72,7 @@ def is_name(text: str, *, allow_suffix: bool = False) -> bool:
     return _NAME.fullmatch(name) is not None and not find_random_words(name)
 
 
-def may_name_object(text: str) -> bool:
+def may_be_object_name(text: str) -> bool:
     """Return whether the text could be an object's name. Allows abbreviations, `/` and spaces."""
     slug = re.sub("[/@ ]", "-", text.strip("/"))
     slug = _ACRONYM_WITH_NUMBER.sub(lambda match: f"-{match[0].lower()}-", slug).rstrip("-")
@@ -94,7 +94,7 @@ _FIELD_NAME: Final = re.compile(r"[a-z]++(?:_[a-z]++|[A-Z][a-z]++)*+[A-Z]{0,4}")
 
 
 def is_object_type_field(key: str, value: object) -> bool:
-    """Return whether a field contains an object's type, which policies select objects by."""
+    """Return whether a field contains an object's type. Policies need it to select objects."""
     if key not in ("apiVersion", "kind", "type") or not isinstance(value, str):
         return False
     return is_name(_API_VERSION.sub("", value))
@@ -121,15 +121,15 @@ _WORD_ENDING: Final = re.compile(
 )
 
 
-def is_common_value(text: str, *, has_secret_name: bool = False) -> bool:
-    """Return whether the text is too common to search for: short, a number or a plain word.
+def is_common_value(text: str, *, name_looks_secret: bool = False) -> bool:
+    """Return whether the text is too common to mask everywhere: short, a number or a plain word.
 
-    `has_secret_name` means that it's stored under a key such as `password`. Then a number or word
+    `name_looks_secret` means that it's stored under a key such as `password`. Then a number or word
     is common only if it has fewer than 12 characters.
     """
-    if len(text) < MIN_SECRET_LENGTH or is_reference(text):
+    if len(text) < MIN_SECRET_LENGTH or is_ref_or_setting(text):
         return True
-    if has_secret_name and len(text) >= _LONG_VALUE_LENGTH:
+    if name_looks_secret and len(text) >= _LONG_VALUE_LENGTH:
         return False
     if _NUMERIC.fullmatch(text):
         return not _LONG_NUMBER.fullmatch(text)
@@ -222,7 +222,7 @@ _REFERENCE: Final = _compile_any(
 )
 
 
-def is_reference(text: str) -> bool:
+def is_ref_or_setting(text: str) -> bool:
     """Return whether the text is empty, a reference (`${TOKEN}`) or a setting (`true`)."""
     return not text or _REFERENCE.fullmatch(text) is not None
 
@@ -233,13 +233,13 @@ def is_ambiguous_reference(text: str) -> bool:
     True for `$NAME` and `{{x}}`. Also true for a reference with a random word in it, unless the
     reference is a URL or a public identifier such as an ARN.
     """
-    if len(text) < MIN_SECRET_LENGTH or not is_reference(text) or is_public_identifier(text):
+    if len(text) < MIN_SECRET_LENGTH or not is_ref_or_setting(text) or is_public_identifier(text):
         return False
     is_variable = text.startswith(("$", "{{")) and not text.startswith(("${", "$("))
     return is_variable or ("://" not in text and bool(find_random_words(text)))
 
 
-def is_harmless(text: str) -> bool:
+def looks_non_secret(text: str) -> bool:
     """Return whether an environment variable's value is a common value, name, ID or host."""
     return (
         is_common_value(text)

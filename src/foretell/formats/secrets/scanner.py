@@ -10,8 +10,8 @@ from typing import Any
 from foretell.formats.secrets.credentials import find_credentials
 from foretell.formats.secrets.documents import YAML_LIMITS
 from foretell.formats.secrets.names import SecretNames
-from foretell.formats.secrets.notations import find_secrets_in_script, may_have_secret_name
-from foretell.formats.secrets.readable import MIN_SECRET_LENGTH, is_common_value, is_reference
+from foretell.formats.secrets.notations import find_secrets_in_script, may_have_named_secret
+from foretell.formats.secrets.readable import MIN_SECRET_LENGTH, is_common_value, is_ref_or_setting
 from foretell.formats.secrets.search import Span
 from foretell.formats.secrets.walker import LAST_APPLIED_ANNOTATIONS, Walker, list_descendants
 from foretell.formats.yaml import ParseError, parse_yaml
@@ -25,14 +25,14 @@ _ASSIGNMENT_IN_COMMENT = re.compile(r"#[ \t]*+([\w.-]++)[:=][ \t]*+([^\s#]++)$",
 
 
 def scan_string(names: SecretNames, text: str) -> tuple[Span, ...]:
-    """Return the parts that are secret by their name or format. The spans may overlap."""
+    """Return the spans of `password=…` values and known credential formats. They may overlap."""
     return (*_find_secrets_by_name(text, names), *find_credentials(text, names))
 
 
 def _find_secrets_by_name(text: str, names: SecretNames) -> Iterator[Span]:
     """Yield the spans of values whose name, such as `password`, indicates a secret."""
     has_separator = "=" in text or ":" in text or " " in text or "</" in text
-    if len(text) < MIN_SECRET_LENGTH or not has_separator or not may_have_secret_name(text, names):
+    if len(text) < MIN_SECRET_LENGTH or not has_separator or not may_have_named_secret(text, names):
         return
     for match in _ASSIGNMENT_IN_COMMENT.finditer(text):
         if names.is_secret(match[1]) and not is_common_value(match[2].strip("\"'")):
@@ -48,7 +48,7 @@ def _find_secrets_by_name(text: str, names: SecretNames) -> Iterator[Span]:
 
 
 def _parse_with_offsets(text: str) -> list[Any]:
-    """Return the YAML documents, or [] if they are invalid or only scalars."""
+    """Return the YAML documents, or [] if they are invalid or none is a mapping or list."""
     try:
         documents = list(parse_yaml(text, YAML_LIMITS, with_positions=True))
     except ParseError:
@@ -93,7 +93,7 @@ class _YamlScanner(Walker):
 
     def visit_keys(self, keys: tuple[str, ...]) -> tuple[str, ...]:
         for key in keys:
-            if " " in key or "=" in key:  # YAML reads a command up to its `: ` as a key
+            if " " in key or "=" in key:  # in a command, the text before `: ` becomes a key
                 self._add_matches(
                     key, find_secrets_in_script(key, self.names), (0, len(self._source))
                 )
@@ -106,6 +106,6 @@ class _YamlScanner(Walker):
         of the source. If it isn't found there because it's escaped, the whole region is recorded.
         """
         for secret in {text[start:end] for start, end in spans}:
-            if not is_reference(secret.strip("\"'")):
+            if not is_ref_or_setting(secret.strip("\"'")):
                 matches = re.compile(re.escape(secret)).finditer(self._source, *region)
                 self.spans += [match.span() for match in matches] or [region]

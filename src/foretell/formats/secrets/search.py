@@ -121,7 +121,7 @@ def list_single_line_forms(secret: str) -> Iterator[str]:
 
 
 def _list_plain_forms(secret: str) -> Iterator[str]:
-    """Yield the secret, as is and escaped. Do the same for its long lines, except PEM headers."""
+    """Yield the secret and each of its long lines, as is and escaped. Skip PEM headers."""
     plain = secret.strip()
     yield from _list_escaped_forms(plain)
     for line in plain.split("\n") if "\n" in plain else ():
@@ -168,7 +168,7 @@ def _list_hex_forms(text: str) -> tuple[str, str]:
 
 
 def _list_base64_forms(text: str) -> Iterator[str]:
-    """Yield the substrings by which `text` can be found in longer base64 data.
+    """Yield the substrings to search for when `text` is part of longer base64 data.
 
     Base64 encodes groups of 3 bytes, so the result depends on the offset in a group. Characters
     that also encode neighboring bytes are left out.
@@ -182,7 +182,7 @@ def _list_base64_forms(text: str) -> Iterator[str]:
 
 
 def _extend_to_base64_bounds(text: str, span: Span) -> Span:
-    """Extend a span to the whole base64 text, because its neighbors can hold bits of the secret."""
+    """Extend a span to the whole base64 text: adjacent characters can hold bits of the secret."""
     start, end = span
     while start > 0 and text[start - 1] in _BASE64:
         start -= 1

@@ -97,7 +97,7 @@ def get_child_flags(flags: SensitiveFlags, step: str | int) -> SensitiveFlags:
 
 
 def get_field_flags(flags: SensitiveFlags, keys: Iterable[str]) -> Mapping[str, SensitiveFlags]:
-    """Return the flags by field name. A field without flags may be missing."""
+    """Return the flags by field name. The result may omit fields that have no flags."""
     if not flags:
         return {}
     if type(flags) is dict and WILDCARD not in flags:
@@ -177,8 +177,8 @@ def normalize_flags(flags: Any) -> SensitiveFlags:
         case True:
             return True
         case dict():
-            kept = {key: inner for key, value in flags.items() if (inner := normalize_flags(value))}
-            return kept or None
+            fields = {key: item for key, value in flags.items() if (item := normalize_flags(value))}
+            return fields or None
         case list():
             items = [normalize_flags(item) for item in flags]
             return items if any(item is not None for item in items) else None

@@ -1,4 +1,4 @@
-"""Classify each value of a document: it's sensitive, it has a secret name, or neither."""
+"""Classify each value of a document as sensitive, under a name such as `password`, or neither."""
 
 import operator
 import re
@@ -14,7 +14,7 @@ from foretell.formats.secrets.names import (
     normalize_name,
 )
 from foretell.formats.secrets.randomness import resembles_name
-from foretell.formats.secrets.readable import is_name, is_reference
+from foretell.formats.secrets.readable import is_name, is_ref_or_setting
 from foretell.formats.secrets.sensitivity import (
     ADDRESS,
     CACHEABLE,
@@ -59,7 +59,7 @@ _JSON_SCHEMA_TYPES: Final = ("string", "object", "array", "integer", "number", "
 _OPTION: Final = re.compile(r"--?([A-Za-z][\w-]+)")
 _TOKEN_ALPHABET: Final = re.compile(r"(?=.*[a-z])(?=.*[A-Z])(?=.*\d)[\w+=~-]{16,}")
 """Long text with upper case, lower case and digits. Hashes and UUIDs use only one case."""
-_MAX_SETTING_DIGITS: Final = 3
+_MAX_SHORT_NUMBER_DIGITS: Final = 3
 
 
 class Walker(ABC):
@@ -67,7 +67,7 @@ class Walker(ABC):
 
     def __init__(self, names: SecretNames) -> None:
         self.names = names
-        self._candidates_cache: dict[tuple[str, ...], list[str]] = {}
+        self._candidate_keys_cache: dict[tuple[str, ...], list[str]] = {}
         self._tree_cache: dict[str, Any] = {}
 
     @abstractmethod
@@ -84,14 +84,14 @@ class Walker(ABC):
 
     @abstractmethod
     def visit_string(self, text: str, key: str) -> Any:
-        """Visit a string that isn't secret by its flags or name. It can still contain secrets."""
+        """Visit any other string. It can still contain secrets, such as a password in a URL."""
 
     def visit_address(self, address: str) -> Any:
         """Visit the address of a Terraform resource."""
         return self.visit_string(address, "")
 
     def visit_number(self, number: Any) -> Any:
-        """Visit a number or boolean that isn't secret by its flags or name."""
+        """Visit any other number or boolean."""
         return number
 
     def visit_keys(self, keys: tuple[str, ...]) -> tuple[str, ...]:
@@ -99,18 +99,22 @@ class Walker(ABC):
         return keys
 
     def visit_key_without_value(
-        self, fields: dict[str, Any], parent_key: str, has_secret_name: bool
+        self, fields: dict[str, Any], parent_key: str, name_looks_secret: bool
     ) -> Any:
-        """Visit an object such as `{abc: null}`. It's also how YAML reads the text `{abc}`."""
-        return self._walk_object(fields, None, parent_key, has_secret_name)
+        """Visit an object such as `{abc: null}`, which may come from the unquoted text `{abc}`."""
+        return self._walk_object(fields, None, parent_key, name_looks_secret)
 
     def walk(
-        self, value: Any, flags: SensitiveFlags = None, key: str = "", has_secret_name: bool = False
+        self,
+        value: Any,
+        flags: SensitiveFlags = None,
+        key: str = "",
+        name_looks_secret: bool = False,
     ) -> Any:
         """Return `value` with each part replaced by the result of its `visit_*` method.
 
-        Returns the same object if nothing is replaced. `has_secret_name` means that the name of the
-        value or of a parent, such as `password`, indicates a secret.
+        Returns the same object if nothing is replaced. `name_looks_secret` means that the value or
+        one of its parents has a name such as `password`.
         """
         if flags is True:
             return self.visit_sensitive(value, key)
@@ -120,30 +124,34 @@ class Walker(ABC):
             if flags is CACHEABLE:
                 return self._walk_cached(value)
             if len(value) == 1 and not flags and None in value.values():
-                return self.visit_key_without_value(value, key, has_secret_name)
-            return self._walk_object(value, flags, key, has_secret_name)
+                return self.visit_key_without_value(value, key, name_looks_secret)
+            return self._walk_object(value, flags, key, name_looks_secret)
         if type(value) is list:
-            return self._walk_list(value, flags, key, has_secret_name)
-        return self._visit_scalar(value, flags, key, has_secret_name)
+            return self._walk_list(value, flags, key, name_looks_secret)
+        return self._visit_scalar(value, flags, key, name_looks_secret)
 
     def _visit_scalar(
-        self, value: Any, flags: SensitiveFlags, key: str, has_secret_name: bool
+        self, value: Any, flags: SensitiveFlags, key: str, name_looks_secret: bool
     ) -> Any:
         if flags is INSIDE_SECRET:
             return self.visit_field_of_secret(value, key)
-        if has_secret_name and not _is_reference_or_setting(value):
+        if name_looks_secret and not _is_reference_bool_or_short_number(value):
             return self.visit_secret_by_name(value, key)
         if not isinstance(value, str):
             return self.visit_number(value)
         return self.visit_address(value) if flags is ADDRESS else self.visit_string(value, key)
 
     def _walk_object(
-        self, fields: dict[str, Any], flags: SensitiveFlags, parent_key: str, has_secret_name: bool
+        self,
+        fields: dict[str, Any],
+        flags: SensitiveFlags,
+        parent_key: str,
+        name_looks_secret: bool,
     ) -> dict[str, Any]:
         if "kind" in fields and (manifest_flags := make_manifest_flags(fields)):
-            flags, has_secret_name = merge_flags(flags, manifest_flags), False
+            flags, name_looks_secret = merge_flags(flags, manifest_flags), False
         keys, field_flags = tuple(fields), get_field_flags(flags, fields)
-        secret_keys = self._find_secret_keys(fields, parent_key, has_secret_name)
+        secret_keys = self._find_secret_keys(fields, parent_key, name_looks_secret)
         replacements = {}
         for key, value in fields.items():
             if type(value) is str and key not in field_flags and key not in secret_keys:
@@ -158,11 +166,11 @@ class Walker(ABC):
         return fields if new_keys == keys else dict(zip(new_keys, fields.values(), strict=True))
 
     def _walk_list(
-        self, items: list[Any], flags: SensitiveFlags, key: str, has_secret_name: bool
+        self, items: list[Any], flags: SensitiveFlags, key: str, name_looks_secret: bool
     ) -> list[Any]:
         new_items, previous = [], None
         for index, item in enumerate(items):
-            is_secret = has_secret_name or self._is_secret_argument(previous, item)
+            is_secret = name_looks_secret or self._is_secret_argument(previous, item)
             item_key = "" if type(item) is dict else key
             new_items.append(self.walk(item, get_child_flags(flags, index), item_key, is_secret))
             previous = item
@@ -176,23 +184,23 @@ class Walker(ABC):
             self._tree_cache[cache_key] = None if new_tree is tree else new_tree
         return self._tree_cache[cache_key] or tree
 
-    # Values that are secret by name
+    # Values whose name indicates a secret
     #
     # The name can be the value's key (`token: …`), a parent's key (`credentials: {a: …}`), a
     # sibling field (`{name: TOKEN, value: …}`), or the preceding argument (`[--token, …]`).
 
     def _find_secret_keys(
-        self, fields: Mapping[str, Any], parent_key: str, has_secret_name: bool
+        self, fields: Mapping[str, Any], parent_key: str, name_looks_secret: bool
     ) -> set[str]:
-        """Return the keys of the fields that are secret by their own name or their parent's."""
-        if has_secret_name:
+        """Return the keys of the fields whose name, or whose parent's name, indicates a secret."""
+        if name_looks_secret:
             if "value" not in fields and fields.get("type") in _JSON_SCHEMA_TYPES:
                 # A JSON schema only describes a secret, but its default may be a real one.
                 return {"default"} if _looks_like_token(fields.get("default")) else set()
             return {key for key in fields if self._is_secret_field(key, fields, parent_key)}
         keys = tuple(fields)
-        if (candidates := self._candidates_cache.get(keys)) is None:
-            candidates = self._candidates_cache[keys] = list(filter(self._may_be_secret, keys))
+        if (candidates := self._candidate_keys_cache.get(keys)) is None:
+            candidates = self._candidate_keys_cache[keys] = list(filter(self._may_be_secret, keys))
         if not candidates or parent_key in _MAPS_WITH_USER_CHOSEN_KEYS:
             return set()
         return {key for key in candidates if self._is_secret_field(key, fields, None)}
@@ -207,20 +215,20 @@ class Walker(ABC):
         )
 
     def _is_secret_field(
-        self, key: str, fields: Mapping[str, Any], secret_parent: str | None
+        self, key: str, fields: Mapping[str, Any], secret_parent_key: str | None
     ) -> bool:
-        """Return whether `fields[key]` is secret by its own name or its parent's.
+        """Return whether the name of `fields[key]`, or of its parent, indicates a secret.
 
-        `secret_parent` is the parent's key if the parent is secret by name, and otherwise None.
+        `secret_parent_key` is the parent's key if the parent counts as secret, otherwise None.
         """
         if _VALUE_KEY.fullmatch(key) and self._is_secret_variable(fields):
             return True
         if (override := self.names.get_override(key)) is not None:
             return override
         if not has_secret_word(key):
-            if secret_parent is None:
+            if secret_parent_key is None:
                 return _AMBIGUOUS_KEY.fullmatch(key) is not None and _looks_like_token(fields[key])
-            if secret_parent.lower().endswith("passwords"):
+            if secret_parent_key.lower().endswith("passwords"):
                 return True  # the keys are accounts, such as `user` or `database`
         return (
             _looks_like_token(fields[key])
@@ -229,7 +237,7 @@ class Walker(ABC):
         )
 
     def _is_secret_variable(self, fields: Mapping[str, Any]) -> bool:
-        """Return whether the object is a variable with a secret name: `{name: TOKEN, value: …}`."""
+        """Return whether the object is a secret variable, such as `{name: TOKEN, value: …}`."""
         names = (fields[key] for key in fields if _NAME_KEY.fullmatch(key))
         return fields.get("type") not in _SECRET_STORES and any(
             isinstance(name, str) and self.names.is_secret(name, is_variable=True) for name in names
@@ -268,11 +276,11 @@ def _looks_like_token(value: Any) -> bool:
     return isinstance(value, str) and bool(_TOKEN_ALPHABET.fullmatch(value)) and not is_name(value)
 
 
-def _is_reference_or_setting(value: Any) -> bool:
+def _is_reference_bool_or_short_number(value: Any) -> bool:
     """Return whether the value is a reference such as `${TOKEN}`, a boolean or a short number."""
     if isinstance(value, str):
-        return is_reference(value)
-    return isinstance(value, bool) or len(format_json_literal(value)) <= _MAX_SETTING_DIGITS
+        return is_ref_or_setting(value)
+    return isinstance(value, bool) or len(format_json_literal(value)) <= _MAX_SHORT_NUMBER_DIGITS
 
 
 def list_descendants(value: Any, key: str = "") -> Iterator[tuple[str, Any]]:

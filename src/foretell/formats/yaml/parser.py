@@ -109,7 +109,7 @@ def _suggest_fix(text: str, line: int) -> str:
         return " (unresolved merge conflict)"
     if any(map(_TAB_INDENT.match, lines)):
         return " (indent with spaces, not with tabs)"
-    if any("{{" in near_line for near_line in lines):
+    if any("{{" in nearby_line for nearby_line in lines):
         return _TEMPLATE_HINT
     if lines and _NEEDS_QUOTES.search(lines[-1]):
         return " (quote the value if it starts with %, @ or `, or has a colon followed by a space)"
