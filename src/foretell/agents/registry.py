@@ -38,7 +38,7 @@ class Registry:
                 self._entry_points[entry_point.name] = entry_point
 
     def find(self, type: str) -> Agent | None:
-        """Return the agent for a job agent's `type`, or None if there is none that works."""
+        """Return the agent for a job agent's `type`, or None if it's missing or fails to load."""
         entry_point = self._entry_points.get(type)
         if entry_point is None or _format_entry_point(entry_point) in self._load_errors:
             return None
@@ -47,7 +47,7 @@ class Registry:
         return self._agents.get(type)
 
     def list_types(self) -> Sequence[str]:
-        """Return the types of all agents that work, in alphabetical order."""
+        """Return the types of all agents that load without errors, in alphabetical order."""
         return [type for type in sorted(self._entry_points) if self.find(type)]
 
     def list_problems(self) -> Mapping[str, str]:

@@ -13,7 +13,7 @@ from foretell.agents.terraform_cloud.invocation import (
     CAPACITY_TTL,
     GUARANTEED_QUEUE_SLOTS,
     MAX_PENDING,
-    MAX_STARTING,
+    MAX_PREPARING,
 )
 from foretell.domain.errors import AgentRejected
 from foretell.domain.result import Outcome, Pending
@@ -75,7 +75,7 @@ async def test_a_plan_of_many_targets_does_not_fill_the_queue(
         harness.clock.advance(timedelta(seconds=10))
     assert not unfinished
     assert len(harness.fake.runs) == 20
-    assert 2 <= peak_pending <= MAX_PENDING + MAX_STARTING
+    assert 2 <= peak_pending <= MAX_PENDING + MAX_PREPARING
     assert not harness.has_listed_runs
 
 

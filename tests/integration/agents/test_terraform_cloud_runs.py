@@ -535,7 +535,8 @@ async def test_a_run_ended_by_somebody_else_never_means_no_changes(
 
 async def test_a_run_that_can_be_applied_is_canceled(harness: TerraformCloudHarness) -> None:
     harness.update_script(statuses=("planning", "apply_queued"))
-    assert "though it is plan-only. It was canceled" in (await get_plan_error(harness)).message
+    message = (await get_plan_error(harness)).message
+    assert "should only plan, but is apply_queued. It was canceled" in message
     assert harness.fake.runs[0].ended_as == "canceled"
 
 

@@ -36,8 +36,8 @@ async def main():
         )
 
 with create_working_directory(Path(sys.argv[1]), "i-1", Path(sys.argv[2]), ".") as directory:
-    (directory.data / "backend").write_text("canary")
-    directory.data.chmod(0o500)
+    (directory.data_dir / "backend").write_text("canary")
+    directory.data_dir.chmod(0o500)
     asyncio.run(main())
 """
 

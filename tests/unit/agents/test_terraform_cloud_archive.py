@@ -132,7 +132,7 @@ def test_the_size_of_an_archive_is_limited(tmp_path: Path, monkeypatch: pytest.M
     write_files(tmp_path, "main.tf")
     (tmp_path / "large.bin").write_bytes(os.urandom(100_000))
     monkeypatch.setattr(archive_module, "MAX_BYTES", 50_000)
-    with pytest.raises(AgentRejected, match=r"over 50,000 bytes packed.*terraformignore"):
+    with pytest.raises(AgentRejected, match=r"over 50,000 bytes: .*terraformignore"):
         pack(tmp_path, "")
 
 

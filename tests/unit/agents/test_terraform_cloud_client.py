@@ -195,12 +195,12 @@ def test_poll_delays_grow_to_a_limit_with_jitter() -> None:
     assert len({choose_poll_delay(9, queued=True) for _ in range(20)}) > 1
 
 
-def test_an_attempt_is_the_first_only_if_it_follows_the_last_saved_one() -> None:
-    assert Progress().is_up_to_date(1)
-    assert not Progress().is_up_to_date(2)
-    assert not Progress().is_up_to_date(0)
-    assert Progress(attempt=3).is_up_to_date(4)
-    assert not Progress(attempt=3, is_run_lost=True).is_up_to_date(4)
+def test_a_run_may_be_lost_if_a_response_or_a_saved_state_is_missing() -> None:
+    assert not Progress().may_have_lost_run(1)
+    assert Progress().may_have_lost_run(2)
+    assert Progress().may_have_lost_run(0)
+    assert not Progress(attempt=3).may_have_lost_run(4)
+    assert Progress(attempt=3, is_run_lost=True).may_have_lost_run(4)
 
 
 def test_states_of_other_versions_can_be_read() -> None:

@@ -85,10 +85,10 @@ async def _init(
     fails: bool = False,
 ) -> None:
     """Write to the folder as `init` does: download providers unless their folder is set."""
-    async with providers.open_folder(TOFU, folder) as shared:
+    async with providers.use_cache(TOFU, folder) as shared:
         log.append("shared" if shared else "own")
         await asyncio.sleep(0)
-        own = folder.data / "providers"
+        own = folder.data_dir / "providers"
         if shared:
             own.symlink_to(shared)
         else:
@@ -110,7 +110,7 @@ async def test_providers_are_downloaded_once_and_shared_read_only(
     ):
         await asyncio.gather(_init(providers, first, log), _init(providers, second, log))
         assert log == ["own", "shared"]
-        own = [folder.data / "providers" for folder in (first, second)]
+        own = [folder.data_dir / "providers" for folder in (first, second)]
         assert [(folder / "provider").read_text() for folder in own] == ["binary"] * 2
         (linked,) = [folder.resolve() for folder in own if folder.is_symlink()]
     assert all(path.stat().st_mode & 0o222 == 0 for path in linked.rglob("*"))
@@ -139,10 +139,10 @@ async def test_a_failed_init_leaves_no_providers(tmp_path: Path, tree: Path) -> 
     with create_working_directory(tmp_path / "work", "1", tree, "infra") as folder:
         with pytest.raises(AgentRejected, match="init failed"):
             await _init(providers, folder, [], fails=True)
-        async with providers.open_folder(TOFU, folder) as shared:
+        async with providers.use_cache(TOFU, folder) as shared:
             assert shared is None
-            (folder.data / "providers" / "provider").unlink()
-            (folder.data / "providers").rmdir()
+            (folder.data_dir / "providers" / "provider").unlink()
+            (folder.data_dir / "providers").rmdir()
 
 
 async def test_unused_providers_are_deleted(tmp_path: Path, tree: Path) -> None:

@@ -10,10 +10,10 @@ from foretell.agents.gitops.objects import (
     RenderedObject,
     RenderResult,
     YamlDocument,
-    find_variables,
+    find_unresolved_variables,
     read_objects,
 )
-from foretell.agents.gitops.render import SourceRenderer, check_size
+from foretell.agents.gitops.render import SourceRenderer, check_render_size
 from foretell.agents.gitops.specs import (
     DeploySpec,
     NotRenderable,
@@ -63,7 +63,7 @@ class ObjectTree:
         self.generators += other.generators
         self.unresolved_variables |= other.unresolved_variables
         for objects in (self.objects, self.second_render):
-            check_size(sum(len(item.text) for item in objects))
+            check_render_size(sum(len(item.text) for item in objects))
 
 
 async def render_tree(renderer: SourceRenderer, deploy_spec: DeploySpec) -> ObjectTree:
@@ -203,5 +203,5 @@ async def _render_spec(
         generators = [(title, name) for name in output.generators]
         tree.extend(ObjectTree(objects, second_render, gaps, values, generators))
     if deploy_spec.variable_errors:
-        tree.unresolved_variables[title] = find_variables(tree.objects)
+        tree.unresolved_variables[title] = find_unresolved_variables(tree.objects)
     return tree

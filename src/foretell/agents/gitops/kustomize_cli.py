@@ -44,10 +44,10 @@ async def run_kustomize(
     limits = Limits(
         timeout, MAX_MEMORY_BYTES, MAX_OUTPUT_BYTES, network=False, stop_signal=signal.SIGKILL
     )
-    with tempfile.TemporaryDirectory(dir=get_scratch_folder()) as name:
-        folder = Path(name).resolve()
+    with tempfile.TemporaryDirectory(dir=get_scratch_folder()) as temp_dir:
+        folder = Path(temp_dir).resolve()
         await asyncio.to_thread(_write_files, folder, build)
-        env = {"HOME": name, "TMPDIR": name, "GOMEMLIMIT": str(MAX_MEMORY_BYTES * 9 // 10)}
+        env = {"HOME": temp_dir, "TMPDIR": temp_dir, "GOMEMLIMIT": str(MAX_MEMORY_BYTES * 9 // 10)}
         try:
             completed = await run([*argv, ROOT_FOLDER], limits=limits, cwd=folder, env=env)
         except TimedOut as error:
@@ -76,7 +76,7 @@ def _write_files(folder: Path, build: KustomizeBuild) -> None:
 def _parse_output(output: bytes, copied_paths: list[str]) -> tuple[YamlDocument, ...]:
     """Parse kustomize's output, and take each object's file from its origin annotation."""
     # Accept only files of this build, because a patch can forge the annotation.
-    files = {copy.partition("/files/")[2] for copy in copied_paths}
+    files = {path.partition("/files/")[2] for path in copied_paths}
     documents = []
     for value in parse_objects(output.decode("utf-8", "replace"), "the output of kustomize"):
         annotations = dict(Fields(value).get_map("metadata").get_map("annotations").value)
@@ -95,9 +95,9 @@ def _format_error(output: bytes, folder: Path, build: KustomizeBuild) -> str:
     The temporary folders `k0`, `k1` and so on are replaced with their paths in the repository.
     """
     text = _QUOTED_INPUT.sub("…", _NOISE.sub("", output.decode("utf-8", "replace")))
-    for number, original in reversed(list(enumerate(build.folders))):
-        for copy in (f"{folder}/k{number}", f"../k{number}"):
-            text = text.replace(f"{copy}/files/", "").replace(copy, original)
+    for number, repo_path in reversed(list(enumerate(build.folders))):
+        for temp_path in (f"{folder}/k{number}", f"../k{number}"):
+            text = text.replace(f"{temp_path}/files/", "").replace(temp_path, repo_path)
     secrets = Secrets()
     for content in build.files.values():
         collect_secrets(content.decode("utf-8", "replace"), secrets)

@@ -73,7 +73,7 @@ class RenderedObject:
         return "/".join(filter(None, (self.kind, self.namespace, self.name)))
 
     def parse(self) -> Fields:
-        """Parse the YAML. An error about a field shows the field's path, not the object's title."""
+        """Parse the YAML. Field errors show only the field's path, without the object's title."""
         return Fields(Fields.parse(self.text, self.title).value)
 
 
@@ -119,7 +119,7 @@ def read_objects(
     return objects
 
 
-def find_variables(objects: Iterable[RenderedObject]) -> list[str]:
+def find_unresolved_variables(objects: Iterable[RenderedObject]) -> list[str]:
     """Return the names of the Flux variables (`${NAME}`) that weren't substituted."""
     names = {match["name"] for item in objects for match in _VARIABLE.finditer(item.text)}
     return sorted(filter(None, names))

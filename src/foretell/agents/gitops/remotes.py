@@ -101,19 +101,19 @@ def choose_repository(location: GitPath, config: FolderConfig, *, trusted: bool)
     """Return the URL to check out, or None if `location` is in the revision being planned.
 
     Raises NotRenderable for a repository that the config doesn't list. A local plan (`trusted`)
-    can use such a repository, but only at a commit or tag. With a branch, the URL could be an alias
-    of the planned repository, and checking out that branch would miss the planned changes.
+    can use an unlisted repository, but only at a commit or tag: the URL could be an alias of the
+    planned repository, and a checkout of its branch would miss the planned changes.
     """
     if not location.url:
         return None
     url = _require_url(location.url)
-    own_urls = list(filter(None, (config.repo_url, *config.repo_aliases)))
-    if any(is_same_repository(url, candidate) for candidate in own_urls):
+    planned_repo_urls = list(filter(None, (config.repo_url, *config.repo_aliases)))
+    if any(is_same_repository(url, candidate) for candidate in planned_repo_urls):
         branches = (config.branch,) if config.branch else ("main", "master")
         if location.revision.removeprefix("refs/heads/") in ("", "HEAD", *branches):
             return None
         if _looks_pinned(location):
-            return own_urls[0]
+            return planned_repo_urls[0]
         raise NotRenderable(
             f"it tracks {location.revision}. If you merge into that branch, set `branch` in the "
             "agent's config to its name"

@@ -88,7 +88,7 @@ class SourceRenderer:
 
     tools: AgentTools
     checkouts: Sources
-    shared: SharedRenderState
+    shared_state: SharedRenderState
     config: FolderConfig
     root: Path
     plan_id: str = ""
@@ -194,16 +194,20 @@ class SourceRenderer:
             except NotRenderable as error:
                 charts[file] = RenderResult(gaps=(RenderGap(error.message),))
             manifests += (document.text for document in charts[file].documents)
-            check_size(sum(map(len, manifests)))
+            check_render_size(sum(map(len, manifests)))
         gaps = tuple(build.gaps)
         for file, chart in charts.items():
             gaps += extend_input_digests(chart.gaps, file)
         gaps = extend_input_digests(gaps, build.files, manifests)
-        first = {file: chart.documents for file, chart in charts.items()}
-        second = {file: chart.second_render or chart.documents for file, chart in charts.items()}
+        first_docs = {file: chart.documents for file, chart in charts.items()}
+        second_docs = {
+            file: chart.second_render or chart.documents for file, chart in charts.items()
+        }
         try:
-            documents = await self._run_kustomize(build, first)
-            second_render = None if first == second else await self._run_kustomize(build, second)
+            documents = await self._run_kustomize(build, first_docs)
+            second_render = None
+            if second_docs != first_docs:
+                second_render = await self._run_kustomize(build, second_docs)
         except RendererError:
             if not gaps:
                 raise
@@ -228,7 +232,7 @@ class SourceRenderer:
         }
 
         async def run() -> tuple[YamlDocument, ...]:
-            async with self.shared.kustomize_semaphore:
+            async with self.shared_state.kustomize_semaphore:
                 build_with_charts = replace(build, files=files)
                 return await run_kustomize(self.tools, build_with_charts, self.config.timeout)
 
@@ -290,7 +294,7 @@ class SourceRenderer:
         return Chart(name, path, None, info)
 
     async def _run_helm(self, inputs: HelmInputs) -> HelmOutput:
-        return await self.shared.helm.render_cached(self.tools, inputs, self.compare)
+        return await self.shared_state.helm.render_cached(self.tools, inputs, self.compare)
 
     async def _render_application_set(self, spec: Fields) -> RenderResult:
         applications: list[YamlDocument] = []
@@ -300,7 +304,7 @@ class SourceRenderer:
                 applications += await self._run_generator(spec, generator)
             except NotRenderable as error:
                 gaps.append(RenderGap(error.message))
-            check_size(sum(len(application.text) for application in applications))
+            check_render_size(sum(len(application.text) for application in applications))
         return RenderResult(tuple(applications), gaps=tuple(gaps))
 
     async def _run_generator(self, spec: Fields, generator: Fields) -> list[YamlDocument]:
@@ -330,16 +334,16 @@ class SourceRenderer:
     async def _check_out(self, location: GitPath) -> Path:
         url = self._choose_repository(location)
         revision = location.revision or "HEAD"
-        if url is None:
+        if url is None:  # `location` is in the revision being planned
             return self.root
 
-        async def check_out() -> Path:
+        async def fetch() -> Path:
             tree = await self.checkouts.find(
                 ".", repo_url=url, revision=revision, source=None, plan_id=self.plan_id
             )
             return tree.root
 
-        return await self.fetch_once(str(parse_url_or_path(url)), [url, revision], check_out)
+        return await self.fetch_once(str(parse_url_or_path(url)), [url, revision], fetch)
 
     async def _pull(self, reference: ChartReference) -> Path:
         settings = self.tools.settings
@@ -383,7 +387,7 @@ class SourceRenderer:
                     return f"cannot fetch {name}: {message.rpartition(': ')[2]}"
                 return message
 
-        fetched = await self.shared.fetches.get_or_create(
+        fetched = await self.shared_state.fetches.get_or_create(
             digest("fetch", self.plan_id, key), try_fetch
         )
         if isinstance(fetched, str):
@@ -391,8 +395,8 @@ class SourceRenderer:
         return fetched
 
 
-def check_size(size_bytes: int) -> None:
-    """Raise AgentRejected if objects of this size are too large to compare."""
+def check_render_size(size_bytes: int) -> None:
+    """Raise AgentRejected if the rendered objects are too large to compare."""
     if size_bytes > MAX_OUTPUT_BYTES:
         raise AgentRejected(
             f"the rendered objects exceed {MAX_OUTPUT_BYTES // 1024**2} MB: plan a smaller folder"

@@ -68,13 +68,13 @@ def select_env_variables(
         )
     variables = {name: secrets.resolve({"env": name}).value for name in names}
     secret_values = frozenset(
-        value for name, value in variables.items() if _is_secret(name, value, secret_names)
+        value for name, value in variables.items() if _may_hold_secret(name, value, secret_names)
     )
     return SelectedVariables(variables, secret_values)
 
 
-def _is_secret(name: str, value: str, secret_names: SecretNames) -> bool:
-    """Return whether the name or the value may be secret. False for `AWS_REGION=eu-west-1`."""
+def _may_hold_secret(name: str, value: str, secret_names: SecretNames) -> bool:
+    """Return whether an environment variable may hold a secret, judging by its name and value."""
     return secret_names.is_secret(name, is_variable=True) or not looks_non_secret(value)
 
 
@@ -221,7 +221,7 @@ class TerraformAgent(Agent):
         *,
         destroy: bool,
     ) -> PlanOutput:
-        async with self._providers.open_folder(terraform.cli, terraform.folder) as providers:
+        async with self._providers.use_cache(terraform.cli, terraform.folder) as providers:
             await terraform.init(config.backend_config, providers)
         if config.workspace is not None:
             await terraform.select_workspace(config.workspace)

@@ -81,7 +81,7 @@ class Commands:
     environment: Mapping[str, str] = field(repr=False)
     mask: Callable[[str], str] = str
     secret_names: SecretNames = DEFAULT_NAMES
-    started: float = field(default_factory=lambda: asyncio.get_running_loop().time())
+    started_at: float = field(default_factory=lambda: asyncio.get_running_loop().time())
 
     async def init(self, backend: Mapping[str, Any], providers: Path | None) -> None:
         """Run `init`. Pass the backend's config in a file, because `ps` shows arguments.
@@ -118,8 +118,8 @@ class Commands:
     async def plan(self, var_files: Sequence[str], *, destroy: bool = False) -> PlanOutput:
         """Run `plan` and `show` without locking or writing the state.
 
-        Raises AgentRejected or AgentUnavailable with Terraform's error. A plan file that a
-        failed plan left is ignored.
+        Raises AgentRejected or AgentUnavailable with Terraform's error. A failed plan is
+        an error even if it wrote a plan file.
         """
         options = ["-input=false", "-no-color", "-lock=false", "-detailed-exitcode"]
         options += [f"-var-file={name}" for name in var_files]
@@ -147,8 +147,8 @@ class Commands:
             secrets = collect_secrets(parse(document.stdout), rules=MaskingRules(self.secret_names))
         except InvalidRequest:
             return error
-        with_plan_secrets = replace(self, mask=lambda text: secrets.mask_text(self.mask(text)))
-        return with_plan_secrets._make_exit_error("plan", completed)
+        commands = replace(self, mask=lambda text: secrets.mask_text(self.mask(text)))
+        return commands._make_exit_error("plan", completed)
 
     def has_no_state(self) -> bool:
         """Return whether there is neither a backend nor a state file in the folder."""
@@ -171,7 +171,7 @@ class Commands:
     def _read_backend(self) -> str:
         """Return the type of the backend, or "" if there is none."""
         try:
-            state = json.loads((self.folder.data / "terraform.tfstate").read_bytes())
+            state = json.loads((self.folder.data_dir / "terraform.tfstate").read_bytes())
             return str(state["backend"]["type"])
         except (OSError, ValueError, LookupError, TypeError):
             return ""
@@ -197,7 +197,7 @@ class Commands:
 
     async def _run(self, *arguments: str, env: Mapping[str, str] | None = None) -> CompletedProcess:
         argv = [str(self.cli.path), *arguments]
-        environment = {**self.environment, **self._make_environment(), **(env or {})}
+        environment = {**self.environment, **self._make_automation_env(), **(env or {})}
         cwd = self.folder.module
         try:
             return await run(argv, limits=self._make_limits(arguments[0]), cwd=cwd, env=environment)
@@ -221,7 +221,7 @@ class Commands:
 
     def _make_limits(self, subcommand: str) -> Limits:
         """Return a subcommand's limits. Its timeout is the time that the plan has left."""
-        elapsed = asyncio.get_running_loop().time() - self.started
+        elapsed = asyncio.get_running_loop().time() - self.started_at
         remaining = max(self.timeout - timedelta(seconds=elapsed), timedelta(seconds=0.001))
         limits = Limits(
             remaining,
@@ -233,7 +233,7 @@ class Commands:
         )
         return replace(limits, output_bytes=MAX_PLAN_JSON_BYTES) if subcommand == "show" else limits
 
-    def _make_environment(self) -> dict[str, str]:
+    def _make_automation_env(self) -> dict[str, str]:
         """Return environment variables that disable prompts and give this plan its own folders.
 
         If the config's `env` passes HOME, it isn't replaced.
@@ -241,5 +241,5 @@ class Commands:
         root = self.folder.root
         git = {"GIT_TERMINAL_PROMPT": "0", "GIT_SSH_COMMAND": "ssh -o BatchMode=yes"}
         home = {"HOME": str(self.folder.home)} if "HOME" not in self.environment else {}
-        private_folders = {DATA_DIR_VARIABLE: str(self.folder.data), "TMPDIR": str(root / "tmp")}
-        return {**AUTOMATION_ENV, **git, **home, **private_folders}
+        private_dirs = {DATA_DIR_VARIABLE: str(self.folder.data_dir), "TMPDIR": str(root / "tmp")}
+        return {**AUTOMATION_ENV, **git, **home, **private_dirs}

@@ -26,7 +26,7 @@ Argument = Annotated[
 
 def _reject_reserved_variable(name: str) -> str:
     if is_reserved_variable(name):
-        raise PydanticCustomError("reserved", "this variable is reserved, so remove it")
+        raise PydanticCustomError("reserved", "this variable is reserved: remove it from `env`")
     return name
 
 

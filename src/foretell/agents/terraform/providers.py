@@ -29,17 +29,17 @@ class ProviderCache:
         self._uncacheable_lock_digests: set[str] = set()
 
     @asynccontextmanager
-    async def open_folder(
+    async def use_cache(
         self, cli: TerraformCli, folder: WorkingDirectory
     ) -> AsyncIterator[Path | None]:
-        """Yield the shared providers' folder, or None if `init` has to download them.
+        """Yield the folder with the cached providers, or None if `init` has to download them.
 
         If several plans need the same providers, one downloads them and the others wait. Run
         `init` inside the block: on exit, the downloaded providers are added to the cache.
         """
         lock_file = folder.module / LOCK_FILE
-        lock_text = await asyncio.to_thread(_read_text, lock_file)
-        if not lock_text:  # without a lock file, the versions may change every day
+        lock_text = await asyncio.to_thread(_read_text_or_empty, lock_file)
+        if not lock_text:  # without a lock file, the providers' versions aren't pinned
             yield None
             return
         key = digest("terraform-providers", cli.name, cli.version, lock_text)
@@ -49,15 +49,17 @@ class ProviderCache:
             if not is_cached and key not in self._uncacheable_lock_digests:
                 yield None
                 # If `init` rewrote the lock file, the providers don't match the cache key.
-                if await asyncio.to_thread(_read_text, lock_file) == lock_text:
-                    is_cached = await asyncio.to_thread(_cache_providers, folder.data, cache_entry)
+                if await asyncio.to_thread(_read_text_or_empty, lock_file) == lock_text:
+                    is_cached = await asyncio.to_thread(
+                        _cache_providers, folder.data_dir, cache_entry
+                    )
                 if not is_cached:
                     self._uncacheable_lock_digests.add(key)
                 return
         yield cache_entry if is_cached else None
 
     def prune(self, older_than_s: float) -> int:
-        """Remove the cache entries that weren't used for `older_than_s` seconds, and count them."""
+        """Remove cache entries unused for `older_than_s` seconds, and return their number."""
         now = time.time()
         expired = [
             path for path in self._cache.glob("*") if now - path.stat().st_mtime > older_than_s
@@ -67,7 +69,7 @@ class ProviderCache:
         return len(expired)
 
 
-def _read_text(path: Path) -> str:
+def _read_text_or_empty(path: Path) -> str:
     try:
         return path.read_text(encoding="utf-8", errors="replace")
     except OSError:

@@ -40,10 +40,10 @@ class PlanSlots:
     """Limit how many plans run at once, by CPU cores and free memory. The minimum is one."""
 
     def __init__(
-        self, limit: int = 0, available_bytes: Callable[[], int | None] | None = None
+        self, limit: int = 0, measure_memory: Callable[[], int | None] | None = None
     ) -> None:
         self._limit = limit or (os.cpu_count() or 1) * _PLANS_PER_CORE
-        self._available_bytes = available_bytes or measure_available_memory
+        self._measure_memory = measure_memory or measure_available_memory
         self._running = 0
         self._slot_released = asyncio.Condition()
 
@@ -68,7 +68,7 @@ class PlanSlots:
             return True
         if self._running >= self._limit:
             return False
-        available = self._available_bytes()
+        available = self._measure_memory()
         # Reserve memory for the running plans too: they may not have allocated it yet.
         return available is None or available >= MEMORY_PER_PLAN_BYTES * (self._running + 1)
 
@@ -107,7 +107,7 @@ class WorkingDirectory:
     module: Path
 
     @property
-    def data(self) -> Path:
+    def data_dir(self) -> Path:
         """`TF_DATA_DIR`: providers, modules and the backend's configuration, with its secrets."""
         return self.root / _DATA_DIR
 
@@ -162,7 +162,7 @@ def _prepare_directory(root: Path, tree: Path, source: Path) -> WorkingDirectory
     copy = root / "tree"
     _link_tree(str(tree), str(copy), module=str(source))
     directory = WorkingDirectory(root, copy / source.relative_to(tree))
-    directory.data.mkdir()
+    directory.data_dir.mkdir()
     directory.home.mkdir()
     directory.plugin_cache.mkdir()
     (root / "tmp").mkdir()
@@ -192,17 +192,17 @@ def _link_tree(folder: str, destination: str, *, module: str) -> None:
                 link_or_copy(entry.path, target)
 
 
-def remove_if_orphaned(root: Path, *, stop: bool = True) -> bool:
+def remove_if_orphaned(root: Path, *, request_stop: bool = True) -> bool:
     """Remove a plan's folder if the process that owns it is dead, and kill its leftover children.
 
-    If that process is alive and `stop` is set, ask it to stop the plan. Return whether the folder
-    was removed.
+    If that process is alive and `request_stop` is set, ask it to stop the plan. Return whether the
+    folder was removed.
     """
     try:
         with open(root / OWNER_LOCK_FILE, "w") as lock_file:
             fcntl.flock(lock_file, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except BlockingIOError:
-        if stop:
+        if request_stop:
             (root / _STOP_FILE).touch()
         return False
     except FileNotFoundError:
@@ -265,31 +265,31 @@ class RunningPlans:
                 task.cancel()
             await asyncio.wait(tasks)
 
-    def sweep(self, older_than: timedelta, live: frozenset[InvocationId]) -> int:
-        """Stop old plans of invocations that aren't `live`, and remove dead processes' folders.
+    def sweep(self, older_than: timedelta, running_ids: frozenset[InvocationId]) -> int:
+        """Stop old plans that aren't in `running_ids`, and remove the folders of dead processes.
 
         Return the number of removed folders.
         """
-        live_names = {_quote_id(invocation_id) for invocation_id in live}
+        running_names = {_quote_id(invocation_id) for invocation_id in running_ids}
         min_age, now = older_than.total_seconds(), time.time()
         expired_names = {name for name, _ in list_plan_folders(self._base_dir, min_age, now)}
         removed = 0
         for name, path in list_plan_folders(self._base_dir, 0, now):
-            stop = name in expired_names and name not in live_names
-            # A folder without this file is just being created.
-            if stop or (path / OWNER_LOCK_FILE).exists():
-                removed += remove_if_orphaned(path, stop=stop)
+            request_stop = name in expired_names and name not in running_names
+            # A folder without the lock file is still being created.
+            if request_stop or (path / OWNER_LOCK_FILE).exists():
+                removed += remove_if_orphaned(path, request_stop=request_stop)
         return removed
 
     @asynccontextmanager
     async def create_folder(
         self, invocation_id: InvocationId, tree: Path, module_path: str
     ) -> AsyncIterator[WorkingDirectory]:
-        """Create a working directory, and stop its plan if another process asks for it."""
-        directory = create_working_directory(
+        """Create a working directory, and stop its plan if another process requests a stop."""
+        context_manager = create_working_directory(
             self._base_dir, _quote_id(invocation_id), tree, module_path
         )
-        creation = asyncio.ensure_future(asyncio.to_thread(directory.__enter__))
+        creation = asyncio.ensure_future(asyncio.to_thread(context_manager.__enter__))
         watcher: asyncio.Task[None] | None = None
         try:
             folder = await asyncio.shield(creation)
@@ -298,7 +298,7 @@ class RunningPlans:
         finally:
             if watcher is not None:
                 watcher.cancel()
-            await asyncio.shield(_delete_folder(directory, creation))
+            await asyncio.shield(_delete_folder(context_manager, creation))
 
     async def _watch_for_stop(self, folder: WorkingDirectory, invocation_id: InvocationId) -> None:
         while not folder.is_stop_requested():
@@ -307,13 +307,13 @@ class RunningPlans:
 
 
 async def _delete_folder(
-    directory: AbstractContextManager[WorkingDirectory],
+    context_manager: AbstractContextManager[WorkingDirectory],
     creation: "asyncio.Future[WorkingDirectory]",
 ) -> None:
     """Delete the folder, even if the task was canceled while creating it."""
     await asyncio.wait([creation])
     if creation.exception() is None:
-        await asyncio.to_thread(directory.__exit__, None, None, None)
+        await asyncio.to_thread(context_manager.__exit__, None, None, None)
 
 
 def _quote_id(invocation_id: InvocationId) -> str:

@@ -15,7 +15,7 @@ from foretell.agents.terraform_cloud.client import (
     make_http_client,
 )
 from foretell.agents.terraform_cloud.config import CONFIG, ORGANIZATION_CONFIG, OrganizationConfig
-from foretell.agents.terraform_cloud.create_run import create_run, find_lost_run
+from foretell.agents.terraform_cloud.create_run import create_run, find_lost_run_id
 from foretell.agents.terraform_cloud.follow_run import cancel_run, follow_run
 from foretell.agents.terraform_cloud.invocation import (
     CreatedRuns,
@@ -55,36 +55,37 @@ async def sweep_organization(
     installation_id: str,
     *,
     created_before: datetime,
-    live: frozenset[InvocationId],
+    running_ids: frozenset[InvocationId],
 ) -> Leftovers:
     """Cancel the active runs that this Foretell installation started and no longer needs.
 
-    Skips the runs of the invocations in `live`, and runs that are newer than `created_before`.
+    Skips the runs of the invocations in `running_ids`, and runs created after `created_before`.
     """
     path = f"organizations/{org_config.organization}"
     orphans = [
         run
         async for run in client.list_runs(path, MESSAGE_MARKER, only_active=True)
-        if _is_orphaned(run, installation_id, live) and _was_created_before(run, created_before)
+        if _is_orphaned(run, installation_id, running_ids)
+        and _was_created_before(run, created_before)
     ]
-    stuck = [
+    uncanceled_ids = [
         run.id
         for run in orphans
         if not await cancel_run(client, run.id, force=org_config.force_cancel)
     ]
-    for run_id in stuck:
+    for run_id in uncanceled_ids:
         _log.warning(
             "terraform_cloud.not_canceled",
             run=run_id,
             hint="force-cancel it, or set forceCancel in the agent's config",
         )
-    return Leftovers(len(orphans) - len(stuck), tuple(stuck))
+    return Leftovers(len(orphans) - len(uncanceled_ids), tuple(uncanceled_ids))
 
 
-def _is_orphaned(run: Run, installation_id: str, live: frozenset[InvocationId]) -> bool:
-    """Return whether the run is ours, its invocation isn't in `live`, and it can be canceled."""
+def _is_orphaned(run: Run, installation_id: str, running_ids: frozenset[InvocationId]) -> bool:
+    """Return whether this installation started the run, no longer needs it, and can cancel it."""
     invocation_id = parse_invocation_id(run.message, installation_id)
-    if invocation_id is None or InvocationId(invocation_id) in live or run.has_ended:
+    if invocation_id is None or InvocationId(invocation_id) in running_ids or run.has_ended:
         return False
     return run.force_cancelable or not run.is_canceling
 
@@ -110,8 +111,8 @@ class TerraformCloudAgent(Agent):
             host.lower()
             for host in tools.settings.get(TerraformCloudSettings).terraform_cloud_hosts
         ]
-        names = (parse_url(f"https://{host}").host for host in self._allowed_hosts)
-        self._network = Network.from_settings(tools.settings, *names)
+        hostnames = (parse_url(f"https://{host}").host for host in self._allowed_hosts)
+        self._network = Network.from_settings(tools.settings, *hostnames)
         self._signed_urls = SignedUrlClient(self._network, transport)
         self._created_runs = CreatedRuns()
         self._run_queue = RunQueue(tools.clock)
@@ -155,13 +156,13 @@ class TerraformCloudAgent(Agent):
         resolved = await self._resolve_config(context, side)
         with mask_errors(resolved.secrets):
             invocation = self._make_invocation(context, side, resolved)
-            if run_id := progress.run or await find_lost_run(invocation, progress):
+            if run_id := progress.run or await find_lost_run_id(invocation, progress):
                 await cancel_run(invocation.client, run_id)
 
     async def sweep(
         self, config: JsonObject, older_than: timedelta, live: frozenset[InvocationId]
     ) -> Leftovers:
-        """Cancel our active runs in the organization, except those of the invocations in `live`."""
+        """Cancel this installation's old runs, unless their invocation is in `live` (running)."""
         resolved = self._tools.secrets.resolve(dict(config)).value
         try:
             org_config = ORGANIZATION_CONFIG.read(resolved)
@@ -175,7 +176,7 @@ class TerraformCloudAgent(Agent):
                 org_config,
                 self._installation_id,
                 created_before=self._tools.clock.now() - older_than,
-                live=live,
+                running_ids=live,
             )
 
     def _try_start_sweep(self, org_config: OrganizationConfig) -> bool:
@@ -241,5 +242,5 @@ class TfeAgent(TerraformCloudAgent):
 
 
 def _shorten_digest(digest: str) -> str:
-    """Return the first 16 digits of a digest, enough to identify it."""
+    """Return the first 16 hex digits of a digest, without its scheme."""
     return digest.partition(":")[2][:16]

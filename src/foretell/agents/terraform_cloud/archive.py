@@ -57,16 +57,16 @@ class _Rule:
     def _match_parts(self, parts: Sequence[str]) -> bool:
         """Match the path in one pass, without backtracking.
 
-        `**` can match any number of folders, so several matches can be in progress at once.
-        `positions` has, for each of them, the index of the next entry of `segments` to match.
+        `**` can match any number of folders, so there can be several partial matches at once.
+        Each entry of `positions` is the index in `segments` where a partial match continues.
         """
         end = len(self.segments)
         positions = self._skip_globstars({0})
         for depth, part in enumerate(parts, 1):
-            advanced: set[int] = set()
+            next_positions: set[int] = set()
             for position in positions:
-                advanced.update(self._advance(position, part))
-            positions = self._skip_globstars(advanced)
+                next_positions.update(self._advance(position, part))
+            positions = self._skip_globstars(next_positions)
             if end in positions and (depth < len(parts) or not self.directory_only):
                 return True
         return False
@@ -111,8 +111,8 @@ class IgnoreRules:
         parts = path.split("/")
         if any(rule.matches(parts) for rule in self._always_excluded):
             return True
-        last = next((rule for rule in reversed(self._rules) if rule.matches(parts)), None)
-        return last is not None and not last.is_negated
+        last_match = next((rule for rule in reversed(self._rules) if rule.matches(parts)), None)
+        return last_match is not None and not last_match.is_negated
 
 
 def _parse_rule(line: str) -> _Rule:
@@ -186,8 +186,8 @@ def choose_archive_root(tree: Path, path: str, working_directory: str) -> str:
     """Return the folder of the repository that becomes the archive's root.
 
     Normally that is `path`. But HCP Terraform looks for the workspace's working directory inside
-    the archive. So if both are `infra`, return "" to pack the whole repository. Raises
-    AgentRejected if the archive wouldn't contain the working directory.
+    the archive. So if `path` is the working directory, return "" to pack the whole repository.
+    Raises AgentRejected if the archive wouldn't contain the working directory.
     """
     path, workdir = path.strip("/"), working_directory.strip("/")
     if not workdir:
@@ -233,7 +233,7 @@ def pack(tree: Path, root: str) -> Archive:
 def _check_size(buffer: io.BytesIO, root: str) -> None:
     if buffer.tell() > MAX_BYTES:
         raise AgentRejected(
-            f"the configuration in {root or 'the repository'} is over {MAX_BYTES:,} bytes packed; "
+            f"the archive of {root or 'the repository'} is over {MAX_BYTES:,} bytes: "
             f"exclude files that Terraform does not need in {IGNORE_FILE}"
         )
 

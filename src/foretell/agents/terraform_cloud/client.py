@@ -39,7 +39,7 @@ _LIST_RUNS_PER_SECOND: Final = 0.5
 """HCP Terraform allows 30 requests per minute to list runs."""
 _MAX_WAIT: Final = timedelta(minutes=5)
 _MIN_WAIT: Final = timedelta(milliseconds=50)
-_MAX_BLOCKING_WAIT: Final = timedelta(seconds=30)
+_MAX_LIMITER_PAUSE: Final = timedelta(seconds=30)
 """The longest pause of the rate limiter. It's short, because a paused job still takes a slot in
 the worker, which runs only a few jobs at once."""
 TOO_MANY_REQUESTS: Final = 429
@@ -49,7 +49,7 @@ _MAX_HOSTS: Final = 16
 API: Final = "api/v2"
 _JSON_API: Final = "application/vnd.api+json"
 _MAX_ATTEMPTS: Final = 5
-_MAX_INLINE_WAIT: Final = timedelta(seconds=5)
+_MAX_RETRY_WAIT: Final = timedelta(seconds=5)
 """The longest wait before repeating a request that got a 429. If the server asks for a longer one,
 the request fails and the engine retries later."""
 _MAX_PAGES: Final = 5
@@ -71,7 +71,7 @@ class RateLimit:
         self.per_second = DEFAULT_RATE * _RATE_LIMIT_SHARE
 
     async def acquire(self, method: str, path: str) -> None:
-        """Wait until the call may be made."""
+        """Wait until the rate limit allows this request."""
         if method == "GET" and path.endswith("/runs"):
             await self._rate_limiter.acquire(
                 self._list_runs_key, per_second=_LIST_RUNS_PER_SECOND, burst=5
@@ -82,14 +82,14 @@ class RateLimit:
         """Adjust the rate to the response's headers, and return the delay before the next call.
 
         A delay also pauses all other calls with this token. `X-RateLimit-Limit: 0` means no limit.
-        `X-RateLimit-Reset` is in seconds, with a fraction. `Retry-After` may be missing.
+        `X-RateLimit-Reset` is in fractional seconds. `Retry-After` may be missing.
         """
         limit = _read_numeric_header(response, "x-ratelimit-limit")
         if limit is not None:
             self.per_second = max(limit, 1.0) * _RATE_LIMIT_SHARE if limit > 0 else _MAX_RATE
         delay = _compute_delay(response)
         if delay:
-            await self._rate_limiter.pause(self.name, min(delay, _MAX_BLOCKING_WAIT))
+            await self._rate_limiter.pause(self.name, min(delay, _MAX_LIMITER_PAUSE))
         return delay
 
 
@@ -185,7 +185,7 @@ def _split_url(url: str, operation: str, require_https: bool) -> tuple[str, str]
 
 
 def _append_params(path: str, params: Mapping[str, str] | None) -> str:
-    """Append `params`. The query stays as it is, because a signature may cover it."""
+    """Append `params` without re-encoding the existing query, which may be signed."""
     if not params:
         return path
     query = "&".join(f"{name}={value}" for name, value in params.items())
@@ -275,7 +275,7 @@ class Client:
             delay = await self._rate_limit.apply_headers(response)
             if response.status != TOO_MANY_REQUESTS:
                 return response
-            if delay > _MAX_INLINE_WAIT:
+            if delay > _MAX_RETRY_WAIT:
                 break
         raise TooManyRequests("the API's rate limit is exhausted", retry_after=delay)
 
@@ -284,7 +284,7 @@ class Client:
         operation = f"workspace {organization}/{name}"
         path = f"organizations/{quote(organization, safe='')}/workspaces/{quote(name, safe='')}"
         response = _require_status(await self.request("GET", path), operation, 200)
-        workspace = _require_id(_read_document(response, operation), operation)
+        workspace = _require_resource(_read_document(response, operation), operation)
         return Workspace(
             id=workspace.id,
             name=name,
@@ -427,7 +427,7 @@ def _read_document(response: Response, operation: str) -> Document:
         raise AgentUnavailable(f"{operation}: {read_error(response)}") from error
 
 
-def _require_id(document: Document, operation: str) -> Resource:
+def _require_resource(document: Document, operation: str) -> Resource:
     if not document.first.id:
         raise AgentRejected(f"{operation}: the response has no id")
     return document.first
@@ -435,11 +435,11 @@ def _require_id(document: Document, operation: str) -> Resource:
 
 def _read_run(response: Response, operation: str) -> Run:
     document = _read_document(response, operation)
-    return parse_run(_require_id(document, operation), document.included)
+    return parse_run(_require_resource(document, operation), document.included)
 
 
 def _read_configuration_version(response: Response, operation: str) -> ConfigurationVersion:
-    resource = _require_id(_read_document(response, operation), operation)
+    resource = _require_resource(_read_document(response, operation), operation)
     reasons = (
         resource.attributes.get_string("error"),
         resource.attributes.get_string("error-message"),

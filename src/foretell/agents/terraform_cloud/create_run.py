@@ -73,14 +73,14 @@ async def upload_configuration(
         location, context.plan_id, invocation.side, context.head
     )
     archive = await invocation.archives.pack(commit, repository.path, workspace.working_directory)
-    created = await invocation.client.create_configuration_version(workspace.id)
-    await invocation.client.upload(created.upload_url, archive.content)
+    version = await invocation.client.create_configuration_version(workspace.id)
+    await invocation.client.upload(version.upload_url, archive.content)
     return replace(
-        progress, configuration_version=created.id, workspace=workspace.id, commit=commit.name
+        progress, configuration_version=version.id, workspace=workspace.id, commit=commit.name
     )
 
 
-async def is_uploaded(invocation: Invocation, configuration_version: str) -> bool:
+async def is_upload_ready(invocation: Invocation, configuration_version: str) -> bool:
     """Return False while the server unpacks the upload. Raises AgentRejected if it was refused."""
     version = await invocation.client.get_configuration_version(configuration_version)
     if version.status == "errored":
@@ -102,7 +102,7 @@ async def create_run(invocation: Invocation, progress: Progress) -> Pending:
     queue, organization = invocation.run_queue, invocation.config.organization
     if runs_ahead := await queue.reserve_slot(invocation.client, organization, invocation.id):
         reason = f"waiting: {runs_ahead} runs are queued in the organization {organization}"
-        return _schedule_poll(invocation, progress, reason)
+        return _postpone_run(invocation, progress, reason)
     workspace = await find_workspace(invocation)
     if invocation.context.attempt == 0:
         # 0 means that the attempt number is unknown, so an earlier attempt may have created a run.
@@ -113,17 +113,17 @@ async def create_run(invocation: Invocation, progress: Progress) -> Pending:
     return invocation.make_pending(progress, timedelta(0), "the configuration is uploaded")
 
 
-async def find_lost_run(invocation: Invocation, progress: Progress) -> str:
+async def find_lost_run_id(invocation: Invocation, progress: Progress) -> str:
     """Return the id of a run that was created but is missing from `progress`, or "".
 
     That happens if the API's response was lost, or the call was interrupted before it saved its
-    state. Search only if either is possible: the API allows 30 requests per minute to list runs.
+    state. Avoid needless searches, because the API allows only 30 of them per minute.
     """
-    created = invocation.created_runs
-    if not progress.configuration_version or created.get_run_id(invocation.id):
-        return created.get_run_id(invocation.id)
-    is_state_current = progress.is_up_to_date(invocation.context.attempt)
-    if is_state_current and not created.was_attempted(invocation.id):
+    created_runs = invocation.created_runs
+    if not progress.configuration_version or created_runs.get_run_id(invocation.id):
+        return created_runs.get_run_id(invocation.id)
+    may_have_lost_run = progress.may_have_lost_run(invocation.context.attempt)
+    if not may_have_lost_run and not created_runs.was_attempted(invocation.id):
         return ""
     run = await _find_run(invocation, progress.workspace, progress.configuration_version)
     return run.id if run is not None else ""
@@ -132,13 +132,13 @@ async def find_lost_run(invocation: Invocation, progress: Progress) -> str:
 async def _create_run_from_upload(invocation: Invocation, progress: Progress) -> Pending:
     """Create the run once its configuration is ready, unless an earlier attempt created it."""
     version_id = progress.configuration_version
-    if not progress.is_up_to_date(invocation.context.attempt):
+    if progress.may_have_lost_run(invocation.context.attempt):
         lost_run = await _find_run(invocation, progress.workspace, version_id)
         if lost_run is not None:
             return _record_run(invocation, progress, lost_run)
     try:
-        if not await is_uploaded(invocation, version_id):
-            return _schedule_poll(invocation, progress, "the server is unpacking the configuration")
+        if not await is_upload_ready(invocation, version_id):
+            return _postpone_run(invocation, progress, "the server is unpacking the configuration")
     except AgentUnavailable as error:
         return _retry_later(invocation, progress, error)
     body = _make_run_body(invocation, progress)
@@ -152,15 +152,15 @@ async def _create_run_from_upload(invocation: Invocation, progress: Progress) ->
         message = f"the request to create the run got no response ({error.message})"
         return invocation.make_pending(replace(progress, is_run_lost=True), _RETRY_DELAY, message)
     if not run.plan_only:
-        outcome = describe_cancellation(canceled=await cancel_run(invocation.client, run.id))
+        note = describe_cancellation(canceled=await cancel_run(invocation.client, run.id))
         raise AgentRejected(
             f"requested a plan-only run, but the server created run {run.id}, which can be "
-            f"applied. {outcome}"
+            f"applied. {note}"
         )
     return _record_run(invocation, progress, run)
 
 
-def _schedule_poll(invocation: Invocation, progress: Progress, reason: str) -> Pending:
+def _postpone_run(invocation: Invocation, progress: Progress, reason: str) -> Pending:
     """Return Pending, to try creating the run later. Raises AgentRejected after `queueTimeout`."""
     timeout = invocation.config.queue_timeout
     remaining = timeout - compute_time_since(progress.queued_at, invocation.clock.now())
@@ -193,10 +193,10 @@ async def _find_run(
     path = f"workspaces/{workspace_id}"
     async for run in invocation.client.list_runs(path, search, only_active=False):
         if configuration_version:
-            is_ours = run.configuration_version == configuration_version
+            is_match = run.configuration_version == configuration_version
         else:
-            is_ours = run.message.startswith(prefix)
-        if is_ours and run.stage is not Stage.CANCELED:
+            is_match = run.message.startswith(prefix)
+        if is_match and run.stage is not Stage.CANCELED:
             return run
     return None
 

@@ -36,18 +36,18 @@ async def cancel_run(client: Client, run_id: str, *, force: bool = False) -> boo
         run = await client.get_run(run_id)
         if run is None or run.has_ended or (run.is_canceling and not run.force_cancelable):
             return True
-        for action in _choose_actions(run, force=force):
+        for action in _choose_cancel_actions(run, force=force):
             if await client.post_run_action(run_id, action, _CANCEL_COMMENT):
                 return True
     return False
 
 
 def describe_cancellation(*, canceled: bool) -> str:
-    """Return the sentence that tells users the result of `cancel_run`."""
+    """Return a sentence for error messages that says whether the run was canceled."""
     return "It was canceled" if canceled else "It could not be canceled"
 
 
-def _choose_actions(run: Run, *, force: bool) -> tuple[str, ...]:
+def _choose_cancel_actions(run: Run, *, force: bool) -> tuple[str, ...]:
     """Return the API actions that can stop the run, in the order to try them."""
     if run.force_cancelable:
         return ("force-cancel",) if force else ()
@@ -72,8 +72,8 @@ async def follow_run(invocation: Invocation, progress: Progress) -> Outcome:
             message = f"run {run.id} was canceled in HCP Terraform ({run.status})"
             raise AgentRejected(message, reason="cancelled")
         case Stage.NOT_PLAN_ONLY:
-            outcome = describe_cancellation(canceled=await cancel_run(invocation.client, run.id))
-            raise AgentRejected(f"run {run.id} is {run.status}, though it is plan-only. {outcome}")
+            note = describe_cancellation(canceled=await cancel_run(invocation.client, run.id))
+            raise AgentRejected(f"run {run.id} should only plan, but is {run.status}. {note}")
         case _:
             assert_never(run.stage)
 
@@ -139,12 +139,10 @@ async def _wait_for_decision(invocation: Invocation, progress: Progress, run: Ru
 
 def _format_timeout_message(run: Run, timeout: timedelta, *, queued: bool, canceled: bool) -> str:
     waited = format_duration(timeout)
-    outcome = describe_cancellation(canceled=canceled)
+    note = describe_cancellation(canceled=canceled)
     if queued:
         return (
             f"run {run.id} was queued for longer than queueTimeout ({waited}) and is still "
-            f"{run.status}. {outcome}"
+            f"{run.status}. {note}"
         )
-    return (
-        f"run {run.id} took longer than runTimeout ({waited}) and is still {run.status}. {outcome}"
-    )
+    return f"run {run.id} took longer than runTimeout ({waited}) and is still {run.status}. {note}"

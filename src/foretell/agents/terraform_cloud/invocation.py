@@ -26,7 +26,7 @@ _FULL_QUEUE_CAPACITY_TTL: Final = timedelta(seconds=1)
 MAX_PENDING: Final = 10
 """The queue is full if at least this many runs are pending, and at least twice as many as are
 running."""
-MAX_STARTING: Final = 20
+MAX_PREPARING: Final = 20
 """How many runs this process may be preparing at once. They don't exist yet, so the server's count
 of pending runs doesn't include them."""
 GUARANTEED_QUEUE_SLOTS: Final = 4
@@ -66,7 +66,7 @@ class RunQueue:
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
-        self._capacity_reads = MemoryCache(max_results=64)
+        self._capacity_cache = MemoryCache(max_results=64)
         self._last_capacity: dict[str, _Capacity] = {}
         self._slots: dict[InvocationId, _Slot] = {}
 
@@ -77,10 +77,10 @@ class RunQueue:
         queue = f"{client.name}:{organization}"
         capacity = await self._read_capacity(client, organization, queue)
         slots = self._list_slots(queue)
-        starting = sum(not slot.has_run for slot in slots)
-        is_full = capacity.is_full() or (capacity.pending is not None and starting >= MAX_STARTING)
-        if is_full and len(slots) >= GUARANTEED_QUEUE_SLOTS:
-            return starting + (capacity.pending or 0)
+        preparing = sum(not slot.has_run for slot in slots)
+        is_at_limit = capacity.pending is not None and preparing >= MAX_PREPARING
+        if (capacity.is_full() or is_at_limit) and len(slots) >= GUARANTEED_QUEUE_SLOTS:
+            return preparing + (capacity.pending or 0)
         self._slots[invocation_id] = _Slot(queue, self._clock.now())
         return 0
 
@@ -95,11 +95,11 @@ class RunQueue:
 
     async def _read_capacity(self, client: Client, organization: str, queue: str) -> _Capacity:
         """Return the organization's run counts, cached for 5 s, or 1 s if its queue is full."""
-        last = self._last_capacity.get(queue, _Capacity())
-        ttl = (_FULL_QUEUE_CAPACITY_TTL if last.is_full() else CAPACITY_TTL).total_seconds()
+        previous = self._last_capacity.get(queue, _Capacity())
+        ttl = (_FULL_QUEUE_CAPACITY_TTL if previous.is_full() else CAPACITY_TTL).total_seconds()
         time_bucket = self._clock.now().timestamp() // ttl
         key = f"{queue}:{ttl}:{time_bucket}"
-        self._last_capacity[queue] = await self._capacity_reads.get_or_create(
+        self._last_capacity[queue] = await self._capacity_cache.get_or_create(
             key, lambda: _read_capacity(client, organization)
         )
         return self._last_capacity[queue]
@@ -185,13 +185,13 @@ class Progress:
     undecided_at: str = ""
     ended_at: str = ""
 
-    def is_up_to_date(self, attempt: int) -> bool:
-        """Return whether it's certain that no run was created without being saved in this state.
+    def may_have_lost_run(self, attempt: int) -> bool:
+        """Return whether a run may exist whose id is missing from this state.
 
-        It isn't certain if `is_run_lost` is set, or if the previous call didn't save its state.
+        That can happen if `is_run_lost` is set, or if the previous call didn't save its state.
         `attempt` is the number of the current call to the agent, or 0 if that is unknown.
         """
-        return not self.is_run_lost and attempt == self.attempt + 1
+        return self.is_run_lost or attempt != self.attempt + 1
 
     def to_dict(self) -> JsonObject:
         return {name: value for name, value in asdict(self).items() if value}
@@ -210,8 +210,8 @@ def compute_time_since(timestamp: str, now: datetime) -> timedelta:
 def choose_poll_delay(polls: int, *, queued: bool) -> timedelta:
     """Return the time until the next poll.
 
-    1 to 3 s while planning, up to 10 s in the queue. Jitter keeps the targets of a plan from
-    polling at the same time.
+    It grows from 1 s to 3 s while the run plans, or to 10 s while it's queued. Jitter keeps the
+    targets of a plan from polling at the same time.
     """
     max_seconds = 10.0 if queued else 3.0
     return timedelta(seconds=min(1.5 ** min(polls, 20), max_seconds) * random.uniform(0.8, 1.2))

@@ -61,7 +61,7 @@ async def read_evaluations(client: Client, run: Run) -> tuple[Evaluation, ...]:
         )
     if run.cost_estimate_id:
         evaluations += await _fetch_evaluations(
-            client, f"cost-estimates/{run.cost_estimate_id}", _read_cost, "cost estimate"
+            client, f"cost-estimates/{run.cost_estimate_id}", _read_cost_estimate, "cost estimate"
         )
     finished = [
         evaluation for evaluation in evaluations if evaluation.status not in _UNFINISHED_STATUSES
@@ -128,7 +128,7 @@ def _find_failed_policies(sentinel: Any) -> Iterator[str]:
             pass
 
 
-def _read_cost(estimate: Resource, _: Document) -> Iterator[Evaluation]:
+def _read_cost_estimate(estimate: Resource, _: Document) -> Iterator[Evaluation]:
     """Read how much the plan changes the estimated monthly cost."""
     change = estimate.attributes.get_string("delta-monthly-cost")
     sign = "" if change.startswith("-") else "+"

@@ -55,7 +55,7 @@ _LOG_START_MARKER: Final = b"\x02"
 _LOG_END_MARKER: Final = b"\x03"
 _MAX_MESSAGE_LENGTH: Final = 2000
 _MAX_EXCERPT_CHARS: Final = 65_536
-_MAX_DIAGNOSTICS: Final = 5
+_MAX_ERRORS: Final = 5
 _NO_CHANGE_ACTIONS: Final = frozenset({"noop", "read"})
 _ACTIONS: Final = {
     "create": Action.ADD,
@@ -111,7 +111,7 @@ class PlanLog:
 
     def describe_failure(self, names: SecretNames) -> str:
         """Return why the plan failed, or ""."""
-        errors = "; ".join(self.errors[:_MAX_DIAGNOSTICS])
+        errors = "; ".join(self.errors[:_MAX_ERRORS])
         return read_diagnostics(errors or self.excerpt, secret_names=names)
 
 
@@ -143,14 +143,14 @@ def parse_plan_log(content: bytes) -> PlanLog:
     return PlanLog(
         changes=tuple(_read_changes(events)),
         changed_outputs=sum(map(_count_changed_outputs, events)),
-        errors=tuple(_read_diagnostics(events)),
+        errors=tuple(_read_errors(events)),
     )
 
 
 def _extract_error(text: str) -> str:
     """Return the text from the first error on, or the last lines."""
-    _, error, reason = text[-_MAX_EXCERPT_CHARS:].partition("Error: ")
-    return error + reason if error else tail(text, _MAX_MESSAGE_LENGTH)
+    _, prefix, reason = text[-_MAX_EXCERPT_CHARS:].partition("Error: ")
+    return prefix + reason if prefix else tail(text, _MAX_MESSAGE_LENGTH)
 
 
 def _read_events(text: bytes) -> Iterator[Mapping[str, Any]]:
@@ -188,8 +188,8 @@ def _count_changed_outputs(event: Mapping[str, Any]) -> int:
     return sum(action not in (None, "noop") for action in actions)
 
 
-def _read_diagnostics(events: list[Mapping[str, Any]]) -> Iterator[str]:
-    """Yield summary and detail of errors. The snippet is omitted, because it may quote values."""
+def _read_errors(events: list[Mapping[str, Any]]) -> Iterator[str]:
+    """Yield each error's address, summary and detail. Omit its snippet, which may quote values."""
     for event in events:
         diagnostic = event.get("diagnostic")
         if isinstance(diagnostic, Mapping) and diagnostic.get("severity") == "error":
@@ -217,7 +217,7 @@ def make_log_result(log: PlanLog, plan: RunPlan, secrets: InvocationSecrets) -> 
 def _has_changes(log: PlanLog, plan: RunPlan) -> bool | None:
     """Return whether the plan has changes, or None if that is unknown.
 
-    A log without changes proves nothing, so only the server's `has_changes` can make this False.
+    The log may be incomplete, so only the server's `has_changes` can make this False.
     """
     if log.changes or log.changed_outputs or any(count for _, count in plan.counts):
         return True
@@ -320,7 +320,7 @@ async def _download_plan_json(
         is_transient = response.status < 300 or response.status >= 500
         default = DownloadFailure.NOT_READY if is_transient else DownloadFailure.REFUSED
         return _FAILURE_BY_STATUS.get(response.status, default)
-    if response.body.lstrip()[:1] == b"<":  # a proxy's page in place of the plan
+    if response.body.lstrip()[:1] == b"<":  # HTML instead of JSON, probably from a proxy
         return DownloadFailure.NOT_READY
     if response.body.strip() in (b"", b"{}", b"null"):
         return DownloadFailure.EMPTY
@@ -335,12 +335,12 @@ async def _request_plan(client: Client, plan_id: str, endpoint: str) -> Response
         if response.status not in REDIRECTS:
             return response
         location = response.headers.get("location", "")
-        redirected = await client.signed_urls.get(
+        download = await client.signed_urls.get(
             location, f"{endpoint} of {plan_id}", require_https=client.require_https
         )
-        if redirected.status == 200:
-            return redirected
-    raise AgentUnavailable(f"{endpoint} of {plan_id}: the server returned only broken URLs")
+        if download.status == 200:
+            return download
+    raise AgentUnavailable(f"{endpoint} of {plan_id}: every download from a signed URL failed")
 
 
 def _is_unredacted(document: bytes, operation: str) -> bool:
@@ -356,7 +356,7 @@ async def read_errored_run(invocation: Invocation, progress: Progress, run: Run)
         failure = "a mandatory policy or run task rejected the plan"
         return await read_plan(invocation, progress, run, failure=failure)
     reason = await _read_failure_reason(invocation, run.plan) or "the log gives no reason"
-    advice = next((f"\n{hint}" for part, hint in _HINT_BY_ERROR.items() if part in reason), "")
+    advice = next((f"\n{hint}" for error, hint in _HINT_BY_ERROR.items() if error in reason), "")
     raise AgentRejected(f"the plan of run {run.id} failed: {reason}{advice}")
 
 
@@ -365,8 +365,8 @@ async def read_plan(
 ) -> Outcome:
     """Return the result, or Pending while the server is writing the plan.
 
-    `note` is added to the result's message, and a `failure` makes it errored. After reading the
-    plan, archive the configuration version, so that the server can delete the upload.
+    `note` is added to the result's message. If `failure` is set, the target is errored. After
+    reading the plan, archive the configuration version, so that the server can delete the upload.
     """
     if run.plan is None:
         raise AgentRejected(f"run {run.id} is {run.status} and has no plan")
