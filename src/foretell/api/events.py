@@ -18,7 +18,7 @@ from foretell.domain.errors import Forbidden, NotFound, Unavailable
 from foretell.domain.plan import Plan, PlanId, PlanStatus
 from foretell.domain.summary import PlanReport
 from foretell.engine.plan_secrets import withhold_details
-from foretell.formats.document import DiffMode, encode, make_end_document, make_target_document
+from foretell.formats.document import DiffMode, encode, make_plan_end_document, make_target_document
 
 END = "end"
 """The id of the last event."""
@@ -130,7 +130,7 @@ class _Stream:
                 document = encode(make_target_document(target, self.mode))
                 events.append(_format_event("target", f"{self.sent_bitmap:x}", document))
         if has_ended:
-            events.append(_format_event("summary", END, encode(make_end_document(report))))
+            events.append(_format_event("summary", END, encode(make_plan_end_document(report))))
             return events
         planned_count = sum(target.is_planned for target in report.targets)
         if planned_count > self.sent_bitmap.bit_count():  # some targets await policy checks

@@ -29,11 +29,11 @@ def align(before: list[Any], after: list[Any]) -> Pairing:
     1. Equal elements.
     2. Objects with the same value in an identifying field, such as `id` or `name`.
     3. The most similar elements.
-    4. If both lists have equally many elements left: the first with the first, and so on, but only
-       if the two have a field or a line in common.
+    4. By position, if both lists have the same number of elements left. The two elements must
+       have a field or a line in common.
 
     Steps 3 and 4 match objects with different names only if most of their other fields are equal.
-    Two lists of one element each skip these steps: their elements usually match.
+    If each list has only one element, the steps are skipped, and the elements usually match.
     """
     if not before or not after:
         return [*((i, None) for i in range(len(before))), *((None, j) for j in range(len(after)))]
@@ -42,18 +42,18 @@ def align(before: list[Any], after: list[Any]) -> Pairing:
         if has_single_field or _may_match(before[0], after[0]):
             return [(0, 0)]
         return [(0, None), (None, 0)]
-    matches = _pair_equal_elements(before, after)
-    _pair_by_identity(before, after, matches)
-    shared = _find_shared_fields([*before, *after])
-    stripped_before = [_remove_fields(item, shared) for item in before]
-    stripped_after = [_remove_fields(item, shared) for item in after]
-    _pair_by_similarity(stripped_before, stripped_after, matches)
-    _pair_by_position(before, after, matches, stripped_before, stripped_after)
+    matches = _match_equal_elements(before, after)
+    _match_by_identity(before, after, matches)
+    common_fields = _find_common_fields([*before, *after])
+    stripped_before = [_remove_fields(item, common_fields) for item in before]
+    stripped_after = [_remove_fields(item, common_fields) for item in after]
+    _match_by_similarity(stripped_before, stripped_after, matches)
+    _match_by_position(before, after, matches, stripped_before, stripped_after)
     return _list_pairs(len(before), len(after), matches)
 
 
-def _pair_equal_elements(before: list[Any], after: list[Any]) -> dict[int, int]:
-    """Return {index after: index before} of equal elements.
+def _match_equal_elements(before: list[Any], after: list[Any]) -> dict[int, int]:
+    """Return a map from the new index to the old index of each unchanged element.
 
     The common prefix and suffix are matched first.
     """
@@ -71,18 +71,18 @@ def _pair_equal_elements(before: list[Any], after: list[Any]) -> dict[int, int]:
     return matches
 
 
-def _pair_by_identity(before: list[Any], after: list[Any], matches: dict[int, int]) -> None:
-    """Add objects with the same identifying field to `matches`: {index after: index before}."""
+def _match_by_identity(before: list[Any], after: list[Any], matches: dict[int, int]) -> None:
+    """Match objects with the same identifying field. `matches` maps new indexes to old indexes."""
     matched = set(matches.values())
-    indexes = {
+    old_indexes = {
         identity: i
         for i in reversed(range(len(before)))
         if i not in matched and (identity := _find_identity(before[i])) is not None
     }
     for j, item in enumerate(after):
         identity = None if j in matches else _find_identity(item)
-        if identity is not None and identity in indexes:
-            matches[j] = indexes.pop(identity)
+        if identity is not None and identity in old_indexes:
+            matches[j] = old_indexes.pop(identity)
 
 
 def _find_identity(item: Any) -> tuple[str, str] | None:
@@ -95,9 +95,9 @@ def _find_identity(item: Any) -> tuple[str, str] | None:
     return None
 
 
-def _pair_by_similarity(before: list[Any], after: list[Any], matches: dict[int, int]) -> None:
-    """Add elements that have at least half of their fields or lines in common to `matches`."""
-    old_indexes, new_indexes = _find_unpaired(before, after, matches)
+def _match_by_similarity(before: list[Any], after: list[Any], matches: dict[int, int]) -> None:
+    """Match the remaining elements that have at least half of their fields or lines in common."""
+    old_indexes, new_indexes = _find_unmatched(before, after, matches)
     if len(old_indexes) * len(new_indexes) > _MAX_COMPARISONS:
         return
     candidates = sorted(
@@ -114,19 +114,19 @@ def _pair_by_similarity(before: list[Any], after: list[Any], matches: dict[int, 
             matched.add(i)
 
 
-def _pair_by_position(
+def _match_by_position(
     before: list[Any],
     after: list[Any],
     matches: dict[int, int],
     stripped_before: list[Any],
     stripped_after: list[Any],
 ) -> None:
-    """Add the unmatched elements to `matches` by position, if both sides have equally many.
+    """Match the remaining elements by position, if both lists have the same number left.
 
     Skips pairs without a common field or line. The stripped lists omit the fields that all elements
     have in common.
     """
-    old_indexes, new_indexes = _find_unpaired(before, after, matches)
+    old_indexes, new_indexes = _find_unmatched(before, after, matches)
     if len(old_indexes) == len(new_indexes):
         matches.update(
             (j, i)
@@ -153,7 +153,7 @@ def _may_match(first: Any, second: Any) -> bool:
     return _measure_field_similarity(*without_names) >= _MIN_RENAME_SIMILARITY
 
 
-def _find_shared_fields(elements: list[Any]) -> dict[str, Any]:
+def _find_common_fields(elements: list[Any]) -> dict[str, Any]:
     """Return the fields that all elements have, with equal values."""
     first, *others = elements
     if not all(isinstance(item, dict) for item in elements):
@@ -169,7 +169,7 @@ def _remove_fields(item: Any, fields: dict[str, Any]) -> Any:
     return {k: v for k, v in item.items() if k not in fields} if fields else item
 
 
-def _find_unpaired(
+def _find_unmatched(
     before: list[Any], after: list[Any], matches: dict[int, int]
 ) -> tuple[list[int], list[int]]:
     """Return the indexes of `before` and of `after` that have no match yet."""
@@ -204,7 +204,7 @@ def _measure_text_similarity(first: str, second: str) -> float:
 def _measure_field_similarity(first: dict[str, Any], second: dict[str, Any]) -> float:
     """Return the fraction of non-empty fields that are equal in both objects.
 
-    A field whose two values are only similar, such as two partly equal maps, counts as a fraction.
+    A field with similar values, such as two partly equal maps, counts as partly equal.
     """
     first, second = _remove_empty_fields(first), _remove_empty_fields(second)
     score = sum(

@@ -104,18 +104,18 @@ def make_target_report(comparison: Comparison) -> TargetReport:
 
 def _list_warnings(comparison: Comparison) -> tuple[str, ...]:
     """Return the comparison's warnings. If a side has no objects, the first warning says so."""
-    notes = []
+    warnings = []
     if comparison.deletes_everything:
-        notes.append("deletes everything: none of the current objects remain")
+        warnings.append("deletes everything: none of the current objects remain")
     elif comparison.empty:
-        notes.append("renders no objects: both sides are empty")
+        warnings.append("renders no objects: both sides are empty")
     elif comparison.changes and not comparison.current:
-        notes.append("everything is new: the current side is empty")
-    return (*notes, *comparison.warnings)
+        warnings.append("everything is new: the current side is empty")
+    return (*warnings, *comparison.warnings)
 
 
 def list_object_diffs(changes: tuple[ResourceChange, ...]) -> list[DiffGroup]:
-    """Return the diffs of one target's changes, without the name of a target."""
+    """Return the diffs of one target's changes. Their `target_names` are empty."""
     return make_target_report(Comparison("", "", changes)).list_diffs()
 
 

@@ -20,14 +20,14 @@ NewDiffs = Mapping[tuple[str, ...], tuple[str, ...]]
 
 
 def find_results_to_fetch(report: PlanReport) -> Iterator[ResultId]:
-    """Yield the ids of the results to fetch, with `before` and `after`, for `with_context_lines`.
+    """Yield the ids of the results whose full content `with_context_lines` needs.
 
     If several results have identical diffs, only the first is yielded.
     """
     seen: set[tuple[str, ...]] = set()
     for target in report.targets:
         for result in target.results:
-            diffs = _get_diffs(result)
+            diffs = _list_diffs(result)
             if diffs and diffs not in seen:
                 seen.add(diffs)
                 yield result.id
@@ -38,7 +38,7 @@ def with_context_lines(
 ) -> PlanReport:
     """Return the report with its diffs recomputed to have `context` lines around each change."""
     new_diffs = {
-        _get_diffs(result): tuple(
+        _list_diffs(result): tuple(
             _recompute_diff(change, context) for change in full_changes[result.id]
         )
         for target in report.targets
@@ -49,7 +49,7 @@ def with_context_lines(
     return replace(report, targets=aggregate_targets(targets))
 
 
-def _get_diffs(result: ResultState) -> tuple[str, ...]:
+def _list_diffs(result: ResultState) -> tuple[str, ...]:
     return tuple(change.diff for change in result.resources)
 
 
@@ -71,13 +71,13 @@ def _replace_result_diffs(result: ResultState, new_diffs: NewDiffs) -> ResultSta
 
     `result.diff` is updated too, but only if it consists of the objects' diffs.
     """
-    before = _get_diffs(result)
-    after = new_diffs.get(before, before)
+    old = _list_diffs(result)
+    new = new_diffs.get(old, old)
     resources = tuple(
-        replace(change, diff=diff) for change, diff in zip(result.resources, after, strict=True)
+        replace(change, diff=diff) for change, diff in zip(result.resources, new, strict=True)
     )
-    is_joined = result.diff == "".join(before)
-    return replace(result, resources=resources, diff="".join(after) if is_joined else result.diff)
+    is_joined = result.diff == "".join(old)
+    return replace(result, resources=resources, diff="".join(new) if is_joined else result.diff)
 
 
 def _recompute_diff(change: ResourceChange, context: int) -> str:

@@ -65,19 +65,19 @@ class DiffGroup:
 class _RankedChange:
     """The change of one object, with the targets that get it and its risk rank.
 
-    `shared` has the full change. `change` is the same, except that in a plan with many targets it
+    `original` has the full change. `change` is the same, except that in a plan with many targets it
     can omit the hunks that the common edit has too. `collapsed` is the diff of `change` without
     repeated version bumps. A lower `rank` is more dangerous.
     """
 
-    shared: SharedChange
+    original: SharedChange
     change: ResourceChange
     collapsed: CollapsedDiff
     target_names: tuple[str, ...]
     rank: float
 
     @cached_property
-    def paths(self) -> set[str]:
+    def changed_paths(self) -> set[str]:
         return {field.path for field in list_changed_fields(self.collapsed.diff)}
 
 
@@ -88,23 +88,23 @@ def group_diffs(edits: Sequence[Edit]) -> list[DiffGroup]:
     targets, if an object changes differently than in the common edit, its diff shows only the
     hunks that the common edit doesn't have.
     """
-    similar: dict[Hashable, list[_RankedChange]] = {}
+    entries_by_key: dict[Hashable, list[_RankedChange]] = {}
     api_versions: dict[str, set[str]] = {}
     for entry in _rank_changes(edits):
         key = (entry.target_names, entry.rank, _make_similarity_key(entry))
-        similar.setdefault(key, []).append(entry)
+        entries_by_key.setdefault(key, []).append(entry)
         api_versions.setdefault(entry.change.title, set()).add(entry.change.api_version)
     groups: list[list[_RankedChange]] = []
-    for entries in sorted(similar.values(), key=_rank_group):
-        has_only_labels = get_impact(entries[0].change) is Impact.METADATA
-        is_merged = has_only_labels or len(entries) > _MAX_UNMERGED_DIFFS
-        groups += [entries] if is_merged else [[entry] for entry in entries]
-    ambiguous = {title for title, versions in api_versions.items() if len(versions) > 1}
+    for entries in sorted(entries_by_key.values(), key=_rank_group):
+        changes_only_metadata = get_impact(entries[0].change) is Impact.METADATA
+        share_one_diff = changes_only_metadata or len(entries) > _MAX_UNMERGED_DIFFS
+        groups += [entries] if share_one_diff else [[entry] for entry in entries]
+    ambiguous_titles = {title for title, versions in api_versions.items() if len(versions) > 1}
     ungrouped = [entries[0] for entries in groups[:_MAX_SORTED_DIFFS] if len(entries) == 1]
     return [
         _make_group(
             entries,
-            _format_title(entries[0].shared, ambiguous),
+            _format_title(entries[0].original, ambiguous_titles),
             ungrouped,
             sort=index < _MAX_SORTED_DIFFS,
         )
@@ -113,34 +113,34 @@ def group_diffs(edits: Sequence[Edit]) -> list[DiffGroup]:
 
 
 def _rank_group(entries: Sequence[_RankedChange]) -> tuple[float, bool]:
-    """Return a sort key: by risk, then unique changes before those that many objects share."""
+    """Return a sort key: by risk, and at equal risk, large groups last."""
     return entries[0].rank, len(entries) > _MAX_UNMERGED_DIFFS
 
 
 def _rank_changes(edits: Sequence[Edit]) -> Iterator[_RankedChange]:
     """Yield each distinct change with its risk rank, and repeated version bumps collapsed."""
-    changes = [shared for shared in list_shared_changes(edits) if shared.change.diff]
-    version_bumps = find_version_bumps(shared.change.diff for shared in changes)
+    originals = [original for original in list_shared_changes(edits) if original.change.diff]
+    version_bumps = find_version_bumps(original.change.diff for original in originals)
     has_many_targets = sum(len(edit.targets) for edit in edits) > MANY_TARGETS
     unblocked_changes = {
-        shared
+        original
         for edit in edits
         if edit.category is TargetCategory.CHANGED and not is_blocked(edit.targets[0])
-        for shared in (*edit.specific, *edit.common)
+        for original in (*edit.specific, *edit.common)
     }
-    for shared in changes:
-        change = shared.difference_from_common if has_many_targets else shared.change
+    for original in originals:
+        change = original.difference_from_common if has_many_targets else original.change
         rank = rank_by_risk(change)
         can_collapse = change.is_object_update and rank > DENIAL_RANK
         collapsed = collapse_version_bumps(
             change.diff, version_bumps if can_collapse else frozenset()
         )
         # A change that only blocked targets get is probably the reason for the denial.
-        is_always_blocked = shared not in unblocked_changes and is_blocked(shared.targets[0])
-        if is_always_blocked and unblocked_changes and rank < MINOR_RANK:
+        may_cause_denial = original not in unblocked_changes and is_blocked(original.targets[0])
+        if may_cause_denial and unblocked_changes and rank < MINOR_RANK:
             rank = min(rank, DENIAL_RANK)
         yield _RankedChange(
-            shared, change, collapsed, tuple(map(format_target_name, shared.targets)), rank
+            original, change, collapsed, tuple(map(format_target_name, original.targets)), rank
         )
 
 
@@ -149,7 +149,7 @@ def _make_similarity_key(entry: _RankedChange) -> Hashable:
     change, collapsed = entry.change, entry.collapsed
     impact = get_impact(change)
     if not change.is_object_update or not has_hunks(change.diff):
-        return entry.shared  # unique, so it is never grouped
+        return entry.original  # unique, so it is never grouped
     if collapsed.has_only_bumps:
         is_minor = entry.rank >= MINOR_RANK
         return change.tags, frozenset(() if is_minor else collapsed.shown_lines)
@@ -193,17 +193,17 @@ def _make_group(
     )
 
 
-def _format_title(shared: SharedChange, ambiguous_titles: set[str]) -> str:
+def _format_title(original: SharedChange, ambiguous_titles: set[str]) -> str:
     """Return the heading of a diff. An ambiguous title also gets its API version."""
-    change = shared.change
-    has_one_namespace = all(variant.namespace == change.namespace for variant in shared.variants)
+    change = original.change
+    has_one_namespace = all(variant.namespace == change.namespace for variant in original.variants)
     parts = (
         change.title if has_one_namespace else change.short_title,
         f"({change.api_version})" if change.title in ambiguous_titles else "",
         PAST_TENSE.get(change.action) if change.is_object and KEPT_TAG not in change.tags else "",
         f"({', '.join(change.tags)})" if change.tags else "",
         "(context lines from one target)"
-        if any(v.diff != change.diff for v in shared.variants)
+        if any(v.diff != change.diff for v in original.variants)
         else "",
     )
     return " ".join(filter(None, parts))
@@ -225,26 +225,26 @@ def _format_notes(
         yield f"{_describe_similarity(entries)} in {count}: {names}{ending}"
         yield from _describe_outliers(first, ungrouped)
     yield from describe_version_bumps(lines_per_bump)
-    full_diff, shown_diff = first.shared.change.diff, first.change.diff
+    full_diff, shown_diff = first.original.change.diff, first.change.diff
     if full_diff != shown_diff:
         hunk_count = full_diff.count("\n@@ ") - shown_diff.count("\n@@ ")
-        yield f"{format_count(hunk_count, 'more hunk')} as in the common edit."
+        yield f"{format_count(hunk_count, 'more hunk')} shared with the common edit."
 
 
-def _describe_outliers(common: _RankedChange, ungrouped: Sequence[_RankedChange]) -> Iterator[str]:
-    """Yield a note such as `web also changes timeout.` for the group that `common` stands for.
+def _describe_outliers(first: _RankedChange, ungrouped: Sequence[_RankedChange]) -> Iterator[str]:
+    """Yield a note such as `web also changes timeout.` for the group that starts with `first`.
 
     The note names objects of the same kind that change the group's fields and other fields too.
     """
-    if common.collapsed.has_only_bumps or get_impact(common.change) is Impact.SCHEMA:
+    if first.collapsed.has_only_bumps or get_impact(first.change) is Impact.SCHEMA:
         return
-    key = common.change.kind, Action.MODIFY, common.target_names
+    key = first.change.kind, Action.MODIFY, first.target_names
     paths_by_object = {
-        entry.change.short_title: entry.paths
+        entry.change.short_title: entry.changed_paths
         for entry in ungrouped
         if (entry.change.kind, entry.change.action, entry.target_names) == key
     }
-    if sentence := describe_outliers(common.paths, paths_by_object):
+    if sentence := describe_outliers(first.changed_paths, paths_by_object):
         yield f"{sentence}."
 
 

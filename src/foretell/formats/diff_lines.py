@@ -36,7 +36,7 @@ def format_diff_lines(diff: str, limit: int | None = None) -> tuple[list[DiffLin
 
     The first character of each line is its sign, such as `+` or `-`. Long lines are shortened.
     """
-    lines = _split_body(diff)
+    lines = _split_lines_after_header(diff)
     visible_lines = lines if limit is None else truncate_diff_lines(lines, limit)
     omitted_count = len(lines) - len(visible_lines)
     return [_shorten_line(line) for line in _highlight_changes(visible_lines)], omitted_count
@@ -44,7 +44,7 @@ def format_diff_lines(diff: str, limit: int | None = None) -> tuple[list[DiffLin
 
 def list_diff_lines(diff: str) -> list[DiffLine]:
     """Return all lines of a diff without its header. Long lines aren't shortened."""
-    return list(_highlight_changes(_split_body(diff)))
+    return list(_highlight_changes(_split_lines_after_header(diff)))
 
 
 def truncate_diff_lines(lines: list[str], limit: int) -> list[str]:
@@ -73,7 +73,7 @@ def truncate_diff_lines(lines: list[str], limit: int) -> list[str]:
     return [*lines[:start], *removed, *added[: lines_left - len(removed)]]
 
 
-def _split_body(diff: str) -> list[str]:
+def _split_lines_after_header(diff: str) -> list[str]:
     """Return the lines after a diff's header, each with its sign in the first column."""
     return remove_header(move_signs_to_first_column(diff)).removesuffix("\n").split("\n")
 
@@ -133,16 +133,17 @@ def _take_lines_with_sign(lines: Sequence[str], start: int, sign: str) -> Sequen
 
 def _highlight_block(removed: Sequence[str], added: Sequence[str]) -> Iterator[DiffLine]:
     """Yield the removed lines, then the added ones, each with its changed characters marked."""
-    old, new = [range(0)] * len(removed), [range(0)] * len(added)
+    old_spans, new_spans = [range(0)] * len(removed), [range(0)] * len(added)
     if removed and added:
         for i, j in pair_changed_lines(
             [line[1:] for line in removed], [line[1:] for line in added]
         ):
             if i is not None and j is not None:
                 # A space replaces the sign, so that the offsets match the original lines.
-                old[i], new[j] = find_changed_ranges(f" {removed[i][1:]}", f" {added[j][1:]}")
-    yield from map(DiffLine, removed, old)
-    yield from map(DiffLine, added, new)
+                old_line, new_line = f" {removed[i][1:]}", f" {added[j][1:]}"
+                old_spans[i], new_spans[j] = find_changed_ranges(old_line, new_line)
+    yield from map(DiffLine, removed, old_spans)
+    yield from map(DiffLine, added, new_spans)
 
 
 def _shorten_line(line: DiffLine) -> DiffLine:

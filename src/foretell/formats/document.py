@@ -396,10 +396,10 @@ def _make_edit_document(edit: Edit) -> EditDocument:
     )
 
 
-def _make_edit_change_document(shared: SharedChange) -> EditChangeDocument:
-    change = shared.difference_from_common
+def _make_edit_change_document(shared_change: SharedChange) -> EditChangeDocument:
+    change = shared_change.difference_from_common
     return EditChangeDocument(
-        digest=shared.digest,
+        digest=shared_change.digest,
         kind=change.kind,
         name=change.name,
         title=describe_change(change),
@@ -407,7 +407,7 @@ def _make_edit_change_document(shared: SharedChange) -> EditChangeDocument:
     )
 
 
-def make_end_document(report: PlanReport) -> PlanEndDocument:
+def make_plan_end_document(report: PlanReport) -> PlanEndDocument:
     """Return the last event of a plan's stream."""
     return PlanEndDocument(
         id=report.id,
@@ -417,7 +417,7 @@ def make_end_document(report: PlanReport) -> PlanEndDocument:
     )
 
 
-def make_entry_document(plan: Plan) -> PlanEntryDocument:
+def make_plan_entry_document(plan: Plan) -> PlanEntryDocument:
     """Return a plan as an entry of the list of plans."""
     return PlanEntryDocument(
         id=plan.id,
@@ -487,7 +487,7 @@ def _make_diff_document(rollup: TargetRollup, mode: DiffMode) -> DiffDocument | 
 
 
 def make_change_document(change: ResourceChange, *, full: bool = False) -> ChangeDocument:
-    """Return one object's change; with `full` also the object before and after."""
+    """Return one object's change. With `full`, it includes `before` and `after`."""
     fields = _get_change_fields(change)
     if full:
         return ChangeContentDocument(before=change.before, after=change.after, **fields)
@@ -599,7 +599,7 @@ def _parse_response(body: object, model: type[D]) -> D:
 def read_report(body: Mapping[str, Any]) -> PlanReport:
     """Parse a server's plan document into a report. Raises InvalidRequest if it's invalid.
 
-    Each target's status, counts and `has_changes` are recomputed with the server's own code.
+    Each target's status, counts and `has_changes` are recomputed, not read from the document.
     """
     document = _parse_response(body, PlanDocument)
     deployment, github, push = document.deployment, document.github, document.last_push
@@ -647,9 +647,9 @@ def read_changes(body: Mapping[str, Any]) -> tuple[ResourceChange, ...]:
 
 
 def _read_target(document: TargetDocument) -> TargetState:
-    changes: dict[str, list[ResourceChange]] = {}
+    changes_by_result: dict[str, list[ResourceChange]] = {}
     for change in document.diff.resources if document.diff else ():
-        changes.setdefault(change.result_id, []).append(_read_change(change))
+        changes_by_result.setdefault(change.result_id, []).append(_read_change(change))
     return TargetState(
         id=TargetId(document.id),
         environment_id=EnvironmentId(document.environment_id),
@@ -658,7 +658,7 @@ def _read_target(document: TargetDocument) -> TargetState:
         resource_name=document.resource_name,
         resource_identifier=document.resource_identifier,
         change=document.change or "",
-        invocations=tuple(_read_agent(agent, changes) for agent in document.agents),
+        invocations=tuple(_read_agent(agent, changes_by_result) for agent in document.agents),
     )
 
 
@@ -683,7 +683,7 @@ def _read_change(document: ChangeDocument, before: str = "", after: str = "") ->
 
 
 def _read_agent(
-    document: AgentDocument, changes: Mapping[str, list[ResourceChange]]
+    document: AgentDocument, changes_by_result: Mapping[str, list[ResourceChange]]
 ) -> InvocationState:
     return InvocationState(
         id=InvocationId(document.id),
@@ -693,7 +693,8 @@ def _read_agent(
         message=document.message or "",
         phases=document.phases,
         results=tuple(
-            _read_result(result, tuple(changes.get(result.id, ()))) for result in document.results
+            _read_result(result, tuple(changes_by_result.get(result.id, ())))
+            for result in document.results
         ),
         verdicts=tuple(map(_read_verdict, document.validations)),
     )

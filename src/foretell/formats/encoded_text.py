@@ -122,8 +122,8 @@ def find_base64_blocks(text: str, *, gunzip: bool) -> Iterator[tuple[tuple[int, 
         return
     for block in _BASE64_BLOCK.finditer(text):
         joined = "".join(block[0].split())
-        if encoded := decode_text(joined):
-            yield block.span(), encoded.text
+        if decoded := decode_text(joined):
+            yield block.span(), decoded.text
         elif gunzip and (decompressed := gunzip_text(joined)) != "":
             yield block.span(), decompressed
 
@@ -145,8 +145,8 @@ def decode_for_display(masked: str) -> str | None:
     - It's JSON, base64 or a `data:` URL. Masking doesn't decode such content after decompressing
       it, so it may still have secrets.
     """
-    if encoded := decode_text(masked):
-        return encoded.text
+    if decoded := decode_text(masked):
+        return decoded.text
     text = gunzip_text(masked) if _BASE64.fullmatch(masked) else ""
     limit = min(len(masked) * _MAX_EXPANSION, _MAX_DECOMPRESSED_BYTES)
     if not text or len(text.encode()) >= limit or "\ufffd" in text or _BINARY.search(text):

@@ -44,13 +44,13 @@ class ExactNumber(Decimal):
 
 
 def loads(document: str | bytes, *, source: str = "the document") -> Any:
-    """Parse JSON. Fractions and very long integers become `ExactNumber`.
+    """Parse JSON. Floats and very long integers become `ExactNumber`.
 
     Lone surrogates become U+FFFD, as in Go. Raises InvalidRequest with line and column, but without
     quoting the input.
     """
     try:
-        text = document if isinstance(document, str) else _decode_text(document)
+        text = document if isinstance(document, str) else _decode_bytes(document)
         value = _parse(text.removeprefix("\ufeff"))
     except json.JSONDecodeError as error:
         location = f"line {error.lineno}, column {error.colno}"
@@ -94,7 +94,7 @@ def _check_depth(value: Any, source: str) -> None:
     raise InvalidRequest(f"{source} is nested deeper than {_MAX_DEPTH} levels")
 
 
-def _decode_text(document: bytes) -> str:
+def _decode_bytes(document: bytes) -> str:
     return document.decode(json.detect_encoding(document))
 
 
@@ -106,14 +106,14 @@ def _parse(text: str) -> Any:
     """
     can_use_int = _MINUS_ZERO.search(text) is None
     try:
-        return _decode(text, int if can_use_int else _parse_integer)
+        return _parse_with(text, int if can_use_int else _parse_integer)
     except json.JSONDecodeError:
         raise
     except ValueError:  # an integer beyond the interpreter's digit limit
-        return _decode(text, _parse_integer)
+        return _parse_with(text, _parse_integer)
 
 
-def _decode(text: str, parse_int: Callable[[str], Any]) -> Any:
+def _parse_with(text: str, parse_int: Callable[[str], Any]) -> Any:
     return json.loads(
         text, parse_float=ExactNumber, parse_int=parse_int, parse_constant=_reject_constant
     )

@@ -39,7 +39,7 @@ def get_map(value: Any, *path: str) -> dict[str, Any]:
 
 
 def get_maps(value: Any, *path: str) -> list[dict[str, Any]]:
-    """Return the maps in the list at `path`. Values of other types count as missing."""
+    """Return the maps in the list at `path`. Items of other types are skipped."""
     items = get_at(value, path)
     return [item for item in items if isinstance(item, dict)] if isinstance(items, list) else []
 
@@ -109,12 +109,12 @@ def find_differences(before: Any, after: Any, path: FieldPath = ()) -> Iterator[
 
 
 def is_equal(before: Any, after: Any) -> bool:
-    """Return whether there is no difference between two values."""
+    """Return whether two values are equal and have the same types: 1, 1.0 and true all differ."""
     return next(find_differences(before, after), None) is None
 
 
 def find_by_pointer(value: Any, pointer: str) -> Iterator[FieldPath]:
-    """Find the paths of a JSON pointer (RFC 6901), in which `*` matches any one segment."""
+    """Yield the paths that match a JSON pointer (RFC 6901). `*` matches any one segment."""
     if segments := _split_pointer(pointer):
         yield from _expand_pointer_segments(value, segments, ())
 
@@ -149,7 +149,7 @@ def _find_child(value: Any, segment: str) -> Iterator[tuple[str | int, Any]]:
 
 
 def find_by_name(value: Any, names: frozenset[str], path: FieldPath = ()) -> Iterator[FieldPath]:
-    """Yield the paths of the fields with one of `names`, at any depth, but not inside a match."""
+    """Yield the paths of all fields with one of `names`. Their values aren't searched further."""
     for segment, item in _iter_children(value):
         if segment in names:
             yield (*path, segment)

@@ -86,7 +86,7 @@ def test_a_denied_variant_comes_first_and_shows_only_its_difference() -> None:
     first, _ = group_diffs(group_edits(Scenario(targets).report().targets))
     assert (first.target_names, first.note) == (
         ("prod / c0",),
-        "1 more hunk as in the common edit.",
+        "1 more hunk shared with the common edit.",
     )
     assert "image" not in first.diff
 

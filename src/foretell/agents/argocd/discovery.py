@@ -128,8 +128,8 @@ class _ApplicationFinder:
         }
         applications = list(merge_renamed(self._list_applications(), self._current_apps))
         for index, application in enumerate(applications):
-            if application.creator in render_errors and not application.definition_change:
-                note = f"cannot tell how {application.creator} would define this Application"
+            if application.parent in render_errors and not application.definition_change:
+                note = f"cannot tell how {application.parent} would define this Application"
                 applications[index] = replace(application, definition_change=note)
         return Discovery(find_affected_applications(applications, change), render_errors)
 

@@ -63,8 +63,8 @@ from foretell.formats.document import (
     ResultContentDocument,
     encode,
     encode_report,
-    make_entry_document,
     make_full_result_document,
+    make_plan_entry_document,
 )
 from foretell.formats.policy_input import make_policy_input
 from foretell.inventory.identity import parse_uuid
@@ -279,7 +279,7 @@ async def list_plans(
         plans = await tx.list_plans(access.workspace.id, deployment.id, cursor, limit + 1)
     page, now = plans[:limit], services.clock.now()
     document = PlanPageDocument(
-        plans=tuple(make_entry_document(plan) for plan in page if not plan.is_expired(now)),
+        plans=tuple(make_plan_entry_document(plan) for plan in page if not plan.is_expired(now)),
         next=page[-1].id if len(plans) > limit else None,
     )
     return make_json_response(encode(document))

@@ -182,7 +182,7 @@ def _collect_parent_render_errors(discovery: Discovery) -> dict[str, str]:
         identifiers = [
             make_identifier(item.application)
             for item in discovery.affected
-            if parent in (item.application.name, item.application.creator)
+            if parent in (item.application.name, item.application.parent)
         ]
         if not identifiers:
             raise InvalidRequest(reason)

@@ -78,7 +78,7 @@ def _explain_why_affected(application: Application, change: Change) -> str:
     source_files = find_source_files(application, change.tree)
     if source_files.incomplete_reason:
         return source_files.incomplete_reason if change.files else ""
-    return _describe_first_match(
+    return _describe_first_changed_file(
         source_files, _remove_excluded(application, change.files, change.tree)
     )
 
@@ -95,7 +95,7 @@ def _remove_excluded(
     directory = source.get_tool_options("directory")
     if not directory or other_sources or tree is None:
         return files
-    if _explain_unknown_files(source, "", tree) or list(tree.find_links(source.path)):
+    if _explain_unknown_files(source, "", tree) or list(tree.find_link_targets(source.path)):
         return files
     folder = posixpath.join(source.path, "")
     include = _expand_glob(str(directory.get("include") or "")) or ["*"]
@@ -103,7 +103,7 @@ def _remove_excluded(
 
     def is_excluded(file: str) -> bool:
         subpath = file.removeprefix(folder)
-        # A path with any other ending may be a submodule, which can contain included files.
+        # A path with any other extension may be a submodule, which can contain included files.
         is_file = subpath.endswith((".yaml", ".yml", ".json", ".md"))
         if not is_file or not file.startswith(folder) or subpath.startswith(".argocd-source"):
             return False
@@ -122,9 +122,9 @@ def _expand_glob(pattern: str) -> list[str]:
     return [start + alternative + end for alternative in alternatives.split(",")]
 
 
-def _describe_first_match(source_files: "SourceFiles", changed: Sequence[str]) -> str:
+def _describe_first_changed_file(source_files: "SourceFiles", changed_files: Sequence[str]) -> str:
     """Name the first changed file that the Application reads, or return ""."""
-    for file in changed:
+    for file in changed_files:
         for path in sorted(source_files.paths):
             if _affects_path(file, path):
                 return (
@@ -193,7 +193,7 @@ def _find_files_of_source(
     referenced_files = _find_paths_in_options(application, source)
     if not source.is_local or not source.fields.get("path"):
         return referenced_files
-    generate_paths = _read_generate_paths(application)
+    generate_paths = _read_manifest_generate_paths(application)
     incomplete_reason = "" if generate_paths else _explain_unknown_files(source, source_type, tree)
     paths = generate_paths or {source.path}
     override_files = (".argocd-source.yaml", f".argocd-source-{application.name}.yaml")
@@ -206,7 +206,7 @@ def _find_files_of_source(
     )
 
 
-def _read_generate_paths(application: Application) -> set[str]:
+def _read_manifest_generate_paths(application: Application) -> set[str]:
     """Return the paths in the `manifest-generate-paths` annotation.
 
     A path with a leading slash is relative to the repository root. Any other path is relative to
@@ -237,12 +237,12 @@ def _explain_unknown_files(source: Source, source_type: str, tree: FileTree | No
 
 
 def _find_paths_in_options(application: Application, source: Source) -> SourceFiles:
-    """Return the files and folders that the source's fields refer to."""
+    """Return the files and folders that the source's Helm, Kustomize and Jsonnet options name."""
     helm = source.get_tool_options("helm")
     paths = set[str]()
-    names = [str(file) for file in helm.get("valueFiles") or ()]
-    names += [str(item.get("path") or "") for item in helm.get("fileParameters") or ()]
-    for name in filter(None, names):
+    file_names = [str(file) for file in helm.get("valueFiles") or ()]
+    file_names += [str(item.get("path") or "") for item in helm.get("fileParameters") or ()]
+    for name in filter(None, file_names):
         path = _resolve_values_file(
             application, source, name.replace("$ARGOCD_APP_NAME", application.name)
         )
@@ -264,10 +264,10 @@ def _resolve_values_file(application: Application, source: Source, name: str) ->
         return ""
     if name.startswith("$"):
         ref, _, path = name[1:].partition("/")
-        referenced = next((other for other in application.sources if other.ref == ref), None)
-        if referenced is None or "$" in path:
+        ref_source = next((other for other in application.sources if other.ref == ref), None)
+        if ref_source is None or "$" in path:
             return None
-        return normalize_path(path) if referenced.is_local else ""
+        return normalize_path(path) if ref_source.is_local else ""
     if "$" in name:
         return None
     if not source.is_local:
@@ -303,7 +303,7 @@ def _follow_references(paths: set[str], tree: FileTree | None) -> SourceFiles:
 
 def _find_references(tree: FileTree, path: str) -> Iterator[str]:
     """Yield the files and folders that `path` refers to directly."""
-    yield from map(normalize_path, tree.find_links(path))
+    yield from map(normalize_path, tree.find_link_targets(path))
     for file_name in CHART_FILES:
         yield from _find_local_dependencies(tree, path, file_name)
     for file_name in KUSTOMIZATION_FILES:

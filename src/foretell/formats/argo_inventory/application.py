@@ -60,7 +60,7 @@ class Source:
         return str(self.fields.get("targetRevision") or "HEAD")
 
     def get_tool_options(self, name: str) -> JsonObject:
-        """Return `helm`, `kustomize`, `directory` or `plugin`, empty if it isn't set."""
+        """Return the source's `helm`, `kustomize`, `directory` or `plugin` field, or {}."""
         return get_map(self.fields, name)
 
 
@@ -78,7 +78,7 @@ class Application:
     labels: JsonObject = field(default_factory=dict)
     annotations: JsonObject = field(default_factory=dict)
     finalizers: tuple[str, ...] = ()
-    creator: str = ""
+    parent: str = ""
     """The ApplicationSet or Application that creates it, "" if there is none."""
     definition_change: str = ""
     """How the planned commit changes the Application object, such as "renamed to web", or ""."""
@@ -163,11 +163,11 @@ def read_application(
         labels=_to_string_map(metadata.get("labels")),
         annotations={k: v for k, v in annotations.items() if k not in _SERVER_ANNOTATIONS},
         finalizers=tuple(map(str, metadata.get("finalizers") or ())),
-        creator=_find_creator(metadata, annotations),
+        parent=_find_parent(metadata, annotations),
     )
 
 
-def _find_creator(metadata: JsonObject, annotations: JsonObject) -> str:
+def _find_parent(metadata: JsonObject, annotations: JsonObject) -> str:
     """Return the name of an Application's parent (ApplicationSet or app of apps), or ""."""
     for owner in metadata.get("ownerReferences") or ():
         if isinstance(owner, Mapping) and owner.get("kind") == APPLICATION_SET:
@@ -181,8 +181,8 @@ def _to_string_map(value: Any) -> dict[str, str]:
 
 def normalize_path(path: str) -> str:
     """Return a path relative to the repository root, "" for the root. `..` may remain."""
-    normal = posixpath.normpath(path.strip().lstrip("/") or ".")
-    return "" if normal == "." else normal
+    normalized = posixpath.normpath(path.strip().lstrip("/") or ".")
+    return "" if normalized == "." else normalized
 
 
 def has_cascade_finalizer(finalizers: Iterable[str]) -> bool:
@@ -218,7 +218,7 @@ def list_dry_sources(spec: Mapping[str, Any]) -> list[Any]:
 
 
 def replace_sources(spec: Mapping[str, Any], sources: Sequence[dict[str, Any]]) -> dict[str, Any]:
-    """Return `spec` with its sources replaced one for one, and without a hydrator."""
+    """Return `spec` with `sources` in place of its own sources, and without a hydrator."""
     other_fields = {key: value for key, value in spec.items() if key not in _SOURCE_FIELDS}
     if has_multiple_sources(spec):
         return {**other_fields, "sources": list(sources)}

@@ -70,8 +70,8 @@ def merge_renamed(
 ) -> list[Application]:
     """Return the Applications, with each rename as one entry instead of a removal and an addition.
 
-    A removed and a new Application count as a rename if they deploy the same folder to the same
-    destination, and no other removed or new Application does.
+    A removed and a new Application count as a rename if they have the same namespace, project,
+    folder and destination, and no other removed or new Application does.
     """
     merged = {application.key: application for application in applications}
     candidates = defaultdict[tuple[str, ...], list[Application]](list)

@@ -105,10 +105,10 @@ def _build_deployment(
 
 def _list_source_paths(applications: Sequence[Application], tree: FileTree) -> list[str]:
     """Return the folders and files that the Applications read, or [] if they can't be listed."""
-    results = [find_source_files(application, tree) for application in applications]
-    paths = {path for result in results for path in result.paths}
+    source_files = [find_source_files(application, tree) for application in applications]
+    paths = {path for files in source_files for path in files.paths}
     has_root_or_pattern = any(not path or _PATTERN_CHARACTERS & set(path) for path in paths)
-    if has_root_or_pattern or any(result.incomplete_reason for result in results):
+    if has_root_or_pattern or any(files.incomplete_reason for files in source_files):
         return []
     folders = tuple(f"{path}/" for path in paths)
     return sorted(path for path in paths if not path.startswith(folders))
@@ -118,7 +118,7 @@ def _build_resource(application: Application) -> dict[str, Any]:
     metadata = {
         "project": application.project,
         "path": application.path,
-        "madeBy": application.creator,
+        "madeBy": application.parent,
         **_get_destination_metadata(application),
     }
     return {

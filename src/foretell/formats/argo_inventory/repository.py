@@ -25,7 +25,7 @@ def is_same_repository(repository: str, url: str) -> bool:
     """
     host, path = _split_repo_url(url)
     if _OWNER_AND_NAME.fullmatch(repository):
-        return path == _normalize_path(repository)
+        return path == _normalize_repo_path(repository)
     expected_host, expected_path = _split_repo_url(repository)
     return path == expected_path and (not expected_host or expected_host == host)
 
@@ -35,13 +35,13 @@ def _split_repo_url(url: str) -> tuple[str, str]:
     try:
         parsed = parse_url_or_path(url.strip())
     except InvalidRequest:
-        return "", _normalize_path(url)
+        return "", _normalize_repo_path(url)
     if isinstance(parsed, Url):
         return parsed.host, parsed.repository
-    return "", _normalize_path(str(parsed))
+    return "", _normalize_repo_path(str(parsed))
 
 
-def _normalize_path(path: str) -> str:
+def _normalize_repo_path(path: str) -> str:
     return path.strip("/").removesuffix(".git").lower()
 
 
@@ -51,7 +51,7 @@ def is_pinned(revision: str) -> bool:
 
 
 def tracks_branch(revision: str, branch: str) -> bool:
-    """Return whether a source with this `targetRevision` may get what is merged into `branch`.
+    """Return whether a source with this `targetRevision` may follow `branch`.
 
     Always true for HEAD, because any branch could be the default branch. If `branch` is ""
     (unknown), true for every revision that looks like a branch name.
@@ -100,7 +100,7 @@ class FileTree:
         """Return the file's text, or None if it doesn't exist or isn't a text file."""
         return self._read(path) if path in self._files else None
 
-    def find_links(self, path: str) -> Iterable[str]:
+    def find_link_targets(self, path: str) -> Iterable[str]:
         """Yield the paths that `path` leads to through symbolic links.
 
         The link can be `path` itself, a file inside it, or a parent folder. For example, if `apps`

@@ -126,12 +126,12 @@ def make_plan_check(report: PlanReport, limit: int = CHECK_LIMIT) -> Check:
     title = _format_plan_title(report.targets, summary, conclusion) if summary else status
     edits = group_edits(report.targets)
     table = format_target_table(report.targets, edits, limit // 3) if report.targets else ""
-    failed = f"**Failed:** {escape_inline(describe_failure(report))}"
+    failure = f"**Failed:** {escape_inline(describe_failure(report))}"
     warning = report.message and f"**Warning:** {escape_inline(report.message)}"
-    parts = [failed if report.status is PlanStatus.FAILED else warning, table]
+    paragraphs = [failure if report.status is PlanStatus.FAILED else warning, table]
     return Check(
         title=truncate_with_hash(title, NAME_LIMIT),
-        summary=_format_summary(report, report.targets, edits, parts, limit),
+        summary=_format_summary(report, report.targets, edits, paragraphs, limit),
         text=_format_sections(list(_list_sections(edits)), limit),
         conclusion=conclusion,
         annotations=make_annotations(report.targets),
@@ -142,7 +142,7 @@ def make_plan_check(report: PlanReport, limit: int = CHECK_LIMIT) -> Check:
 def _format_plan_title(
     targets: Sequence[TargetRollup], summary: Summary, conclusion: Conclusion | None
 ) -> str:
-    """Return the summary line, or `No changes` if nothing changes, is denied or is suppressed."""
+    """Return the summary line, or `No changes` if there is nothing to report."""
     if conclusion is Conclusion.SUCCESS and not (summary.violations or summary.suppressed):
         return describe_changes(targets[0])
     return format_summary_line(targets, summary)
@@ -194,7 +194,7 @@ def _format_summary(
     extra_paragraphs: Sequence[str],
     limit: int,
 ) -> str:
-    """Return a check's summary in `limit` characters."""
+    """Return a check's summary in at most `limit` characters."""
     name, tag = escape_inline(report.deployment_name), escape_inline(report.tag)
     title = f"**Deployment:** {name} **Version:** {tag}"
     line = format_summary_line(targets, summarize(targets)) if report.summary else report.status
@@ -220,27 +220,27 @@ def _list_sections(edits: Sequence[Edit]) -> Iterator["_AgentSection"]:
         groups: dict[tuple[object, ...], list[TargetRollup]] = {}
         for rollup in edit.targets:
             groups.setdefault(tuple(map(_make_agent_key, rollup.agents)), []).append(rollup)
-        overlaps_common = edit.common or any(shared.baseline for shared in edit.specific)
-        omit_common = target_count > MANY_TARGETS and overlaps_common
+        overlaps_common = edit.common or any(change.baseline for change in edit.specific)
+        omit_common_changes = target_count > MANY_TARGETS and overlaps_common
         note = ""
-        if omit_common and (edit.specific or edit.missing):
+        if omit_common_changes and (edit.specific or edit.missing):
             note = f"Differences from the common edit: {edit.title}"
         for rollups in groups.values():
             for index, agent in enumerate(rollups[0].agents):
                 heading_targets = tuple(rollups) if index == 0 and target_count > 1 else ()
-                content = _remove_common_changes(agent, edit) if omit_common else agent
-                yield _AgentSection(heading_targets, content, note)
+                shown_agent = _remove_common_changes(agent, edit) if omit_common_changes else agent
+                yield _AgentSection(heading_targets, shown_agent, note)
 
 
 def _remove_common_changes(agent: AgentRollup, edit: Edit) -> AgentRollup:
     """Return the agent's results without the changes that most other targets get too."""
-    changes_by_id = {id(variant): shared for shared in edit.specific for variant in shared.variants}
+    changes_by_id = {id(variant): change for change in edit.specific for variant in change.variants}
 
     def keep_specific_changes(result: ResultState) -> ResultState:
         changes = tuple(
-            shared.difference_from_common if shared.baseline else change
+            specific_change.difference_from_common if specific_change.baseline else change
             for change in result.resources
-            if (shared := changes_by_id.get(id(change)))
+            if (specific_change := changes_by_id.get(id(change)))
         )
         diff = (
             "".join(change.diff for change in changes) or "# See the common edit for the diffs.\n"
@@ -317,19 +317,19 @@ class _AgentSection:
         omitted = len(results) + 1 - len(parts)
         if omitted:
             note = f"*{format_count(omitted, 'kind')} left out to fit.*"
-            fitting = list(_take_fitting_paragraphs(parts, budget - len(note)))
+            paragraphs = list(_take_fitting_paragraphs(parts, budget - len(note)))
             # Without its heading, a section would seem to belong to another agent.
-            parts = [*fitting, note] if fitting else []
+            parts = [*paragraphs, note] if paragraphs else []
         return "\n\n".join(parts)
 
 
-def _take_fitting_paragraphs(parts: Sequence[str], budget: int) -> Iterator[str]:
-    """Yield the first paragraphs that fit in `budget` characters, each with a blank line."""
-    for part in parts:
-        budget -= len(part) + len("\n\n")
+def _take_fitting_paragraphs(paragraphs: Sequence[str], budget: int) -> Iterator[str]:
+    """Yield the first paragraphs that fit in `budget` characters, including separators."""
+    for paragraph in paragraphs:
+        budget -= len(paragraph) + len("\n\n")
         if budget < 0:
             return
-        yield part
+        yield paragraph
 
 
 def _format_result_heading(result: ResultState) -> str:
@@ -385,7 +385,7 @@ def _join_object_diffs(result: ResultState, budget: int) -> str | None:
 
 
 def _has_object_diffs(result: ResultState) -> bool:
-    """Return whether the result's diff consists of unified diffs of single objects."""
+    """Return whether the result's diff consists of one unified diff per object."""
     return (result.diff or "").startswith("--- ") and any(item.diff for item in result.resources)
 
 
@@ -407,19 +407,19 @@ def make_annotations(targets: Sequence[TargetRollup]) -> tuple[Annotation, ...]:
 
     The message names the first affected target and counts the others.
     """
-    target_names: dict[Annotation, list[str]] = {}
+    targets_by_annotation: dict[Annotation, list[str]] = {}
     for rollup in targets:
         for verdict in rollup.verdicts:
             for annotation in _make_denial_annotations(verdict):
-                target_names.setdefault(annotation, []).append(format_target_name(rollup))
+                targets_by_annotation.setdefault(annotation, []).append(format_target_name(rollup))
     for rollup in targets:
         for change in rollup.resources:
             if change.action is not Action.NO_OP and (path := _parse_repository_path(change.file)):
                 title = f"{change.title} {PAST_TENSE[change.action]}"
                 annotation = Annotation(path, 1, 1, Level.NOTICE, title, title)
-                target_names.setdefault(annotation, []).append(format_target_name(rollup))
-    annotations = list(target_names)[:ANNOTATIONS_LIMIT]
-    return tuple(_add_target_names(item, target_names[item]) for item in annotations)
+                targets_by_annotation.setdefault(annotation, []).append(format_target_name(rollup))
+    annotations = list(targets_by_annotation)[:ANNOTATIONS_LIMIT]
+    return tuple(_add_target_names(item, targets_by_annotation[item]) for item in annotations)
 
 
 def _make_denial_annotations(verdict: Verdict) -> Iterator[Annotation]:
@@ -446,5 +446,5 @@ def _parse_repository_path(value: Any) -> str:
 
 
 def _parse_line_number(value: Any, default: int) -> int:
-    is_line = isinstance(value, int) and not isinstance(value, bool) and 0 < value < 2**31
-    return value if is_line else default
+    is_valid = isinstance(value, int) and not isinstance(value, bool) and 0 < value < 2**31
+    return value if is_valid else default

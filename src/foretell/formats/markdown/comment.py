@@ -41,7 +41,7 @@ COMMENT_LIMIT = 65_536
 RESERVED_DIFF_COUNT = 20
 """If the table of targets doesn't fit in full, it's cut further to fit up to this many diffs."""
 MAX_ALERT_TARGETS = 3
-MAX_SCOPE_LENGTH = 500
+SELECTOR_LIMIT = 500
 """The maximum number of characters shown of the plan's environment and resource selectors."""
 MAX_PUSH_TARGETS = 10
 """The maximum number of targets listed as new, gone or altered since the last push."""
@@ -64,31 +64,29 @@ def format_comment(
     `footer` is Markdown that says where to find the full plan. It's shown only if not everything
     fits. The default is a `foretell show` command.
     """
-    opening = list(_format_opening(report))
+    above_table = list(_format_above_table(report))
     footer = footer or _format_show_command(report)
-    closing = list(_format_closing(report))
+    below_table = list(_format_below_table(report))
     longest_footer = describe_omitted_diffs(estimate_diff_count(report)) + footer
     sections = collect_findings(report.targets)
     alert = _format_alert(report.targets, sections)
     # The alert can be dropped if it doesn't fit, because the summary line has the same counts.
-    if alert and len("\n\n".join([*opening, alert, *closing, longest_footer])) < limit:
-        opening.append(alert)
-    free_length = limit - len("\n\n".join([*opening, *closing, longest_footer])) - 1
+    if alert and len("\n\n".join([*above_table, alert, *below_table, longest_footer])) < limit:
+        above_table.append(alert)
+    budget = limit - len("\n\n".join([*above_table, *below_table, longest_footer])) - 1
     edits = group_edits(report.targets)
-    if highlights := format_highlights(edits, free_length // 4):
-        opening.append(highlights)
-        free_length -= len(highlights) + len("\n\n")
-    findings = list(format_finding_lists(sections, free_length // 2))
-    free_length -= sum(len(text) + len("\n\n") for text in findings)
+    if highlights := format_highlights(edits, budget // 4):
+        above_table.append(highlights)
+        budget -= len(highlights) + len("\n\n")
+    findings = list(format_finding_lists(sections, budget // 2))
+    budget -= sum(len(text) + len("\n\n") for text in findings)
     diffs = [_make_collapsible(group) for group in group_diffs(edits)]
     # If the table must be truncated anyway, leave room for the most important diffs.
-    reserved = min(sum(diff.measure() for diff in diffs[:RESERVED_DIFF_COUNT]), free_length // 4)
+    reserved = min(sum(diff.measure() for diff in diffs[:RESERVED_DIFF_COUNT]), budget // 4)
     table = (
-        format_target_table(report.targets, edits, free_length - len("\n\n"), reserved)
-        if edits
-        else ""
+        format_target_table(report.targets, edits, budget - len("\n\n"), reserved) if edits else ""
     )
-    overview = "\n\n".join(part for part in [*opening, table, *closing, *findings] if part)
+    overview = "\n\n".join(part for part in [*above_table, table, *below_table, *findings] if part)
     return append_diffs_within_limit(overview, diffs, limit, footer)
 
 
@@ -111,7 +109,7 @@ def estimate_diff_count(report: PlanReport) -> int:
     return sum(len(result.resources) + 1 for rollup in report.targets for result in rollup.results)
 
 
-def _format_opening(report: PlanReport) -> Iterator[str]:
+def _format_above_table(report: PlanReport) -> Iterator[str]:
     """Yield the paragraphs above the table: title, version, link, selectors and any failure."""
     yield "### Foretell Deployment Plan"
     name, tag = escape_inline(report.deployment_name), escape_inline(report.tag)
@@ -124,16 +122,16 @@ def _format_opening(report: PlanReport) -> Iterator[str]:
         yield f"[Review this plan in Foretell]({report.url})"
     selectors = (report.environment_selector, report.resource_selector)
     if any(selectors):
-        scope = " and ".join(filter(None, selectors))
-        ellipsis = "…" if len(scope) > MAX_SCOPE_LENGTH else ""
-        yield f"**Only targets that match:** {escape_inline(scope[:MAX_SCOPE_LENGTH])}{ellipsis}"
+        selector = " and ".join(filter(None, selectors))
+        ellipsis = "…" if len(selector) > SELECTOR_LIMIT else ""
+        yield f"**Only targets that match:** {escape_inline(selector[:SELECTOR_LIMIT])}{ellipsis}"
     if report.status is PlanStatus.FAILED:
         yield f"**Failed:** {escape_inline(describe_failure(report))}"
     elif report.message:
         yield f"> [!WARNING]\n> {escape_inline(report.message)}"
 
 
-def _format_closing(report: PlanReport) -> Iterator[str]:
+def _format_below_table(report: PlanReport) -> Iterator[str]:
     """Yield the paragraphs below the table: the summary, and changes since the last push."""
     if report.summary is None:
         if report.status is PlanStatus.COMPUTING:
@@ -225,7 +223,7 @@ def format_comparison_comment(report: TargetReport, limit: int = COMMENT_LIMIT) 
         format_highlights(report.edits, limit // 8),
     ]
     if rows := report.list_rows():
-        free_length = limit - len("\n\n".join(paragraphs))
-        paragraphs.append(format_change_table(rows, len(rows), free_length - free_length // 4))
+        budget = limit - len("\n\n".join(paragraphs))
+        paragraphs.append(format_change_table(rows, len(rows), budget - budget // 4))
     diffs = [_make_collapsible(group) for group in report.list_diffs()]
     return append_diffs_within_limit("\n\n".join(filter(None, paragraphs)), diffs, limit)

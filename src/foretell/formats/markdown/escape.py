@@ -31,8 +31,8 @@ def truncate_lines(text: str, limit: int) -> str:
 
 def format_code_block(text: str, language: str = "") -> str:
     """Return `text` in a code fence that nothing in it can close."""
-    longest = max((len(run) for run in _BACKTICK_RUNS.findall(text)), default=2)
-    fence = "`" * (longest + 1)
+    max_backticks = max((len(run) for run in _BACKTICK_RUNS.findall(text)), default=2)
+    fence = "`" * (max_backticks + 1)
     code = replace_invisible(text).removesuffix("\n")
     return f"{fence}{language}\n{code}\n{fence}"
 
@@ -64,7 +64,7 @@ def escape_html(text: str) -> str:
 
 
 def to_single_line(text: str) -> str:
-    """Return `text` on one line with at most `TEXT_LIMIT` characters, for places without markup."""
+    """Return `text` on one line, cut to `TEXT_LIMIT` characters. Markdown isn't escaped."""
     one_line = replace_invisible(" ".join(text.split()))
     return one_line if len(one_line) <= TEXT_LIMIT else f"{one_line[: TEXT_LIMIT - 1]}…"
 

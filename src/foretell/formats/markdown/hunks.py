@@ -66,7 +66,7 @@ class _Hunk(NamedTuple):
 
 
 def select_hunks(diffs: Iterable[RankedDiff], budget: int) -> list[Excerpt]:
-    """Return excerpts of the first diffs, in `budget` characters including their markup.
+    """Shorten the first diffs so that they and their markup fit in `budget` characters.
 
     The least risky hunks are omitted first. Most hunks are shown in full or not at all. Very long
     hunks and added or deleted objects can be cut, so that they leave room for the other hunks.
@@ -127,7 +127,7 @@ def _add_hunks(hunks: Sequence[_Hunk], budget: int) -> int:
 def _take_first_lines(lines: list[str], budget: int) -> list[str]:
     """Return the first lines of a hunk that fit in `budget` characters."""
     count = "\n".join(lines).count("\n", 0, max(budget, 0))
-    # Truncation may keep later, longer `+` lines in place of `-` lines, so retry with fewer.
+    # `truncate_diff_lines` may swap `-` lines for longer `+` lines. Then retry with fewer lines.
     while visible_lines := truncate_diff_lines(lines, count):
         if len("\n".join(visible_lines)) < budget:
             break
@@ -141,24 +141,24 @@ def _compute_max_lengths(hunks: Sequence[_Hunk], budget: int) -> Iterator[int]:
     Hunks of modified objects get their space first. Added and deleted objects share what is left,
     or a quarter of `budget` if that is more.
     """
-    update_lengths = [len(hunk.text) for hunk in hunks if not hunk.is_whole_object]
-    object_lengths = [len(hunk.text) for hunk in hunks if hunk.is_whole_object]
+    modified_lengths = [len(hunk.text) for hunk in hunks if not hunk.is_whole_object]
+    whole_lengths = [len(hunk.text) for hunk in hunks if hunk.is_whole_object]
     available = budget - sum(hunk.markup_length for hunk in hunks)
-    fair_share = compute_fair_share(update_lengths + object_lengths, available)
-    update_limit = max(fair_share, _TRUNCATION_THRESHOLD)
-    available -= sum(min(length, update_limit) for length in update_lengths)
-    object_limit = compute_fair_share(object_lengths, max(available, budget // 4))
+    fair_share = compute_fair_share(modified_lengths + whole_lengths, available)
+    modified_limit = max(fair_share, _TRUNCATION_THRESHOLD)
+    available -= sum(min(length, modified_limit) for length in modified_lengths)
+    whole_limit = compute_fair_share(whole_lengths, max(available, budget // 4))
     for hunk in hunks:
         if hunk.is_whole_object:
             line_end = hunk.text.find("\n", _MIN_OBJECT_LENGTH)
             min_length = len(hunk.text) if line_end == -1 else line_end + 1
-            yield max(object_limit, min_length + len(_ELLIPSIS))
+            yield max(whole_limit, min_length + len(_ELLIPSIS))
         else:
-            yield update_limit
+            yield modified_limit
 
 
 def compute_fair_share(sizes: Sequence[int], budget: int) -> int:
-    """Return the maximum length per item at which the items together fit in `budget`.
+    """Return the length to which long items must be cut so that all items fit in `budget`.
 
     For sizes 10, 100 and 200 and a budget of 110, that's 50, because 10 + 50 + 50 = 110.
     """

@@ -48,7 +48,7 @@ _URGENCY_ORDER = (
 
 
 def format_table_header(columns: Sequence[Column[R]]) -> str:
-    """Return the first two lines of a table."""
+    """Return the header row of a table, and the line of dashes below it."""
     titles = " | ".join(column.title for column in columns)
     return f"| {titles} |\n| {' | '.join('---' for _ in columns)} |"
 
@@ -100,9 +100,9 @@ def format_target_table(
         prefix += _DETAILS_START.format(len(targets))
         suffix = _DETAILS_END
         budget -= len(prefix) + len(suffix)
-    by_urgency = sorted(range(len(targets)), key=lambda index: _rank_urgency(targets[index]))
+    ranked_indexes = sorted(range(len(targets)), key=lambda index: _rank_urgency(targets[index]))
     max_rows = max(budget, 0) // MIN_ROW_LENGTH + 1
-    rows = {i: format_table_row(TARGET_COLUMNS, targets[i]) for i in by_urgency[:max_rows]}
+    rows = {i: format_table_row(TARGET_COLUMNS, targets[i]) for i in ranked_indexes[:max_rows]}
     header = format_table_header(TARGET_COLUMNS)
     if len(rows) < len(targets) or len("\n".join([header, *rows.values()])) > budget:
         budget -= reserved
@@ -128,7 +128,7 @@ def _format_omission_row(count: int) -> str:
 
 
 def format_change_table(rows: Iterable[ChangeRow], total: int, budget: int) -> str:
-    """Return a table of `total` changes in at most `budget` characters; "" if nothing fits."""
+    """Return a table of the rows that fit in `budget` characters, or "" if none fits."""
     return _format_table(CHANGE_COLUMNS, islice(rows, MAX_CHANGE_ROWS), total, budget)
 
 

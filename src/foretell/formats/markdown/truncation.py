@@ -80,7 +80,7 @@ def format_truncated_diff(diff: str, budget: int) -> str:
 
 
 def _format_first_lines(diff: str, budget: int) -> str:
-    """Return a code block with the first hunks, and the number of omitted lines.
+    """Return a code block with the start of the diff, and the number of omitted lines.
 
     If no line fits, returns only that number, or "" if `budget` is small.
     """
@@ -171,8 +171,8 @@ def join_lines_within_limit(
         positions.append(position)
     if budget < 0 and not positions:
         return ""
-    fitting = [lines[position] for position in sorted(positions)]
-    return "\n".join([header, *fitting, describe_omitted(total - len(positions))])
+    visible_lines = [lines[position] for position in sorted(positions)]
+    return "\n".join([header, *visible_lines, describe_omitted(total - len(positions))])
 
 
 def describe_omitted_diffs(count: int) -> str:

@@ -154,9 +154,9 @@ def parse_event(name: str, payload: Mapping[str, Any]) -> Event | None:
             external_id = get_dotted(payload, "check_run.external_id")
             if not external_id or not isinstance(external_id, str):
                 return None
-            return _parse_check(payload, "check_run.head_sha", external_id)
+            return _parse_rerun(payload, "check_run.head_sha", external_id)
         case "check_suite", "rerequested":
-            return _parse_check(payload, "check_suite.head_sha", "")
+            return _parse_rerun(payload, "check_suite.head_sha", "")
         case _:
             return None
 
@@ -193,7 +193,7 @@ def _parse_comment(payload: Mapping[str, Any]) -> PlanComment | None:
     )
 
 
-def _parse_check(payload: Mapping[str, Any], sha_path: str, external_id: str) -> CheckRerequested:
+def _parse_rerun(payload: Mapping[str, Any], sha_path: str, external_id: str) -> CheckRerequested:
     host, owner, repo = _read_repository(payload)
     return CheckRerequested(host, owner, repo, _read_sha(payload, sha_path), external_id)
 
@@ -273,7 +273,7 @@ def _read_bool(payload: Any, path: str) -> bool:
 
 
 def _read_time(payload: Any, path: str) -> datetime:
-    """Return the time at a path, which must have an offset (RFC 3339)."""
+    """Return the time at a path, which must have a UTC offset (RFC 3339)."""
     try:
         time = datetime.fromisoformat(_read_string(payload, path))
     except ValueError:
@@ -292,7 +292,7 @@ def _read_name(payload: Any, path: str) -> str:
 
 
 def _read_host(payload: Any, path: str) -> str:
-    """Return the host of the URL at a path in lower case."""
+    """Return the lowercase host of the URL in the field `path`."""
     try:
         return parse_url(_read_string(payload, path)).host
     except InvalidRequest:

@@ -44,7 +44,7 @@ class Repository:
     name: str
 
     def is_same(self, other: "Repository | None") -> bool:
-        """Return whether both are the same. An empty host matches any host."""
+        """Return whether `other` is the same repository. An empty host matches any host."""
         return (
             other is not None
             and (self.owner, self.name) == (other.owner, other.name)
@@ -109,11 +109,11 @@ def _find_templates(mapping: Mapping[str, Any]) -> Iterator[dict[str, str]]:
     owner_and_repo = {
         key: mapping[key] for key in ("owner", "repo") if isinstance(mapping.get(key), str)
     }
-    has_both = len(owner_and_repo) == 2
-    if has_both and any(_EXPRESSION_START in text for text in owner_and_repo.values()):
+    has_owner_and_repo = len(owner_and_repo) == 2
+    if has_owner_and_repo and any(_EXPRESSION_START in text for text in owner_and_repo.values()):
         yield owner_and_repo
     for key, value in mapping.items():
-        if has_both and key in owner_and_repo:
+        if has_owner_and_repo and key in owner_and_repo:
             continue
         values = value if isinstance(value, list | tuple) else [value]
         for text in values:
@@ -152,7 +152,7 @@ def _equals_ignoring_case(value: Any, lowercase_name: str) -> bool:
 
 
 def _find_urls(key: str, value: Any) -> Iterator[str]:
-    """Yield the values of a key that holds URLs, or else each `repoURL` in the value's text."""
+    """Yield the strings in `value` if `key` is in `_URL_KEYS`, or else the `repoURL`s in them."""
     values = value if isinstance(value, list | tuple) else [value]
     strings = [item for item in values if isinstance(item, str)]
     if key.lower() in _URL_KEYS:

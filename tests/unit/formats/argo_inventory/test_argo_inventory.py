@@ -165,7 +165,7 @@ def test_temporary_applications_and_other_repositories_are_recognized() -> None:
 
 def test_an_application_of_an_app_of_apps_names_its_parent() -> None:
     annotations = {"argocd.argoproj.io/tracking-id": "parent:argoproj.io/Application:argocd/child"}
-    assert app("child", WEB, annotations=annotations).creator == "parent"
+    assert app("child", WEB, annotations=annotations).parent == "parent"
 
 
 def test_a_chart_from_another_repository_is_grouped_by_its_values_file() -> None:
