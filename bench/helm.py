@@ -84,14 +84,14 @@ async def _run_agent(program: Path, repository: DemoRepository, folder: Path) ->
         agent = HelmAgent(tools)
         # Warm up: check helm's version and start the template process.
         await agent.plan(_make_context(repository, DISTINCT + 1), None)
-        before = agent.helm_renderer.runs
+        before = agent.helm_renderer.run_count
         started = time.perf_counter()
         outcomes = await asyncio.gather(
             *(agent.plan(context, None) for context in _make_contexts(repository))
         )
         seconds = time.perf_counter() - started
     assert all(isinstance(outcome, Done) for outcome in outcomes)
-    return _Measurement(seconds, agent.helm_renderer.runs - before)
+    return _Measurement(seconds, agent.helm_renderer.run_count - before)
 
 
 def _make_contexts(repository: DemoRepository) -> Sequence[DispatchContext]:

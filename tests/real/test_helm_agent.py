@@ -535,7 +535,7 @@ async def test_the_same_inputs_are_rendered_once_for_all_targets(
         for number in range(10)
     ]
     await asyncio.gather(*(agent.plan(context, None) for context in contexts))
-    assert agent.helm_renderer.runs == 3
+    assert agent.helm_renderer.run_count == 3
 
 
 INVALID_CONFIGS: list[tuple[JsonObject, str]] = [

@@ -116,14 +116,14 @@ async def compare_manifests(
 ) -> ManifestDiff:
     """Compare two renders object by object. Targets with the same renders share a cached result.
 
-    If `current` is None, it is unknown what is deployed, so everything is an add with the tag `new
+    If `current` is None, the deployed state is unknown, so all objects are added and tagged `new
     target`. If `proposed` is None, the target is being removed, so everything is deleted.
 
     Raises AgentRejected if a side isn't valid Kubernetes YAML.
     """
 
     def compare_in_child_process() -> Awaitable[ManifestDiff]:
-        # Evaluate `is` here, because the child process gets separate copies of the two sides.
+        # Compare by identity here, because the child process gets copies of the two sides.
         is_same_render = current is proposed
         hmac_key = derive_key_with_id(tools.secret_key, "content")
         return tools.isolation.run(
@@ -164,7 +164,7 @@ def compare_renders(
 
     async def compare_with_ignore_rules() -> ManifestDiff:
         async with open_compare_options(diff_config.settings) as (options, rules):
-            # Use a thread: an `ignore` rule with jq blocks until this event loop has run jq.
+            # Use a thread: a jq `ignore` rule blocks while it waits for this event loop to run jq.
             diff = await asyncio.to_thread(
                 _diff_manifests, current, proposed, diff_config, options, hmac_key
             )
@@ -215,7 +215,7 @@ def _diff_manifests(
         # Nothing was rendered, so "the chart renders no objects" would be wrong.
         comparison = replace(comparison, deletes_everything=False)
     result = make_kind_result(diff_config.kind, comparison, hmac_key, is_new_target=current is None)
-    # Don't list placeholders as secrets: each target already masks its own.
+    # The engine masks `secrets` on other targets too. Omit placeholders: each target masks its own.
     result = replace(result, secrets=secrets.list_values() - diff_config.placeholders)
     if comparison.incomparable:
         # Omit the hash: different Secrets would get the same hash if their values are redacted.

@@ -40,12 +40,12 @@ def _meets_condition(version: re.Match[str], condition: re.Match[str]) -> bool:
     actual, bound = _make_sort_key(version), _make_sort_key(condition)
     numbers = _list_numbers(condition)
 
-    def shares_numbers(count: int) -> bool:
+    def is_in_series(count: int) -> bool:
         """Return whether the version is at least `bound`, with the same first `count` numbers."""
         return actual >= bound and actual[0][: len(numbers[:count])] == numbers[:count]
 
     # An incomplete version, such as 1.2 or 1.2.x, equals all versions that start with it.
-    is_equal = actual == bound if len(numbers) == 3 else shares_numbers(3)
+    is_equal = actual == bound if len(numbers) == 3 else is_in_series(3)
     # With `^`, the numbers up to and including the first nonzero number must match:
     # ^1.2.3 requires 1.x, and ^0.2.3 requires 0.2.x.
     caret_count = next((count for count, number in enumerate(numbers, 1) if number), 3)
@@ -56,14 +56,14 @@ def _meets_condition(version: re.Match[str], condition: re.Match[str]) -> bool:
         ("<=", "=<"): actual < bound or is_equal,
         (">",): actual > bound and not is_equal,
         (">=", "=>"): actual >= bound,
-        ("~", "~>"): shares_numbers(2 if numbers != [0, 0, 0] else 0),  # Helm: ~0.0.0 is >=0.0.0
-        ("^",): shares_numbers(caret_count),
+        ("~", "~>"): is_in_series(2 if numbers != [0, 0, 0] else 0),  # Helm: ~0.0.0 is >=0.0.0
+        ("^",): is_in_series(caret_count),
     }
     return any(is_met for names, is_met in results.items() if condition["operator"] in names)
 
 
 def _list_numbers(version: re.Match[str]) -> list[int]:
-    """Return the numbers before the first wildcard."""
+    """Return the major, minor and patch numbers, up to the first wildcard."""
     return [int(n) for n in re.split("[xX*]", version["numbers"])[0].split(".") if n]
 
 

@@ -85,7 +85,7 @@ def write_chart(folder: Path, file: str, template: str) -> None:
 
 
 @pytest.mark.parametrize(
-    ("file", "template", "uses_random_functions", "has_low_entropy"),
+    ("file", "template", "uses_random_functions", "may_repeat"),
     [
         ("templates/a.yaml", "{{ randAlphaNum 12 }}", True, False),
         ("templates/a.yaml", "{{ randNumeric 1 }}", True, True),
@@ -99,13 +99,13 @@ def write_chart(folder: Path, file: str, template: str) -> None:
     ],
 )
 def test_random_functions_are_found_in_all_files_that_a_template_can_render(
-    tmp_path: Path, file: str, template: str, uses_random_functions: bool, has_low_entropy: bool
+    tmp_path: Path, file: str, template: str, uses_random_functions: bool, may_repeat: bool
 ) -> None:
     write_chart(tmp_path, file, template)
     content = read_chart(tmp_path)
-    assert (content.uses_random_functions, content.has_low_entropy) == (
+    assert (content.uses_random_functions, content.may_repeat_random_values) == (
         uses_random_functions,
-        has_low_entropy,
+        may_repeat,
     )
 
 
@@ -220,7 +220,7 @@ INVALID_ARCHIVES: dict[str, tuple[Callable[[], bytes], str]] = {
         lambda: pack({f"charts/{n}.tgz": pack({"a": bytes(20 * 1024**2)}) for n in range(5)}),
         "unpacks to more than 64 MB",
     ),
-    "deep": (lambda: pack_nested(20), "nested more than 8 times"),
+    "deep": (lambda: pack_nested(20), "nested more than 8 levels deep"),
     "many files": (lambda: pack(dict.fromkeys(map(str, range(21_000)), b"")), "more than 20,000"),
     "global name": (
         lambda: pack(CHART, before=tarfile.TarInfo.create_pax_global_header({"path": "sub/a"})),

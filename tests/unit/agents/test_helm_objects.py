@@ -18,7 +18,9 @@ IN_CRDS_FOLDER = f"---\n# Source: web/crds/all.yaml\n{CRD}metadata: {{name: a.te
 IN_CRDS_FOLDER += "metadata: {name: b.test}\nspec: {scope: Namespaced}\n"
 IN_TEMPLATES = f"---\n# Source: web/templates/crds/c.yaml\n{CRD}metadata: {{name: c.test}}\n"
 CHART = f"{IN_CRDS_FOLDER}{IN_TEMPLATES}spec: {{scope: Namespaced}}\n"
-CHART_INFO = ChartInfo("", {}, uses_random_functions=False, dependencies=(), vendored=frozenset())
+CHART_INFO = ChartInfo(
+    "", {}, uses_random_functions=False, dependencies=(), vendored_names=frozenset()
+)
 INPUTS = HelmInputs(Chart("web", Path("web"), None, CHART_INFO), "web", "shop", None, (), {})
 
 

@@ -117,8 +117,8 @@ class Dependency:
 class ChartInfo:
     """The properties of a chart that Foretell reads from its files.
 
-    `content_digest` covers all files. `vendored` has `NAME` and `NAME-VERSION` of everything
-    in `charts/`. `has_low_entropy` means that two random renders may be equal by chance.
+    `content_digest` covers all files. `vendored_names` has `NAME` and `NAME-VERSION` of everything
+    in `charts/`. `may_repeat_random_values` means that two renders may be equal by chance.
     `uses_capabilities` means that a template reads `.Capabilities.APIVersions`, other than to check
     for a built-in API. `has_external_schema` means that a `values.schema.json` may refer to a URL
     or a file, which Helm would open. `dependency_values` are the defaults of all dependencies.
@@ -128,11 +128,11 @@ class ChartInfo:
     values: dict[str, Any]
     uses_random_functions: bool
     dependencies: tuple[Dependency, ...]
-    vendored: frozenset[str]
+    vendored_names: frozenset[str]
     uses_capabilities: bool = False
     uses_lookup: bool = False
     reads_clock: bool = False
-    has_low_entropy: bool = False
+    may_repeat_random_values: bool = False
     has_external_schema: bool = False
     dependency_values: tuple[dict[str, Any], ...] = ()
 
@@ -150,8 +150,8 @@ class ChartInfo:
         name, version = dependency.name, dependency.version
         versions = {other.version for other in self.dependencies if other.name == name}
         if len(versions) > 1 and _EXACT_VERSION.fullmatch(version):
-            return f"{name}-{version.removeprefix('v')}" in self.vendored
-        return name in self.vendored
+            return f"{name}-{version.removeprefix('v')}" in self.vendored_names
+        return name in self.vendored_names
 
 
 @dataclass(frozen=True, slots=True)
@@ -188,7 +188,7 @@ class ChartLoader:
     pulls_dependencies: bool = False
 
     async def find(self, config: HelmConfig, source: Source | None, plan_id: str) -> Chart:
-        """Return the chart of a config. `source` is the repository that the plan is about.
+        """Return the chart of a config. `source` is the repository being planned.
 
         Raises AgentRejected, or AgentUnavailable if the remote doesn't respond.
         """
@@ -210,16 +210,17 @@ class ChartLoader:
         """Return the chart of a source tree, with its dependencies."""
         pulled: PulledCharts = {}
         if self.pulls_dependencies:
-            references = await self.isolation.run(_find_references_to_pull, tree)
+            references = await self.isolation.run(_find_dependencies_to_pull, tree)
             pulled = {
-                dependency: await self.pull(chart) for dependency, chart in references.items()
+                dependency: await self.pull(reference)
+                for dependency, reference in references.items()
             }
         await self.sources.cache_limit.evict_if_full()
         return await self.isolation.run(open_chart, tree, self.cache, pulled)
 
 
 def open_chart(tree: SourceTree, cache: Path, pulled: PulledCharts) -> Chart:
-    """Return the chart of a source tree with its dependencies, see `add_dependencies`."""
+    """Return the chart of a source tree with its missing dependencies added."""
     path = tree.resolve()
     if path.is_file():
         if not path.name.endswith(_ARCHIVE_SUFFIXES):
@@ -242,23 +243,23 @@ def read_chart(path: Path, reader: "_ChartReader | None" = None) -> ChartInfo:
     """
     digest = hashlib.sha256()
     metadata: dict[str, bytes] = {}
-    vendored: set[str] = set()
+    vendored_names: set[str] = set()
     matched: set[re.Pattern[bytes]] = set()
     reader = reader or _ChartReader()
     for name, data in reader.read_files(path):
         digest.update(f"{len(name)}:{name}:{len(data)}:".encode())
         digest.update(data)
-        for inner_name, template in reader.expand(name, data):
+        for inner_name, content in reader.unpack_nested(name, data):
             if inner_name in _METADATA_FILES or _DEPENDENCY_VALUES.fullmatch(inner_name):
-                metadata[inner_name] = template
-            if inner_name.endswith(_SCHEMA_FILE) and _EXTERNAL_REFERENCE.search(template):
+                metadata[inner_name] = content
+            if inner_name.endswith(_SCHEMA_FILE) and _EXTERNAL_REFERENCE.search(content):
                 matched.add(_EXTERNAL_REFERENCE)
             if not inner_name.endswith(_DOCUMENTATION_SUFFIXES):
                 matched |= {
-                    pattern for pattern in _TEMPLATE_PATTERNS - matched if pattern.search(template)
+                    pattern for pattern in _TEMPLATE_PATTERNS - matched if pattern.search(content)
                 }
         if name.startswith("charts/"):
-            vendored.update(_list_vendored_names(name, data))
+            vendored_names.update(_list_vendored_names(name, data))
     if "Chart.yaml" not in metadata:
         raise AgentRejected(f"there is no chart at {path.name}: it has no Chart.yaml")
     return ChartInfo(
@@ -266,11 +267,11 @@ def read_chart(path: Path, reader: "_ChartReader | None" = None) -> ChartInfo:
         values=_parse_yaml_map(metadata.get("values.yaml", b""), "values.yaml"),
         uses_random_functions=_RANDOM_FUNCTION in matched or LOW_ENTROPY_FUNCTION in matched,
         dependencies=_read_dependencies(metadata),
-        vendored=frozenset(vendored),
+        vendored_names=frozenset(vendored_names),
         uses_capabilities=_CAPABILITIES in matched,
         uses_lookup=_LOOKUP_FUNCTION in matched,
         reads_clock=CLOCK_FUNCTION in matched,
-        has_low_entropy=LOW_ENTROPY_FUNCTION in matched,
+        may_repeat_random_values=LOW_ENTROPY_FUNCTION in matched,
         has_external_schema=_EXTERNAL_REFERENCE in matched,
         dependency_values=tuple(_read_dependency_values(metadata)),
     )
@@ -278,7 +279,7 @@ def read_chart(path: Path, reader: "_ChartReader | None" = None) -> ChartInfo:
 
 def _read_dependency_values(metadata: dict[str, bytes]) -> Iterator[dict[str, Any]]:
     for name in filter(_DEPENDENCY_VALUES.fullmatch, metadata):
-        with suppress(AgentRejected):  # only masking needs them, and helm reports invalid files
+        with suppress(AgentRejected):  # helm reports an invalid file when it renders the chart
             yield _parse_yaml_map(metadata[name], name)
 
 
@@ -291,7 +292,7 @@ class _ChartReader:
     def read_files(self, path: Path) -> Iterator[tuple[str, bytes]]:
         """Yield the name and content of each file of a folder or packed chart."""
         if path.is_dir():
-            # Helm follows links to folders. Count folders against the quota to end link loops.
+            # Helm follows links to folders. Folders count as files, so a loop hits the limit.
             for folder, folders, files in os.walk(path, followlinks=True):
                 folders.sort()
                 self._consume_quota(0, path.name)
@@ -302,16 +303,16 @@ class _ChartReader:
         self._consume_quota(path.stat().st_size, path.name)
         yield from self._unpack(path.read_bytes(), path.name)
 
-    def expand(self, name: str, data: bytes, depth: int = 0) -> Iterator[tuple[str, bytes]]:
+    def unpack_nested(self, name: str, data: bytes, depth: int = 0) -> Iterator[tuple[str, bytes]]:
         """Yield (name, content) of the file, or of each file in it if it's a `charts/*.tgz`.
 
         An archive counts as a folder in the names: `charts/redis.tgz/values.yaml`.
         """
         if _PACKED_DEPENDENCY.search(name):
             if depth > _MAX_DEPTH:
-                raise AgentRejected(f"packed charts are nested more than {_MAX_DEPTH} times")
+                raise AgentRejected(f"packed charts are nested more than {_MAX_DEPTH} levels deep")
             for inner_name, inner_data in self._unpack(data, PurePosixPath(name).name):
-                yield from self.expand(f"{name}/{inner_name}", inner_data, depth + 1)
+                yield from self.unpack_nested(f"{name}/{inner_name}", inner_data, depth + 1)
         else:
             yield name, data
 
@@ -330,8 +331,8 @@ class _ChartReader:
                     unpacked = None if is_link else archive.extractfile(member)
                     if unpacked is not None:
                         yield _normalize_archive_path(member), unpacked.read()
-                # Helm must not see different files: `tarfile` silently stops at an invalid header,
-                # and applies global PAX headers, which Helm ignores.
+                # Reject archives that Helm would read differently: `tarfile` silently stops at an
+                # invalid header, and applies global PAX headers, which Helm ignores.
                 if content[archive.offset :].strip(b"\0") or {*archive.pax_headers} - {"comment"}:
                     raise AgentRejected(f"chart {name} has unusual headers: pack it again")
         except (tarfile.TarError, EOFError, OSError, ValueError, zlib.error) as error:
@@ -384,10 +385,10 @@ def check_value_count(values: dict[str, Any], source: str) -> None:
 
 
 def _read_dependencies(metadata: dict[str, bytes]) -> tuple[Dependency, ...]:
-    entries = _list_dependencies(metadata, "Chart.yaml")
-    entries = entries or _list_dependencies(metadata, "requirements.yaml")
-    locked = _list_dependencies(metadata, "Chart.lock")
-    locked = locked or _list_dependencies(metadata, "requirements.lock")
+    entries = _parse_dependency_entries(metadata, "Chart.yaml")
+    entries = entries or _parse_dependency_entries(metadata, "requirements.yaml")
+    locked = _parse_dependency_entries(metadata, "Chart.lock")
+    locked = locked or _parse_dependency_entries(metadata, "requirements.lock")
     # Names aren't unique: a chart may list redis twice, under different aliases. So pair each entry
     # with the lock file's entry at the same position. Ignore the lock file if the names differ.
     locked_names = [entry.get("name") for entry in locked]
@@ -398,10 +399,10 @@ def _read_dependencies(metadata: dict[str, bytes]) -> tuple[Dependency, ...]:
             name=str(entry.get("name", "")),
             repository=str(entry.get("repository") or ""),
             version=_choose_version(
-                str(entry.get("version") or ""), str(pinned.get("version") or "")
+                str(entry.get("version") or ""), str(locked_entry.get("version") or "")
             ),
         )
-        for entry, pinned in zip(entries, locked, strict=True)
+        for entry, locked_entry in zip(entries, locked, strict=True)
     )
 
 
@@ -410,8 +411,8 @@ def _choose_version(constraint: str, locked: str) -> str:
     return locked if not constraint or is_in_range(locked, constraint) else constraint
 
 
-def _list_dependencies(metadata: Mapping[str, bytes], name: str) -> list[dict[str, Any]]:
-    return get_maps(_parse_yaml_map(metadata.get(name, b""), name), "dependencies")
+def _parse_dependency_entries(files: Mapping[str, bytes], file_name: str) -> list[dict[str, Any]]:
+    return get_maps(_parse_yaml_map(files.get(file_name, b""), file_name), "dependencies")
 
 
 def _list_vendored_names(path: str, data: bytes) -> Iterator[str]:
@@ -421,14 +422,14 @@ def _list_vendored_names(path: str, data: bytes) -> Iterator[str]:
     `db-2-1.0.0.tgz`, both `db` and `db-2`. If it has no version number, as in `redis-latest.tgz`,
     yield the text before each dash.
     """
-    folder = path.split("/")[1]
-    yield folder
-    if folder.endswith(".tgz"):
-        stem = folder.removesuffix(".tgz")
+    file_or_folder = path.split("/")[1]
+    yield file_or_folder
+    if file_or_folder.endswith(".tgz"):
+        stem = file_or_folder.removesuffix(".tgz")
         yield stem
         dashes = list(re.finditer(r"-v?\d", stem)) or re.finditer("-", stem)
         yield from (stem[: dash.start()] for dash in dashes)
-    elif path == f"charts/{folder}/Chart.yaml":
+    elif path == f"charts/{file_or_folder}/Chart.yaml":
         chart = _parse_yaml_map(data, path)
         yield from (str(chart.get("name")), f"{chart.get('name')}-{chart.get('version')}")
 
@@ -446,14 +447,14 @@ def _describe_outdated_copies(chart: Path, root: Path, visited: set[Path]) -> It
     copies = [copy for path in paths if (copy := _read_content(path, reader))]
 
     @functools.cache  # a chart can list one source under many aliases
-    def matches_source(source: Path) -> bool:
+    def has_identical_copy(source: Path) -> bool:
         return _read_content(source, _ChartReader()) in copies
 
     for dependency in _read_dependencies(files):
         source = None
         with suppress(AgentRejected):  # the dependency is remote, or only its copy is available
             source = _find_local_chart(chart, root, dependency)
-        if expected := _find_mismatch(dependency, copies, source, matches_source):
+        if expected := _describe_mismatch(dependency, copies, source, has_identical_copy):
             yield (
                 f"the copy of {dependency.name} in charts/ of chart {name} doesn't match "
                 f"{expected}, and the plan uses that copy, as helm does: "
@@ -475,11 +476,11 @@ class _ChartContent:
     files: dict[str, bytes]
 
 
-def _find_mismatch(
+def _describe_mismatch(
     dependency: Dependency,
     copies: Sequence[_ChartContent],
     source: Path | None,
-    matches_source: Callable[[Path], bool],
+    has_identical_copy: Callable[[Path], bool],
 ) -> str:
     """Return what the dependency's copy in `charts/` differs from, such as "its file:// source".
 
@@ -490,7 +491,7 @@ def _find_mismatch(
         return ""
     if not any(is_in_range(copy.version, dependency.version or copy.version) for copy in copies):
         return "its version in Chart.yaml or Chart.lock"
-    if source and not matches_source(source):
+    if source and not has_identical_copy(source):
         return "its file:// source"
     return ""
 
@@ -509,12 +510,12 @@ def _extract_content(files: Mapping[str, bytes]) -> _ChartContent:
 
     def get_text(fields: dict[str, Any], key: str) -> str:
         value = fields.get(key)
-        # Helm converts a number to text as it does for a key: 1.0 becomes "1".
+        # Helm formats a number here like a map key: 1.0 becomes "1".
         return (format_json_key(value) or "") if isinstance(value, Scalar) else ""
 
     chart = _parse_yaml_map(files.get("Chart.yaml", b""), "Chart.yaml")
-    # Packing removes the dependencies from Chart.yaml in v1, and adds requirements.yaml in v2.
-    dependencies = _list_dependencies(files, "requirements.yaml")
+    # Packing strips `dependencies` from a v1 Chart.yaml, and adds requirements.yaml to a v2 chart.
+    dependencies = _parse_dependency_entries(files, "requirements.yaml")
     if not dependencies and chart.get("apiVersion") == "v2":
         dependencies = get_maps(chart, "dependencies")
     return _ChartContent(
@@ -530,7 +531,7 @@ def _extract_content(files: Mapping[str, bytes]) -> _ChartContent:
     )
 
 
-def _find_references_to_pull(tree: SourceTree) -> dict[Dependency, ChartReference]:
+def _find_dependencies_to_pull(tree: SourceTree) -> dict[Dependency, ChartReference]:
     """Return the missing remote dependencies of the chart and of its local dependencies."""
     path = tree.resolve()
     return dict(_list_remote_dependencies(path, tree.root.resolve(), ())) if path.is_dir() else {}
@@ -539,7 +540,7 @@ def _find_references_to_pull(tree: SourceTree) -> dict[Dependency, ChartReferenc
 def _list_remote_dependencies(
     chart: Path, root: Path, parents: Sequence[Path]
 ) -> Iterator[tuple[Dependency, ChartReference]]:
-    _check_cycle(chart, parents)
+    _check_dependency_nesting(chart, parents)
     for dependency in read_chart(chart).missing_dependencies:
         name, location = dependency.name, dependency.location
         if isinstance(location, Path):
@@ -594,7 +595,7 @@ def _copy_with_dependencies(
     reader: _ChartReader,
 ) -> None:
     """Copy `chart` to `copy`, and add its missing dependencies to `charts/`, recursively."""
-    _check_cycle(chart, parents)
+    _check_dependency_nesting(chart, parents)
     # Read before copying: `reader` limits the total size, so the copies can't fill the disk.
     missing = read_chart(chart, reader).missing_dependencies
     copy.mkdir(mode=0o700, parents=True)
@@ -620,7 +621,7 @@ def _copy_with_dependencies(
         _copy_with_dependencies(source, root, destination, pulled, (*parents, chart), reader)
 
 
-def _check_cycle(chart: Path, parents: Sequence[Path]) -> None:
+def _check_dependency_nesting(chart: Path, parents: Sequence[Path]) -> None:
     if chart in parents or len(parents) >= _MAX_DEPTH:
         raise AgentRejected(
             f"chart {chart.name} depends on itself, or is nested {_MAX_DEPTH} dependencies deep"

@@ -166,7 +166,7 @@ class HelmClient:
 
 
 def _make_environment(folder: Path) -> Mapping[str, str]:
-    """Return variables that hide the plug-ins, logins and repositories of this machine's user."""
+    """Return variables that isolate helm from the user's plug-ins, logins and repositories."""
     home = folder / "home"
     return {
         "HOME": str(home),
@@ -205,7 +205,7 @@ async def pull_chart(
     network: Network,
     limit: CacheLimit = NO_CACHE_LIMIT,
 ) -> Path:
-    """Pull a chart and return the packed file, which `cache` keeps under the digest of its bytes.
+    """Pull a chart into `cache` and return the packed file, which is named after its digest.
 
     Also deletes the cached charts that were unused for a week. Raises AgentUnavailable if a retry
     may help, else AgentRejected.

@@ -103,7 +103,7 @@ def make_chart_reference(config: HelmConfig) -> ChartReference | None:
         return None
     if url.scheme == "oci":
         return ChartReference(url.add_path(chart), "", version)
-    is_name = "/" not in chart and not chart.endswith((".tgz", ".tar.gz")) and chart != "."
-    if url.scheme in HTTP_SCHEMES and not url.path.endswith(".git") and is_name:
+    is_bare_name = "/" not in chart and not chart.endswith((".tgz", ".tar.gz")) and chart != "."
+    if url.scheme in HTTP_SCHEMES and not url.path.endswith(".git") and is_bare_name:
         return ChartReference(url, chart, version)
     return None

@@ -54,7 +54,7 @@ def list_chart_files(chart: Path) -> Iterator[str]:
 
 
 def _merge_patterns(chart: Path) -> Iterator[_Pattern]:
-    """Yield the patterns of `.helmignore`, joined so that a file needs only a few searches."""
+    """Yield the patterns of `.helmignore`, merged into as few regexes as possible for speed."""
     patterns = list(_read_patterns(chart))
     yield from (pattern for pattern in patterns if pattern.is_negated)
     for only_matches_folders in (False, True):
@@ -64,7 +64,7 @@ def _merge_patterns(chart: Path) -> Iterator[_Pattern]:
             if not pattern.is_negated and pattern.only_matches_folders == only_matches_folders
         )
         try:
-            has_match("", regex)
+            has_match("", regex)  # raises ValueError if the regex is too large
         except ValueError as error:
             raise AgentRejected(
                 f"{HELMIGNORE} in chart {chart.name} has too many patterns: "
@@ -81,10 +81,10 @@ def _read_patterns(chart: Path) -> Iterator[_Pattern]:
         if not line or line.startswith("#"):
             continue
         glob = line.removeprefix("!").removesuffix("/")
-        any_folder = "" if "/" in glob else "(?:.*/)?"
+        folder_prefix = "" if "/" in glob else "(?:.*/)?"
         try:
             tokens = map(_translate_token, _GLOB_TOKEN.findall(glob.removeprefix("/")))
-            regex = f"^{any_folder}{''.join(tokens)}$"
+            regex = f"^{folder_prefix}{''.join(tokens)}$"
             has_match("", regex)  # raises ValueError for an invalid `[…]`
         except ValueError as error:
             raise AgentRejected(

@@ -67,7 +67,7 @@ def tag_unmanaged_changes(comparison: Comparison, current: str, proposed: str) -
     }
     unmanaged_crd_names = set[str]()
     if crds:
-        in_crds_folder = _list_crds_folder_names(current) | _list_crds_folder_names(proposed)
+        in_crds_folder = _list_names_in_crds_folder(current) | _list_names_in_crds_folder(proposed)
         # A CRD that is also a template belongs to the release.
         documents = _split_documents(current, "") + _split_documents(proposed, "")
         managed = _find_managed(documents, [key for key in crds if key.name in in_crds_folder])
@@ -105,11 +105,11 @@ def _remove_non_helm_keep_tag(
 def _tag_as_skipped(change: ResourceChange) -> ResourceChange:
     """Tag a change that Helm doesn't make: a deletion as kept, any other as not applied."""
     tag = KEPT_TAG if change.action is Action.DELETE else NOT_APPLIED
-    marked = replace(change, tags=tuple(dict.fromkeys((*change.tags, tag))))
-    return assess_change(marked) if tag == KEPT_TAG else marked
+    tagged = replace(change, tags=tuple(dict.fromkeys((*change.tags, tag))))
+    return assess_change(tagged) if tag == KEPT_TAG else tagged
 
 
-def _list_crds_folder_names(text: str) -> set[str]:
+def _list_names_in_crds_folder(text: str) -> set[str]:
     return {
         str(get_map(document.value, "metadata").get("name", ""))
         for file in filter(_IN_CRDS_FOLDER.match, _FILE_START.split(text))
@@ -133,19 +133,19 @@ class OwnershipChanges:
     It refuses to add an object to the manifest if that object already exists in the cluster.
     """
 
-    leaving: frozenset[ObjectKey] = frozenset()
+    leaving_release: frozenset[ObjectKey] = frozenset()
     """Objects that become hooks or move to `crds/`, except hooks that the upgrade creates and
     doesn't delete afterwards."""
     deleted: frozenset[ObjectKey] = frozenset()
-    """The `leaving` objects that the upgrade deletes. A keep annotation protects the others."""
+    """The `leaving_release` objects that the upgrade deletes. The others are kept."""
     replaced: frozenset[ObjectKey] = frozenset()
     """Objects that the upgrade deletes, and then creates again as hooks."""
     conflicting: frozenset[ObjectKey] = frozenset()
     """Objects that still exist when Helm creates them as hooks. Helm 3 fails, Helm 4 updates."""
-    entering: frozenset[ObjectKey] = frozenset()
+    entering_release: frozenset[ObjectKey] = frozenset()
     """Objects that were hooks or in `crds/`, and become part of the release."""
-    may_exist: frozenset[ObjectKey] = frozenset()
-    """The `entering` objects that are probably still in the cluster, and so block the upgrade."""
+    may_block_upgrade: frozenset[ObjectKey] = frozenset()
+    """The `entering_release` objects that are probably still in the cluster."""
 
     def make_warnings(self) -> Iterator[str]:
         """Yield warnings about objects that move between the release, its hooks and `crds/`."""
@@ -161,10 +161,11 @@ class OwnershipChanges:
                 f"the hook {_join_titles(self.conflicting)} already exists, so the upgrade fails "
                 "unless it uses Helm 4's server-side apply. Don't turn this object into a hook"
             )
-        if self.may_exist:
+        if self.may_block_upgrade:
             yield (
-                f"Helm refuses the upgrade if {_join_titles(self.may_exist)} already exists, "
-                "because it was not part of the release: run the upgrade with --take-ownership"
+                f"Helm refuses the upgrade if {_join_titles(self.may_block_upgrade)} already "
+                "exists, because it was not part of the release: run the upgrade with "
+                "--take-ownership"
             )
 
     def apply(self, result: KindResult) -> KindResult:
@@ -249,14 +250,14 @@ class _Document:
 
 
 def find_ownership_changes(
-    current: str, proposed: str, *, current_namespace: str = "", namespace: str = ""
+    current: str, proposed: str, *, current_namespace: str = "", proposed_namespace: str = ""
 ) -> OwnershipChanges:
     """Return the objects that an upgrade moves between the release, `crds/` and the hooks."""
     before = _split_documents(current, current_namespace)
-    after = _split_documents(proposed, namespace)
-    unmanaged_before, unmanaged_after = _find_changed_unmanaged(before, after)
+    after = _split_documents(proposed, proposed_namespace)
+    unmanaged_before, unmanaged_after = _find_changed_unmanaged_objects(before, after)
     # A hook that is on both sides doesn't move, even if a managed object with its name is added or
-    # removed. CRDs differ: one that stays in `crds/` moves if `templates/` gains or loses a copy.
+    # removed. But a CRD that stays in `crds/` does move if `templates/` gains or loses a copy.
     unmoved = {key for key in unmanaged_before.keys() & unmanaged_after if key.kind != _CRD}
     entering = _find_managed_only_in(after, before, unmanaged_before.keys() - unmoved).keys()
     # For each object that moves out of the release, `originals` has the old, managed object, and
@@ -274,7 +275,7 @@ def find_ownership_changes(
         if successors[key].has_keep_policy or successors[key].upgrade_phases == {"post-upgrade"}
     }
     return OwnershipChanges(
-        leaving=frozenset(leaving),
+        leaving_release=frozenset(leaving),
         deleted=frozenset(
             key
             for key in leaving
@@ -289,8 +290,8 @@ def find_ownership_changes(
             or not (originals[key].has_keep_policy and successors[key].has_keep_policy)
         ),
         conflicting=frozenset(conflicting),
-        entering=frozenset(entering),
-        may_exist=frozenset(
+        entering_release=frozenset(entering),
+        may_block_upgrade=frozenset(
             key for key in entering if not unmanaged_before[key].is_deleted_on_success
         ),
     )
@@ -326,13 +327,13 @@ def _split_documents(text: str, namespace: str) -> list[_Document]:
     return documents
 
 
-def _find_changed_unmanaged(
+def _find_changed_unmanaged_objects(
     before: list[_Document], after: list[_Document]
 ) -> tuple[dict[ObjectKey, _HelmObject], dict[ObjectKey, _HelmObject]]:
     """Return the hooks and `crds/` objects of each side that may enter or leave the release."""
     changed = set(before).symmetric_difference(after)
     # An unchanged file in `crds/` matters if its copy in `templates/` is added or removed.
-    has_crd_template = any(
+    has_changed_crd_template = any(
         _CRD in document.text and not document.is_in_crds for document in changed
     )
 
@@ -340,8 +341,8 @@ def _find_changed_unmanaged(
         """Return the hooks and objects in `crds/`, which Helm doesn't track in the release."""
         objects: list[_HelmObject] = []
         for document in documents:
-            is_affected = document in changed or (document.is_in_crds and has_crd_template)
-            if is_affected and document.may_be_hook_or_in_crds:
+            may_move = document in changed or (document.is_in_crds and has_changed_crd_template)
+            if may_move and document.may_be_hook_or_in_crds:
                 objects += (item for item in document.parse() if not item.is_managed)
         # If several hooks have the same kind and name, use the hook that an upgrade creates last.
         objects.sort(
@@ -375,7 +376,7 @@ def _find_managed_only_in(
 def remove_unmanaged(text: str, keys: Collection[ObjectKey], namespace: str) -> str:
     """Remove the hooks and objects in `crds/` that have these keys from helm's output.
 
-    The comment `_REMOVED_COMMENT` takes the place of each removed document.
+    Each removed document is replaced with `_REMOVED_COMMENT`.
     """
     names = {name for _, _, name in keys}
     chunks = []

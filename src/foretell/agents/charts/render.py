@@ -72,7 +72,7 @@ class HelmInputs:
         return [self.computed_values, *self.chart.info.dependency_values]
 
     def digest(self, binary: HelmBinary) -> str:
-        """Return a digest that is equal for inputs that render the same."""
+        """Return the cache key for rendering these inputs with `binary`."""
         return digest(
             "helm-render",
             binary.version,
@@ -93,7 +93,7 @@ class HelmOutput:
     second_render: str | None = field(default=None, repr=False)
 
 
-def make_inputs(
+def make_helm_inputs(
     config: HelmConfig, chart: Chart, release_name: str, values_files: Sequence[dict[str, Any]]
 ) -> HelmInputs:
     """Return the inputs, with the contents of the values files merged."""
@@ -145,11 +145,11 @@ def read_values_file(chart: Chart, name: str) -> dict[str, Any]:
 
 
 class HelmRenderer:
-    """Runs `helm template`, with at most one process per core. `runs` counts all runs."""
+    """Runs `helm template`, with at most one process per core. `run_count` counts all runs."""
 
     def __init__(self) -> None:
         self._semaphore = asyncio.Semaphore(os.cpu_count() or 1)
-        self.runs = 0
+        self.run_count = 0
 
     async def render_cached(
         self, tools: AgentTools, inputs: HelmInputs, compare: CompareSettings
@@ -177,25 +177,26 @@ class HelmRenderer:
         text = await self._run_template(binary, inputs)
         # With `tpl`, a chart can also render templates in its values.
         values = json.dumps(inputs.values).encode()
-        if not inputs.chart.info.uses_random_functions and b"{{" not in values:
+        info = inputs.chart.info
+        if not info.uses_random_functions and b"{{" not in values:
             return HelmOutput(text)
-        if inputs.chart.info.reads_clock or CLOCK_FUNCTION.search(values):
+        if info.reads_clock or CLOCK_FUNCTION.search(values):
             # Wait, so that timestamps in whole seconds differ between the renders.
             await asyncio.sleep(1)
-        has_low_entropy = inputs.chart.info.has_low_entropy or LOW_ENTROPY_FUNCTION.search(values)
+        may_repeat = info.may_repeat_random_values or LOW_ENTROPY_FUNCTION.search(values)
         # A function such as `randInt` can repeat a result by chance, so it needs more renders.
-        render_count = _LOW_ENTROPY_RENDERS if has_low_entropy else 2
-        others = await asyncio.gather(
+        render_count = _LOW_ENTROPY_RENDERS if may_repeat else 2
+        other_renders = await asyncio.gather(
             *(self._run_template(binary, inputs) for _ in range(render_count - 1))
         )
         lines = set(text.splitlines())
-        most_different = max(others, key=lambda other: len(lines ^ set(other.splitlines())))
+        most_different = max(other_renders, key=lambda other: len(lines ^ set(other.splitlines())))
         return HelmOutput(text, second_render=most_different)
 
     async def _run_template(self, binary: HelmBinary, inputs: HelmInputs) -> str:
         async with self._semaphore:
             with tempfile.TemporaryDirectory(dir=get_scratch_folder()) as folder:
-                self.runs += 1
+                self.run_count += 1
                 helm = HelmClient(binary, Path(folder), inputs.timeout)
                 completed = await _run_template(helm, inputs)
             if completed.returncode != 0:
@@ -255,9 +256,9 @@ async def read_live_release(
         latest = history[-1]
         deployed = [revision for revision in history if revision["status"] == "deployed"]
         number = (deployed or history)[-1]["revision"]
-        revision = f"--revision={number}"
-        manifests = [await query("get", part, revision) for part in ("manifest", "hooks")]
-        values = await query("get", "values", revision, "--output=json")
+        revision_option = f"--revision={number}"
+        manifests = [await query("get", part, revision_option) for part in ("manifest", "hooks")]
+        values = await query("get", "values", revision_option, "--output=json")
     text = "\n---\n".join(text for text in manifests if text is not None)
     release = LiveRelease(text, json.loads(values or "null") or {})
     if latest["status"] == "deployed":

@@ -9,7 +9,7 @@ from typing import Any
 from foretell.agents.charts.chart import Chart, check_value_count
 from foretell.agents.charts.config import HelmConfig
 from foretell.agents.charts.objects import find_template_files, remove_crds_folder
-from foretell.agents.charts.render import HelmInputs, make_inputs, read_values_file
+from foretell.agents.charts.render import HelmInputs, make_helm_inputs, read_values_file
 from foretell.agents.gitops.fields import Fields
 from foretell.agents.gitops.folders import RepositoryReader
 from foretell.agents.gitops.objects import YamlDocument, parse_objects
@@ -46,7 +46,7 @@ def read_inputs(
             layers.append(dict(layer))
         elif safe_join(checkouts[layer], layer.path).exists() or not release.ignores_missing_files:
             layers.append(read_values_file(replace(chart, root=checkouts[layer]), layer.path))
-    inputs = make_inputs(config, chart, release.name, layers)
+    inputs = make_helm_inputs(config, chart, release.name, layers)
     check_value_count(inputs.values, f"release {release.name}")
     return inputs
 

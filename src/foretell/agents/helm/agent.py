@@ -27,7 +27,7 @@ from foretell.agents.charts.render import (
     HelmInputs,
     HelmOutput,
     HelmRenderer,
-    make_inputs,
+    make_helm_inputs,
     read_live_release,
     read_values_file,
 )
@@ -104,20 +104,20 @@ class HelmAgent(ManifestAgent[HelmConfig]):
     async def render(self, side: ConfiguredSide[HelmConfig]) -> Manifests:
         """Render the chart, once for all targets with equal inputs."""
         config, source = side.config, side.raw.source
-        # `source` is the repository that the plan is about. It has the chart if there is no
-        # `repoURL`, and it has the values files if the chart is pulled.
+        # `source` is the repository being planned. It has the chart if there is no `repoURL`, and
+        # it has the values files if the chart is pulled.
         uses_planned_repository = (
             config.repo_url is None or make_chart_reference(config) is not None
         )
-        origin = (
+        planned_commit = (
             (source.repository, source.revision) if source and uses_planned_repository else None
         )
         plan_id = side.context.plan_id
         # Cache the chart per plan, so that a push to its branch doesn't change it during the plan.
         chart_key = digest(
-            "helm-chart", plan_id, config.chart, config.repo_url, config.revision, origin
+            "helm-chart", plan_id, config.chart, config.repo_url, config.revision, planned_commit
         )
-        charts = ChartLoader(
+        loader = ChartLoader(
             sources=self.sources,
             cache=self._cache_dir / "charts",
             pull=partial(self._pull_chart, plan_id),
@@ -125,7 +125,7 @@ class HelmAgent(ManifestAgent[HelmConfig]):
             pulls_dependencies=self.tools.settings.trusted,
         )
         chart, binary = await asyncio.gather(
-            self.tools.cache.get_or_create(chart_key, lambda: charts.find(config, source, plan_id)),
+            self.tools.cache.get_or_create(chart_key, lambda: loader.find(config, source, plan_id)),
             get_helm(self.tools),
         )
         values_files = [
@@ -135,7 +135,7 @@ class HelmAgent(ManifestAgent[HelmConfig]):
             )
             for name in config.values_files
         ]
-        inputs = make_inputs(config, chart, _choose_release_name(side), values_files)
+        inputs = make_helm_inputs(config, chart, _choose_release_name(side), values_files)
         try:
             rendered = await self.helm_renderer.render_cached(
                 self.tools, inputs, side.context.compare
@@ -201,22 +201,22 @@ class HelmAgent(ManifestAgent[HelmConfig]):
             )
             current = replace(current, text=text)
         ownership_changes = await self._find_ownership_changes(current, proposed)
-        before = await self._remove_unmanaged(ownership_changes.entering, current)
-        after = await self._remove_unmanaged(ownership_changes.leaving, proposed)
+        before = await self._remove_unmanaged(ownership_changes.entering_release, current)
+        after = await self._remove_unmanaged(ownership_changes.leaving_release, proposed)
         before, after = _add_dependency_values(before), _add_dependency_values(after)
         diff = await super().compare_sides(before, after, context, placeholders)
         results = tuple(map(ownership_changes.apply, diff.results))
         warnings = list(diff.warnings)
         mask = Secrets(values=placeholders).mask_text
         warnings.extend(map(mask, ownership_changes.make_warnings()))
-        if renamed := _describe_renamed_release(current, proposed):
+        if rename_warning := _describe_renamed_release(current, proposed):
             results = tuple(replace(result, has_changes=True) for result in results)
-            warnings.append(mask(renamed))
+            warnings.append(mask(rename_warning))
         if proposed is not None and proposed.folder:
             results = await self._add_template_files(results, proposed)
         if not is_live:
-            values = await self._compare_values(current, proposed, context, placeholders)
-            results = (*results, values)
+            values_result = await self._compare_values(current, proposed, context, placeholders)
+            results = (*results, values_result)
         if current is not None and current.note:
             warnings.append(mask(current.note))
         return TargetDiff(results, (*warnings, *_list_chart_warnings(current, proposed, context)))
@@ -259,7 +259,7 @@ class HelmAgent(ManifestAgent[HelmConfig]):
                 current.text,
                 proposed.text,
                 current_namespace=current.namespace,
-                namespace=proposed.namespace,
+                proposed_namespace=proposed.namespace,
             ),
         )
 
@@ -274,8 +274,8 @@ class HelmAgent(ManifestAgent[HelmConfig]):
         second_render = side.second_render
         if second_render:
             second_render = await remove(second_render, keys, side.namespace)
-        key = digest("managed-only", side.digest(), sorted(keys))
-        return replace(side, text=text, second_render=second_render, cache_key=key)
+        cache_key = digest("managed-only", side.digest(), sorted(keys))
+        return replace(side, text=text, second_render=second_render, cache_key=cache_key)
 
     async def _compare_values(
         self,
@@ -311,7 +311,7 @@ class HelmAgent(ManifestAgent[HelmConfig]):
         return attach_template_files(results, files)
 
     async def _pull_chart(self, plan_id: str, reference: ChartReference) -> Path:
-        """Pull a chart once per plan, so that both sides resolve a range to the same version."""
+        """Pull a chart once per plan, so that a version range resolves the same on both sides."""
         binary, cache = await get_helm(self.tools), self._cache_dir / "charts"
         return await self._pulls.get_or_create(
             digest(

@@ -50,30 +50,30 @@ def mask_live_secrets(live: str, rendered: str, placeholders: Mapping[str, Maske
     return "\n---\n".join(dump(mask(value)) for value in objects)
 
 
-def has_same_secrets(live: Any, values: Any, placeholders: Mapping[str, MaskedSecret]) -> bool:
+def has_same_secrets(live: Any, proposed: Any, placeholders: Mapping[str, MaskedSecret]) -> bool:
     """Return whether the live release was deployed with the same secrets as the proposed side.
 
-    `live` are the release's values, which contain the real secrets. `values` are the proposed
-    values, which contain placeholders. Return False if `values` has no placeholders.
+    The `live` values contain the real secrets, and the `proposed` values contain placeholders.
+    Return False if `proposed` has no placeholders.
     """
-    proposed = _find_placeholders(values, (), placeholders)
-    masked_live = mask_deployed_secrets(live, values, placeholders)
-    deployed = _find_placeholders(masked_live, (), placeholders)
-    return bool(proposed) and all(deployed.get(path) == text for path, text in proposed.items())
+    expected = _find_strings_with_placeholders(proposed, (), placeholders)
+    masked_live = mask_deployed_secrets(live, proposed, placeholders)
+    deployed = _find_strings_with_placeholders(masked_live, (), placeholders)
+    return bool(expected) and all(deployed.get(path) == text for path, text in expected.items())
 
 
-def _find_placeholders(
+def _find_strings_with_placeholders(
     value: Any, path: tuple[Any, ...], placeholders: Mapping[str, MaskedSecret]
 ) -> dict[Any, str]:
     """Return the strings that contain a placeholder, by their path."""
     if isinstance(value, str):
-        return {path: value} if any(name in value for name in placeholders) else {}
+        return {path: value} if any(placeholder in value for placeholder in placeholders) else {}
     if isinstance(value, list | tuple):
         value = dict(enumerate(value))
     matches: dict[Any, str] = {}
     if isinstance(value, Mapping):
         for key, item in value.items():
-            matches |= _find_placeholders(item, (*path, key), placeholders)
+            matches |= _find_strings_with_placeholders(item, (*path, key), placeholders)
     return matches
 
 
@@ -84,8 +84,8 @@ def swap_placeholders(
     text = json.dumps(values)
     for placeholder, secret in placeholders.items():
         text = text.replace(placeholder, secret.other_placeholder)
-    changed: dict[str, Any] = json.loads(text)
-    return changed
+    swapped: dict[str, Any] = json.loads(text)
+    return swapped
 
 
 def restore_placeholders(rendered: str, placeholders: Mapping[str, MaskedSecret]) -> str:
@@ -125,15 +125,15 @@ def _decode_secret(value: dict[str, Any]) -> dict[str, Any]:
     is_secret = value.get("kind") == "Secret"
     if not (is_secret and isinstance(data, dict) and isinstance(string_data, dict)):
         return value
-    plain = {key: _decode_base64_text(item) for key, item in data.items()}
-    decoded = {key: item for key, item in plain.items() if item is not None}
+    text_or_none = {key: _decode_base64_text(item) for key, item in data.items()}
+    decoded = {key: item for key, item in text_or_none.items() if item is not None}
     binary = {key: item for key, item in data.items() if key not in decoded}
     return {**value, "data": binary, "stringData": {**decoded, **string_data}}
 
 
-def _decode_base64_text(item: Any) -> str | None:
-    plain = decode_secret_value(item)
+def _decode_base64_text(encoded: Any) -> str | None:
+    decoded = decode_secret_value(encoded)
     try:
-        return plain.decode() if isinstance(plain, bytes) else None
+        return decoded.decode() if isinstance(decoded, bytes) else None
     except UnicodeDecodeError:
         return None

@@ -41,15 +41,15 @@ _RESULT_KIND = "manifest"
 class ObjectDiff:
     """The masked YAML of an object ("" if a side doesn't have it), and its change if any.
 
-    `has_leak` is true if a changed object contains a secret but isn't a Secret. `is_approximate` is
-    true if a smaller diff may exist.
+    `exposes_secret` is true if a changed object contains a secret but isn't a Secret.
+    `is_approximate` is true if a smaller diff may exist.
     """
 
     identity: Identity
     before: str
     after: str
     change: ResourceChange | None = None
-    has_leak: bool = False
+    exposes_secret: bool = False
     is_approximate: bool = False
 
 
@@ -59,7 +59,7 @@ class _MaskedPair:
 
     before: KubeObject | None
     after: KubeObject | None
-    has_leak: bool
+    exposes_secret: bool
 
 
 class Differ:
@@ -81,8 +81,8 @@ class Differ:
         masked = self._mask(filtered.before, filtered.after)
         before, after = self._dump(masked.before), self._dump(masked.after)
         unstable_tags = self._unstable.make_tags(pair.identity)
-        tags = [*_list_pair_tags(pair), *unstable_tags]
-        if filtered.is_filtered:
+        tags = [*_list_lifecycle_tags(pair), *unstable_tags]
+        if filtered.has_ignored_changes:
             tags.append(SUPPRESSED_TAG)
         change, is_approximate = None, False
         if before == after and not is_equal(filtered.before, filtered.after):
@@ -90,7 +90,7 @@ class Differ:
                 pair, Action.MODIFY, (before, after), (_MASKED_TAG, *tags)
             )
         # An object is also shown if all of its differences are ignored or random.
-        elif before != after or filtered.is_filtered or unstable_tags:
+        elif before != after or filtered.has_ignored_changes or unstable_tags:
             action, minor_tags = self._choose_action(pair, masked, is_yaml_equal=before == after)
             tags = [*minor_tags, *tags]
             documents = before, after
@@ -111,21 +111,21 @@ class Differ:
             before="" if pair.renamed_from is not None else before,
             after=after,
             change=change,
-            has_leak=masked.has_leak and change is not None,
+            exposes_secret=masked.exposes_secret and change is not None,
             is_approximate=is_approximate,
         )
 
     def _mask(self, before: KubeObject | None, after: KubeObject | None) -> _MaskedPair:
         """Mask both versions of an object. In the new version, mark each secret that changed.
 
-        `has_leak` is true if the new version contains a secret but isn't a Secret.
+        `exposes_secret` is true if the new version contains a secret but isn't a Secret.
         """
         old_value, new_value = self._secrets.mask_value(before), self._secrets.mask_value(after)
-        has_leak = new_value is not after and not is_secret_manifest(after)
+        exposes_secret = new_value is not after and not is_secret_manifest(after)
         return _MaskedPair(
             old_value,
             annotate_changes(self._secrets, before, after, old_value, new_value),
-            has_leak,
+            exposes_secret,
         )
 
     def _dump(self, value: KubeObject | None) -> str:
@@ -137,7 +137,7 @@ class Differ:
         """Return the action, and tags that classify the modification."""
         before, after = masked.before, masked.after
         if before is None or after is None:
-            if pair.identity in self._unstable.objects:  # it appears in only some renders
+            if pair.identity in self._unstable.objects:  # only some renders contain the object
                 return Action.NO_OP, []
             return (Action.DELETE if after is None else Action.ADD), []
         if is_yaml_equal:
@@ -171,7 +171,7 @@ class Differ:
             proposed_name=f"{mask(pair.identity.title)} (proposed)",
             context=self._options.context,
         )
-        is_counted = action is not Action.NO_OP
+        is_changed = action is not Action.NO_OP
         change = ResourceChange(
             kind=pair.identity.kind,
             name=mask(pair.identity.name),
@@ -181,8 +181,8 @@ class Differ:
             before=before,
             after=after,
             diff=diff.text,
-            additions=diff.additions if is_counted else 0,
-            deletions=diff.deletions if is_counted else 0,
+            additions=diff.additions if is_changed else 0,
+            deletions=diff.deletions if is_changed else 0,
             tags=tuple(map(mask, tags)),
             result_kind=_RESULT_KIND,
         )
@@ -192,7 +192,7 @@ class Differ:
 def _decode_binary_data(
     before: KubeObject | None, after: KubeObject | None
 ) -> tuple[KubeObject, KubeObject] | None:
-    """Return both masked objects with the changed values in `binaryData` decoded, if any."""
+    """Decode the changed `binaryData` of both masked objects. Return None if nothing is decoded."""
     if not (before and after):
         return None
     old, new = get_map(before, "binaryData"), get_map(after, "binaryData")
@@ -209,7 +209,7 @@ def _decode_binary_data(
     return before | {"binaryData": old | old_decoded}, after | {"binaryData": new | new_decoded}
 
 
-def _list_pair_tags(pair: Pair) -> list[str]:
+def _list_lifecycle_tags(pair: Pair) -> list[str]:
     """Return the tags for hooks, renames, kept objects, and CRDs that don't exist yet."""
     tags = [
         f"{HOOK_TAG_PREFIX}{phase}" for phase in read_hook_phases(pair.after or pair.before or {})

@@ -92,10 +92,10 @@ def compare(
     redacted_secrets = _find_redacted_secrets(sides)
     warnings = (
         *sides.warnings,
-        *_warn_about_redacted_secrets(redacted_secrets),
-        *_warn_about_unknown_changes(sides),
-        *_warn_about_namespaces(pairs),
-        *_warn_about_leaks(diffs),
+        *_describe_redacted_secrets(redacted_secrets),
+        *_describe_unknown_changes(sides),
+        *_describe_missing_namespaces(pairs),
+        *_describe_exposed_secrets(diffs),
         *sides.unstable.make_warnings(),
         *(
             f"{diff.identity.title}: a smaller diff than the one shown may exist"
@@ -141,18 +141,18 @@ def _find_redacted_secrets(sides: Sides) -> list[str]:
     return [identity.title for identity in sorted(identities)]
 
 
-def _warn_about_redacted_secrets(titles: list[str]) -> Iterator[str]:
+def _describe_redacted_secrets(titles: list[str]) -> Iterator[str]:
     if titles:
         yield f"Argo CD hides the values, so they can't be compared: {', '.join(titles)}"
 
 
-def _warn_about_unknown_changes(sides: Sides) -> Iterator[str]:
-    for identity, reason in sorted(sides.uncertain.items()):
-        yield f"it is unknown whether {identity.title} changes: it {reason}"
+def _describe_unknown_changes(sides: Sides) -> Iterator[str]:
+    for identity, verb_phrase in sorted(sides.uncertain.items()):
+        yield f"it is unknown whether {identity.title} changes: it {verb_phrase}"
 
 
-def _warn_about_namespaces(pairs: list[Pair]) -> Iterator[str]:
-    """Warn about objects that seem to move because only one side sets their namespace."""
+def _describe_missing_namespaces(pairs: list[Pair]) -> Iterator[str]:
+    """Yield a warning if objects seem to move because only one side sets their namespace."""
     moved = [
         pair.renamed_from
         for pair in pairs
@@ -167,8 +167,8 @@ def _warn_about_namespaces(pairs: list[Pair]) -> Iterator[str]:
         )
 
 
-def _warn_about_leaks(diffs: list[ObjectDiff]) -> Iterator[str]:
-    identities = [diff.identity for diff in diffs if diff.has_leak]
+def _describe_exposed_secrets(diffs: list[ObjectDiff]) -> Iterator[str]:
+    identities = [diff.identity for diff in diffs if diff.exposes_secret]
     if identities:
         yield f"a secret is readable in {summarize_titles(identities)}; it is masked in this report"
 

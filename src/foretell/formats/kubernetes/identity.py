@@ -15,7 +15,7 @@ KubeObject = dict[str, Any]
 """A parsed Kubernetes object."""
 GroupKind = tuple[str, str]
 
-GENERATED = "<generated>"
+GENERATED_SUFFIX = "<generated>"
 """Replaces the suffix that the API server adds to `metadata.generateName`."""
 
 
@@ -103,7 +103,7 @@ def read_group_kind(manifest: Mapping[str, Any]) -> GroupKind:
 
 
 def read_crd_scopes(manifests: Iterable[Mapping[str, Any]]) -> dict[GroupKind, bool]:
-    """Return the kinds that CRDs among the manifests define, and whether they're cluster-scoped."""
+    """Map each kind that a CRD in `manifests` defines to whether it's cluster-scoped."""
     kinds = {}
     for manifest in manifests:
         if manifest.get("kind") != "CustomResourceDefinition":
@@ -117,6 +117,6 @@ def read_crd_scopes(manifests: Iterable[Mapping[str, Any]]) -> dict[GroupKind, b
 
 
 def read_hook_phases(manifest: Mapping[str, Any]) -> list[str]:
-    """Return the hook annotations of Helm and Argo CD as written, such as `pre-upgrade`."""
+    """Return the raw values of the Helm and Argo CD hook annotations, such as `pre-upgrade`."""
     annotations = get_map(manifest, "metadata", "annotations")
     return [str(annotations[key]) for key in _HOOK_ANNOTATIONS if annotations.get(key)]

@@ -23,11 +23,11 @@ SUPPRESSED = "<suppressed>"
 
 @dataclass(frozen=True, slots=True)
 class FilteredPair:
-    """Both versions of an object without ignored differences; `is_filtered` if there were any."""
+    """Both versions of an object without their ignored differences."""
 
     before: KubeObject | None
     after: KubeObject | None
-    is_filtered: bool = False
+    has_ignored_changes: bool = False
 
 
 def apply_ignore_rules(
@@ -39,15 +39,16 @@ def apply_ignore_rules(
     """Hide the ignored differences. Unchanged fields and added or deleted objects stay visible."""
     if before is None or after is None:
         return FilteredPair(before, after)
-    old, new, is_filtered = before, after, False
+    old, new, has_ignored_changes = before, after, False
     for rule in rules:
         if rule.applies_to(identity):
-            old, new, has_effect = _apply_rule(rule, old, new)
-            is_filtered = is_filtered or has_effect
-    if is_filtered:
+            old, new, hid_changes = _apply_rule(rule, old, new)
+            has_ignored_changes = has_ignored_changes or hid_changes
+    if has_ignored_changes:
         paths = list(find_differences(old, new))
-        old, new = _remove_emptied(old, before, paths), _remove_emptied(new, after, paths)
-    return FilteredPair(old, new, is_filtered)
+        old = _remove_emptied_fields(old, before, paths)
+        new = _remove_emptied_fields(new, after, paths)
+    return FilteredPair(old, new, has_ignored_changes)
 
 
 def _apply_rule(
@@ -65,7 +66,9 @@ def _apply_rule(
     return before, after, bool(replacements) or remaining_count < difference_count
 
 
-def _remove_emptied(value: KubeObject, original: KubeObject, paths: list[FieldPath]) -> KubeObject:
+def _remove_emptied_fields(
+    value: KubeObject, original: KubeObject, paths: list[FieldPath]
+) -> KubeObject:
     """Remove maps and lists that an ignore rule has emptied, such as `annotations: {}`.
 
     `original` is the object before the rules were applied. Only `paths` are checked.

@@ -76,7 +76,7 @@ _IMMUTABLE: dict[GroupKind, tuple[str, ...]] = {
         "spec.names.plural",
     ),
 }
-_KEPT_IF_ABSENT: dict[GroupKind, tuple[str, ...]] = {
+_SERVER_ASSIGNED_FIELDS: dict[GroupKind, tuple[str, ...]] = {
     ("", "Service"): ("spec.clusterIP", "spec.clusterIPs", "spec.healthCheckNodePort"),
 }
 """If the manifest leaves these out, the server keeps its value. A different value is rejected."""
@@ -106,27 +106,27 @@ _NESTED_DEFAULTS: dict[str, Any] = {
 
 
 def find_immutable_changes(kind: GroupKind, before: KubeObject, after: KubeObject) -> list[str]:
-    """Return the changed fields, such as `spec.selector`, for which an update is refused."""
+    """Return the changed fields, such as `spec.selector`, that Kubernetes refuses to update."""
     before, after = (_remove_defaults(remove_empty_fields(side, kind)) for side in (before, after))
     fields = [
         field
         for field in _IMMUTABLE.get(kind, ())
         if get_dotted(before, field) != get_dotted(after, field)
-        and not _only_toggles_default(before, after, field)
+        and not _only_adds_or_removes_default(before, after, field)
         and not _is_allowed_completions_change(after, field)
     ]
     if get_dotted(before, "spec.type") != "ExternalName":
         fields += [
             field
-            for field in _KEPT_IF_ABSENT.get(kind, ())
+            for field in _SERVER_ASSIGNED_FIELDS.get(kind, ())
             if get_dotted(after, field) not in (None, "", get_dotted(before, field))
         ]
     match kind:
         case ("", "Service"):
             fields += _find_load_balancer_changes(before, after)
         case ("", "ConfigMap" | "Secret") if before.get("immutable") is True:
-            locked = ("data", "binaryData", "immutable")
-            fields += [field for field in locked if before.get(field) != after.get(field)]
+            immutable_fields = ("data", "binaryData", "immutable")
+            fields += [field for field in immutable_fields if before.get(field) != after.get(field)]
         case ("", "PersistentVolumeClaim"):
             fields += _find_storage_decrease(before, after)
         case ("", "Pod") if _select_immutable_pod_spec(before) != _select_immutable_pod_spec(after):
@@ -136,7 +136,7 @@ def find_immutable_changes(kind: GroupKind, before: KubeObject, after: KubeObjec
     return fields
 
 
-def _only_toggles_default(before: KubeObject, after: KubeObject, field: str) -> bool:
+def _only_adds_or_removes_default(before: KubeObject, after: KubeObject, field: str) -> bool:
     """Return whether one side sets the field to its default, and the other side omits it."""
     old, new, default = get_dotted(before, field), get_dotted(after, field), _DEFAULTS.get(field)
     return (old, new) in ((None, default), (default, None))
@@ -172,7 +172,7 @@ def _find_storage_decrease(before: KubeObject, after: KubeObject) -> list[str]:
 
 
 def _select_immutable_pod_spec(pod: KubeObject) -> Any:
-    """Return the spec without images, tolerations and the deadline, which can be updated."""
+    """Return the spec without its mutable fields: images, tolerations and activeDeadlineSeconds."""
     spec = pod.get("spec")
     if not isinstance(spec, dict):
         return spec

@@ -33,7 +33,7 @@ def records_applied_fields(live: KubeObject) -> bool:
     Always true for a ConfigMap or Secret, because the server adds no defaults to their data.
     """
     has_last_applied = LAST_APPLIED in get_map(live, "metadata", "annotations")
-    return has_last_applied or bool(_list_managed_fields(live)) or _is_config_map_or_secret(live)
+    return has_last_applied or bool(_list_applied_parts(live)) or _is_config_map_or_secret(live)
 
 
 def _is_config_map_or_secret(live: KubeObject) -> bool:
@@ -44,7 +44,7 @@ def select_applied(live: KubeObject, desired: KubeObject | None) -> KubeObject:
     """Return `live` with only the fields that were applied earlier, or that `desired` sets.
 
     If there is no manifest and `live` doesn't record its applied fields, remove only the status,
-    the server's own metadata and empty metadata.
+    empty metadata, and the metadata that the API server sets.
     """
     metadata = {key: item for key, item in live["metadata"].items() if key not in _SERVER_METADATA}
     last_applied = None
@@ -52,18 +52,18 @@ def select_applied(live: KubeObject, desired: KubeObject | None) -> KubeObject:
         last_applied = _parse_last_applied(annotations.pop(LAST_APPLIED, None))
         metadata["annotations"] = annotations
     value = {key: item for key, item in live.items() if key != "status"} | {"metadata": metadata}
-    recorded = _list_managed_fields(live)
+    previously_applied = _list_applied_parts(live)
     if last_applied is not None:
-        recorded.append(last_applied)
-    if desired is None and not recorded:
+        previously_applied.append(last_applied)
+    if desired is None and not previously_applied:
         return remove_empty_metadata(value)
-    applied = [*recorded] if desired is None else [desired, *recorded]
-    if not recorded and _is_config_map_or_secret(live):
+    applied = [*previously_applied] if desired is None else [desired, *previously_applied]
+    if not previously_applied and _is_config_map_or_secret(live):
         # The server adds no defaults to a ConfigMap's or Secret's data, so all of it was applied.
         applied.append({key: value[key] for key in ("data", "binaryData") if key in value})
     pruned: KubeObject = {
         **{key: value[key] for key in ("apiVersion", "kind")},
-        **_prune(value, applied, drop_injected=bool(recorded)),
+        **_prune(value, applied, drop_injected=bool(previously_applied)),
     }
     pruned["metadata"] = {"name": metadata.get("name")} | pruned.get("metadata", {})
     return remove_empty_metadata(pruned)
@@ -86,7 +86,7 @@ def _prune(live: Any, applied: list[Any], *, drop_injected: bool) -> Any:
     With `drop_injected`, also remove list items whose `name` is in none of the `applied` values.
     The cluster added such items, for example the sidecar container of a service mesh.
     """
-    drop_injected = drop_injected and all(part is not _ATOMIC for part in applied)
+    drop_injected = drop_injected and all(part is not _APPLIED_AS_WHOLE for part in applied)
     if isinstance(live, dict):
         mappings = [part for part in applied if isinstance(part, dict)]
         if not mappings:
@@ -120,11 +120,11 @@ def _has_name(item: Any) -> bool:
 def _find_matching_items(item: Any, index: int, lists: list[list[Any]]) -> list[Any]:
     """Find an item in other lists: by its name if it has one, otherwise by its index."""
     if not _has_name(item):
-        return [other[index] for other in lists if index < len(other)]
+        return [items[index] for items in lists if index < len(items)]
     return [
         other_item
-        for other in lists
-        for other_item in other
+        for items in lists
+        for other_item in items
         if _has_name(other_item) and other_item["name"] == item["name"]
     ]
 
@@ -133,7 +133,7 @@ def _find_matching_items(item: Any, index: int, lists: list[list[Any]]) -> list[
 # in its API reference. `f:` is a field, `k:` a list item by its keys, `v:` a list item by its
 # value.
 
-_ATOMIC: Any = object()
+_APPLIED_AS_WHOLE: Any = object()
 """Stands for a map or list that was applied as a whole."""
 _APPLYING_MANAGERS = (
     *("helm", "kubectl", "argocd", "flux", "kustomize", "pulumi", "terraform", "hashicorp"),
@@ -141,16 +141,16 @@ _APPLYING_MANAGERS = (
 """Name prefixes of field managers that apply manifests without server-side apply."""
 
 
-def _list_managed_fields(live: KubeObject) -> list[Any]:
-    """Return the parts of `live` that were applied, one for each manager."""
+def _list_applied_parts(live: KubeObject) -> list[Any]:
+    """Return the parts of `live` that were applied, one for each field manager."""
     return [
         _select_fields(live, entry["fieldsV1"])
         for entry in get_maps(live, "metadata", "managedFields")
-        if isinstance(entry.get("fieldsV1"), dict) and _is_applied(entry)
+        if isinstance(entry.get("fieldsV1"), dict) and _is_from_apply(entry)
     ]
 
 
-def _is_applied(entry: dict[str, Any]) -> bool:
+def _is_from_apply(entry: dict[str, Any]) -> bool:
     """Return whether a `managedFields` entry comes from applying a manifest."""
     if entry.get("subresource"):
         return False
@@ -161,10 +161,10 @@ def _is_applied(entry: dict[str, Any]) -> bool:
 def _select_fields(value: Any, fields: dict[str, Any]) -> Any:
     """Return the parts of `value` that a `fieldsV1` tree of `managedFields` lists.
 
-    A map or list that is listed without subfields becomes `_ATOMIC`.
+    A map or list that is listed without subfields becomes `_APPLIED_AS_WHOLE`.
     """
     if not fields:
-        return _ATOMIC if isinstance(value, dict | list) else value
+        return _APPLIED_AS_WHOLE if isinstance(value, dict | list) else value
     if isinstance(value, dict):
         return {
             key: _select_fields(item, fields[f"f:{key}"])

@@ -10,7 +10,7 @@ import yaml
 from foretell.domain.errors import InvalidRequest
 from foretell.formats.kubernetes.identity import (
     CLUSTER_SCOPED,
-    GENERATED,
+    GENERATED_SUFFIX,
     GroupKind,
     Identity,
     KubeObject,
@@ -63,17 +63,17 @@ class Render:
         """The identities of the objects. Several hooks may have the same identity."""
         return frozenset(manifest.identity for manifest in self.manifests)
 
-    def select(self, kind: GroupKind) -> "Render":
+    def filter_by_kind(self, kind: GroupKind) -> "Render":
         """Return only the objects of one kind."""
         manifests = (
             manifest for manifest in self.manifests if manifest.identity.group_kind == kind
         )
         return replace(self, manifests=tuple(manifests))
 
-    def rename(self, new_identity: Callable[[Manifest], Identity]) -> "Render":
+    def rename(self, make_identity: Callable[[Manifest], Identity]) -> "Render":
         """Return the same objects with new identities."""
         manifests = (
-            replace(manifest, identity=new_identity(manifest)) for manifest in self.manifests
+            replace(manifest, identity=make_identity(manifest)) for manifest in self.manifests
         )
         return replace(self, manifests=tuple(manifests))
 
@@ -81,8 +81,8 @@ class Render:
 def parse_renders(raw_renders: Sequence[RawRender]) -> list[Render]:
     """Read the renders of one comparison.
 
-    They are read together for two reasons. A CRD in one render also tells whether its kind is
-    cluster-scoped in the others. And a document that several renders share is parsed only once.
+    They are read together for two reasons. The scope that a CRD declares in one render applies to
+    all renders. And a document that several renders share is parsed only once.
 
     Raises InvalidRequest with the document, source and line.
     """
@@ -101,7 +101,7 @@ def _read_render(
     namespaces: "_NamespaceResolver",
     default_namespace: str,
 ) -> Render:
-    """Identify the parsed objects. If one is defined twice, warn and use the last definition."""
+    """Give each object its identity. If one is defined twice, warn and use the last definition."""
     unique: dict[Identity, Manifest] = {}
     hooks_and_generated: list[Manifest] = []
     overridden: list[Manifest] = []
@@ -110,7 +110,7 @@ def _read_render(
         manifest = Manifest(
             _read_identity(value, location, namespaces, default_namespace), value, location
         )
-        if manifest.identity.name.endswith(GENERATED) or read_hook_phases(value):
+        if manifest.identity.name.endswith(GENERATED_SUFFIX) or read_hook_phases(value):
             hooks_and_generated.append(manifest)
             continue
         previous = unique.pop(manifest.identity, None)
@@ -131,9 +131,9 @@ def _read_render(
 def _read_identity(
     value: KubeObject, location: str, namespaces: "_NamespaceResolver", default_namespace: str
 ) -> Identity:
-    kind = read_group_kind(value)
+    group, kind = read_group_kind(value)
     metadata = value.get("metadata")
-    subject = f"{location}, of kind {kind[1]}"
+    subject = f"{location}, of kind {kind}"
     if metadata is None:
         raise InvalidRequest(f"{subject}, has no metadata")
     if not isinstance(metadata, dict):
@@ -146,16 +146,16 @@ def _read_identity(
     )
     if not name and not prefix:
         raise InvalidRequest(f"{subject}, has no metadata.name")
-    namespace = namespace or namespaces.choose_namespace(kind, name, default_namespace)
-    return Identity(*kind, namespace, name or prefix + GENERATED)
+    namespace = namespace or namespaces.choose_namespace((group, kind), name, default_namespace)
+    return Identity(group, kind, namespace, name or prefix + GENERATED_SUFFIX)
 
 
 class _NamespaceResolver:
     """Chooses the namespace of objects that set none."""
 
     def __init__(self, values: Sequence[KubeObject]) -> None:
-        crds = read_crd_scopes(values)
-        cluster_scoped = {kind for kind, is_cluster_scoped in crds.items() if is_cluster_scoped}
+        scopes = read_crd_scopes(values)
+        cluster_scoped = {kind for kind, is_cluster_scoped in scopes.items() if is_cluster_scoped}
         self._cluster_scoped = CLUSTER_SCOPED | cluster_scoped
         self._explicit_namespaces: dict[tuple[GroupKind, str], set[str]] = {}
         for value in values:
@@ -217,7 +217,7 @@ class _ManifestParser:
                 for item, item_location in _flatten_lists(value, _MAX_LIST_DEPTH, location):
                     if item["apiVersion"].startswith("kustomize.config.k8s.io/"):
                         warnings.append(
-                            f"{item_location} is input for kustomize, not an object; left out"
+                            f"{item_location} is skipped: it is input for kustomize, not a manifest"
                         )
                     else:
                         objects.append((item, item_location))
@@ -311,10 +311,10 @@ def _restore_boolean_names(document: Document, location: str, warnings: list[str
     if not paths or not document.text:
         return document.value
     # CBaseLoader reads all scalars as strings. The document's syntax and size are already checked.
-    source = yaml.load(document.text, Loader=yaml.CBaseLoader)
+    with_string_scalars = yaml.load(document.text, Loader=yaml.CBaseLoader)
     names: dict[FieldPath, Any] = {}
     for path in paths:
-        text = get_at(source, path)
+        text = get_at(with_string_scalars, path)
         if isinstance(text, str):
             names[path] = text
             warnings.append(

@@ -14,7 +14,7 @@ from collections import Counter, defaultdict
 from collections.abc import Hashable, Iterator, Mapping, Sequence, Set
 from dataclasses import dataclass
 
-from foretell.formats.kubernetes.identity import GENERATED, Identity, read_hook_phases
+from foretell.formats.kubernetes.identity import GENERATED_SUFFIX, Identity, read_hook_phases
 from foretell.formats.kubernetes.manifests import Manifest, Render
 from foretell.formats.kubernetes.pairing import (
     dump_without_name,
@@ -46,7 +46,7 @@ def has_random_name(identity: Identity) -> bool:
 
 def has_generated_name(identity: Identity) -> bool:
     """Return whether each installation creates the object under a new name."""
-    return has_random_name(identity) or GENERATED.removesuffix(">") in identity.name
+    return has_random_name(identity) or GENERATED_SUFFIX.removesuffix(">") in identity.name
 
 
 # Random names
@@ -78,7 +78,7 @@ def _replace_random_names(sides: Sequence[SideRenders]) -> Sequence[SideRenders]
 
 def _replace_random_namespaces(sides: Sequence[SideRenders]) -> Sequence[SideRenders]:
     """Replace the random parts of namespaces that the manifests create."""
-    namespaces = [[render.select(("", "Namespace")) for render in side] for side in sides]
+    namespaces = [[render.filter_by_kind(("", "Namespace")) for render in side] for side in sides]
     replaced = _replace_random_names(namespaces)
     if replaced is namespaces:
         return sides
