@@ -139,7 +139,7 @@ def is_destructive(change: ResourceChange) -> bool:
     An object that is kept, or that kustomize regenerates under a new name, doesn't count.
     """
     is_removed = change.action in (Action.DELETE, Action.REPLACE)
-    return is_removed and KEPT_TAG not in change.tags and not change.is_regenerated
+    return is_removed and KEPT_TAG not in change.tags and not change.is_renamed_by_kustomize
 
 
 def assess_change(change: ResourceChange) -> ResourceChange:

@@ -121,7 +121,7 @@ class Plan:
         return self.status is not PlanStatus.COMPUTING and self.expires_at <= now
 
     def complete(self, at: datetime) -> "Plan":
-        """Return the completed plan. Raises IllegalTransition before fan-out or after it ended."""
+        """Return a completed copy. Raises IllegalTransition if it has ended or isn't fanned out."""
         if self.status is not PlanStatus.COMPUTING or self.fanned_out_at is None:
             raise IllegalTransition(f"plan {self.id} is {self.status} and cannot be completed")
         return replace(self, status=PlanStatus.COMPLETED, completed_at=at)
@@ -159,5 +159,5 @@ def make_supersede_key(deployment_id: DeploymentId, request: PlanRequest) -> str
 
 
 def make_page_path(workspace: str, deployment: str, plan_id: str) -> str:
-    """Return the path of a plan's page on the server, from two slugs and the plan's id."""
+    """Return the URL path of a plan's page. `workspace` and `deployment` are slugs."""
     return f"/w/{quote(workspace, safe='')}/{quote(deployment, safe='')}/plans/{plan_id}"

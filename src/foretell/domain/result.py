@@ -72,7 +72,7 @@ KUSTOMIZE_HASH = re.compile(r"-[2456789bcdfghkmt]{10}$")
 def format_object_title(kind: str, namespace: str, name: str) -> str:
     """Return the title of an object, such as `Deployment/payments/payment-api`.
 
-    A Terraform address already contains the type, so it is returned alone.
+    A Terraform address already contains the type, so it's returned unchanged.
     """
     if f"{kind}." in name:
         return name
@@ -139,11 +139,11 @@ class ResourceChange:
         return tuple(tag.removeprefix(prefix) for tag in self.tags if tag.startswith(prefix))
 
     @property
-    def is_regenerated(self) -> bool:
+    def is_renamed_by_kustomize(self) -> bool:
         """Whether kustomize replaces this ConfigMap or Secret with one that has a new hash."""
-        stem = KUSTOMIZE_HASH.sub("", self.name)
+        name_without_hash = KUSTOMIZE_HASH.sub("", self.name)
         tags = (KUSTOMIZE_HASH.sub("", tag) for tag in self.tags)
-        return self.kind in ("ConfigMap", "Secret") and f"renamed to {stem}" in tags
+        return self.kind in ("ConfigMap", "Secret") and f"renamed to {name_without_hash}" in tags
 
 
 @dataclass(frozen=True, slots=True)
@@ -274,20 +274,20 @@ class Invocation:
     has_policies: bool = False
 
     def compute_deadline(self, now: datetime) -> datetime:
-        """Return when the invocation or its plan times out. If not started yet, it starts `now`."""
+        """Return the invocation's or the plan's deadline, whichever is earlier."""
         deadline = (self.started_at or now) + self.timeout
         return min(deadline, self.plan_deadline_at) if self.plan_deadline_at else deadline
 
 
-def find_kind_problem(results: Sequence[KindResult], reserved: frozenset[str]) -> str | None:
-    """Return an error message unless each result has a unique, unreserved kind."""
+def find_kind_problem(results: Sequence[KindResult], reserved_names: frozenset[str]) -> str | None:
+    """Return an error if there are no results, or a kind is empty, reserved or used twice."""
     if not results:
         return "the agent returned no result"
     kinds = [result.kind for result in results]
     for kind in kinds:
         if not kind:
             return "the agent returned a result without a kind"
-        if kind in reserved:
+        if kind in reserved_names:
             return f"the agent used the reserved name {kind!r} as a kind"
         if kinds.count(kind) > 1:
             return f"the agent returned two results of the kind {kind!r}"

@@ -57,7 +57,7 @@ class ResultState(KindChanges):
 
     @classmethod
     def from_result(cls, id: ResultId, result: KindResult) -> "ResultState":
-        """Return the state of a completed result."""
+        """Convert an agent's result to a ResultState with the status `completed`."""
         return cls(
             id=id,
             kind=result.kind,
@@ -116,7 +116,7 @@ class TargetState:
         return f"{self.environment_name}/{self.resource_identifier}"
 
     def has_name(self, name: str) -> bool:
-        """Return whether `name` is the target's id, or its environment and resource."""
+        """Return whether `name` is the target's id or its `ENVIRONMENT/RESOURCE`."""
         names = (self.environment_name, self.resource_name)
         return name in (self.id, self.ref, "/".join(names), " / ".join(names))
 
@@ -177,14 +177,14 @@ class TargetRollup:
 
 
 def aggregate_agent(invocation: InvocationState) -> AgentRollup:
-    """Aggregate the results of one agent. Missing results count as unknown changes."""
-    flags = [result.has_changes for result in invocation.results]
+    """Aggregate the results of one agent. Missing results count as unknown."""
+    change_flags = [result.has_changes for result in invocation.results]
     status = find_worst_status(
         [invocation.status, *(result.status for result in invocation.results)]
     )
-    if status is not Status.COMPLETED or not flags:
-        flags.append(None)
-    return AgentRollup(invocation, status, aggregate_has_changes(flags))
+    if status is not Status.COMPLETED or not change_flags:
+        change_flags.append(None)
+    return AgentRollup(invocation, status, aggregate_has_changes(change_flags))
 
 
 def aggregate_target(target: TargetState) -> TargetRollup:
@@ -214,16 +214,16 @@ def add_overrides(
 
 
 def _add_target_overrides(target: TargetState, overrides: Sequence[PlanOverride]) -> TargetState:
-    def update_verdict(verdict: Verdict) -> Verdict:
-        matching = tuple(
+    def attach_overrides(verdict: Verdict) -> Verdict:
+        rule_overrides = tuple(
             plan_override.override
             for plan_override in overrides
             if plan_override.applies_to(verdict.policy, verdict.rule, target.id)
         )
-        return replace(verdict, overrides=matching)
+        return replace(verdict, overrides=rule_overrides)
 
     invocations = tuple(
-        replace(invocation, verdicts=tuple(map(update_verdict, invocation.verdicts)))
+        replace(invocation, verdicts=tuple(map(attach_overrides, invocation.verdicts)))
         for invocation in target.invocations
     )
     return replace(target, invocations=invocations)

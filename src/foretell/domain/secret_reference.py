@@ -25,7 +25,7 @@ def read_secret_reference(value: Mapping[str, Any]) -> tuple[str, str] | None:
 def reject_secret_references(fields: Mapping[str, Any]) -> None:
     """Raise InvalidRequest if a field of a request contains a secret reference.
 
-    Otherwise, any caller who can request a plan could print any secret with a chart.
+    Otherwise, anyone who can request a plan could make a chart print any secret.
     """
     paths = [path for name, value in fields.items() for path in _find_reference_paths(value, name)]
     if paths:

@@ -204,7 +204,7 @@ def make_report(
 
 
 def summarize(targets: Sequence[TargetRollup]) -> Summary:
-    """Count the targets of a plan and what happens to them."""
+    """Count a plan's targets by category, and their changes and denials."""
     categories = Counter(map(classify_target, targets))
     verdicts = [verdict for target in targets for verdict in target.verdicts]
     results = [result for target in targets for result in target.results]
@@ -281,13 +281,13 @@ def iter_keyed_changes(
     """Yield each change of one target with a key. Equal changes on other targets get the same key.
 
     Environments often have a namespace of their own, so the namespace isn't part of the key. If a
-    target has the same change in two namespaces, the keys end in 1 and 2. `normalize` is
-    `remove_context` with a cache that all targets share.
+    target has the same change in several namespaces, a counter keeps the keys distinct. `normalize`
+    is `remove_context` with a cache that all targets share.
     """
     counts: dict[object, int] = {}
     for change in changes:
-        lines = normalize(remove_header(change.diff))
-        key = (change.kind, change.name, change.action, change.tags, lines)
+        changed_lines = normalize(remove_header(change.diff))
+        key = (change.kind, change.name, change.action, change.tags, changed_lines)
         counts[key] = counts.get(key, 0) + 1
         yield (*key, counts[key]), change
 
@@ -310,13 +310,13 @@ def build_selector(
     targets: Sequence[TargetRollup],
     predicate: Callable[[TargetRollup], bool],
     *,
-    is_partial: bool = False,
+    list_resources: bool = False,
 ) -> str | None:
     """Return a CEL expression for the targets that match `predicate`, or None if it's too long.
 
     `targets` are all targets of one plan, in the order of `aggregate_targets`. If all targets in
-    an environment match, the expression names only the environment. Pass `is_partial` if the plan
-    selects only some resources: then the expression always lists the resources.
+    an environment match, the expression names only the environment. Set `list_resources` to
+    prevent that if the plan selects only some resources.
     """
     clauses = []
     for environment, group in groupby(targets, key=lambda rollup: rollup.target.environment_name):
@@ -325,7 +325,7 @@ def build_selector(
         identifiers = [
             _quote_cel(rollup.target.resource_identifier) for rollup in rollups if predicate(rollup)
         ]
-        if len(identifiers) == len(rollups) and not is_partial:
+        if len(identifiers) == len(rollups) and not list_resources:
             clauses.append(clause)
         elif identifiers:
             clauses.append(f"({clause} && resource.identifier in [{', '.join(identifiers)}])")
@@ -375,7 +375,7 @@ def needs_comment(
 ) -> bool:
     """Return whether a pull request needs a comment: for changes, possible changes and failures.
 
-    Unsupported targets, deployments without targets and advisory denials alone need no comment,
+    Unsupported targets, deployments without targets and advisory denials don't trigger a comment,
     because the pull request doesn't cause them. The check still shows them. An unknown result is a
     possible change, unless the pull request changes no file of the deployment (`is_untouched`).
     """
@@ -401,8 +401,8 @@ def choose_exit_code(
     """Return the exit code of `foretell plan`.
 
     - 1: an error, or no target is selected and `allow_empty` is False
-    - 3: a mandatory rule denied
-    - 2: changes or unknown, only if `detailed`
+    - 3: a mandatory rule denied a change
+    - 2: a target has changes or an unknown result, and `detailed` is True
     - 0: everything else
     """
     if status is not PlanStatus.COMPLETED or summary is None:
@@ -425,13 +425,13 @@ def describe_changes(target: TargetRollup) -> str:
     if category is TargetCategory.CHANGED:
         return describe_counts(count_changes(target.resources)) or "Changed"
     if category is TargetCategory.COMPUTING and target.is_planned:
-        rules = "rules not evaluated" if target.is_stopped else "rules pending"
-        return f"{describe_counts(count_changes(target.resources)) or 'Planned'}, {rules}"
+        rules_status = "rules not evaluated" if target.is_stopped else "rules pending"
+        return f"{describe_counts(count_changes(target.resources)) or 'Planned'}, {rules_status}"
     if target.is_stopped:
         return "Partly planned" if target.results else "Not planned"
-    suppressed = sum(result.suppressed for result in target.results)
-    if suppressed and category is TargetCategory.UNCHANGED:
-        return f"{_CATEGORY_LABELS[category]} ({suppressed} suppressed)"
+    suppressed_count = sum(result.suppressed for result in target.results)
+    if suppressed_count and category is TargetCategory.UNCHANGED:
+        return f"{_CATEGORY_LABELS[category]} ({suppressed_count} suppressed)"
     return _CATEGORY_LABELS[category]
 
 
@@ -445,7 +445,7 @@ _CATEGORY_LABELS = {
 
 
 def describe_unsettled(targets: Iterable[TargetRollup]) -> str:
-    """Return the word for a plan's unsettled targets: `computing`, or `unfinished` if it failed."""
+    """Return the label of unsettled targets: `computing`, or `unfinished` in a failed plan."""
     return "unfinished" if any(target.is_stopped for target in targets) else "computing"
 
 
@@ -470,9 +470,9 @@ def format_summary_line(targets: Sequence[TargetRollup], summary: Summary) -> st
     if not summary.total:
         return "no target selected"
     line = f"{summary.changed} of {pluralize(summary.total, 'target')} affected"
-    resources = _describe_resource_counts(count_distinct_changes(targets))
+    resource_counts = _describe_resource_counts(count_distinct_changes(targets))
     has_several_errors = summary.validation_errors > 1
-    objects = "objects" if summary.suppressed > 1 else "object"
+    noun = "objects" if summary.suppressed > 1 else "object"
     problems = [
         f"{count} {label}"
         for count, label in (
@@ -483,11 +483,11 @@ def format_summary_line(targets: Sequence[TargetRollup], summary: Summary) -> st
             (summary.violations, "violations" if summary.violations > 1 else "violation"),
             (summary.overridden, "overridden"),
             (summary.validation_errors, "rules errored" if has_several_errors else "rule errored"),
-            (summary.suppressed, f"{objects} with only suppressed changes"),
+            (summary.suppressed, f"{noun} with only suppressed changes"),
         )
         if count
     ]
-    return ", ".join([f"{line} ({resources})" if resources else line, *problems])
+    return ", ".join([f"{line} ({resource_counts})" if resource_counts else line, *problems])
 
 
 def _describe_resource_counts(counts: ResourceCounts) -> str:
@@ -504,7 +504,7 @@ def format_denial_note(verdict: Verdict) -> str:
 
 
 def describe_overrides(verdict: Verdict) -> str:
-    """Say who overrode a denial and why, and how many people are required if it still blocks."""
+    """Describe who overrode a denial and why. If it still blocks, add the required count."""
     reasons = "; ".join(f"{override.by}: {override.reason}" for override in verdict.overrides)
     if verdict.overridden_by or not verdict.overrides:
         return f"overridden by {reasons}"
@@ -521,9 +521,9 @@ def format_target_name(rollup: TargetRollup) -> str:
 def format_target_names(targets: Sequence[TargetRollup]) -> list[str]:
     """Return a unique name for each target. Duplicates get the resource's identifier appended."""
     names = [format_target_name(rollup) for rollup in targets]
-    count = Counter(names)
+    name_counts = Counter(names)
     return [
-        f"{name} ({rollup.target.resource_identifier})" if count[name] > 1 else name
+        f"{name} ({rollup.target.resource_identifier})" if name_counts[name] > 1 else name
         for name, rollup in zip(names, targets, strict=True)
     ]
 
@@ -554,13 +554,13 @@ def compare_commits(commits: Sequence[PlannedCommit]) -> PushChanges | None:
     """Compare the plans of the last two commits, given newest first. None if there are fewer."""
     if len(commits) < 2:
         return None
-    latest, before = commits[0].digests, commits[1].digests
+    latest, older = commits[0].digests, commits[1].digests
     return PushChanges(
         commit=commits[1].commit,
-        new=tuple(name for name in latest if name not in before),
-        gone=tuple(name for name in before if name not in latest),
-        altered=tuple(name for name in latest if name in before and before[name] != latest[name]),
-        same=sum(before.get(name) == value for name, value in latest.items()),
+        new=tuple(name for name in latest if name not in older),
+        gone=tuple(name for name in older if name not in latest),
+        altered=tuple(name for name in latest if name in older and older[name] != latest[name]),
+        same=sum(older.get(name) == value for name, value in latest.items()),
     )
 
 
@@ -588,7 +588,7 @@ def _digest_target(rollup: TargetRollup, commit: str) -> str:
 
 
 def _make_result_key(result: ResultState) -> tuple[object, ...]:
-    """Return the parts of a result that tell whether it changed between two plans."""
+    """Return the fields by which the results of two plans are compared."""
     # Prefer the diff: the hash may be an HMAC, which depends on its key as well as the content.
     content = result.diff if result.diff is not None else result.content_hash
     return (result.kind, result.has_changes, content)

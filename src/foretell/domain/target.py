@@ -81,12 +81,12 @@ def select_targets(
             {"deployment": deployment_fields, "environment": environment.to_dict()},
         )
         for resource in candidates
-        if _is_selected(deployment_fields, environment, resource, request, matches)
+        if _matches_resource_selectors(deployment_fields, environment, resource, request, matches)
     ]
     return tuple(sorted(targets, key=lambda target: target.key))
 
 
-def select_from_inventory(
+def select_inventory_targets(
     deployment: Deployment, inventory: Inventory, request: PlanRequest, matches: SelectorMatcher
 ) -> tuple[Target, ...]:
     """Return the targets of the request among all environments and resources."""
@@ -98,7 +98,7 @@ def explain_no_targets(
 ) -> str:
     """Explain why a plan has no targets: name the first selector that excludes all of them."""
     unfiltered_request = PlanRequest(request.tag)
-    steps = (
+    checks = (
         (
             replace(deployment, resource_selector=""),
             unfiltered_request,
@@ -116,13 +116,13 @@ def explain_no_targets(
         ),
         (deployment, request, "The plan's resourceSelector matches none of the remaining targets."),
     )
-    for step_deployment, step_request, explanation in steps:
-        if not select_from_inventory(step_deployment, inventory, step_request, matches):
+    for checked_deployment, checked_request, explanation in checks:
+        if not select_inventory_targets(checked_deployment, inventory, checked_request, matches):
             return explanation
     return "The inventory has changed since this plan. A new plan would have targets."
 
 
-def _is_selected(
+def _matches_resource_selectors(
     deployment_fields: Mapping[str, Any],
     environment: Environment,
     resource: Resource,
@@ -184,25 +184,25 @@ def pair_agents(
     agents, it's unclear which replaces which: they're marked `unpaired` instead of new and removed.
     """
     config_matches = [_find_by_config(agent, current) for agent in proposed]
-    remaining = {(old.type, old.name): old for old in current if old not in config_matches}
+    unmatched = {(old.type, old.name): old for old in current if old not in config_matches}
     pairs = [
-        AgentPair(agent, match or remaining.get((agent.type, agent.name)))
+        AgentPair(agent, match or unmatched.get((agent.type, agent.name)))
         for agent, match in zip(proposed, config_matches, strict=True)
     ]
     paired = [pair.current for pair in pairs if pair.current]
     removed = [
         agent for agent in current if not any(_has_same_config(agent, old) for old in paired)
     ]
-    new = [pair.proposed for pair in pairs if pair.proposed and not pair.current]
-    for agent in tuple(new):
+    added = [pair.proposed for pair in pairs if pair.proposed and not pair.current]
+    for agent in tuple(added):
         same_type = [other for other in removed if other.type == agent.type]
-        if len(same_type) == 1 and [other.type for other in new].count(agent.type) == 1:
+        if len(same_type) == 1 and [other.type for other in added].count(agent.type) == 1:
             pairs[proposed.index(agent)] = AgentPair(agent, same_type[0])
             removed.remove(same_type[0])
-            new.remove(agent)
-    if not (new and removed):
+            added.remove(agent)
+    if not (added and removed):
         return (*pairs, *(AgentPair(None, agent) for agent in removed))
-    unpaired = f"{_join_names(removed)} -> {_join_names(new)}"
+    unpaired = f"{_format_agent_list(removed)} -> {_format_agent_list(added)}"
     return tuple(pair if pair.current else replace(pair, unpaired=unpaired) for pair in pairs)
 
 
@@ -216,5 +216,5 @@ def _has_same_config(agent: AgentSpec, other: AgentSpec) -> bool:
     return (agent.type, agent.config) == (other.type, other.config)
 
 
-def _join_names(agents: Iterable[AgentSpec]) -> str:
+def _format_agent_list(agents: Iterable[AgentSpec]) -> str:
     return ", ".join(f"{agent.name} ({agent.type})" for agent in agents)

@@ -138,7 +138,7 @@ def _find_policy_rules(
 
 
 def list_rules(policy: Policy, error: str = "") -> tuple[Rule, ...]:
-    """Return all rules of a policy. With an `error`, they fail without being evaluated."""
+    """Return a policy's rules. If `error` is set, they report it instead of being evaluated."""
     return tuple(
         Rule(
             policy=policy.name,
@@ -167,7 +167,7 @@ def build_rule_input(context: DispatchContext, kinds: Mapping[str, KindDocument]
     """Return the input of policy rules. Each kind of result, such as `manifest`, is a key."""
     side = context.side
     return {
-        **{kind: _kind_to_dict(document) for kind, document in kinds.items()},
+        **{kind: _document_to_dict(document) for kind, document in kinds.items()},
         "agent_type": context.agent.type,
         "deployment": dict(side.deployment),
         "environment": dict(side.environment),
@@ -177,7 +177,7 @@ def build_rule_input(context: DispatchContext, kinds: Mapping[str, KindDocument]
     }
 
 
-def _kind_to_dict(document: KindDocument) -> dict[str, Any]:
+def _document_to_dict(document: KindDocument) -> dict[str, Any]:
     """Return one kind of result, such as the manifests, as policy rules receive it."""
     return {
         "current": document.current,

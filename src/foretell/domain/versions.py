@@ -28,17 +28,17 @@ class CollapsedDiff(NamedTuple):
 
     Such a hunk stays if it changes an image, or if it's the first hunk and no other would be left.
     `shown_lines` counts the changed lines in the bump hunks that stay, and `collapsed_lines` in the
-    removed ones. `has_only_bumps` says that the original diff changes nothing but versions.
+    removed ones. `changes_only_versions` describes the original diff.
     """
 
     diff: str
     collapsed_lines: Counter[VersionBump]
     shown_lines: Counter[VersionBump]
-    has_only_bumps: bool
+    changes_only_versions: bool
 
 
 def find_version_bumps(diffs: Iterable[str]) -> frozenset[VersionBump]:
-    """Return the versions that change in images, chart labels and version labels."""
+    """Return the old and new versions in images, chart labels and version labels."""
     bumps: set[VersionBump | None] = set()
     for diff in diffs:
         fields = _VERSION_FIELD.findall(diff)
@@ -49,7 +49,7 @@ def find_version_bumps(diffs: Iterable[str]) -> frozenset[VersionBump]:
 
 
 def collapse_version_bumps(diff: str, bumps: Set[VersionBump]) -> CollapsedDiff:
-    """Remove and count the hunks that only bump versions. Images and selectors stay visible."""
+    """Remove and count the hunks that only bump versions. Keep image and selector changes."""
     header, hunks = split_hunks(diff) if bumps else (diff, [])
     counts = [_count_bumped_lines(hunk, bumps) for hunk in hunks]
     visible = [
@@ -62,7 +62,7 @@ def collapse_version_bumps(diff: str, bumps: Set[VersionBump]) -> CollapsedDiff:
         diff=header + "".join(hunks[index] for index in visible),
         collapsed_lines=sum(counts, Counter[VersionBump]()) - shown_lines,
         shown_lines=shown_lines,
-        has_only_bumps=bool(counts) and all(counts),
+        changes_only_versions=bool(counts) and all(counts),
     )
 
 
@@ -80,7 +80,7 @@ def _changes_image(hunk: str) -> bool:
 def _count_bumped_lines(hunk: str, bumps: Set[VersionBump]) -> Counter[VersionBump]:
     """Count the hunk's changed lines, by version bump.
 
-    Returns no counts if the hunk has any change besides `bumps`, or if it changes a selector field.
+    The result is empty if the hunk has any change besides `bumps`, or changes a selector field.
     """
     counts = Counter[VersionBump]()
     for block in _CHANGED_LINES.finditer(hunk):
@@ -103,7 +103,7 @@ def _changes_selector(hunk: str) -> bool:
 
 
 def _find_bump(old_line: str, new_line: str) -> VersionBump | None:
-    """Return the version bump between two lines, or None if it isn't their only difference."""
+    """Return the version bump between two lines, or None unless it's the only difference."""
     # Splitting puts the versions at odd indexes, and the text around them at even ones.
     old, new = _VERSION.split(old_line), _VERSION.split(new_line)
     if old[::2] != new[::2]:

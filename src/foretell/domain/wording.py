@@ -5,15 +5,15 @@ from collections.abc import Sequence
 
 def pluralize(count: int, singular: str, plural: str = "") -> str:
     """Return `1 line` or `1200 lines`. The default `plural` appends an `s`."""
-    return f"{count} {_choose_form(count, singular, plural)}"
+    return f"{count} {_choose_singular_or_plural(count, singular, plural)}"
 
 
 def format_count(count: int, singular: str, plural: str = "") -> str:
     """Like `pluralize`, but separate thousands: `1,200 lines`."""
-    return f"{count:,} {_choose_form(count, singular, plural)}"
+    return f"{count:,} {_choose_singular_or_plural(count, singular, plural)}"
 
 
-def _choose_form(count: int, singular: str, plural: str) -> str:
+def _choose_singular_or_plural(count: int, singular: str, plural: str) -> str:
     return singular if count == 1 else plural or f"{singular}s"
 
 

@@ -36,7 +36,7 @@ from foretell.domain.target import (
     Target,
     pair_agents,
     select_agents,
-    select_from_inventory,
+    select_inventory_targets,
 )
 from foretell.engine.progress import make_progress_job
 from foretell.engine.request_config import check_request_config
@@ -79,7 +79,7 @@ async def fan_out(
         inputs = await tx.get_plan_inputs(plan)
         try:
             selected = await selectors.select(
-                select_from_inventory, inputs.deployment, inputs.inventory, plan.request
+                select_inventory_targets, inputs.deployment, inputs.inventory, plan.request
             )
             builder = _TargetBuilder(plan, inputs, agents, selectors.make_matcher(), ids)
             # Use a thread, because evaluating selectors on thousands of resources is slow.
@@ -104,7 +104,7 @@ async def fan_out(
 
 
 def _check_request_size(request: PlanRequest, invocation_count: int) -> None:
-    """Raise InvalidRequest if a copy of the request for each invocation is too much to store."""
+    """Raise InvalidRequest if the invocations' copies of the request exceed MAX_COPIED_BYTES."""
     size = len(str((make_version(request), request.job_agent_config)))
     if size * invocation_count > MAX_COPIED_BYTES:
         raise InvalidRequest(
@@ -116,12 +116,12 @@ def _check_request_size(request: PlanRequest, invocation_count: int) -> None:
 def build_targets(
     plan: Plan, inputs: PlanInputs, agents: Agents, matches: SelectorMatcher, ids: IdGenerator
 ) -> tuple[PlannedTarget, ...]:
-    """Return the plan's targets with the frozen context of each invocation.
+    """Return the plan's targets with their invocations and contexts.
 
-    An invocation that can't be planned is already settled, for example if no agent matches or a
+    An invocation that can't run is returned as settled, for example if no agent matches or a
     variable has no value. Raises InvalidRequest for a selector that can't be evaluated.
     """
-    selected = select_from_inventory(inputs.deployment, inputs.inventory, plan.request, matches)
+    selected = select_inventory_targets(inputs.deployment, inputs.inventory, plan.request, matches)
     return _TargetBuilder(plan, inputs, agents, matches, ids).build(selected)
 
 
@@ -133,9 +133,9 @@ class _Revision:
     inventory: Inventory
 
     def select_targets(self, request: PlanRequest) -> Mapping[tuple[str, str], Target]:
-        """Return the selected targets by `Target.key`, in order."""
+        """Return the request's targets by `Target.key`, sorted by that key."""
         side_builder = self.side_builder
-        targets = select_from_inventory(
+        targets = select_inventory_targets(
             side_builder.deployment, self.inventory, request, side_builder.matches
         )
         return {target.key: target for target in targets}
@@ -180,16 +180,16 @@ class _TargetBuilder:
         # Don't report a part (an application in a cluster) as removed if only the base lists it.
         # Its objects then appear in the cluster's target.
         base = {key: target for key, target in base.items() if key in head or not target.parent_key}
-        split_targets = self._build_split_targets(selected)
+        parts_and_parents = self._build_parts_and_parents(selected)
         return tuple(
-            split_targets.get(key) or self._build_target(head.get(key), base.get(key))
+            parts_and_parents.get(key) or self._build_target(head.get(key), base.get(key))
             for key in {**head, **base}
         )
 
-    def _build_split_targets(
+    def _build_parts_and_parents(
         self, selected: Sequence[Target]
     ) -> Mapping[tuple[str, str], PlannedTarget]:
-        """Build the targets of applications that have their own row, and of their clusters.
+        """Build the targets of applications that are planned separately, and of their clusters.
 
         Such an application is a "part" of its cluster. Its agent gets the cluster's input, but
         reports only the application's objects. Returns the targets by `Target.key`. Raises
@@ -202,23 +202,23 @@ class _TargetBuilder:
         if not parts_by_parent:
             return {}
         unfiltered_request = PlanRequest(self._plan.request.tag)
-        head = self._head.select_targets(unfiltered_request)
-        base = self._base.select_targets(unfiltered_request) if self._base else {}
-        split_targets = {}
+        head_targets = self._head.select_targets(unfiltered_request)
+        base_targets = self._base.select_targets(unfiltered_request) if self._base else {}
+        parts_and_parents = {}
         for key, parts in parts_by_parent.items():
             for part in parts:
-                _check_part(part, head.get(key), base.get(part.key))
-            names = tuple(part.resource.name for part in parts)
-            for target in (head[key], *parts):
+                _check_part(part, head_targets.get(key), base_targets.get(part.key))
+            part_names = tuple(part.resource.name for part in parts)
+            for target in (head_targets[key], *parts):
                 # Build the parent again each time, so that every copy gets its own ids.
-                parent = self._build_target(head[key], base.get(key))
-                split_targets[target.key] = _restrict_to_part(parent, target, names)
-        return split_targets
+                parent = self._build_target(head_targets[key], base_targets.get(key))
+                parts_and_parents[target.key] = _restrict_to_part(parent, target, part_names)
+        return parts_and_parents
 
     def _build_target(self, head: Target | None, base: Target | None) -> PlannedTarget:
         """Combine a target's proposed (`head`) and current (`base`) definition for the plan."""
         target = head or base
-        assert target is not None, "a target is in the head or in the base"
+        assert target is not None, "the target must exist in the head or the base revision"
         if head is None:
             change = "removed"
         elif base is None and self._inputs.base is not None:
@@ -270,7 +270,7 @@ class _TargetBuilder:
         assert spec is not None, "a pair has at least one agent"
         ref = AgentRef(spec.id, spec.name, spec.type)
         timeout = self._get_timeout(spec)
-        if message := self._explain_disabled(spec):
+        if message := self._explain_why_disabled(spec):
             return PlannedInvocation(id, ref, timeout, None, Status.UNSUPPORTED, "", message)
         if pair.unpaired:
             message = (
@@ -296,7 +296,7 @@ class _TargetBuilder:
             return PlannedInvocation(id, ref, timeout, None, status, "rejected", message)
         return PlannedInvocation(id, ref, timeout, context)
 
-    def _explain_disabled(self, spec: AgentSpec) -> str:
+    def _explain_why_disabled(self, spec: AgentSpec) -> str:
         """Return why this agent doesn't plan the deployment, or ""."""
         enabled = self._inputs.deployment.plan.enabled
         if enabled is False:

@@ -95,32 +95,32 @@ class PlanRunner:
         """
         submission = Submission(make_workspace_id(workspace), inputs.deployment.id, request)
         plan = make_plan(submission, PlanId(self.ids.new()), self.clock.now(), self.limits)
-        deployment = (inputs.deployment.slug, inputs.deployment.name)
+        slug_and_name = (inputs.deployment.slug, inputs.deployment.name)
         matches = self.selectors.make_matcher()
         try:
             targets = build_targets(plan, inputs, self.agents, matches, self.ids)
         except InvalidRequest as error:
-            failed = plan.fail(PlanReason.INTERNAL, self.clock.now(), error.message)
-            return FinishedPlan(make_report(failed, workspace, deployment, ()))
+            failed_plan = plan.fail(PlanReason.INTERNAL, self.clock.now(), error.message)
+            return FinishedPlan(make_report(failed_plan, workspace, slug_and_name, ()))
         plan = replace(plan, fanned_out_at=self.clock.now())
         invocation_count = sum(len(target.invocations) for target in targets)
         run = _PlanRun(self, plan, policies, on_progress, invocation_count)
         async with asyncio.TaskGroup() as group:
             for target in targets:
-                for planned in target.invocations:
-                    group.create_task(run.invoke(target, planned))
+                for invocation in target.invocations:
+                    group.create_task(run.invoke(target, invocation))
         await run.mask_across_targets()
         async with asyncio.TaskGroup() as group:
-            tasks = [
-                [group.create_task(run.settle(planned)) for planned in target.invocations]
+            tasks_by_target = [
+                [group.create_task(run.settle(invocation)) for invocation in target.invocations]
                 for target in targets
             ]
-        states = [
-            _make_target_state(target, tuple(task.result() for task in invocations))
-            for target, invocations in zip(targets, tasks, strict=True)
+        target_states = [
+            _make_target_state(target, tuple(task.result() for task in target_tasks))
+            for target, target_tasks in zip(targets, tasks_by_target, strict=True)
         ]
         plan = plan.complete(self.clock.now())
-        report = make_report(plan, workspace, deployment, aggregate_targets(states))
+        report = make_report(plan, workspace, slug_and_name, aggregate_targets(target_states))
         return FinishedPlan(report, run.invocations, run.results)
 
     async def sweep(self, specs: Sequence[AgentSpec]) -> None:
@@ -148,7 +148,7 @@ class _PlanRun:
         self._last_finished_at = runner.clock.now()
         self._hash_key = os.urandom(MIN_KEY_BYTES)
         self._secret_hashes: dict[InvocationId, bytes] = {}
-        self._responses: dict[InvocationId, Done] = {}
+        self._done_outcomes: dict[InvocationId, Done] = {}
         self._final_statuses: dict[InvocationId, FinalStatus] = {}
         self.invocations: dict[InvocationId, Invocation] = {}
         self.results: dict[ResultId, KindResult] = {}
@@ -175,7 +175,7 @@ class _PlanRun:
                 self._secret_hashes[planned.id] = hashes
             if isinstance(response, Done):
                 results = tuple(replace(result, secrets=frozenset()) for result in response.results)
-                self._responses[planned.id] = replace(response, results=results)
+                self._done_outcomes[planned.id] = replace(response, results=results)
                 self.invocations[planned.id] = invocation
                 response = FinalStatus.from_outcome(response)
             self._final_statuses[planned.id] = response
@@ -189,13 +189,13 @@ class _PlanRun:
         masker = PlanMasker(hashes)
         for id, final_status in self._final_statuses.items():
             if hashes.has_secrets_not_in(self._secret_hashes.get(id, b"")):
-                done = self._responses.get(id)
+                done = self._done_outcomes.get(id)
                 results, message = masker.mask_results(
                     done.results if done else (), final_status.message
                 )
                 self._final_statuses[id] = replace(final_status, message=message)
                 if done:
-                    self._responses[id] = replace(done, results=results)
+                    self._done_outcomes[id] = replace(done, results=results)
                 await asyncio.sleep(0)  # lets Ctrl-C stop a large plan
 
     async def _poll_agent(self, invocation: Invocation) -> tuple[Invocation, Done | FinalStatus]:
@@ -233,7 +233,7 @@ class _PlanRun:
             final_status.reason,
             final_status.message,
         )
-        if (response := self._responses.get(planned.id)) is None:
+        if (response := self._done_outcomes.get(planned.id)) is None:
             return state
         invocation = replace(self.invocations[planned.id], results=response.results)
         verdicts: tuple[Verdict, ...] = ()
@@ -264,7 +264,7 @@ class _PlanRun:
                     message = f"the rule engine failed {attempt} times: {type(error).__name__}"
                     return make_errored_verdicts(rules, message)
                 await runner.sleep(attempt)
-        raise AssertionError("the last attempt returns")
+        raise AssertionError("unreachable: the last attempt always returns")
 
     def _show_progress(self, message: str = "") -> None:
         """Report progress. Include `message` only if no agent has finished for a while."""
@@ -276,16 +276,16 @@ class _PlanRun:
 
 
 def _make_target_state(
-    planned: PlannedTarget, invocations: tuple[InvocationState, ...]
+    planned_target: PlannedTarget, invocations: tuple[InvocationState, ...]
 ) -> TargetState:
-    environment, resource = planned.target.environment, planned.target.resource
+    environment, resource = planned_target.target.environment, planned_target.target.resource
     return TargetState(
-        id=planned.id,
+        id=planned_target.id,
         environment_id=environment.id,
         environment_name=environment.name,
         resource_id=resource.id,
         resource_name=resource.name,
         resource_identifier=resource.identifier,
         invocations=invocations,
-        change=planned.change,
+        change=planned_target.change,
     )

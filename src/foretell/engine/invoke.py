@@ -59,7 +59,7 @@ async def invoke(
 async def _save_response(
     tx: Tx, invocation: Invocation, response: AgentResponse, now: datetime
 ) -> bool:
-    """Save the response and enqueue the next job. Return False if the invocation had ended."""
+    """Save the response and enqueue the next job. Return False if the invocation has ended."""
     next_job = Job(Step.SETTLE, invocation.plan_id)
     match response:
         case Requeue(pending=Pending() as pending):
@@ -81,7 +81,7 @@ async def _save_response(
 async def collect_secrets(
     agents: Agents, invocation: Invocation, response: AgentResponse
 ) -> frozenset[str]:
-    """Return the secrets of a finished invocation, to mask them on the other targets."""
+    """Return the secrets of a finished invocation, to mask them in other targets' results."""
     if isinstance(response, Done):
         return frozenset(secret for result in response.results for secret in result.secrets)
     agent = agents.find(invocation.context.agent.type)
@@ -102,7 +102,7 @@ def needs_validation(invocation: Invocation, done: Done) -> bool:
 
 
 async def run_attempt(agents: Agents, clock: Clock, invocation: Invocation) -> AgentResponse:
-    """Call the invocation's agent once. Its exceptions become an error status or a retry.
+    """Call the invocation's agent once. If it raises, return an error status or a retry.
 
     If the plan was stopped or the deadline has passed, lets the agent clean up, and returns an
     error status.
@@ -115,19 +115,19 @@ async def run_attempt(agents: Agents, clock: Clock, invocation: Invocation) -> A
             f"agent's `type`, or install its plug-in. Installed: {installed}"
         )
         return FinalStatus(Status.UNSUPPORTED, "", message)
-    if failure := _fail_if_stopped_or_overdue(invocation, clock.now()):
+    if failure := _make_status_if_stopped_or_overdue(invocation, clock.now()):
         await abandon_invocation(agents, invocation)
         return failure
-    deadline = asyncio.timeout(_compute_time_left(invocation, clock).total_seconds())
+    timeout = asyncio.timeout(_compute_time_left(invocation, clock).total_seconds())
     try:
-        async with deadline:
+        async with timeout:
             return await _call_agent(agent, clock, invocation)
     except AgentUnavailable as error:
         return _requeue_with_backoff(invocation, clock, error)
     except AgentRejected as error:
         return FinalStatus(Status.ERRORED, error.reason, error.message)
     except Exception as error:
-        if deadline.expired():
+        if timeout.expired():
             await abandon_invocation(agents, invocation)
             return _make_timeout_status(invocation, clock.now())
         # Report only the type, because the error's text may contain secrets.
@@ -149,25 +149,25 @@ def _make_attempt_context(invocation: Invocation) -> DispatchContext:
     return replace(invocation.context, attempt=invocation.attempts)
 
 
-def _fail_if_stopped_or_overdue(invocation: Invocation, now: datetime) -> FinalStatus | None:
+def _make_status_if_stopped_or_overdue(invocation: Invocation, now: datetime) -> FinalStatus | None:
     """Return an errored status if the plan was stopped or the deadline has passed, else None."""
     if invocation.plan_status is not PlanStatus.COMPUTING:
         reason = invocation.plan_reason or PlanReason.CANCELED
         verb = "canceled" if reason == PlanReason.CANCELED else reason
         return FinalStatus(Status.ERRORED, reason, f"the plan was {verb} before the agent finished")
     if now >= invocation.compute_deadline(now):
-        # Leave this attempt out of the message's count, because it doesn't call the agent.
+        # Don't count this attempt in the message, because it doesn't call the agent.
         return _make_timeout_status(replace(invocation, attempts=invocation.attempts - 1), now)
     return None
 
 
 def _make_timeout_status(invocation: Invocation, now: datetime) -> FinalStatus:
-    limit = f"after {int(invocation.timeout.total_seconds())} s"
+    when = f"after {int(invocation.timeout.total_seconds())} s"
     if invocation.compute_deadline(now) < (invocation.started_at or now) + invocation.timeout:
-        limit = "at the plan's deadline"
+        when = "at the plan's deadline"
     attempts = pluralize(invocation.attempts, "attempt")
     last_error = f". Last error: {invocation.message}" if invocation.message else ""
-    return FinalStatus(Status.ERRORED, "timeout", f"timed out {limit} ({attempts}){last_error}")
+    return FinalStatus(Status.ERRORED, "timeout", f"timed out {when} ({attempts}){last_error}")
 
 
 async def _call_agent(agent: Agent, clock: Clock, invocation: Invocation) -> AgentResponse:
@@ -183,7 +183,7 @@ async def _call_agent(agent: Agent, clock: Clock, invocation: Invocation) -> Age
             if problem := find_kind_problem(outcome.results, RESERVED_INPUT_KEYS):
                 return FinalStatus(Status.ERRORED, "rejected", problem)
             return outcome
-        case _:  # a plug-in's author may not use a type checker
+        case _:  # a third-party agent can return anything
             raise TypeError
 
 

@@ -89,11 +89,11 @@ async def override(
             subject=_describe_denials(report, denials),
         )
         await tx.insert_override(record)
-        updated = await tx.get_report(plan.id)
-        assert updated is not None, "the plan was locked in this transaction"
-        await tx.save_overridden_plan(plan, encode_report(updated))
+        new_report = await tx.get_report(plan.id)
+        assert new_report is not None, "the plan was locked in this transaction"
+        await tx.save_overridden_plan(plan, encode_report(new_report))
         await tx.enqueue([Job(Step.REPORT, plan.id)])
-    return _summarize_override(record, updated, {denial.rollup.target.id for denial in denials})
+    return _summarize_override(record, new_report, {denial.rollup.target.id for denial in denials})
 
 
 async def _read_completed_plan(tx: Tx, plan_id: PlanId) -> tuple[Plan, PlanReport]:
@@ -130,11 +130,11 @@ def _find_denials(report: PlanReport, request: OverrideRequest) -> list[_TargetV
         )
     denials = [entry for entry in verdicts if entry.can_be_overridden]
     if not denials:
-        raise Conflict(_explain_no_denial([entry.verdict for entry in verdicts]))
+        raise Conflict(_explain_nothing_to_override([entry.verdict for entry in verdicts]))
     return denials
 
 
-def _explain_no_denial(verdicts: Sequence[Verdict]) -> str:
+def _explain_nothing_to_override(verdicts: Sequence[Verdict]) -> str:
     rule = verdicts[0].rule
     if any(verdict.status is VerdictStatus.ERRORED for verdict in verdicts):
         return (
@@ -198,14 +198,14 @@ def _summarize_override(
 ) -> OverrideResult:
     """Return how many people have overridden the rule, and whether it still blocks.
 
-    With several targets, the counts are those of the denial that still needs the most people.
+    If the rule denies several targets, use the denial with the most overrides still missing.
     """
-    rule = (record.plan_override.policy, record.plan_override.rule)
+    policy_and_rule = (record.plan_override.policy, record.plan_override.rule)
     verdicts = [
         verdict
         for rollup in report.targets
         for verdict in rollup.verdicts
-        if rollup.target.id in target_ids and (verdict.policy, verdict.rule) == rule
+        if rollup.target.id in target_ids and (verdict.policy, verdict.rule) == policy_and_rule
         if _TargetVerdict(rollup, verdict).can_be_overridden
     ]
     least_overridden = max(

@@ -29,23 +29,23 @@ async def derive_hash_key(tx: Tx, installation_key: bytes, plan_id: PlanId) -> b
 
 async def mask_saved_results(tx: Tx, installation_key: bytes, plan_id: PlanId) -> None:
     """Mask the plan's secrets in all its results and messages. All agents must have finished."""
-    by_invocation = await tx.list_secret_hashes(plan_id)
-    if not by_invocation:
+    hashes_by_invocation = await tx.list_secret_hashes(plan_id)
+    if not hashes_by_invocation:
         return
     hash_key = await derive_hash_key(tx, installation_key, plan_id)
-    hashes = await asyncio.to_thread(SecretHashes, by_invocation.values(), hash_key)
+    hashes = await asyncio.to_thread(SecretHashes, hashes_by_invocation.values(), hash_key)
     masker = PlanMasker(hashes)
     for id, message in (await tx.list_messages(plan_id)).items():
-        if not hashes.has_secrets_not_in(by_invocation.get(id, b"")):
+        if not hashes.has_secrets_not_in(hashes_by_invocation.get(id, b"")):
             continue  # this invocation's agent knew all of the plan's secrets, and masked them
         results = await tx.list_results(id)
-        masked, masked_message = await asyncio.to_thread(masker.mask_results, results, message)
-        if (masked, masked_message) != (results, message):
-            await tx.overwrite_results(id, masked, masked_message)
+        new_results, new_message = await asyncio.to_thread(masker.mask_results, results, message)
+        if (new_results, new_message) != (results, message):
+            await tx.overwrite_results(id, new_results, new_message)
 
 
 async def check_results_are_masked(tx: Tx, plan: Plan) -> None:
-    """Raise Conflict if the plan's results may still have another target's secrets."""
+    """Raise Conflict if the plan's results may still contain another target's secrets."""
     if plan.status is PlanStatus.COMPUTING:
         # `plan` may be an outdated copy from a cache, so check whether it has completed since.
         plan = await tx.get_plan(plan.id) or plan
@@ -96,7 +96,7 @@ def _withhold_target(target: TargetState, make_placeholder: Callable[[str], str]
 
 
 def _withhold_result(result: ResultState, make_placeholder: Callable[[str], str]) -> ResultState:
-    """Return the result with placeholders for its diffs, and random-looking names masked."""
+    """Replace the result's diffs with placeholders, and mask names that look like tokens."""
     changes = tuple(
         replace(
             change,
@@ -105,7 +105,7 @@ def _withhold_result(result: ResultState, make_placeholder: Callable[[str], str]
             tags=tuple(map(_mask_random_words, change.tags)),
             diff=make_placeholder(change.diff) if change.diff else "",
             summary="",
-            file="",  # no check annotation yet, because GitHub can't replace it later
+            file="",  # a file would add a check annotation, which can't be updated later
         )
         for change in result.resources
     )
@@ -124,7 +124,7 @@ def _mask_random_words(text: str) -> str:
 def _withhold_verdict(verdict: Verdict) -> Verdict:
     """Hide the verdict's messages, and drop its file locations.
 
-    A location would become a check annotation, which GitHub can't replace later.
+    A location would become a check annotation, which can't be updated later.
     """
     return replace(
         verdict,

@@ -21,7 +21,7 @@ def make_first_report_job(plan: Plan) -> list[Job]:
 
 
 def make_progress_job(plan: Plan, now: datetime) -> list[Job]:
-    """Return a job that updates GitHub after a growing delay, or [] without a GitHub commit."""
+    """Return a delayed job that reports progress, or [] if the plan isn't for a GitHub commit."""
     if plan.request.github is None:
         return []
     if plan.fanned_out_at is None:  # the plan is being fanned out right now

@@ -24,7 +24,7 @@ async def report(store: Store, reporters: Sequence[Reporter], plan_id: PlanId) -
     if plan is None or plan_report is None:
         return
     if plan.request.github and not reporters and plan.status is not PlanStatus.COMPUTING:
-        # Otherwise, nothing would explain the missing comment.
+        # Log why the pull request gets no comment.
         _log.warning(
             "report.no_credentials", plan=plan_id, error="no credentials for GitHub are set"
         )

@@ -19,7 +19,7 @@ from foretell.domain.plan import (
     WebhookContext,
     WorkspaceId,
 )
-from foretell.domain.target import SelectorMatcher, Target, select_agents, select_from_inventory
+from foretell.domain.target import SelectorMatcher, Target, select_agents, select_inventory_targets
 from foretell.formats.pull_request.repository import (
     OWNER_LABEL,
     REPO_LABEL,
@@ -42,8 +42,8 @@ _log = structlog.get_logger()
 class RepositoryDeployments:
     """Finds the deployments of repositories.
 
-    `owners` maps `OWNER/NAME` or `OWNER/*`, in lowercase, to a workspace's slug. A repository
-    that isn't listed has no workspace. If `owners` is empty, a repository belongs to the
+    `workspace_slugs` maps `OWNER/NAME` or `OWNER/*`, in lowercase, to a workspace's slug. A
+    repository that isn't listed has no workspace. If the map is empty, a repository belongs to the
     workspace whose inventory refers to it, or to none if there are several.
 
     If `templates` is None, URLs that contain `{{ … }}` aren't rendered before they're compared.
@@ -51,16 +51,16 @@ class RepositoryDeployments:
 
     selectors: Selectors
     templates: Templates | None = None
-    owners: Mapping[str, str] = field(default_factory=dict)
+    workspace_slugs: Mapping[str, str] = field(default_factory=dict)
 
     async def find(self, tx: Tx, repository: Repository) -> Deployments:
         """Return the deployments that refer to the repository and can be planned.
 
-        All are in the workspace that the repository belongs to.
+        Only deployments of the repository's workspace are returned.
         """
-        workspace_slug = self.owners.get(f"{repository.owner}/{repository.name}")
-        workspace_slug = workspace_slug or self.owners.get(f"{repository.owner}/*")
-        if self.owners and workspace_slug is None:
+        workspace_slug = self.workspace_slugs.get(f"{repository.owner}/{repository.name}")
+        workspace_slug = workspace_slug or self.workspace_slugs.get(f"{repository.owner}/*")
+        if self.workspace_slugs and workspace_slug is None:
             return []
         workspace = await tx.find_workspace(workspace_slug) if workspace_slug else None
         deployments: list[tuple[WorkspaceId, Deployment]] = []
@@ -85,19 +85,19 @@ class RepositoryDeployments:
         tx: Tx,
         host: str,
         request: PlanRequest,
-        workspace: WorkspaceId,
-        deployment: DeploymentId,
+        workspace_id: WorkspaceId,
+        deployment_id: DeploymentId,
     ) -> PlanRequest:
         """Check that the deployment may report to the request's GitHub repository on `host`.
 
-        Return the request, with the number of the repository's other deployments added. Raises
-        InvalidRequest unless the repository belongs to the workspace and the deployment names it.
+        Returns the request with `webhook.other_deployment_count` set. Raises InvalidRequest unless
+        the repository belongs to the workspace and the deployment refers to it.
         """
         if request.github is None:
             return request
         owner, name = request.github.owner, request.github.repo
         deployments = await self.find(tx, make_repository(host, owner, name))
-        if workspace not in {id for id, _ in deployments}:
+        if workspace_id not in {id for id, _ in deployments}:
             message = (
                 f"this workspace can't write to the repository {owner}/{name}. One of its "
                 "deployments must refer to the repository. If deployments of other workspaces do "
@@ -106,7 +106,7 @@ class RepositoryDeployments:
                 "doesn't list belong to no workspace"
             )
             raise InvalidRequest(message, [Problem("body", "github", message)])
-        if deployment not in {other.id for _, other in deployments}:
+        if deployment_id not in {other.id for _, other in deployments}:
             message = (
                 f"this deployment can't write to the repository {owner}/{name}. The deployment "
                 "must have plans turned on and refer to the repository, for example with the "
@@ -124,10 +124,8 @@ class RepositoryDeployments:
         """
         inventory = await tx.get_inventory(workspace)
         matches = self.selectors.make_matcher()
-        direct_ids = {
-            item.id
-            for item in find_referring_deployments(inventory, candidate_ids, repository, matches)
-        }
+        deployments = find_referring_deployments(inventory, candidate_ids, repository, matches)
+        direct_ids = {deployment.id for deployment in deployments}
         url_templates = _UrlTemplates(self.templates, inventory, candidate_ids, matches)
         return [
             (workspace, deployment)
@@ -155,21 +153,21 @@ def find_referring_deployments(
         referring_agents = [
             agent
             for agent in (inventory.agents if is_candidate else candidate_agents)
-            if refers_to(_merge_shared_config(agent, deployment), repository)
+            if refers_to(_merge_deployment_config(agent, deployment), repository)
         ]
-        is_direct = is_candidate and _refers_directly(deployment, repository)
-        if is_direct or _uses_any_agent(deployment, referring_agents, inventory, matches):
+        has_own_reference = is_candidate and _has_own_reference(deployment, repository)
+        if has_own_reference or _uses_any_agent(deployment, referring_agents, inventory, matches):
             yield deployment
 
 
-def _refers_directly(deployment: Deployment, repository: Repository) -> bool:
+def _has_own_reference(deployment: Deployment, repository: Repository) -> bool:
     """Return whether the deployment's own metadata or agent config name the repository."""
     owner, repo = (str(deployment.metadata.get(key, "")) for key in (OWNER_LABEL, REPO_LABEL))
     metadata_matches = (owner.lower(), repo.lower()) == (repository.owner, repository.name)
     return metadata_matches or refers_to(deployment.job_agent_config, repository)
 
 
-def _merge_shared_config(agent: AgentSpec, deployment: Deployment) -> dict[str, Any]:
+def _merge_deployment_config(agent: AgentSpec, deployment: Deployment) -> dict[str, Any]:
     """Return the agent's config with the deployment's `jobAgentConfig` merged in.
 
     Merges only `owner`, `repo`, and the keys that the agent's config already has.
@@ -190,7 +188,7 @@ def _uses_any_agent(
         return any(_selects_agent(deployment, agent, matches) for agent in agents)
     except InvalidRequest:
         # The agent selector reads `environment` or `resource`, or is invalid. Try it per target.
-        return _has_plannable_target(deployment, agents, inventory, matches)
+        return _has_target_with_any_agent(deployment, agents, inventory, matches)
 
 
 def _selects_agent(deployment: Deployment, agent: AgentSpec, matches: SelectorMatcher) -> bool:
@@ -198,14 +196,14 @@ def _selects_agent(deployment: Deployment, agent: AgentSpec, matches: SelectorMa
     return matches(deployment.job_agent_selector, scope)
 
 
-def _has_plannable_target(
+def _has_target_with_any_agent(
     deployment: Deployment,
     agents: Sequence[AgentSpec],
     inventory: Inventory,
     matches: SelectorMatcher,
 ) -> bool:
     try:
-        targets = select_from_inventory(deployment, inventory, _UNFILTERED_REQUEST, matches)
+        targets = select_inventory_targets(deployment, inventory, _UNFILTERED_REQUEST, matches)
         return any(select_agents(deployment, target, agents, matches) for target in targets)
     except InvalidRequest:
         # Plan the deployment anyway, so that the user sees the selector's error.
@@ -262,7 +260,7 @@ class _UrlTemplates:
             return
         side_builder = SideBuilder(deployment, self.matches)
         inventory, matches = self.inventory, self.matches
-        for target in select_from_inventory(deployment, inventory, _UNFILTERED_REQUEST, matches):
+        for target in select_inventory_targets(deployment, inventory, _UNFILTERED_REQUEST, matches):
             for agent in select_agents(deployment, target, agents, matches):
                 if self._mentions_repository(deployment, target) or agent.id in self.candidate_ids:
                     yield side_builder.build_side(target, agent, _ANY_VERSION)

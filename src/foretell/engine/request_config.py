@@ -3,7 +3,7 @@
 from foretell.domain.errors import InvalidRequest, Problem
 from foretell.domain.inventory import AgentSpec, Deployment, Inventory
 from foretell.domain.plan import JsonObject, PlanRequest
-from foretell.domain.target import SelectorMatcher, select_agents, select_from_inventory
+from foretell.domain.target import SelectorMatcher, select_agents, select_inventory_targets
 from foretell.ports import Agents
 
 
@@ -11,7 +11,7 @@ def check_request_config(config: JsonObject, spec: AgentSpec, agents: Agents) ->
     """Raise InvalidRequest unless a request may override the agent's config with `config`.
 
     A request must not control where the server connects, what it reads or which credentials it
-    sends. So it can only set keys that the agent declares and the inventory allows, such as Helm's
+    sends. So it can only set keys that the agent supports and the inventory allows, such as Helm's
     `revision` and `values`.
     """
     agent = agents.find(spec.type)
@@ -31,8 +31,8 @@ def check_request_config(config: JsonObject, spec: AgentSpec, agents: Agents) ->
         raise InvalidRequest(details, problems)
 
 
-def _explain_forbidden_key(key: str, is_supported: bool, spec: AgentSpec) -> str:
-    if is_supported:
+def _explain_forbidden_key(key: str, can_be_allowed: bool, spec: AgentSpec) -> str:
+    if can_be_allowed:
         return (
             f"a request can't set this for job agent {spec.name!r}. To allow it, add {key!r} to "
             "the agent's requestKeys in the inventory"
@@ -50,7 +50,7 @@ def find_agents(
     """
     if not deployment.job_agent_selector:
         return list(inventory.agents)
-    targets = select_from_inventory(deployment, inventory, request, matches)
+    targets = select_inventory_targets(deployment, inventory, request, matches)
     agents = {
         agent.name: agent
         for target in targets

@@ -59,19 +59,19 @@ async def reuse_results(
     has_policies = bool(await tx.list_policies(plan.workspace_id))
     new_ids = {}
     previous_targets = await tx.get_targets(previous_plan_id)
-    for target, previous in _find_reusable(previous_targets, plan.request.retry_target):
+    for target, previous in _find_reusable_invocations(previous_targets, plan.request.retry_target):
         context = contexts.get(
             (target.environment_name, target.resource_identifier, previous.agent)
         )
         if context and await _copy_outcome(tx, previous, context, now, has_policies=has_policies):
             new_ids[previous.id] = context.invocation_id
-    # Copy all hashes, so that the secrets of a removed or failing target are masked on the others.
+    # Copy all hashes, so that the secrets of a removed or failing target are still masked.
     for previous_id, secret_hashes in hashes_by_invocation.items():
         await tx.save_secret_hashes(plan.id, new_ids.get(previous_id, previous_id), secret_hashes)
     return set(new_ids.values())
 
 
-def _find_reusable(
+def _find_reusable_invocations(
     targets: Sequence[TargetState], retry_target: TargetId | None
 ) -> Iterator[tuple[TargetState, InvocationState]]:
     """Yield the invocations whose outcome a retry can copy instead of running them again.
@@ -103,8 +103,8 @@ async def _copy_outcome(
     if previous_context is None or _digest_input(previous_context) != _digest_input(context):
         return False
     if not results:
-        settled = FinalStatus(previous.status, previous.reason, previous.message)
-        return await tx.save_final_status(context.invocation_id, settled, now)
+        final_status = FinalStatus(previous.status, previous.reason, previous.message)
+        return await tx.save_final_status(context.invocation_id, final_status, now)
     if previous.status is Status.ERRORED:
         done = Done(results, phases=previous.phases, failure=previous.message)
     else:

@@ -27,8 +27,8 @@ from foretell.ports import Clock, FinalStatus, Job, Step, Store, Tx
 async def settle(store: Store, clock: Clock, installation_key: bytes, plan_id: PlanId) -> None:
     """Finish the plan if no agent is still running. Otherwise, schedule a progress report.
 
-    Errors propagate, so that the queue retries. After the deadline, they fail the plan instead,
-    unless the database was unavailable.
+    Errors propagate, so that the queue retries. After the deadline, an error fails the plan
+    instead, unless the database was unavailable.
     """
     try:
         await _finish_or_report_progress(store, clock, installation_key, plan_id)
@@ -36,12 +36,12 @@ async def settle(store: Store, clock: Clock, installation_key: bytes, plan_id: P
         raise
     except Exception as error:
         async with store.begin() as tx:
-            is_stopped = await _stop_if_overdue(tx, clock, plan_id, error)
-        if not is_stopped:
+            has_failed = await _fail_if_overdue(tx, clock, plan_id, error)
+        if not has_failed:
             raise
 
 
-async def _stop_if_overdue(tx: Tx, clock: Clock, plan_id: PlanId, error: Exception) -> bool:
+async def _fail_if_overdue(tx: Tx, clock: Clock, plan_id: PlanId, error: Exception) -> bool:
     """Fail the plan and return True if it's past its deadline and no agent is still running."""
     await tx.lock_results(plan_id)
     plan, now = await tx.get_plan(plan_id), clock.now()
@@ -73,7 +73,7 @@ async def _finish_or_report_progress(
 
 
 async def _finish_plan(tx: Tx, clock: Clock, installation_key: bytes, plan_id: PlanId) -> None:
-    """Mask secrets across targets, enqueue policy checks, and complete the plan after those."""
+    """Mask secrets across targets and start evaluating rules. Afterwards, complete the plan."""
     # Several jobs can get here at the same time, but only one should load all results.
     await tx.lock_results(plan_id)
     plan = await tx.get_plan(plan_id)
@@ -100,8 +100,8 @@ async def _clean_up_stopped_plan(tx: Tx, clock: Clock, installation_key: bytes, 
     await mask_saved_results(tx, installation_key, plan.id)
     await tx.delete_secret_hashes(plan.id)
     message = "the plan was stopped before the rules were evaluated"
-    error = FinalStatus(Status.ERRORED, plan.reason or "", message)
-    await tx.settle_remaining_invocations(plan.id, error, clock.now())
+    final_status = FinalStatus(Status.ERRORED, plan.reason or "", message)
+    await tx.settle_remaining_invocations(plan.id, final_status, clock.now())
 
 
 async def _save_completed_plan(tx: Tx, plan: Plan) -> None:
@@ -111,24 +111,24 @@ async def _save_completed_plan(tx: Tx, plan: Plan) -> None:
     can_be_retried = any(rollup.status is Status.ERRORED for rollup in report.targets)
     if not can_be_retried:  # a retry needs the hashes to mask its own results
         await tx.delete_secret_hashes(plan.id)
-    changes = await _compare_with_previous_commit(tx, plan, report)
-    report = replace(report, status=plan.status, completed_at=plan.completed_at, push=changes)
-    document = await asyncio.to_thread(encode_report, report)
-    if await tx.complete_plan(plan, document, changes):
+    push_changes = await _compare_with_previous_commit(tx, plan, report)
+    report = replace(report, status=plan.status, completed_at=plan.completed_at, push=push_changes)
+    report_json = await asyncio.to_thread(encode_report, report)
+    if await tx.complete_plan(plan, report_json, push_changes):
         await tx.enqueue([Job(Step.REPORT, plan.id)])
 
 
 async def _compare_with_previous_commit(
     tx: Tx, plan: Plan, report: PlanReport
 ) -> PushChanges | None:
-    """Save the plan in its pull request's commit history, and compare it with the previous commit.
+    """Save the digests of the plan's targets, and compare them with the previous commit's.
 
     Returns None if the plan has no pull request, or if no other commit has been planned.
     """
     supersede_key = make_supersede_key(plan.deployment_id, plan.request)
     if supersede_key is None or plan.request.github is None:
         return None
-    commit = compute_target_digests(plan.request.github.sha, report.targets)
-    commits = update_commit_history(await tx.list_planned_commits(supersede_key), commit)
+    planned_commit = compute_target_digests(plan.request.github.sha, report.targets)
+    commits = update_commit_history(await tx.list_planned_commits(supersede_key), planned_commit)
     await tx.save_planned_commits(supersede_key, plan.deployment_id, commits)
     return compare_commits(commits)

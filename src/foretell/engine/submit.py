@@ -74,7 +74,7 @@ async def submit(
             commit_error = error
         except Unavailable as error:
             raise commit_error or error from None
-    assert commit_error is not None, "all other attempts return or raise"
+    assert commit_error is not None, "the loop ends only after an OutcomeUnknown"
     raise commit_error
 
 
@@ -147,12 +147,12 @@ async def _check_plan_limits(tx: Tx, plan: Plan, limits: PlanLimits) -> None:
     """Raise RateLimited if the deployment or workspace has too many recent or running plans."""
     since = plan.created_at - _RATE_LIMIT_WINDOW
     usage = await tx.count_plans(plan.workspace_id, plan.deployment_id, since)
-    deployment, workspace = "in this deployment", "in this workspace"
+    in_deployment, in_workspace = "in this deployment", "in this workspace"
     for used, limit, unit in (
-        (usage.deployment_last_minute, limits.deployment_per_minute, f"per minute {deployment}"),
-        (usage.deployment_computing, limits.deployment_computing, f"at a time {deployment}"),
-        (usage.workspace_last_minute, limits.workspace_per_minute, f"per minute {workspace}"),
-        (usage.workspace_computing, limits.workspace_computing, f"at a time {workspace}"),
+        (usage.deployment_last_minute, limits.deployment_per_minute, f"per minute {in_deployment}"),
+        (usage.deployment_computing, limits.deployment_computing, f"at a time {in_deployment}"),
+        (usage.workspace_last_minute, limits.workspace_per_minute, f"per minute {in_workspace}"),
+        (usage.workspace_computing, limits.workspace_computing, f"at a time {in_workspace}"),
     ):
         if used >= limit:
             raise RateLimited(f"limit reached: {limit} plans {unit}. Try again later", _RETRY_AFTER)
@@ -186,6 +186,6 @@ async def cancel(store: Store, clock: Clock, plan_id: PlanId) -> Plan | None:
         plan = await tx.get_plan(plan_id, lock=True)
         if plan is None or plan.status is not PlanStatus.COMPUTING:
             return plan
-        stopped = plan.fail(PlanReason.CANCELED, clock.now())
-        await tx.save_failed_plan(stopped)
-    return stopped
+        canceled_plan = plan.fail(PlanReason.CANCELED, clock.now())
+        await tx.save_failed_plan(canceled_plan)
+    return canceled_plan

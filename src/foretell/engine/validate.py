@@ -69,7 +69,7 @@ async def evaluate_invocation(
     invocation: Invocation,
     isolation: Isolation | None = None,
 ) -> tuple[Verdict, ...]:
-    """Return the verdicts on the results of `invocation`, as `evaluate_rules` does.
+    """Evaluate the rules against the invocation's results. See `evaluate_rules`.
 
     Parsing large manifests takes seconds, so it runs in a child process (`isolation`) or thread.
     """
@@ -105,8 +105,8 @@ async def _call_rule_engine(
 ) -> tuple[Verdict, ...]:
     """Return the engine's verdicts, or errored ones if they don't match `rules` one to one."""
     verdicts = tuple(await validator.evaluate(rules, policy_input))
-    evaluated = [(verdict.policy, verdict.rule) for verdict in verdicts]
-    if evaluated != [(rule.policy, rule.name) for rule in rules]:
+    evaluated_rules = [(verdict.policy, verdict.rule) for verdict in verdicts]
+    if evaluated_rules != [(rule.policy, rule.name) for rule in rules]:
         return make_errored_verdicts(
             rules, "the rule engine did not return a verdict for each rule"
         )

@@ -150,7 +150,7 @@ def _make_similarity_key(entry: _RankedChange) -> Hashable:
     impact = get_impact(change)
     if not change.is_object_update or not has_hunks(change.diff):
         return entry.original  # unique, so it is never grouped
-    if collapsed.has_only_bumps:
+    if collapsed.changes_only_versions:
         is_minor = entry.rank >= MINOR_RANK
         return change.tags, frozenset(() if is_minor else collapsed.shown_lines)
     if impact is Impact.SCHEMA:
@@ -217,7 +217,9 @@ def _format_notes(
     lines_per_bump = Counter(first.collapsed.collapsed_lines)
     for entry in others:
         lines_per_bump.update(entry.collapsed.collapsed_lines)
-        lines_per_bump.update(entry.collapsed.shown_lines if entry.collapsed.has_only_bumps else ())
+        lines_per_bump.update(
+            entry.collapsed.shown_lines if entry.collapsed.changes_only_versions else ()
+        )
     if others:
         names = ", ".join(entry.change.short_title for entry in others[:_MAX_LISTED_NAMES])
         ending = ", …" if len(others) > _MAX_LISTED_NAMES else "."
@@ -236,7 +238,7 @@ def _describe_outliers(first: _RankedChange, ungrouped: Sequence[_RankedChange])
 
     The note names objects of the same kind that change the group's fields and other fields too.
     """
-    if first.collapsed.has_only_bumps or get_impact(first.change) is Impact.SCHEMA:
+    if first.collapsed.changes_only_versions or get_impact(first.change) is Impact.SCHEMA:
         return
     key = first.change.kind, Action.MODIFY, first.target_names
     paths_by_object = {
@@ -250,7 +252,7 @@ def _describe_outliers(first: _RankedChange, ungrouped: Sequence[_RankedChange])
 
 def _describe_similarity(entries: Sequence[_RankedChange]) -> str:
     """Return the start of a sentence that says what the grouped changes have in common."""
-    if entries[0].collapsed.has_only_bumps:
+    if entries[0].collapsed.changes_only_versions:
         return "Only versions change"
     if len(set(map(_list_changed_lines, entries))) == 1:
         return "The same"

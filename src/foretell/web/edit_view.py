@@ -78,7 +78,7 @@ class ObjectDiff:
             caption = f"{format_count(len(common), 'more hunk')} shared with the common edit."
             collapsed[caption] = "".join(common)
         all_bumps = list(result.shown_lines + result.collapsed_lines)
-        only_bumps = all_bumps if result.has_only_bumps and not common else []
+        only_bumps = all_bumps if result.changes_only_versions and not common else []
         return Hunks(sort_hunks(replace(change, diff=result.diff)), collapsed, only_bumps)
 
     def _partition_hunks(self, hunks: list[str]) -> tuple[list[str], list[str]]:

@@ -320,7 +320,7 @@ class PlanView:
             change.short_title
             for change in changes
             if rank_by_risk(change) < DENIAL_RANK
-            or not collapse_version_bumps(change.diff, self.version_bumps).has_only_bumps
+            or not collapse_version_bumps(change.diff, self.version_bumps).changes_only_versions
         ]
         return names, len(changes) - len(names)
 
@@ -375,9 +375,9 @@ class PlanView:
     def build_selector(self, rows: Iterable[TargetRow]) -> str | None:
         """Return a selector for exactly these targets, or None if it would be too long."""
         ids = {row.id for row in rows}
-        is_partial = bool(self.report.resource_selector)
+        has_selector = bool(self.report.resource_selector)
         return build_selector(
-            self.report.targets, lambda row: row.target.id in ids, is_partial=is_partial
+            self.report.targets, lambda row: row.target.id in ids, list_resources=has_selector
         )
 
 

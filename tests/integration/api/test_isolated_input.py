@@ -7,7 +7,7 @@ import pytest
 
 from foretell.domain.errors import InvalidRequest
 from foretell.domain.plan import PlanRequest
-from foretell.domain.target import select_from_inventory
+from foretell.domain.target import select_inventory_targets
 from foretell.inventory.load import parse_inventory, parse_untrusted_inventory
 from foretell.inventory.selectors import CelSelectors
 from foretell.kit.sandbox import FUNCTION_LIMITS, FunctionSandbox
@@ -41,7 +41,7 @@ async def test_a_child_process_returns_the_same_inventory_errors_and_targets(
         request = PlanRequest("v1", resource_selector="resource.name.matches('^us')")
         await selectors.check(request.resource_selector)
         (target,) = await selectors.select(
-            select_from_inventory, inventory.deployments[0], inventory, request
+            select_inventory_targets, inventory.deployments[0], inventory, request
         )
     assert loaded == replace(expected, targets={})
     assert [warning.where for warning in loaded.warnings] == ["a.yaml:2"]

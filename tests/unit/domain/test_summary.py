@@ -412,7 +412,7 @@ def test_a_selector_can_list_a_thousand_targets() -> None:
 
 def test_a_selector_of_a_partial_plan_matches_no_other_resource() -> None:
     planned, other = make_target("a", True), make_target("b", True)
-    selector = build_selector(aggregate_targets([planned]), lambda _: True, is_partial=True)
+    selector = build_selector(aggregate_targets([planned]), lambda _: True, list_resources=True)
     assert selector is not None
     assert select_target_ids(selector, [planned, other]) == {planned.id}
 

@@ -11,7 +11,7 @@ from foretell.domain.errors import InvalidRequest
 from foretell.domain.inventory import AgentSpec, Deployment, Environment, Inventory, Resource
 from foretell.domain.plan import AgentId, DeploymentId, EnvironmentId, ResourceId
 from foretell.engine.pull_request.services import matches_any_file, may_plan_automatically
-from foretell.engine.pull_request.state import is_newer, update_state, update_unless_closed
+from foretell.engine.pull_request.state import is_newer, update_state, update_state_if_open
 from foretell.engine.repository_deployments import find_referring_deployments
 from foretell.formats.pull_request.event import PullRequest, PullRequestEvent
 from foretell.formats.pull_request.repository import make_repository
@@ -61,8 +61,8 @@ def test_a_state_keeps_the_previous_head_until_the_head_moves() -> None:
 
 def test_if_the_order_is_unknown_a_closed_pull_request_stays_closed() -> None:
     closed = make_state("a", is_open=False)
-    assert update_unless_closed(closed, make_event("a")) == closed
-    assert not update_unless_closed(
+    assert update_state_if_open(closed, make_event("a")) == closed
+    assert not update_state_if_open(
         make_state("a"), make_event("a", is_open=False)
     ).pull_request.is_open
 

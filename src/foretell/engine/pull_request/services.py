@@ -147,10 +147,10 @@ _GLOB_REGEXES = {"**/": "(?:[^/]+/)*", "**": ".*", "*": "[^/]*", "?": "[^/]"}
 def _translate_glob(pattern: str) -> str:
     """Return the regular expression of a path pattern.
 
-    A pattern without "/" matches names in any folder. One that ends in "/" matches all files below.
+    A pattern without "/" matches names in any folder. A trailing "/" matches a whole folder.
     """
-    anchored = pattern.removeprefix("/") if "/" in pattern else f"**/{pattern}"
-    complete = f"{anchored}**" if anchored.endswith("/") else anchored
-    parts = _GLOB_PARTS.findall(complete)
+    root_pattern = pattern.removeprefix("/") if "/" in pattern else f"**/{pattern}"
+    file_pattern = f"{root_pattern}**" if root_pattern.endswith("/") else root_pattern
+    parts = _GLOB_PARTS.findall(file_pattern)
     expression = "".join(_GLOB_REGEXES.get(part) or re.escape(part) for part in parts)
     return f"(?s)^{expression}$"

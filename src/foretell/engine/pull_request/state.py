@@ -46,25 +46,25 @@ async def _apply_pull_request_event(
     """Return the state after the event. Ignore an old event; ask GitHub if its order is unclear."""
     is_event_newer = True if state is None else is_newer(state, event)
     if state is None or is_event_newer:
-        return await _apply_label(services, update_state(state, event), event)
+        return await _authorize_fork_by_label(services, update_state(state, event), event)
     if is_event_newer is False:
         return state
     pull = event.pull_request
-    current = await fetch_pull_request(services, pull.owner, pull.repo, pull.number)
-    if current:
-        return update_state(state, PullRequestEvent(current))
-    return update_unless_closed(state, event)
+    fetched = await fetch_pull_request(services, pull.owner, pull.repo, pull.number)
+    if fetched:
+        return update_state(state, PullRequestEvent(fetched))
+    return update_state_if_open(state, event)
 
 
-async def _apply_label(
+async def _authorize_fork_by_label(
     services: Services, state: PullRequestState, event: PullRequestEvent
 ) -> PullRequestState:
     """Allow a plan of a fork's head if somebody with write access added a trigger label."""
     pull, filters = event.pull_request, services.filters
-    allows_fork = (
+    is_trigger = (
         pull.is_fork and filters.forks is Forks.ASKED and is_trigger_label(filters, event.label)
     )
-    if not allows_fork or not await has_write_access(services, pull.owner, pull.repo, event.sender):
+    if not is_trigger or not await has_write_access(services, pull.owner, pull.repo, event.sender):
         return state
     return replace(state, requested_sha=pull.sha)
 
@@ -72,7 +72,7 @@ async def _apply_label(
 async def _apply_comment(
     services: Services, update: PullRequestUpdate, comment: PlanComment
 ) -> PullRequestUpdate:
-    """Add a comment to `update` if its author has write access, and authorize the plan it asks for.
+    """Record the comment and authorize the plan it requests, if its author has write access.
 
     A comment with invalid options only gets a "confused" reaction.
     """
@@ -93,11 +93,11 @@ async def _authorize_commented_commit(
 
     That isn't always the head: a push can follow the comment.
     """
-    current = await fetch_pull_request(services, comment.owner, comment.repo, comment.number)
-    stored = state or (PullRequestState(current) if current else None)
-    seen_sha = _find_commit_seen_by_commenter(stored, comment) if stored else ""
-    if current and (state is None or current.updated_at >= state.pull_request.updated_at):
-        state = update_state(state, PullRequestEvent(current))
+    fetched = await fetch_pull_request(services, comment.owner, comment.repo, comment.number)
+    known_state = state or (PullRequestState(fetched) if fetched else None)
+    seen_sha = _find_commit_seen_by_commenter(known_state, comment) if known_state else ""
+    if fetched and (state is None or fetched.updated_at >= state.pull_request.updated_at):
+        state = update_state(state, PullRequestEvent(fetched))
     return replace(state, requested_sha=seen_sha) if state else None
 
 
@@ -122,29 +122,29 @@ def is_newer(state: PullRequestState, event: PullRequestEvent) -> bool | None:
     GitHub's timestamps have a resolution of one second. If they're equal, the order follows from
     `before`, the commit that each push replaced.
     """
-    stored, new = state.pull_request, event.pull_request
-    if new.updated_at != stored.updated_at:
-        return new.updated_at > stored.updated_at
-    if new == stored:
+    stored, received = state.pull_request, event.pull_request
+    if received.updated_at != stored.updated_at:
+        return received.updated_at > stored.updated_at
+    if received == stored:
         return True
-    follows = bool(event.before) and event.before == stored.sha
-    precedes = bool(state.before) and state.before == new.sha
+    event_follows_state = bool(event.before) and event.before == stored.sha
+    event_precedes_state = bool(state.before) and state.before == received.sha
     # Both are true if the branch was pushed and reset within one second.
-    return follows if follows != precedes else None
+    return event_follows_state if event_follows_state != event_precedes_state else None
 
 
 def update_state(state: PullRequestState | None, event: PullRequestEvent) -> PullRequestState:
     """Return the state after a newer event."""
-    new = event.pull_request
+    received = event.pull_request
     if state is None:
-        return PullRequestState(new, event.before)
+        return PullRequestState(received, event.before)
     stored = state.pull_request
-    previous_sha = event.before if new.sha != stored.sha else state.before
+    previous_sha = event.before if received.sha != stored.sha else state.before
     # If the base branch changed, plan the head again, because the diff may be different.
-    planned_sha = state.planned_sha if new.base == stored.base else ""
-    return replace(state, pull_request=new, before=previous_sha, planned_sha=planned_sha)
+    planned_sha = state.planned_sha if received.base == stored.base else ""
+    return replace(state, pull_request=received, before=previous_sha, planned_sha=planned_sha)
 
 
-def update_unless_closed(state: PullRequestState, event: PullRequestEvent) -> PullRequestState:
+def update_state_if_open(state: PullRequestState, event: PullRequestEvent) -> PullRequestState:
     """Apply an event that may be outdated. Ignore it if the pull request is closed."""
     return update_state(state, event) if state.pull_request.is_open else state

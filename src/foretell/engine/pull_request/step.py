@@ -57,41 +57,41 @@ class _PlanToSubmit:
     request: PlanRequest
 
 
-async def pull_request(services: Services, pr_or_commit: str) -> None:
+async def pull_request(services: Services, pr_or_commit_key: str) -> None:
     """Handle the pending webhook events of a pull request or commit, one worker at a time.
 
-    Idempotent: a retry submits the same plans. Raises Unavailable if the queue has to retry.
+    Idempotent: a retry submits the same plans. Unavailable propagates, so that the queue retries.
     """
     now = services.clock.now()
     async with services.store.begin() as tx:
-        if not await tx.lock_pr_or_commit(pr_or_commit):
-            await tx.enqueue([Job(Step.PULL_REQUEST, pr_or_commit, _RETRY_DELAY)])
+        if not await tx.lock_pr_or_commit(pr_or_commit_key):
+            await tx.enqueue([Job(Step.PULL_REQUEST, pr_or_commit_key, _RETRY_DELAY)])
             return
-        deliveries = await tx.list_pending_deliveries(pr_or_commit)
+        deliveries = await tx.list_pending_deliveries(pr_or_commit_key)
         if not deliveries:
             return
         if delay := _compute_debounce_delay(services, deliveries, now):
-            await tx.enqueue([Job(Step.PULL_REQUEST, pr_or_commit, delay)])
+            await tx.enqueue([Job(Step.PULL_REQUEST, pr_or_commit_key, delay)])
             return
         try:
-            if not await _handle_deliveries(services, tx, pr_or_commit, deliveries):
-                await tx.enqueue([Job(Step.PULL_REQUEST, pr_or_commit, _RETRY_DELAY)])
+            if not await _handle_deliveries(services, tx, pr_or_commit_key, deliveries):
+                await tx.enqueue([Job(Step.PULL_REQUEST, pr_or_commit_key, _RETRY_DELAY)])
                 return
         except (RateLimited, Unavailable) as error:
             if now - deliveries[0].received_at < RETRY_TIMEOUT:
-                await _schedule_retry(tx, pr_or_commit, error)
+                await _schedule_retry(tx, pr_or_commit_key, error)
                 return
-            _log.error("webhook.given_up", pr_or_commit=pr_or_commit, error=error.message)
+            _log.error("webhook.given_up", pr_or_commit=pr_or_commit_key, error=error.message)
         await tx.finish_deliveries(deliveries)
         await tx.prune_pull_requests(now - DELIVERY_RETENTION)
 
 
-async def _schedule_retry(tx: Tx, pr_or_commit: str, error: RateLimited | Unavailable) -> None:
-    """Requeue the job for when the rate limit ends. Reraise Unavailable: the queue retries it."""
+async def _schedule_retry(tx: Tx, pr_or_commit_key: str, error: RateLimited | Unavailable) -> None:
+    """Enqueue a retry after the rate limit ends. Reraise Unavailable, so the queue retries."""
     if isinstance(error, Unavailable):
         raise error
     delay = max(error.retry_after, _RETRY_DELAY)
-    await tx.enqueue([Job(Step.PULL_REQUEST, pr_or_commit, delay)])
+    await tx.enqueue([Job(Step.PULL_REQUEST, pr_or_commit_key, delay)])
 
 
 def _compute_debounce_delay(
@@ -112,12 +112,12 @@ def _compute_debounce_delay(
 
 
 async def _handle_deliveries(
-    services: Services, tx: Tx, pr_or_commit: str, deliveries: Sequence[Delivery]
+    services: Services, tx: Tx, pr_or_commit_key: str, deliveries: Sequence[Delivery]
 ) -> bool:
     """Handle the events of one pull request or commit. Returns False if a retry is needed."""
     reruns = [item.event for item in deliveries if isinstance(item.event, CheckRerequested)]
     if len(reruns) < len(deliveries):
-        await _update_pull_request(services, tx, pr_or_commit, deliveries)
+        await _update_pull_request(services, tx, pr_or_commit_key, deliveries)
     for event in reruns:
         # All events get the same delivery id, so that several clicks on "Re-run" make one plan.
         if not await _rerun_plans(services, tx, event, deliveries[0].id):
@@ -128,9 +128,9 @@ async def _handle_deliveries(
 async def _update_pull_request(
     services: Services, tx: Tx, pr_key: str, deliveries: Sequence[Delivery]
 ) -> None:
-    """Update the stored state, plan a new head, and end the plans that it replaces.
+    """Update the stored state, plan a new head commit, and supersede plans of older commits.
 
-    If the pull request is closed, end all its plans.
+    If the pull request is closed, stop its plans and schedule their expiry.
     """
     update = PullRequestUpdate(await tx.get_pull_request_state(pr_key))
     for delivery in deliveries:
@@ -141,11 +141,11 @@ async def _update_pull_request(
     if update.state.pull_request.is_open:
         delivery_id = deliveries[0].id
         state = await _plan_head(services, tx, update.state, update.comments, delivery_id)
-        await _supersede_older_heads(services, tx, state.pull_request)
+        await _supersede_outdated_plans(services, tx, state.pull_request)
     else:
         state = replace(update.state, planned_sha="", requested_sha="")
         for plan in await _list_current_plans(tx, state.pull_request):
-            await _end_plan(services, tx, plan, PlanReason.CANCELED, "the pull request was closed")
+            await _stop_plan(services, tx, plan, PlanReason.CANCELED, "the pull request was closed")
     await tx.save_pull_request_state(pr_key, state, services.clock.now())
 
 
@@ -158,7 +158,7 @@ async def _plan_head(
 ) -> PullRequestState:
     """Plan the head commit if it is new or a comment requests it. Return the updated state.
 
-    Adds a reaction to each comment that the fork filter allows.
+    Adds a reaction to each comment, unless the `forks` setting forbids a plan.
     """
     pull_request, filters = state.pull_request, services.filters
     is_new_head = state.planned_sha != pull_request.sha
@@ -168,7 +168,7 @@ async def _plan_head(
         return state
     repository = make_repository(pull_request.host, pull_request.owner, pull_request.repo)
     deployments = await services.repositories.find(tx, repository)
-    files = await find_changed_files(services, pull_request, deployments)
+    files = await fetch_changed_files_if_needed(services, pull_request, deployments)
     autoplanned: Deployments = []
     if should_autoplan:
         autoplanned = await _find_deployments_to_plan(services, pull_request, deployments, files)
@@ -181,14 +181,14 @@ async def _plan_head(
         selected += requested
         if comment.deployments:
             requested_by_name += requested
-    plans = _make_plan_requests(
+    plans = _make_plans_to_submit(
         make_plan_request(pull_request),
         [deployment for deployment in deployments if deployment in selected],
         requested_by_name=requested_by_name,
         untouched=find_untouched_deployments(deployments, files),
         other_deployment_count=len(deployments) - 1,
     )
-    # Also logged if no deployment refers to the repository.
+    # Log this even if no deployment refers to the repository.
     _log.info(
         "webhook.planned",
         pull_request=f"{pull_request.owner}/{pull_request.repo}#{pull_request.number}",
@@ -199,10 +199,10 @@ async def _plan_head(
     await _submit_plans(services, plans, delivery_id)
     for comment, requested in requested_by_comment:
         await add_reaction(services, comment, Reaction.SEEN if requested else Reaction.CONFUSED)
-    is_fully_planned = should_autoplan or any(
+    is_head_planned = should_autoplan or any(
         requested == deployments for _, requested in requested_by_comment
     )
-    return replace(state, planned_sha=pull_request.sha) if is_fully_planned else state
+    return replace(state, planned_sha=pull_request.sha) if is_head_planned else state
 
 
 async def _find_deployments_to_plan(
@@ -216,21 +216,21 @@ async def _find_deployments_to_plan(
     A deployment with an earlier plan is included because a push may have reverted its changes. Its
     comment would then be outdated.
     """
-    changed = select_changed_deployments(services.filters, deployments, changed_files)
+    changed_deployments = select_changed_deployments(services.filters, deployments, changed_files)
     # Use a separate transaction: reading locks the plans, which would block submitting new ones.
     async with services.store.begin() as tx:
-        planned = {
+        planned_ids = {
             plan.deployment_id
             for plan in await _list_current_plans(tx, pull_request, WEBHOOK_KEY_PREFIX)
         }
     return [
         (workspace, deployment)
         for workspace, deployment in deployments
-        if (workspace, deployment) in changed or deployment.id in planned
+        if (workspace, deployment) in changed_deployments or deployment.id in planned_ids
     ]
 
 
-def _make_plan_requests(
+def _make_plans_to_submit(
     request: PlanRequest,
     deployments: Deployments,
     *,
@@ -262,7 +262,7 @@ async def _submit_plans(
     Raises the last Unavailable or RateLimited. The caller can then submit all plans again: the
     idempotency keys prevent duplicates.
     """
-    failure: RateLimited | Unavailable | None = None
+    last_error: RateLimited | Unavailable | None = None
     for plan in plans:
         request_digest = digest("webhook1", [delivery_id, asdict(plan.request)])
         idempotency_key = WEBHOOK_KEY_PREFIX + request_digest
@@ -271,14 +271,14 @@ async def _submit_plans(
                 plan.workspace_id, plan.deployment_id, plan.request, idempotency_key
             )
         except (RateLimited, Unavailable) as error:
-            failure = error
+            last_error = error
         except (InvalidRequest, NotFound) as error:
             _log.warning("webhook.not_planned", deployment=plan.deployment_id, error=error.message)
-    if failure:
-        raise failure
+    if last_error:
+        raise last_error
 
 
-async def _supersede_older_heads(services: Services, tx: Tx, pull_request: PullRequest) -> None:
+async def _supersede_outdated_plans(services: Services, tx: Tx, pull_request: PullRequest) -> None:
     """Supersede the plans that the webhook started for earlier commits of the pull request.
 
     Other plans stay: a CI pipeline may plan the merge commit, which always differs from the head.
@@ -286,20 +286,20 @@ async def _supersede_older_heads(services: Services, tx: Tx, pull_request: PullR
     for plan in await _list_current_plans(tx, pull_request, WEBHOOK_KEY_PREFIX):
         if plan.request.github and plan.request.github.sha != pull_request.sha:
             message = f"the head of the pull request is now {pull_request.sha}"
-            await _end_plan(services, tx, plan, PlanReason.SUPERSEDED, message)
+            await _stop_plan(services, tx, plan, PlanReason.SUPERSEDED, message)
 
 
 async def _list_current_plans(
     tx: Tx, pull_request: PullRequest, idempotency_key_prefix: str = ""
 ) -> Sequence[Plan]:
-    """Return and lock the pull request's plans that aren't superseded."""
+    """Return and lock the pull request's plans that aren't failed or superseded."""
     owner, repo, number = pull_request.owner, pull_request.repo, pull_request.number
     return await tx.list_plans_of_pull_request(
         owner, repo, number, key_prefix=idempotency_key_prefix
     )
 
 
-async def _end_plan(
+async def _stop_plan(
     services: Services, tx: Tx, plan: Plan, reason: PlanReason, message: str
 ) -> None:
     """Fail the plan if it's still computing, and schedule its expiry."""
@@ -318,38 +318,38 @@ async def _rerun_plans(
     requests, its head may be changing, so this submits nothing and returns False.
     """
     plans = await _list_plans_to_rerun(tx, event)
-    numbers = {plan.request.github.pr_number for plan in plans if plan.request.github}
+    pr_numbers = {plan.request.github.pr_number for plan in plans if plan.request.github}
     pr_keys = {
         number: make_pr_key(event.host, event.owner, event.repo, number)
-        for number in numbers
+        for number in pr_numbers
         if number is not None
     }
     for pr_key in sorted(pr_keys.values()):
         if not await tx.lock_pr_or_commit(pr_key):
             return False
-    closed = {number for number, pr_key in pr_keys.items() if await _is_closed(tx, pr_key)}
+    closed_prs = {number for number, pr_key in pr_keys.items() if await _is_closed(tx, pr_key)}
     repository = make_repository(event.host, event.owner, event.repo)
-    owner_workspaces = {
+    allowed_workspaces = {
         workspace for workspace, _ in await services.repositories.find(tx, repository)
     }
     reruns = [
         _PlanToSubmit(
             plan.workspace_id,
             plan.deployment_id,
-            _with_commit(replace(plan.request, retry_of=None, retry_target=None), event.sha),
+            _replace_commit(replace(plan.request, retry_of=None, retry_target=None), event.sha),
         )
         # Read again, because plans can be superseded until the pull requests are locked.
         for plan in await _list_plans_to_rerun(tx, event)
         if plan.request.github
-        and plan.request.github.pr_number not in closed
-        and plan.workspace_id in owner_workspaces
+        and plan.request.github.pr_number not in closed_prs
+        and plan.workspace_id in allowed_workspaces
     ]
     await _submit_plans(services, reruns, delivery_id)
     return True
 
 
-def _with_commit(request: PlanRequest, sha: str) -> PlanRequest:
-    """Return the request with `sha` as its commit, in case its merge commit no longer exists."""
+def _replace_commit(request: PlanRequest, sha: str) -> PlanRequest:
+    """Use `sha` as the commit, because the request may name a merge commit that's gone by now."""
     ref = request.github
     if ref is None or sha.startswith(ref.sha.lower()):
         return request
@@ -412,7 +412,7 @@ def _list_deployment_aliases(deployment: Deployment) -> set[str]:
     return {deployment.id.lower(), deployment.slug.lower(), deployment.name.lower()}
 
 
-async def find_changed_files(
+async def fetch_changed_files_if_needed(
     services: Services, pull_request: PullRequest, deployments: Deployments
 ) -> frozenset[str] | None:
     """Return the changed files; None if they are unknown or no deployment filters by files."""
@@ -444,16 +444,16 @@ def select_changed_deployments(
 def find_untouched_deployments(
     deployments: Deployments, files: frozenset[str] | None
 ) -> Deployments:
-    """Return the deployments whose declared source paths contain none of the changed `files`."""
+    """Return the deployments that list their source paths and have no changed file in them."""
     if files is None:
         return []
     paths = map(PurePosixPath, files)
-    changed = frozenset(prefix for path in paths for prefix in (path, *path.parents))
+    changed_paths = frozenset(prefix for path in paths for prefix in (path, *path.parents))
     return [
         (workspace, deployment)
         for workspace, deployment in deployments
         if (sources := _read_metadata_list(deployment, READS_LABEL))
-        and not any(PurePosixPath(source.lstrip("/")) in changed for source in sources)
+        and not any(PurePosixPath(source.lstrip("/")) in changed_paths for source in sources)
     ]
 
 
