@@ -33,7 +33,7 @@ class Invocations(Session):
         Raises IllegalTransition if the plan already has targets, or has ended.
         """
         if not await self.returns_row("set_fanned_out", {"plan_id": plan.id, "at": at}):
-            raise IllegalTransition(f"plan {plan.id} is not waiting to be fanned out")
+            raise IllegalTransition(f"plan {plan.id} already has targets, or has ended")
         await self.copy("copy_targets", (_make_target_row(plan, target) for target in targets))
         await self.copy(
             "copy_invocations",
@@ -195,38 +195,38 @@ class Invocations(Session):
         return (Status(row[0]), decode_result(row[1:])) if row else None
 
 
-def _make_target_row(plan: Plan, planned: PlannedTarget) -> Row:
-    environment, resource = planned.target.environment, planned.target.resource
+def _make_target_row(plan: Plan, planned_target: PlannedTarget) -> Row:
+    environment, resource = planned_target.target.environment, planned_target.target.resource
     return (
-        planned.id,
+        planned_target.id,
         plan.id,
         environment.id,
         resource.id,
         environment.name,
         resource.name,
         resource.identifier,
-        planned.change,
+        planned_target.change,
     )
 
 
 def _make_invocation_row(
-    plan: Plan, target: PlannedTarget, position: int, planned: PlannedInvocation, at: datetime
+    plan: Plan, target: PlannedTarget, position: int, invocation: PlannedInvocation, at: datetime
 ) -> Row:
     return (
-        planned.id,  # the row's id: an invocation shares its row with its first result
-        planned.id,
+        invocation.id,  # the row's id: an invocation shares its row with its first result
+        invocation.id,
         target.id,
         plan.id,
         position,
-        planned.agent.id,
-        planned.agent.name,
-        planned.agent.type,
-        planned.context and Json(dump(planned.context)),
-        planned.timeout,
-        planned.status,
-        planned.reason,
-        planned.message,
-        None if planned.status is Status.COMPUTING else at,
+        invocation.agent.id,
+        invocation.agent.name,
+        invocation.agent.type,
+        invocation.context and Json(dump(invocation.context)),
+        invocation.timeout,
+        invocation.status,
+        invocation.reason,
+        invocation.message,
+        None if invocation.status is Status.COMPUTING else at,
     )
 
 

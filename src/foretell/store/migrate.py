@@ -75,16 +75,16 @@ def check_dsn(dsn: str) -> None:
     except psycopg.Error as error:
         message = str(error)
         advice = next((advice for phrase, advice in _ADVICE if phrase in message), "")
-        raise _make_error(advice) from None
+        raise _make_dsn_error(advice) from None
     hosts, ports, database = (str(options.get(key) or "") for key in ("host", "port", "dbname"))
     if "@" in hosts:
-        raise _make_error("escape @ in the user and the password as %40")
+        raise _make_dsn_error("escape @ in the user and the password as %40")
     if "@" in database:
-        raise _make_error("escape / in the user and the password as %2F")
+        raise _make_dsn_error("escape / in the user and the password as %2F")
     if not all(port.isdecimal() for port in ports.split(",") if port):
-        raise _make_error("the port is not a number")
+        raise _make_dsn_error("the port is not a number")
 
 
-def _make_error(advice: str) -> InvalidRequest:
+def _make_dsn_error(advice: str) -> InvalidRequest:
     advice = advice or "expected postgresql://USER:PASSWORD@HOST/DATABASE"
     return InvalidRequest(f"FORETELL_DATABASE_URL is not a valid URL: {advice}")

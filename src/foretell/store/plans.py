@@ -68,14 +68,14 @@ def _decode_plan_override(row: Row) -> PlanOverride:
 
 
 def _decode_override_record(workspace_id: WorkspaceId, row: Row) -> OverrideRecord:
-    (id, deployment, plan, target, policy, rule, person, token, reason, subject, at) = row
+    id, deployment_id, plan_id, target_id, policy, rule, person, token_id, reason, subject, at = row
     return OverrideRecord(
         id=id,
         workspace_id=workspace_id,
-        deployment_id=deployment,
-        plan_id=plan,
-        token_id=token,
-        plan_override=PlanOverride(Override(person, reason, at), policy, rule, target),
+        deployment_id=deployment_id,
+        plan_id=plan_id,
+        token_id=token_id,
+        plan_override=PlanOverride(Override(person, reason, at), policy, rule, target_id),
         subject=load(subject),
     )
 
@@ -166,7 +166,7 @@ class Plans(Overrides):
         await self.execute("expire_plan_at", {"plan_id": plan_id, "expires_at": expires_at})
 
     async def get_plan_inputs(self, plan: Plan) -> PlanInputs:
-        """Return the plan's inventory. Raises NotFound if the deployment was deleted."""
+        """Return the deployment and inventory. Raises NotFound if the deployment was deleted."""
         rows = await self.fetch_rows(
             "plan_inputs", {"deployment_id": plan.deployment_id, "workspace_id": plan.workspace_id}
         )

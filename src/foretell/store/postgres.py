@@ -178,7 +178,7 @@ class PostgresStore:
                 if tx.has_large_buffers:
                     await connection.close()
         except Unavailable:
-            self._check_connections()
+            self._replace_broken_connections()
             raise
 
     async def read_cached(self, key: Hashable, read: Callable[[Tx], Awaitable[T]]) -> T:
@@ -189,8 +189,8 @@ class PostgresStore:
         self._listener.start()
         return await self._cache.get(key, read_from_database)
 
-    def _check_connections(self) -> None:
-        """Start to replace broken connections in the background. An outage breaks all of them."""
+    def _replace_broken_connections(self) -> None:
+        """Check the pool in the background. After an outage, all its connections are broken."""
         if self._health_check is None or self._health_check.done():
             self._health_check = asyncio.ensure_future(self._pool.check())
 

@@ -97,10 +97,10 @@ class PullRequests(Session):
         await self.execute("save_pull_request_state", params)
 
     async def search_inventories(self, word: str) -> Mapping[WorkspaceId, frozenset[str]]:
-        items: dict[WorkspaceId, set[str]] = defaultdict(set)
-        for workspace, id in await self.fetch_rows("items_with_word", {"word": word}):
-            items[workspace].add(id)
-        return {workspace: frozenset(ids) for workspace, ids in items.items()}
+        item_ids: dict[WorkspaceId, set[str]] = defaultdict(set)
+        for workspace_id, id in await self.fetch_rows("items_with_word", {"word": word}):
+            item_ids[workspace_id].add(id)
+        return {workspace_id: frozenset(ids) for workspace_id, ids in item_ids.items()}
 
     async def list_plans_of_pull_request(
         self, owner: str, repo: str, number: int, *, key_prefix: str = ""
@@ -144,8 +144,8 @@ class Reports(Session):
             return ""
         location = ReportLocation(plan.deployment_id, ref.owner, ref.repo, ref.pr_number, "")
         ids = {"plan_id": plan.id, "retry_of": plan.request.retry_of}
-        head = await self.fetch_value("reported_commit", {**_make_location_params(location), **ids})
-        return str(head or "")
+        params = {**_make_location_params(location), **ids}
+        return str(await self.fetch_value("reported_commit", params) or "")
 
     async def renew_lease(
         self, location: ReportLocation, plan_id: PlanId, writer_id: str, ttl: timedelta

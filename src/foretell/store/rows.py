@@ -36,21 +36,21 @@ INVOCATION_COLUMN_COUNT = 14
 
 
 def decode_plan(row: Row) -> Plan:
-    """Return the plan of a row that begins with the plan's columns."""
-    id, workspace, deployment, request, created, deadline, expires = row[:7]
-    status, reason, fanned_out, completed, message, overrides = row[7:PLAN_COLUMN_COUNT]
+    """Decode a row that begins with the plan's columns."""
+    id, workspace_id, deployment_id, request, created_at, deadline_at, expires_at = row[:7]
+    status, reason, fanned_out_at, completed_at, message, overrides = row[7:PLAN_COLUMN_COUNT]
     return Plan(
         id=id,
-        workspace_id=workspace,
-        deployment_id=deployment,
+        workspace_id=workspace_id,
+        deployment_id=deployment_id,
         request=decode(PlanRequest, request),
-        created_at=created,
-        deadline_at=deadline,
-        expires_at=expires,
+        created_at=created_at,
+        deadline_at=deadline_at,
+        expires_at=expires_at,
         status=PlanStatus(status),
         reason=_decode_reason(reason),
-        fanned_out_at=fanned_out,
-        completed_at=completed,
+        fanned_out_at=fanned_out_at,
+        completed_at=completed_at,
         message=message,
         overrides=overrides,
     )
@@ -61,19 +61,19 @@ def _decode_reason(text: str | None) -> PlanReason | None:
 
 
 def decode_invocation(row: Row, results: tuple[KindResult, ...] = ()) -> Invocation:
-    """Return the invocation of a row that begins with the invocation's columns."""
-    id, plan, target, context, timeout, status, state, message, started, attempts = row[:10]
-    plan_status, plan_reason, plan_deadline, has_policies = row[10:INVOCATION_COLUMN_COUNT]
+    """Decode a row that begins with the invocation's columns."""
+    id, plan_id, target_id, context, timeout, status, state, message, started_at = row[:9]
+    attempts, plan_status, plan_reason, plan_deadline, has_policies = row[9:INVOCATION_COLUMN_COUNT]
     return Invocation(
         id=id,
-        plan_id=plan,
-        target_id=target,
+        plan_id=plan_id,
+        target_id=target_id,
         context=decode(DispatchContext, context),
         timeout=timeout,
         status=Status(status),
         state=None if state is None else load(state),
         message=message,
-        started_at=started,
+        started_at=started_at,
         attempts=attempts,
         plan_status=PlanStatus(plan_status),
         plan_reason=_decode_reason(plan_reason),
@@ -92,26 +92,26 @@ def decode_invocation_with_results(rows: Sequence[Row]) -> Invocation | None:
 
 
 def decode_result(row: Row) -> KindResult:
-    """Return the result of a row, including its current and proposed content."""
-    kind, current, proposed, changed, digest, key_id, diff, added, deleted = row[:9]
+    """Decode a result, including its current and proposed content."""
+    kind, current, proposed, has_changes, digest, key_id, diff, additions, deletions = row[:9]
     resources, before_after, suppressed, policy = row[9:]
     return KindResult(
         kind=Kind(kind),
         current=current,
         proposed=proposed,
-        has_changes=changed,
+        has_changes=has_changes,
         content_hash=digest,
         plan_key_id=key_id,
         diff=diff,
-        additions=added,
-        deletions=deleted,
-        resources=_decode_resources(resources, before_after),
+        additions=additions,
+        deletions=deletions,
+        resources=_decode_resource_changes(resources, before_after),
         suppressed=suppressed,
         policy=None if policy is None else decode(PolicySides, policy),
     )
 
 
-def _decode_resources(
+def _decode_resource_changes(
     resources: str | None, before_after: str | None
 ) -> tuple[ResourceChange, ...]:
     """Return the changes. Their `before` and `after` are stored in a separate column."""
@@ -125,11 +125,11 @@ def _decode_resources(
 
 
 def decode_report(row: Row, targets: tuple[TargetRollup, ...]) -> PlanReport:
-    """Return the report for a row of the `report` query, which starts with the plan's columns."""
+    """Decode a row of the `report` query, which starts with the plan's columns."""
     push_changes_json, workspace, deployment_slug, deployment_name = row[PLAN_COLUMN_COUNT:]
-    changes = None if push_changes_json is None else decode(PushChanges, push_changes_json)
+    push_changes = None if push_changes_json is None else decode(PushChanges, push_changes_json)
     return make_report(
-        decode_plan(row), workspace, (deployment_slug, deployment_name), targets, changes
+        decode_plan(row), workspace, (deployment_slug, deployment_name), targets, push_changes
     )
 
 
@@ -137,7 +137,7 @@ TARGET_COLUMN_COUNT = 7
 
 
 def decode_targets(rows: Iterable[Row]) -> tuple[TargetState, ...]:
-    """Group rows, one per result, into targets. They must be sorted by target and invocation."""
+    """Group result rows into targets. The rows must be sorted by target and invocation."""
     return tuple(
         TargetState(
             id=target_row[0],
@@ -158,7 +158,7 @@ def _decode_invocations(rows: Iterable[Row]) -> tuple[InvocationState, ...]:
 
     A target without invocations has a single row, whose invocation id is NULL.
     """
-    get_invocation_id = itemgetter(TARGET_COLUMN_COUNT)  # the column after the target's
+    get_invocation_id = itemgetter(TARGET_COLUMN_COUNT)  # it follows the target's columns
     return tuple(
         _decode_invocation_state(list(group))
         for id, group in groupby(rows, key=get_invocation_id)
@@ -184,12 +184,12 @@ def _decode_invocation_state(rows: Sequence[Row]) -> InvocationState:
 
 def _decode_result_state(row: Row) -> ResultState:
     # The last column has the verdicts. The ten columns before it have the result.
-    (id, kind, changed, digest, key_id, diff, added, deleted, resources, suppressed) = row[-11:-1]
+    id, kind, has_changes, digest, key_id, diff, added, deleted, resources, suppressed = row[-11:-1]
     return ResultState(
         id=id,
         kind=Kind(kind),
         status=Status.COMPLETED,  # all kinds of an invocation complete together
-        has_changes=changed,
+        has_changes=has_changes,
         content_hash=digest,
         plan_key_id=key_id,
         diff=diff,
@@ -201,15 +201,15 @@ def _decode_result_state(row: Row) -> ResultState:
 
 
 def decode_token(row: Row) -> Token:
-    """Return the token of a row."""
-    (id, name, role, digest, workspace, created, expires, revoked) = row
+    """Decode an API token."""
+    (id, name, role, digest, workspace_id, created_at, expires_at, revoked_at) = row
     return Token(
         id=id,
         name=name,
         role=Role(role),
         digest=digest,
-        workspace_id=workspace,
-        created_at=created,
-        expires_at=expires,
-        revoked_at=revoked,
+        workspace_id=workspace_id,
+        created_at=created_at,
+        expires_at=expires_at,
+        revoked_at=revoked_at,
     )

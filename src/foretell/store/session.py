@@ -36,10 +36,10 @@ class Statement:
 
 
 @cache
-def load_queries() -> dict[str, Statement]:
+def load_statements() -> dict[str, Statement]:
     """Return the statements by name. Raises ValueError for a duplicate name.
 
-    A statement follows a line `-- name: NAME`. It needs a transaction if it writes or locks, unless
+    `-- name: NAME` starts a statement. It needs a transaction if it writes or locks, unless
     `autocommit` follows the name. `-- columns: NAME` defines a list of columns that statements can
     use as `@NAME`. The text of a statement is constant, so that connections prepare it once.
     """
@@ -135,7 +135,7 @@ class Session:
 
     async def execute(self, statement_name: str, params: Mapping[str, Any]) -> AsyncCursor[Row]:
         """Run a statement."""
-        statement = load_queries()[statement_name]
+        statement = load_statements()[statement_name]
         if statement.needs_transaction:
             await self.begin_transaction()
         return await self._connection.execute(statement.text, params)
@@ -179,7 +179,7 @@ class Session:
         connection = await self.begin_transaction()
         async with (
             connection.cursor() as cursor,
-            cursor.copy(load_queries()[statement_name].text) as copy,
+            cursor.copy(load_statements()[statement_name].text) as copy,
         ):
             for row in rows:
                 await copy.write_row(row)

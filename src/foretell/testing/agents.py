@@ -88,7 +88,7 @@ async def agent_tools(
     trusted: bool = False,
     environ: Mapping[str, str] | None = None,
 ) -> AsyncIterator[AgentTools]:
-    """Make the tools that a worker gives to its agents; secrets come from `environ` only.
+    """Yield the `AgentTools` for a test. Secret references read `environ`, not `os.environ`.
 
     With `trusted`, as in a local plan, agents may read every file and reach every host.
     """
@@ -157,7 +157,7 @@ class AgentCase:
 
 
 async def plan_until_done(agent: Agent, context: DispatchContext) -> tuple[Done, list[Pending]]:
-    """Call `plan` until it is done, without waiting; return the result and every Pending."""
+    """Call `plan` with no delays until it returns Done. Also return the Pending outcomes."""
     state: Any = None
     pending_outcomes: list[Pending] = []
     for _ in range(MAX_CALLS):
@@ -201,8 +201,8 @@ class AgentContract:
 
     async def test_planning_can_resume_from_any_earlier_state(self, case: AgentCase) -> None:
         done, pending_outcomes = await plan_until_done(case.agent, case.valid)
-        for earlier in pending_outcomes:
-            state: Any = earlier.state
+        for pending in pending_outcomes:
+            state: Any = pending.state
             for _ in range(MAX_CALLS):
                 outcome = await case.agent.plan(case.valid, state)
                 if not isinstance(outcome, Pending):

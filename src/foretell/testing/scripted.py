@@ -34,9 +34,9 @@ class ScriptedAgent(Agent):
 
     Each invocation starts at the first entry, and the last entry repeats.
 
-    `plan_calls` and `abandoned` record the invocation id and state of each call of `plan` and
-    `abandon`. `swept` records the arguments of `sweep`. Set `abandon_error` or `sweep_error` to an
-    exception to make that method raise it.
+    `plan_calls` and `abandon_calls` record the invocation id and state of each call, and
+    `sweep_calls` records all arguments. Set `abandon_error` or `sweep_error` to an exception to
+    make that method raise it.
     """
 
     def __init__(
@@ -51,8 +51,8 @@ class ScriptedAgent(Agent):
         self.script = list(script or (CHANGED,))
         self.plan_calls: list[tuple[InvocationId, JsonObject | None]] = []
         self.contexts: list[DispatchContext] = []
-        self.abandoned: list[tuple[InvocationId, JsonObject | None]] = []
-        self.swept: list[tuple[JsonObject, timedelta, frozenset[InvocationId]]] = []
+        self.abandon_calls: list[tuple[InvocationId, JsonObject | None]] = []
+        self.sweep_calls: list[tuple[JsonObject, timedelta, frozenset[InvocationId]]] = []
         self.abandon_error: Exception | None = None
         self.sweep_error: Exception | None = None
         self._leftovers = leftovers or Leftovers()
@@ -71,7 +71,7 @@ class ScriptedAgent(Agent):
 
     async def abandon(self, context: DispatchContext, state: JsonObject | None) -> None:
         """Record the call."""
-        self.abandoned.append((context.invocation_id, state))
+        self.abandon_calls.append((context.invocation_id, state))
         if self.abandon_error is not None:
             raise self.abandon_error
 
@@ -79,7 +79,7 @@ class ScriptedAgent(Agent):
         self, config: JsonObject, older_than: timedelta, live: frozenset[InvocationId]
     ) -> Leftovers:
         """Record the call."""
-        self.swept.append((config, older_than, live))
+        self.sweep_calls.append((config, older_than, live))
         if self.sweep_error is not None:
             raise self.sweep_error
         return self._leftovers

@@ -40,11 +40,11 @@ class _NumberedLine(NamedTuple):
 
 def render_diff(diff: str, is_split: bool = False, limit: int | None = None) -> Markup:
     """Return a diff as HTML. `limit` caps the number of lines, and also shortens long lines."""
-    lines, omitted = format_diff_lines(diff, limit) if limit else (list_diff_lines(diff), 0)
+    lines, omitted_count = format_diff_lines(diff, limit) if limit else (list_diff_lines(diff), 0)
     numbered = _number_lines(lines)
     rows = list(_render_side_by_side(numbered) if is_split else map(_render_line, numbered))
-    if omitted:
-        rows.append(f'<div class="hunk">… {omitted:,} more lines: see --output json</div>')
+    if omitted_count:
+        rows.append(f'<div class="hunk">… {omitted_count:,} more lines: see --output json</div>')
     blocks = (rows[start : start + _BLOCK_LINES] for start in range(0, len(rows), _BLOCK_LINES))
     body = "".join(
         f'<div class="{"full " if len(block) == _BLOCK_LINES else ""}block">{"".join(block)}</div>'
@@ -57,31 +57,31 @@ def render_diff(diff: str, is_split: bool = False, limit: int | None = None) -> 
 
 def _number_lines(lines: Iterable[DiffLine]) -> Iterator[_NumberedLine]:
     """Yield each diff line with its old and new line number, "" where it has none."""
-    old: Iterator[int | str] = repeat("")
-    new = old
+    old_numbers: Iterator[int | str] = repeat("")
+    new_numbers = old_numbers
     for line in lines:
         sign = line.text[:1]
         if (hunk := _HUNK_HEADER.match(line.text)) and hunk["old"]:
-            old, new = count(int(hunk["old"])), count(int(hunk["new"]))
-        yield _NumberedLine(
-            line, next(old) if sign in " -" else "", next(new) if sign in " +" else ""
-        )
+            old_numbers, new_numbers = count(int(hunk["old"])), count(int(hunk["new"]))
+        old = next(old_numbers) if sign in " -" else ""
+        new = next(new_numbers) if sign in " +" else ""
+        yield _NumberedLine(line, old, new)
 
 
 def _render_side_by_side(lines: Iterable[_NumberedLine]) -> Iterator[str]:
     """Yield the HTML rows of a split diff, with removed lines next to their replacements."""
     for is_changed, group in groupby(lines, key=lambda line: line.sign in ("-", "+")):
-        run = list(group)
+        rows = list(group)
         if not is_changed:
-            yield from map(_render_context_row, run)
+            yield from map(_render_context_row, rows)
             continue
-        removed = [row for row in run if row.sign == "-"]
-        added = [row for row in run if row.sign == "+"]
+        removed = [row for row in rows if row.sign == "-"]
+        added = [row for row in rows if row.sign == "+"]
         old_lines = [row.line.text[1:] for row in removed]
         new_lines = [row.line.text[1:] for row in added]
-        for i, j in pair_changed_lines(old_lines, new_lines):
-            left = _EMPTY_CELL if i is None else _render_line(removed[i])
-            right = _EMPTY_CELL if j is None else _render_line(added[j])
+        for old_index, new_index in pair_changed_lines(old_lines, new_lines):
+            left = _EMPTY_CELL if old_index is None else _render_line(removed[old_index])
+            right = _EMPTY_CELL if new_index is None else _render_line(added[new_index])
             yield left + right
 
 
@@ -93,11 +93,11 @@ def _render_context_row(row: _NumberedLine) -> str:
 
 
 def _render_line(row: _NumberedLine) -> str:
-    text, changed = row.line.text, row.line.changed
+    text, span = row.line.text, row.line.changed
     if hunk := _HUNK_HEADER.match(text):
         return f'<div class="hunk">{_escape(hunk["path"].strip("@ "))}</div>'
-    if changed:
-        parts = text[: changed.start], text[changed.start : changed.stop], text[changed.stop :]
+    if span:
+        parts = text[: span.start], text[span.start : span.stop], text[span.stop :]
         content = "{}<mark>{}</mark>{}".format(*map(_escape, parts))
     else:
         content = _escape(text)

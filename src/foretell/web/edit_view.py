@@ -27,12 +27,12 @@ class Hunks(NamedTuple):
     """An object's diff, split into visible and collapsed hunks.
 
     `collapsed` maps a caption, such as "2 more hunks shared with the common edit.", to its hunks.
-    If the diff changes nothing but versions, `only_bumps` lists them. Otherwise it's empty.
+    `bumps_if_version_only` has the old and new versions, or is empty if anything else changes.
     """
 
     visible: str
     collapsed: dict[str, str]
-    only_bumps: list[VersionBump]
+    bumps_if_version_only: list[VersionBump]
 
 
 class KindSummary(NamedTuple):
@@ -50,7 +50,7 @@ class ObjectDiff:
     common edit itself. If `is_preloaded` is False, the dialog shows a link in place of the diff.
     """
 
-    shared: SharedChange
+    shared_change: SharedChange
     change: ResourceChange
     kind: str
     is_specific: bool
@@ -67,8 +67,8 @@ class ObjectDiff:
             return Hunks(change.diff, {}, [])
         specific, common = self._partition_hunks(hunks)
         is_dangerous = rank_by_risk(change) <= DENIAL_RANK
-        bumps = frozenset() if is_dangerous else self.version_bumps
-        result = collapse_version_bumps(header + "".join(specific), bumps)
+        collapsible_bumps = frozenset() if is_dangerous else self.version_bumps
+        result = collapse_version_bumps(header + "".join(specific), collapsible_bumps)
         visible = set(split_hunks(result.diff)[1])
         collapsed = {}
         if bump_hunks := [hunk for hunk in specific if hunk not in visible]:
@@ -77,17 +77,17 @@ class ObjectDiff:
         if common:
             caption = f"{format_count(len(common), 'more hunk')} shared with the common edit."
             collapsed[caption] = "".join(common)
-        all_bumps = list(result.shown_lines + result.collapsed_lines)
-        only_bumps = all_bumps if result.changes_only_versions and not common else []
-        return Hunks(sort_hunks(replace(change, diff=result.diff)), collapsed, only_bumps)
+        is_version_only = result.changes_only_versions and not common
+        bumps = list(result.shown_lines + result.collapsed_lines) if is_version_only else []
+        return Hunks(sort_hunks(replace(change, diff=result.diff)), collapsed, bumps)
 
     def _partition_hunks(self, hunks: list[str]) -> tuple[list[str], list[str]]:
         """Return the hunks to show, and those to collapse because most targets get them too."""
-        _, differing = split_hunks(self.shared.difference_from_common.diff)
-        keys = set(map(remove_context, differing))
+        _, differing_hunks = split_hunks(self.shared_change.difference_from_common.diff)
+        specific_keys = set(map(remove_context, differing_hunks))
         specific, common = [], []
         for hunk in hunks:
-            if remove_context(hunk) in keys:
+            if remove_context(hunk) in specific_keys:
                 specific.append(hunk)
             else:
                 common.append(hunk)
@@ -96,7 +96,7 @@ class ObjectDiff:
     @property
     def is_minor(self) -> bool:
         """Whether only versions, labels, hooks or schemas change."""
-        return rank_by_risk(self.change) >= MINOR_RANK or bool(self.hunks.only_bumps)
+        return rank_by_risk(self.change) >= MINOR_RANK or bool(self.hunks.bumps_if_version_only)
 
 
 class EditView:
@@ -112,20 +112,20 @@ class EditView:
             *list_objects(plan, target, is_specific=True),
             *list_objects(plan, target, is_specific=False),
         ]
-        for item in self.objects:
-            item.is_selected = escape_invisible(item.change.title) == query.object
+        for diff in self.objects:
+            diff.is_selected = escape_invisible(diff.change.title) == query.object
         preferred_kinds = (
             *(kind for kind in self.kinds if escape_invisible(kind) == query.kind),
-            *(item.kind for item in self.objects if item.is_selected),
-            *(item.kind for item in self.objects),
+            *(diff.kind for diff in self.objects if diff.is_selected),
+            *(diff.kind for diff in self.objects),
             *self.kinds,
         )
         self.kind = next(iter(preferred_kinds), "")
-        self.diffs = [item for item in self.objects if item.kind == self.kind]
+        self.diffs = [diff for diff in self.objects if diff.kind == self.kind]
         lines_left = MAX_PRELOADED_LINES
-        for item in self.diffs[1:]:
-            line_count = item.change.diff.count("\n")
-            item.is_preloaded = item.is_selected or line_count <= lines_left
+        for diff in self.diffs[1:]:
+            line_count = diff.change.diff.count("\n")
+            diff.is_preloaded = diff.is_selected or line_count <= lines_left
             if line_count <= lines_left:
                 lines_left -= line_count
 
@@ -148,9 +148,9 @@ def list_objects(plan: PlanView, target: TargetRow, *, is_specific: bool) -> lis
     # Take each change's kind from its result, because agents may leave `change.result_kind` empty.
     kinds = {id(change): result.kind for result in rollup.results for change in result.resources}
     objects = []
-    for shared in edit.specific if is_specific else edit.common:
-        variants = zip(shared.targets, shared.variants, strict=True)
-        change = next(variant for row, variant in variants if row is rollup)
+    for shared_change in edit.specific if is_specific else edit.common:
+        variants = zip(shared_change.targets, shared_change.variants, strict=True)
+        change = next(variant for other_rollup, variant in variants if other_rollup is rollup)
         kind = get_kind_label(kinds.get(id(change), change.result_kind))
-        objects.append(ObjectDiff(shared, change, kind, is_specific, plan.version_bumps))
-    return sorted(objects, key=lambda item: item.is_minor)
+        objects.append(ObjectDiff(shared_change, change, kind, is_specific, plan.version_bumps))
+    return sorted(objects, key=lambda diff: diff.is_minor)

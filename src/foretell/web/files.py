@@ -27,15 +27,18 @@ class _PlanSection:
         self.plan = PlanView(report)
         rows = self.plan.edits
         self.anchors = {row: f"plan-{number}-edit-{index}" for index, row in enumerate(rows, 1)}
-        self.first_edits = {shared: row for row in reversed(rows) for shared in row.edit.specific}
+        self.first_row_by_change = {
+            change: row for row in reversed(rows) for change in row.edit.specific
+        }
 
     def link(self, edit: str = "", show: str = "", **_: str) -> str:
-        """Return a link to an edit in the file. Templates call this in place of `Query.link`.
+        """Return a link to an edit's anchor. Templates call this in place of `Query.link`.
 
         `edit` is a target's id: the link goes to that target's edit. Without `edit`, it goes to the
         first edit that matches the filter `show`, such as `blocked`.
         """
-        rows = [self.plan.targets[edit]] if edit else self.plan.select_edits(Query(show=show))
+        query = Query(show=show)
+        rows = [self.plan.targets[edit]] if edit else self.plan.select_first_targets(query)
         return f"#{self.anchors[rows[0].edit_row]}" if rows else "#"
 
     def list_objects(self, row: EditRow) -> list[ObjectDiff]:
@@ -49,7 +52,7 @@ def render_plan_file(reports: Sequence[PlanReport]) -> str:
 
 
 def render_comparison_file(report: TargetReport, before: str, after: str) -> str:
-    """Return the result of `foretell diff` as HTML. `before` and `after` name its inputs."""
+    """Return the result of `foretell diff` as HTML. `before` and `after` are the input names."""
     return _render_file(
         "comparison.html",
         sides=(before, after),
@@ -62,10 +65,10 @@ def render_comparison_file(report: TargetReport, before: str, after: str) -> str
 
 def render_terraform_file(plan: Plan, verdict: PlanVerdict) -> str:
     """Return a masked Terraform plan as an HTML document."""
-    replaced = [CellPart(address, note=reason) for address, reason in list_replacements(plan)]
+    replacements = [CellPart(address, note=reason) for address, reason in list_replacements(plan)]
     return _render_file(
         "terraform.html",
-        highlights={"Replaced": replaced} if replaced else {},
+        highlights={"Replaced": replacements} if replacements else {},
         verdict=verdict.category.value,
         counts=format_counts(verdict),
         columns=CHANGE_COLUMNS,

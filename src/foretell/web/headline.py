@@ -66,8 +66,8 @@ def build_headline(
     if summary is None:
         return [Clause("Computing", DisplayStatus.COMPUTING)]
     if status is PlanStatus.COMPUTING:
-        planned = sum(target.is_planned for target in targets)
-        return [Clause(f"{planned:,} of {summary.total:,} planned", DisplayStatus.COMPUTING)]
+        planned_count = sum(target.is_planned for target in targets)
+        return [Clause(f"{planned_count:,} of {summary.total:,} planned", DisplayStatus.COMPUTING)]
     problems = [
         Clause(text, display_status, is_problem=True)
         for text, display_status in _list_problems(summary, targets)
@@ -115,7 +115,7 @@ def _describe_denials(summary: Summary, targets: Sequence[TargetRollup]) -> str:
 def _describe_deletions(summary: Summary, targets: Sequence[TargetRollup]) -> str:
     """Describe the most dangerous deletion: `2 targets delete a Service (+3 more)`.
 
-    Without `targets`, only count the objects. Returns "" if no change of `targets` is destructive.
+    If `targets` is empty, return only a count. If none of their changes is destructive, return "".
     """
     deletions = [
         (target.target.id, change)

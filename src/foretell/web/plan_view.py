@@ -72,12 +72,12 @@ class Query(NamedTuple):
         """Return the query. Unknown parameters are ignored."""
         return cls(*(parameters.get(name, "") for name in cls._fields))
 
-    def link(self, **changes: str) -> str:
-        """Return a relative link to this page, with `changes` applied to the query string.
+    def link(self, **params: str) -> str:
+        """Return a relative link to this page, with `params` set in the query string.
 
-        The link keeps the view and the filters. It closes the dialog, unless `changes` sets `edit`.
+        The link keeps the view and the filters. It closes the dialog, unless `params` has `edit`.
         """
-        values = self._asdict() | {"edit": "", "kind": "", "object": ""} | changes
+        values = self._asdict() | {"edit": "", "kind": "", "object": ""} | params
         pairs = [(name, escape_invisible(value)) for name, value in values.items() if value]
         return f"?{urlencode(pairs, safe='/')}"
 
@@ -107,13 +107,13 @@ class EditRow:
     def statuses(self) -> list[DisplayStatus]:
         """All statuses that apply, such as blocked or changed, the worst first."""
         target = self.edit.targets[0]
-        applies = {
+        has_status = {
             DisplayStatus.BLOCKED: is_blocked(target),
             DisplayStatus.DELETES: any(map(is_destructive, target.resources)),
             DisplayStatus.IMMUTABLE: changes_immutable_field(target),
             DisplayStatus(self.edit.category): True,
         }
-        return [status for status in DisplayStatus if applies.get(status)]
+        return [status for status in DisplayStatus if has_status.get(status)]
 
     @cached_property
     def icon(self) -> str:
@@ -131,7 +131,7 @@ class EditRow:
 
     @cached_property
     def notices(self) -> list[Notice]:
-        """The deletions, denials, errors and warnings of its targets, the worst first."""
+        """The deletions, denials, errors and warnings of the edit's targets, the worst first."""
         return [
             Notice(
                 _format_notice(section, finding), finding, target_names, section.title == VIOLATIONS
@@ -141,7 +141,7 @@ class EditRow:
         ]
 
     @cached_property
-    def extra_notices(self) -> list[Notice]:
+    def notices_not_in_title(self) -> list[Notice]:
         """The notices, without the error or deletion that the title already names."""
         edit = self.edit
         error = explain_missing_result(edit.targets[0])
@@ -160,13 +160,12 @@ class EditRow:
     @cached_property
     def specific_lines(self) -> LineCounts:
         """The numbers of added and removed lines, without hunks shared with the common edit."""
-        counts = [_count_specific_lines(shared) for shared in self.edit.specific]
-        return sum_lines(counts)
+        return sum_lines([_count_specific_lines(change) for change in self.edit.specific])
 
     @cached_property
     def search_text(self) -> str:
         """The text to search in: title, objects and rule messages, in lowercase."""
-        objects = (shared.change.short_title for shared in (*self.edit.specific, *self.edit.common))
+        objects = (item.change.short_title for item in (*self.edit.specific, *self.edit.common))
         rules = (notice.text for notice in self.notices if not notice.finding.is_object)
         return " ".join([self.title, *objects, *rules]).casefold()
 
@@ -196,7 +195,7 @@ class TargetRow:
 
     @property
     def seconds(self) -> float:
-        """How long its slowest agent took, 0 if that is unknown."""
+        """The duration of the target's slowest invocation, or 0 if it's unknown."""
         durations = (
             invocation.seconds or sum(phase.seconds for phase in invocation.phases)
             for invocation in self.rollup.target.invocations
@@ -234,12 +233,12 @@ class Variant(NamedTuple):
 class ObjectRow(NamedTuple):
     """A row of the Objects view: one object across all targets.
 
-    `counts` maps each environment to the number of its targets that change the object. `variants`
-    has an entry for each distinct change, such as 2 → 3 replicas here and 2 → 5 elsewhere.
+    `count_by_environment` counts the targets on which the object changes. `variants` has an entry
+    for each distinct change, such as 2 → 3 replicas here and 2 → 5 elsewhere.
     """
 
     change: ResourceChange
-    counts: Counter[str]
+    count_by_environment: Counter[str]
     variants: list[Variant]
 
     def merge_cells(self, make_cell: Callable[[ChangeRow], Cell]) -> Cell:
@@ -259,15 +258,16 @@ class PlanView:
         self.headline = build_headline(report.status, report.reason, report.summary, report.targets)
         self.description = describe_edits(edits)
         self.highlights = list_highlights(edits)
-        self.changes = list_shared_changes(edits)
+        self._changes = list_shared_changes(edits)
         self.edits = sorted(
             map(EditRow, edits), key=lambda row: _CATEGORY_ORDER.index(row.edit.category)
         )
         self.edit_count = sum(edit.category is TargetCategory.CHANGED for edit in edits)
         self.targets = _make_target_rows(report, self.edits)
-        self.filters = Counter(name for row in self.targets.values() for name in row.filters)
+        rows = self.targets.values()
+        self.count_by_filter = Counter(name for row in rows for name in row.filters)
         """The number of targets that match each value of `Query.show`."""
-        self.environments = Counter(row.environment for row in self.targets.values())
+        self.count_by_environment = Counter(row.environment for row in rows)
 
     @cached_property
     def reviewable_digests(self) -> frozenset[str]:
@@ -280,12 +280,12 @@ class PlanView:
     @cached_property
     def version_bumps(self) -> frozenset[VersionBump]:
         """The old and new versions of the images and charts that this plan updates."""
-        return find_version_bumps(shared.change.diff for shared in self.changes)
+        return find_version_bumps(shared_change.change.diff for shared_change in self._changes)
 
     @cached_property
     def object_count(self) -> int:
-        """The number of rows in the table of objects without filters."""
-        return len({_make_object_key(shared.change) for shared in self.changes})
+        """The number of rows in the Objects view if no filter is set."""
+        return len({_make_object_key(shared_change.change) for shared_change in self._changes})
 
     @property
     def header_denials(self) -> list[str]:
@@ -312,9 +312,9 @@ class PlanView:
         """
         # Skip a diff of Helm values if the rendered objects already show its effect.
         changes = [
-            entry.change
-            for entry in edit.specific
-            if entry.change.is_object or entry.change.impact is not Impact.NONE
+            shared_change.change
+            for shared_change in edit.specific
+            if shared_change.change.is_object or shared_change.change.impact is not Impact.NONE
         ]
         names = [
             change.short_title
@@ -334,7 +334,7 @@ class PlanView:
         return "edits" if len(self.targets) > MANY_TARGETS and not self.is_computing else "targets"
 
     def select_targets(self, query: Query) -> list[TargetRow]:
-        """Return the matching targets: the worst first, but by name while the plan computes."""
+        """Return the matching targets, the worst first. If the plan is computing, sort by name."""
         rows = [
             row for row in self.targets.values() if row.matches(query, row.edit_row.search_text)
         ]
@@ -345,31 +345,31 @@ class PlanView:
         }
         return sorted(rows, key=lambda row: ranks[row.edit_row])
 
-    def select_edits(self, query: Query) -> list[TargetRow]:
+    def select_first_targets(self, query: Query) -> list[TargetRow]:
         """Return the first matching target of each edit, in the order of the edits."""
-        first_rows = {row.edit_row: row for row in reversed(self.select_targets(query))}
-        return [first_rows[row] for row in self.edits if row in first_rows]
+        first_target_by_edit = {row.edit_row: row for row in reversed(self.select_targets(query))}
+        return [first_target_by_edit[row] for row in self.edits if row in first_target_by_edit]
 
     def select_objects(self, query: Query) -> list[ObjectRow]:
         """Return the matching objects of the matching targets, the most dangerous first."""
         objects: dict[tuple[str, str], ObjectRow] = {}
         targets_by_object: dict[tuple[str, str], set[TargetRow]] = {}
-        for shared in sorted(self.changes, key=lambda shared: rank_by_risk(shared.change)):
-            key = _make_object_key(shared.change)
-            search_text = shared.change.short_title.casefold()
-            rows = (self.targets[rollup.target.id] for rollup in shared.targets)
-            variants = {
+        for shared_change in sorted(self._changes, key=lambda item: rank_by_risk(item.change)):
+            key = _make_object_key(shared_change.change)
+            search_text = shared_change.change.short_title.casefold()
+            rows = (self.targets[rollup.target.id] for rollup in shared_change.targets)
+            change_by_target = {
                 row: change
-                for row, change in zip(rows, shared.variants, strict=True)
+                for row, change in zip(rows, shared_change.variants, strict=True)
                 if row.matches(query, search_text)
             }
-            if variants:
-                entry = objects.setdefault(key, ObjectRow(shared.change, Counter(), []))
-                first_row = next(iter(variants))
-                entry.variants.append(Variant(first_row, variants[first_row], len(variants)))
-                targets_by_object.setdefault(key, set()).update(variants)
-        for key, entry in objects.items():
-            entry.counts.update(row.environment for row in targets_by_object[key])
+            if change_by_target:
+                object_row = objects.setdefault(key, ObjectRow(shared_change.change, Counter(), []))
+                first_row, first_change = next(iter(change_by_target.items()))
+                object_row.variants.append(Variant(first_row, first_change, len(change_by_target)))
+                targets_by_object.setdefault(key, set()).update(change_by_target)
+        for key, targets in targets_by_object.items():
+            objects[key].count_by_environment.update(target.environment for target in targets)
         return list(objects.values())
 
     def build_selector(self, rows: Iterable[TargetRow]) -> str | None:
@@ -396,9 +396,11 @@ def get_kind_label(kind: str) -> str:
     return kind or "Manifest"
 
 
-def sum_lines(parts: Sequence[KindChanges | LineCounts]) -> LineCounts:
+def sum_lines(counts: Sequence[KindChanges | LineCounts]) -> LineCounts:
     """Add up the added and the removed lines."""
-    return LineCounts(sum(part.additions for part in parts), sum(part.deletions for part in parts))
+    return LineCounts(
+        sum(count.additions for count in counts), sum(count.deletions for count in counts)
+    )
 
 
 def _format_notice(section: Section, finding: Finding) -> str:
@@ -406,11 +408,11 @@ def _format_notice(section: Section, finding: Finding) -> str:
     return f"{section.title.lower()}: {sentence}" if finding.is_object else sentence
 
 
-def _count_specific_lines(shared: SharedChange) -> LineCounts:
+def _count_specific_lines(shared_change: SharedChange) -> LineCounts:
     """Count a change's added and removed lines, without hunks that the common edit has too."""
-    if shared.difference_from_common.diff == shared.change.diff:
-        return LineCounts(shared.change.additions, shared.change.deletions)
-    hunks = remove_header(shared.difference_from_common.diff)
+    if shared_change.difference_from_common.diff == shared_change.change.diff:
+        return LineCounts(shared_change.change.additions, shared_change.change.deletions)
+    hunks = remove_header(shared_change.difference_from_common.diff)
     return LineCounts(hunks.count("\n+"), hunks.count("\n-"))
 
 
@@ -419,7 +421,7 @@ def _make_object_key(change: ResourceChange) -> tuple[str, str]:
 
 
 def _make_target_rows(report: PlanReport, edits: Sequence[EditRow]) -> dict[str, TargetRow]:
-    """Return the rows by the ids of their targets, and add each to its edit."""
+    """Return a row for each target, by target id. Also add each row to its `EditRow`."""
     edit_rows = {rollup.target.id: row for row in edits for rollup in row.edit.targets}
     changed_since_push = {*report.push.new, *report.push.altered} if report.push else set()
     rows: dict[str, TargetRow] = {}

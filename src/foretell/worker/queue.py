@@ -51,16 +51,16 @@ class QueueOptions:
     grace_period: timedelta = timedelta(seconds=10)
     clock_check_interval: timedelta = timedelta(seconds=15)
 
-    def retry_delay(self, earlier_failures: int) -> timedelta:
+    def compute_retry_delay(self, earlier_failures: int) -> timedelta:
         """Return the delay before a job that has just failed is retried."""
         factor: int = 2 ** min(earlier_failures, 20)
         return min(self.retry_after * factor, self.max_retry_delay)
 
 
 class QueueDriver(Protocol):
-    """An open connection to the queue. `lost` is set when it's closed."""
+    """An open connection to the queue. `connection_lost` is set when it's closed."""
 
-    lost: asyncio.Event
+    connection_lost: asyncio.Event
 
     def queries(self) -> RepositoryPort: ...
 
@@ -72,7 +72,7 @@ class QueueDriver(Protocol):
     ) -> None:
         """Requeue the worker's job `job_id`, or all its jobs if that is None.
 
-        The jobs can start again once `after` has passed. `failures` is added to their attempts.
+        `after` is the delay before they can run again. `failures` is added to their attempt count.
         """
 
 
@@ -137,9 +137,8 @@ class Queue:
             self._reconnect_delay = self.INITIAL_RECONNECT_DELAY
             skew_watcher = asyncio.create_task(self._wait_for_clock_skew(driver))
             try:
-                await _wait_for_first(
-                    self._stopping, driver.lost, tasks={session.manager_task, skew_watcher}
-                )
+                tasks = {session.manager_task, skew_watcher}
+                await _wait_for_first(self._stopping, driver.connection_lost, tasks=tasks)
                 if self._stopping.is_set():
                     await session.drain(self._options.grace_period)
             finally:
@@ -226,15 +225,15 @@ class _Session:
     async def close(self) -> None:
         """Interrupt and requeue the running jobs. Raises the error that ended the session.
 
-        Finishes even if it's canceled: otherwise the jobs would wait until this worker counts as
-        dead.
+        Finishes even if it's canceled: otherwise the jobs would wait until this worker is
+        considered dead.
         """
         self._is_closing = True
         self._manager.shutdown.set()
         for task in self._tasks:
             task.cancel()
         await _wait_until_done(self.manager_task)
-        if not self._driver.lost.is_set():
+        if not self._driver.connection_lost.is_set():
             await self._driver.requeue(self._worker_id, after=NO_DELAY, failures=0)
         self.manager_task.result()
 
@@ -261,7 +260,7 @@ class _Session:
             return
         error = asyncio.CancelledError() if task.cancelled() else task.exception()
         if error:
-            delay = self._options.retry_delay(job.attempts)
+            delay = self._options.compute_retry_delay(job.attempts)
             _log.warning(
                 "job.failed",
                 step=job.entrypoint,
@@ -275,21 +274,21 @@ class _Session:
 
 async def _wait_for_first(*events: asyncio.Event, tasks: Set[asyncio.Task[None]]) -> None:
     """Wait until one of the events is set or one of the tasks is done."""
-    waits = [asyncio.create_task(event.wait()) for event in events]
+    event_tasks = [asyncio.create_task(event.wait()) for event in events]
     try:
-        await asyncio.wait({*tasks, *waits}, return_when=asyncio.FIRST_COMPLETED)
+        await asyncio.wait({*tasks, *event_tasks}, return_when=asyncio.FIRST_COMPLETED)
     finally:
-        for wait in waits:
-            wait.cancel()
+        for task in event_tasks:
+            task.cancel()
 
 
 async def _wait_until_done(task: asyncio.Task[None]) -> None:
     """Wait until `task` is done. A cancellation is deferred until then."""
-    canceled: asyncio.CancelledError | None = None
+    cancellation: asyncio.CancelledError | None = None
     while not task.done():
         try:
             await asyncio.wait({task})
         except asyncio.CancelledError as error:
-            canceled = error
-    if canceled:
-        raise canceled
+            cancellation = error
+    if cancellation:
+        raise cancellation

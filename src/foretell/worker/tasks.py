@@ -129,9 +129,9 @@ class Tasks:
 
     async def _submit_plan(
         self,
-        workspace: WorkspaceId,
-        deployment: DeploymentId,
+        workspace_id: WorkspaceId,
+        deployment_id: DeploymentId,
         request: PlanRequest,
         idempotency_key: str,
     ) -> Plan:
-        return await self.submit(Submission(workspace, deployment, request, idempotency_key))
+        return await self.submit(Submission(workspace_id, deployment_id, request, idempotency_key))

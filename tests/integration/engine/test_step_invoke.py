@@ -129,7 +129,7 @@ async def test_an_unavailable_agent_times_out_with_its_last_error(
     assert "502 from the gateway" in state.message
     assert "300 s" in state.message
     assert harness.clock.now() - started_at == 5 * MINUTE
-    assert len(agent.abandoned) == 1
+    assert len(agent.abandon_calls) == 1
     assert plan.status is PlanStatus.COMPLETED
     assert report.summary is not None
     assert report.summary.errored == 1
@@ -182,7 +182,7 @@ async def test_an_agent_that_hangs_is_interrupted_and_abandoned(harness: EngineH
     await harness.save_inventory()
     plan, _ = await harness.run_plan()
     assert (await harness.get_invocation(plan)).reason == "timeout"
-    assert len(agent.abandoned) == 1
+    assert len(agent.abandon_calls) == 1
 
 
 async def test_a_rejected_invocation_is_not_tried_again(harness: EngineHarness) -> None:
@@ -288,7 +288,7 @@ async def test_stopping_a_plan_abandons_its_pending_invocations(
     assert [job.after_seconds <= 0 for job in jobs] == [True]
     await harness.run_jobs(Step.INVOKE)
     assert len(agent.plan_calls) == 1
-    assert [state for _, state in agent.abandoned] == [{"run": 1}]
+    assert [state for _, state in agent.abandon_calls] == [{"run": 1}]
     state = await harness.get_invocation(plan)
     assert (state.status, state.reason) == (Status.ERRORED, reason)
     await harness.tasks.settle(plan.id)
@@ -317,7 +317,7 @@ async def test_stopping_a_plan_abandons_its_running_invocations(
     may_finish.set()
     await invoke_task
     await harness.run_jobs(Step.INVOKE)
-    assert [state for _, state in agent.abandoned] == [{"run": 2}]
+    assert [state for _, state in agent.abandon_calls] == [{"run": 2}]
     assert (await harness.get_invocation(plan)).reason == reason
     assert (await harness.get_plan(plan.id)).status is PlanStatus.FAILED
 
@@ -346,7 +346,7 @@ async def test_a_late_outcome_does_not_overwrite_a_settled_invocation(
     await late_task
     assert await harness.get_invocation(plan) == before
     assert before.status is Status.COMPLETED
-    assert len(agent.abandoned) == 1
+    assert len(agent.abandon_calls) == 1
 
 
 @pytest.mark.parametrize("fault", [AgentUnavailable("away"), ValueError("bug")])

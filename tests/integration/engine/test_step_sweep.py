@@ -138,7 +138,7 @@ async def test_an_expired_plan_stays_while_an_invocation_is_open(harness: Engine
     await run_sweep(harness)
     assert await plan_exists(harness, plan.id)
     await harness.drain()
-    assert len(agent.abandoned) == 1
+    assert len(agent.abandon_calls) == 1
     await run_sweep(harness)
     assert not await plan_exists(harness, plan.id)
 
@@ -155,7 +155,7 @@ async def test_agents_sweep_with_the_active_invocations(harness: EngineHarness) 
     await harness.tasks.invoke(invocation_id)
     leftovers = await run_sweep(harness, {"TOKEN": "s3cret"})
     assert leftovers == Leftovers(2, ("agent: app-1",))
-    ((config, older_than, active_ids),) = agent.swept
+    ((config, older_than, active_ids),) = agent.sweep_calls
     assert config == {"token": "s3cret"}
     assert older_than == DEFAULT_PLAN_TTL
     assert active_ids == await harness.list_unsettled_invocation_ids()
@@ -197,7 +197,7 @@ async def test_canceling_stops_a_plan_once_and_enqueues_its_unsettled_invocation
     harness.clock.advance(MINUTE)
     assert await harness.cancel(plan) == stopped
     await harness.drain()
-    assert len(agent.abandoned) == 2
+    assert len(agent.abandon_calls) == 2
     assert {invocation.reason for invocation in await harness.list_invocations(plan)} == {
         "cancelled"
     }

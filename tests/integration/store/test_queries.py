@@ -6,7 +6,7 @@ from pathlib import Path
 import psycopg
 
 import foretell.store
-from foretell.store.session import load_queries
+from foretell.store.session import load_statements
 
 PACKAGE = Path(foretell.store.__file__).parent
 PARAMETER = re.compile(rb"%\((\w+)\)s")
@@ -20,7 +20,7 @@ def _number_placeholders(text: bytes) -> bytes:
 
 def test_the_server_can_plan_every_statement(database: str) -> None:
     with psycopg.connect(database, autocommit=True) as connection:
-        for name, statement in load_queries().items():
+        for name, statement in load_statements().items():
             if not statement.text.startswith(b"COPY"):
                 connection.execute(
                     f"PREPARE {name}_ AS ".encode() + _number_placeholders(statement.text)
@@ -29,12 +29,12 @@ def test_the_server_can_plan_every_statement(database: str) -> None:
 
 def test_only_reads_without_locks_run_outside_of_a_transaction(database: str) -> None:
     standalone = {
-        name for name, statement in load_queries().items() if not statement.needs_transaction
+        name for name, statement in load_statements().items() if not statement.needs_transaction
     }
     with psycopg.connect(database, autocommit=True) as connection:
         connection.execute("SET default_transaction_read_only = on")
         for name in standalone - {"start_attempt"}:
-            text = PARAMETER.sub(b"NULL", load_queries()[name].text)
+            text = PARAMETER.sub(b"NULL", load_statements()[name].text)
             connection.execute(text)
     assert "start_attempt" in standalone
 
@@ -45,5 +45,5 @@ def test_every_statement_is_used() -> None:
     tables = re.findall(r'InventoryKind\.\w+, \w+, "(\w+)"', sources)
     used = {f"{verb}_{table}" for verb in ("put", "delete") for table in tables}
     assert [
-        name for name in load_queries() if f'"{name}"' not in sources and name not in used
+        name for name in load_statements() if f'"{name}"' not in sources and name not in used
     ] == []

@@ -438,7 +438,8 @@ class TestScheduling:
         options = QueueOptions(
             retry_after=timedelta(seconds=1), max_retry_delay=timedelta(seconds=5)
         )
-        assert [options.retry_delay(n).total_seconds() for n in (0, 1, 2, 3, 99)] == [1, 2, 4, 5, 5]
+        delays = [options.compute_retry_delay(n).total_seconds() for n in (0, 1, 2, 3, 99)]
+        assert delays == [1, 2, 4, 5, 5]
 
 
 class TestTables:

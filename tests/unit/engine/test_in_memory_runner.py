@@ -111,8 +111,8 @@ async def test_a_canceled_plan_abandons_its_invocations() -> None:
     with pytest.raises(asyncio.CancelledError):
         await task
     invocations = {invocation for invocation, _ in agent.plan_calls}
-    assert {invocation for invocation, _ in agent.abandoned} == invocations
-    assert all(state == {"run": 1} for _, state in agent.abandoned)
+    assert {invocation for invocation, _ in agent.abandon_calls} == invocations
+    assert all(state == {"run": 1} for _, state in agent.abandon_calls)
 
 
 async def test_the_number_of_simultaneous_agents_is_limited() -> None:

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 
 def read_statement(name: str) -> bytes:
-    """Return the text of a statement in this folder."""
+    """Return the content of `{name}.sql` in this package."""
     return files(__name__).joinpath(f"{name}.sql").read_bytes()
 
 

@@ -43,7 +43,7 @@ KEEPALIVE: dict[str, Any] = {
 class QueueDriver(PsycopgDriver):
     """A pgqueuer driver with one connection for queries and one for notifications.
 
-    The event `lost` is set as soon as either is closed.
+    The event `connection_lost` is set as soon as either is closed.
 
     `listen_connection` must already have run LISTEN. Otherwise it could miss pgqueuer's test
     notification, and pgqueuer would consider the connection broken.
@@ -59,12 +59,12 @@ class QueueDriver(PsycopgDriver):
         self._local_clock = local_clock
         self._listen_connection = listen_connection
         self._listen_tasks: list[asyncio.Task[None]] = []
-        self.lost = asyncio.Event()
+        self.connection_lost = asyncio.Event()
         self.is_notified = False
         """Whether pgqueuer was notified of a change since it last looked for jobs."""
 
     def queries(self) -> Queries:
-        """Return pgqueuer's statements, with our names for its tables."""
+        """Return pgqueuer's statements, with Foretell's table names."""
         settings = make_queue_settings()
         return _Queries(
             self,
@@ -82,9 +82,9 @@ class QueueDriver(PsycopgDriver):
             return await super().execute(query, *args)
 
     async def add_listener(self, channel: str, callback: NotifyCallback) -> None:
-        """Call `callback` with the payloads of the queue's channel.
+        """Call `callback` with the payload of each notification on `channel`.
 
-        Only the first table change between two polls is passed on. Otherwise, notifications about
+        Only the first table change between two polls is forwarded. Otherwise, notifications about
         other workers' jobs would pile up in pgqueuer's memory.
         """
         self._listen_tasks.append(asyncio.create_task(self._listen(channel, callback)))
@@ -94,7 +94,7 @@ class QueueDriver(PsycopgDriver):
     ) -> None:
         """Requeue the worker's job `job_id`, or all its jobs if that is None.
 
-        The jobs can start again once `after` has passed. `failures` is added to their attempts.
+        `after` is the delay before they can run again. `failures` is added to their attempt count.
         """
         with self._detect_lost_connection():
             await self._connection.execute(
@@ -106,18 +106,18 @@ class QueueDriver(PsycopgDriver):
 
         A difference that the query's latency could explain doesn't count.
         """
-        before = self._local_clock()
+        sent_at = self._local_clock()
         with self._detect_lost_connection():
             database_time = (await read_time(self._connection)).timestamp()
-        max_skew, min_skew = self._local_clock() - database_time, before - database_time
+        max_skew, min_skew = self._local_clock() - database_time, sent_at - database_time
         # The real skew is between these bounds. Return the value that is closest to zero.
         return timedelta(seconds=max(min_skew, min(max_skew, 0)))
 
-    async def __aexit__(self, *error: object) -> None:
-        for listener in self._listen_tasks:
-            await cancel_and_wait(listener)
+    async def __aexit__(self, *exc_info: object) -> None:
+        for task in self._listen_tasks:
+            await cancel_and_wait(task)
         self._listen_tasks.clear()
-        await super().__aexit__(*error)
+        await super().__aexit__(*exc_info)
 
     async def _listen(self, channel: str, callback: NotifyCallback) -> None:
         try:
@@ -130,7 +130,7 @@ class QueueDriver(PsycopgDriver):
                     self.is_notified = True
                 callback(notification.payload)
         except psycopg.OperationalError:
-            self.lost.set()
+            self.connection_lost.set()
 
     @contextmanager
     def _detect_lost_connection(self) -> Iterator[None]:
@@ -138,7 +138,7 @@ class QueueDriver(PsycopgDriver):
             yield
         except psycopg.OperationalError:
             if self._connection.closed:
-                self.lost.set()
+                self.connection_lost.set()
             raise
 
 
@@ -146,7 +146,7 @@ class _Queries(Queries):
     """pgqueuer's statements on a `QueueDriver`."""
 
     async def dequeue(self, *args: Any, **options: Any) -> list[Job]:
-        """Dequeue jobs, and let the next change trigger a notification again."""
+        """Dequeue jobs, and reset the driver so that it forwards the next table change."""
         assert isinstance(self.driver, QueueDriver)
         self.driver.is_notified = False
         return await super().dequeue(*args, **options)

@@ -130,17 +130,17 @@ def uses_https(request: Request) -> bool:
 
 
 def choose_cookie_name(request: Request) -> str:
-    """Return the session cookie's name. Other subdomains can't set a `__Host-` cookie."""
+    """Return the session cookie's name. `__Host-` stops other subdomains from setting it."""
     return "__Host-foretell_session" if uses_https(request) else "foretell_session"
 
 
 def hash_session_cookie(request: Request) -> str:
-    """Return the digest by which the request's session is stored."""
+    """Return the hash of the session cookie, which is the session's key in the database."""
     return hash_token(request.cookies.get(choose_cookie_name(request), ""))
 
 
 async def _authenticate_session(request: Request, refs: PathRefs) -> tuple[Caller, RequestContext]:
-    """Return the caller, and the records that the URL names. Raises SignInRequired."""
+    """Return the caller and the records for the URL's parameters. Raises SignInRequired."""
     authentication: Authentication = request.app.state.authentication
     context = await authentication.read_context(
         hash_session_cookie(request), *refs, is_session=True

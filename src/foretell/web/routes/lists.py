@@ -45,9 +45,9 @@ async def list_deployments(request: Request) -> Response:
     workspace = (await authorize(request)).workspace
     async with services.store.begin() as tx:
         rows = await _make_rows(tx, await tx.list_newest_plans(workspace.id), services.clock.now())
-    has_approvals = workspace.slug in get_approval_reader(request).namespaces
+    shows_approvals = workspace.slug in get_approval_reader(request).namespaces
     return render_response(
-        request, "deployments.html", workspace=workspace, rows=rows, has_approvals=has_approvals
+        request, "deployments.html", workspace=workspace, rows=rows, shows_approvals=shows_approvals
     )
 
 

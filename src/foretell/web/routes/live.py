@@ -42,14 +42,14 @@ async def follow_plan(request: Request) -> Response:
 class _PageUpdater:
     """Tracks the rows that one browser has received."""
 
-    def __init__(self, query: Query, is_empty: bool) -> None:
+    def __init__(self, query: Query, is_page_empty: bool) -> None:
         self._query = query
-        self._is_empty = is_empty
-        self._sent_rows: set[tuple[str, bool, str, str]] = set()
+        self._is_page_empty = is_page_empty
+        self._sent_keys: set[tuple[str, bool, str, str]] = set()
 
     def render_update(self, view: PlanView, newer_plan: PlanId | None) -> str:
         """Return the events that bring the page up to date."""
-        if self._is_empty:
+        if self._is_page_empty:
             return _HEARTBEAT if view.is_computing and not view.targets else _RELOAD
         # The key includes title and icon, because they can change after a target has finished:
         # later results can make a different edit the common edit.
@@ -58,14 +58,14 @@ class _PageUpdater:
             for id, row in view.targets.items()
             if row.rollup.is_planned or row.rollup.is_stopped
         }
-        changed = [
-            row for key, row in rows.items() if key not in self._sent_rows or row.rollup.is_stopped
+        rows_to_send = [
+            row for key, row in rows.items() if key not in self._sent_keys or row.rollup.is_stopped
         ]
-        self._sent_rows = set(rows)
+        self._sent_keys = set(rows)
         markup = render(
             "plan/update.html",
             plan=view,
-            rows=changed,
+            rows=rows_to_send,
             link=self._query.link,
             newer_plan=newer_plan,
         )
@@ -82,7 +82,7 @@ async def _stream_events(
     with suppress(SignInRequired, NotFound, Unavailable):
         async with store.watch(plan_id) as updates:
             async for _ in updates:
-                started = time.monotonic()
+                start_time = time.monotonic()
                 events = _HEARTBEAT
                 access, stored_plan = await plan.authorize_plan(request)
                 async with store.begin() as tx:
@@ -93,8 +93,8 @@ async def _stream_events(
                         newer_plan = await tx.find_newer_plan(stored_plan)
                     events = await asyncio.to_thread(updater.render_update, view, newer_plan)
                     last_progress = progress
-                seconds = time.monotonic() - started
+                update_seconds = time.monotonic() - start_time
                 yield events
                 if events.endswith(_END):
                     return
-                await asyncio.sleep(_PAUSE_FACTOR * seconds)
+                await asyncio.sleep(_PAUSE_FACTOR * update_seconds)

@@ -55,7 +55,7 @@ async def sign_out(request: Request) -> Response:
 async def _start_session(
     request: Request, exchange: Callable[[Tx, str, datetime], Awaitable[str]], credential: str
 ) -> Response:
-    """Trade a token or one-time code for a session cookie. If it's invalid, show the form."""
+    """Exchange a token or one-time code for a session cookie. If it's invalid, show the form."""
     services = get_services(request)
     try:
         async with services.store.begin() as tx:

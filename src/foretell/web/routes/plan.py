@@ -41,7 +41,7 @@ class PlanViewCache:
         self._views: dict[Hashable, PlanView] = {}
 
     async def load(self, access: Access, plan: Plan) -> PlanView:
-        """Return the plan in its current state. Raises NotFound."""
+        """Return an up-to-date view of the plan. Raises NotFound."""
         # A completed plan's view only changes if a denial is overridden, or if a slug in its links
         # is renamed.
         key = plan.id, plan.overrides, access.workspace.slug, access.deployment_slug
@@ -61,7 +61,7 @@ class PlanViewCache:
 
 
 async def authorize_plan(request: Request, role: Role = Role.VIEWER) -> tuple[Access, Plan]:
-    """Return the plan that the URL names. Raises the same errors as `authorize`."""
+    """Return the caller's access and the plan in the URL. Raises the same errors as `authorize`."""
     access = await authorize(request, role)
     return access, require_plan(get_services(request), access)
 
@@ -73,12 +73,12 @@ async def load_view(request: Request, access: Access, plan: Plan) -> PlanView:
 
 
 async def show_plan(request: Request) -> Response:
-    """Show the page, with an open dialog if the query names an edit."""
+    """Show a plan's page. The query parameter `edit` opens the dialog."""
     return await _respond_with_template(request, "plan.html")
 
 
 async def show_dialog(request: Request) -> Response:
-    """Send only the content of the dialog."""
+    """Return the dialog's HTML without the rest of the page."""
     return await _respond_with_template(request, "plan/dialog.html")
 
 
@@ -112,22 +112,22 @@ async def override_rule(request: Request) -> Response:
 async def retry_plan(request: Request) -> Response:
     """Plan the errored targets again.
 
-    If the form's field `edit` has a target's id, plan only the targets that have the same error.
+    If the form field `edit` is set to a target's id, plan only the targets with the same error.
     """
     services = get_services(request)
     access, plan = await authorize_plan(request, Role.PLANNER)
     view = await load_view(request, access, plan)
     form = await read_form(request)
     target = _find_target(view, form["edit"]) if "edit" in form else None
-    has_errors = DisplayStatus.ERRORED in (target.filters if target else view.filters)
+    has_errors = DisplayStatus.ERRORED in (target.filters if target else view.count_by_filter)
     if plan.status is not PlanStatus.COMPLETED or not has_errors:
         raise Conflict("only the errored targets of a completed plan can be planned again")
     retry = replace(plan.request, retry_of=plan.id, retry_target=target.id if target else None)
     async with services.store.begin() as tx:
         idempotency_key = await make_retry_key(tx, plan, retry.retry_target, services.clock.now())
     submission = Submission(plan.workspace_id, plan.deployment_id, retry, idempotency_key)
-    created = await services.submit(submission)
-    return redirect(_make_path(access, created))
+    new_plan = await services.submit(submission)
+    return redirect(_make_path(access, new_plan))
 
 
 class _ReviewState(NamedTuple):
