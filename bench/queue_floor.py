@@ -5,7 +5,7 @@ import time
 
 import psycopg
 from pgqueuer.core.qm import QueueManager
-from pgqueuer.domain.models import Job as PickedJob
+from pgqueuer.domain.models import Job as DequeuedJob
 
 from foretell.ports import Job, Step
 from foretell.store.queue import enqueue
@@ -28,7 +28,7 @@ async def run_bare_jobs(dsn: str, n: int) -> float:
         done = 0
 
         @manager.entrypoint(Step.INVOKE, accepts_context=False)
-        async def insert(job: PickedJob) -> None:
+        async def insert(job: DequeuedJob) -> None:
             nonlocal done
             id_ = (job.payload or b"").decode()
             await connection.execute("INSERT INTO bench_floor VALUES (%s, 'x')", [id_])

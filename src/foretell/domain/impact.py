@@ -195,8 +195,8 @@ def rank_hunks(change: ResourceChange) -> list[tuple[float, str]]:
 def describe_outliers(group_paths: Set[str], paths_by_object: Mapping[str, Set[str]]) -> str:
     """Describe objects that change more fields than their group: `web also changes timeout`.
 
-    Only objects that change all of `group_paths`, the fields that the group changes, count.
-    Returns "" if there are no such objects, or more than three.
+    `group_paths` are the fields that the whole group changes. An object is listed if it changes all
+    of them and at least one more. Returns "" if there are no such objects, or more than three.
     """
     outliers = {
         name: paths - group_paths for name, paths in paths_by_object.items() if paths > group_paths

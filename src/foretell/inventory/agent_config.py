@@ -228,8 +228,8 @@ class _ConfigRenderer:
         if self._tools.settings.trusted:
             config = await templates.render(config, variables)
             return config
-        # A request must not control URLs, paths or credentials. So keys outside `version_keys` get
-        # only the tag and the inventory's variables.
+        # A request must not control URLs, paths or credentials. So templates in keys that aren't
+        # listed in `version_keys` can use only `version.tag` and the inventory's variables.
         tag = side.version.tag
         version = {"tag": tag} if _SAFE_TAG.fullmatch(tag) else {}
         inventory_variables = side.inventory_variables

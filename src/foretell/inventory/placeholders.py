@@ -174,10 +174,10 @@ def _mask_string(text: str, proposed: str, placeholders: Mapping[str, MaskedSecr
     """Replace the secrets in a deployed string with placeholders; see `mask_deployed_secrets`."""
     proposed_placeholders = [placeholder for placeholder in placeholders if placeholder in proposed]
     for placeholder, secret in sorted(placeholders.items(), key=lambda item: -len(item[1].value)):
-        is_not_proposed = len(secret.value) >= _MIN_SECRET_LENGTH and secret.value not in proposed
+        is_long_enough = len(secret.value) >= _MIN_SECRET_LENGTH
         if (
             placeholder in proposed_placeholders
-            or is_not_proposed
+            or (is_long_enough and secret.value not in proposed)
             or _DISTINCTIVE_SECRET.fullmatch(secret.value)
         ):
             text = text.replace(secret.value, placeholder)

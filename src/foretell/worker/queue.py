@@ -15,7 +15,7 @@ from uuid import UUID, uuid4
 
 import structlog
 from pgqueuer.core.qm import QueueManager
-from pgqueuer.domain.models import Job as PickedJob
+from pgqueuer.domain.models import Job as DequeuedJob
 from pgqueuer.domain.types import QueueManagerId
 from pgqueuer.ports import RepositoryPort
 
@@ -237,7 +237,7 @@ class _Session:
             await self._driver.requeue(self._worker_id, after=NO_DELAY, failures=0)
         self.manager_task.result()
 
-    async def _run_job(self, handler: Handler, job: PickedJob) -> None:
+    async def _run_job(self, handler: Handler, job: DequeuedJob) -> None:
         """Run a job, and requeue it if it fails or is interrupted.
 
         The handler runs in a separate task, so that `close` can cancel it without canceling
@@ -254,7 +254,7 @@ class _Session:
             self._tasks.discard(task)
         await self._requeue_if_unfinished(task, job)
 
-    async def _requeue_if_unfinished(self, task: asyncio.Future[None], job: PickedJob) -> None:
+    async def _requeue_if_unfinished(self, task: asyncio.Future[None], job: DequeuedJob) -> None:
         if task.cancelled() and self._is_closing:
             await self._driver.requeue(self._worker_id, job.id, after=NO_DELAY, failures=0)
             return

@@ -1,4 +1,4 @@
-"""Call the engine's steps with their ports: one task per step of the queue."""
+"""Job handlers. Each calls one step of the engine, and passes it its dependencies."""
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field

@@ -109,7 +109,7 @@ _log = structlog.get_logger()
     openapi_extra=describe_body(PlanBody, NestedPlanBody),
 )
 async def create_plan(request: Request, access: Planner, key: IdempotencyKey = None) -> Response:
-    """Waits for the plan: 5 seconds, or `Prefer: wait=N` with up to 30 seconds.
+    """Waits up to 5 seconds for the plan. Send `Prefer: wait=N` to wait N seconds, at most 30.
 
     The body is read as JSON, whatever its content type is.
     """

@@ -142,17 +142,19 @@ def _compute_max_lengths(hunks: Sequence[_Hunk], budget: int) -> Iterator[int]:
     or a quarter of `budget` if that is more.
     """
     modified_lengths = [len(hunk.text) for hunk in hunks if not hunk.is_whole_object]
-    whole_lengths = [len(hunk.text) for hunk in hunks if hunk.is_whole_object]
+    added_or_deleted_lengths = [len(hunk.text) for hunk in hunks if hunk.is_whole_object]
     available = budget - sum(hunk.markup_length for hunk in hunks)
-    fair_share = compute_fair_share(modified_lengths + whole_lengths, available)
+    fair_share = compute_fair_share(modified_lengths + added_or_deleted_lengths, available)
     modified_limit = max(fair_share, _TRUNCATION_THRESHOLD)
     available -= sum(min(length, modified_limit) for length in modified_lengths)
-    whole_limit = compute_fair_share(whole_lengths, max(available, budget // 4))
+    added_or_deleted_limit = compute_fair_share(
+        added_or_deleted_lengths, max(available, budget // 4)
+    )
     for hunk in hunks:
         if hunk.is_whole_object:
             line_end = hunk.text.find("\n", _MIN_OBJECT_LENGTH)
             min_length = len(hunk.text) if line_end == -1 else line_end + 1
-            yield max(whole_limit, min_length + len(_ELLIPSIS))
+            yield max(added_or_deleted_limit, min_length + len(_ELLIPSIS))
         else:
             yield modified_limit
 

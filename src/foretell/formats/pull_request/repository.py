@@ -85,9 +85,9 @@ def refers_to(config: Any, repository: Repository) -> bool:
 def find_url_templates(config: Any) -> list[dict[str, str]]:
     """Return the templates in a config that could render to a repository's URL.
 
-    Each template is returned with its key, such as `{"url": "{{ resource.config.repo }}"}`, so that
-    you can render the map and pass it to `refers_to`. Of a multiline template, only the `repoURL`
-    lines are returned, because other lines may use unknown variables.
+    Each template is returned in a dict, such as `{"url": "{{ resource.config.repo }}"}`, which you
+    can render and pass to `refers_to`. For a multiline template, only the `repoURL` lines are
+    returned, because other lines may use unknown variables.
     """
     return [template for node in _find_maps(config) for template in _find_templates(node)]
 

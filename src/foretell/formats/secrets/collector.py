@@ -114,11 +114,11 @@ class Collector(Walker):
     def _collect_sensitive_fields(self, parent: Any, parent_key: str) -> None:
         """Add the keys and values of a sensitive object or list to the secrets.
 
-        Skips ordinary field names, and values that are just names, such as a user name.
+        Skips keys that are ordinary identifiers, and the values of fields such as `username`.
         """
         for key, value in list_descendants(parent, parent_key):
             is_field_name = key.isidentifier() and not find_random_words(key)
-            if key != parent_key and not is_field_name and not self._is_public_or_name_part(key):
+            if key != parent_key and not is_field_name and not self._is_known_identifier(key):
                 self._add(key)
             if not self._is_name_field(key, text := self._decode(value)):
                 self._collect_sensitive(text, key)
@@ -153,7 +153,7 @@ class Collector(Walker):
             self._document_depth -= 1
             if name_looks_secret or _is_single_value(text):
                 self._add(text)
-        elif name_looks_secret or not self._is_public_or_name_part(text):
+        elif name_looks_secret or not self._is_known_identifier(text):
             self._add_with_tokens(text, name_looks_secret=own_name_looks_secret)
             self._add_parts(text, name_looks_secret=own_name_looks_secret)
 
@@ -176,7 +176,7 @@ class Collector(Walker):
         self._add(secret, name_looks_secret=name_looks_secret)
         for word in find_random_words(secret) if _is_single_value(secret) else ():
             is_name = word.islower() and word in self.object_names  # as in `NAME.example.com`
-            if not (is_name or word.isdigit() or self._is_public_or_name_part(word)):
+            if not (is_name or word.isdigit() or self._is_known_identifier(word)):
                 self._add(word)
 
     def _add_parts(self, secret: str, *, name_looks_secret: bool) -> None:
@@ -186,10 +186,10 @@ class Collector(Walker):
         read: `Winter2024` for `Winter2024 #10`.
         """
         for part in _list_secret_parts(secret):
-            if not self._is_public_or_name_part(part):
+            if not self._is_known_identifier(part):
                 self._add(part)
         for part in list_unquoted_parts(secret, split_at_commas=name_looks_secret):
-            if part != secret and not self._is_public_or_name_part(part):
+            if part != secret and not self._is_known_identifier(part):
                 self._add(part, name_looks_secret=name_looks_secret)
 
     def _add(self, secret: str, *, name_looks_secret: bool = False) -> None:
@@ -212,7 +212,7 @@ class Collector(Walker):
             return False
         return text in self.object_names or readable.is_name_field(key, text)
 
-    def _is_public_or_name_part(self, text: str) -> bool:
+    def _is_known_identifier(self, text: str) -> bool:
         """Return whether the text is a well-known identifier, or part of an object's name."""
         if readable.is_public_identifier(text):
             return True

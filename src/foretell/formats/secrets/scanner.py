@@ -70,7 +70,8 @@ class _YamlScanner(Walker):
     def visit_sensitive(self, value: Any, key: str) -> Any:
         for _, item in [(key, value), *list_descendants(value)]:
             if not isinstance(item, dict | list):
-                source = self._source[item.start : item.end].rstrip()  # a block ends in a newline
+                # Exclude the trailing newline of a YAML block scalar.
+                source = self._source[item.start : item.end].rstrip()
                 self.spans.append((item.start, item.start + len(source)))
         return value
 

@@ -1,4 +1,4 @@
-"""Classify each value of a document as sensitive, under a name such as `password`, or neither."""
+"""Classify a document's values: marked sensitive, under a key such as `password`, or ordinary."""
 
 import operator
 import re
