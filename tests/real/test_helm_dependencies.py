@@ -10,7 +10,6 @@ from foretell.agents.charts.chart import open_chart
 from foretell.agents.charts.helmignore import list_chart_files
 from foretell.agents.helm.agent import HelmAgent
 from foretell.domain.errors import AgentRejected
-from foretell.formats.patterns import has_match
 from foretell.kit.sources import SourceTree
 from foretell.testing.agents import plan_until_done
 from tests.canary import assert_absent
@@ -193,19 +192,7 @@ def test_a_source_is_compared_once_for_all_aliases(
     assert list_files.call_count == 1
 
 
-def test_a_long_helmignore_needs_few_searches_per_file(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    patterns = "".join(f"*.x{number}\nfolder{number}/\n" for number in range(250))
-    names = [f"{number}.txt" for number in range(100)]
-    write_files(tmp_path, {".helmignore": patterns, **dict.fromkeys([*names, "a.x7"], "")})
-    search = Mock(wraps=has_match)
-    monkeypatch.setattr("foretell.agents.charts.helmignore.has_match", search)
-    assert set(list_chart_files(tmp_path)) == {".helmignore", *names}
-    assert search.call_count < 1_000
-
-
-def test_a_helmignore_that_is_too_large_is_named(tmp_path: Path) -> None:
-    write_files(tmp_path, {".helmignore": "".join(f"{number}*a*b\n" for number in range(10_000))})
-    with pytest.raises(AgentRejected, match="has too many patterns"):
-        list(list_chart_files(tmp_path))
+def test_a_helmignore_can_have_thousands_of_patterns(tmp_path: Path) -> None:
+    patterns = "".join(f"{number}*a*b\n" for number in range(5_000))
+    write_files(tmp_path, {".helmignore": patterns, "4999-a-b": "", "kept.txt": ""})
+    assert set(list_chart_files(tmp_path)) == {".helmignore", "kept.txt"}

@@ -2,12 +2,12 @@
 
 import os
 import re
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
 from foretell.domain.errors import AgentRejected
-from foretell.formats.patterns import has_match
+from foretell.formats.patterns import make_matcher
 
 HELMIGNORE = ".helmignore"
 _DEFAULT_PATTERN = "templates/.?*"
@@ -17,16 +17,15 @@ _WILDCARDS = {"*": "[^/]*", "?": "[^/]"}
 
 @dataclass(frozen=True, slots=True)
 class _Pattern:
-    """One or more lines of `.helmignore`."""
+    """A line of `.helmignore`."""
 
-    regex: str
+    matches_name: Callable[[str], bool]
     is_negated: bool
     only_matches_folders: bool
 
-    def excludes(self, path: Path, chart: Path) -> bool:
-        """Return whether Helm skips `path`. Unlike in git, `!a` skips everything but `a`."""
-        name = os.fsencode(path.relative_to(chart)).decode(errors="replace")
-        matches = has_match(name, self.regex) and (not self.only_matches_folders or path.is_dir())
+    def excludes(self, name: str, *, is_folder: bool) -> bool:
+        """Return whether Helm skips this path. Unlike in git, `!a` skips everything but `a`."""
+        matches = (is_folder or not self.only_matches_folders) and self.matches_name(name)
         return matches != self.is_negated
 
 
@@ -35,10 +34,12 @@ def list_chart_files(chart: Path) -> Iterator[str]:
 
     Raises AgentRejected for an invalid `.helmignore` or a broken link.
     """
-    patterns = list(_merge_patterns(chart))
+    patterns = list(_read_patterns(chart))
 
     def is_included(path: Path) -> bool:
-        return not any(pattern.excludes(path, chart) for pattern in patterns)
+        name = os.fsencode(path.relative_to(chart)).decode(errors="replace")
+        is_folder = path.is_dir()
+        return not any(pattern.excludes(name, is_folder=is_folder) for pattern in patterns)
 
     for folder, folders, files in os.walk(chart, followlinks=True):
         folders[:] = [name for name in folders if is_included(Path(folder, name))]
@@ -53,27 +54,6 @@ def list_chart_files(chart: Path) -> Iterator[str]:
                 yield relative
 
 
-def _merge_patterns(chart: Path) -> Iterator[_Pattern]:
-    """Yield the patterns of `.helmignore`, merged into as few regexes as possible for speed."""
-    patterns = list(_read_patterns(chart))
-    yield from (pattern for pattern in patterns if pattern.is_negated)
-    for only_matches_folders in (False, True):
-        regex = "|".join(
-            pattern.regex
-            for pattern in patterns
-            if not pattern.is_negated and pattern.only_matches_folders == only_matches_folders
-        )
-        try:
-            has_match("", regex)  # raises ValueError if the regex is too large
-        except ValueError as error:
-            raise AgentRejected(
-                f"{HELMIGNORE} in chart {chart.name} has too many patterns: "
-                "ignore whole folders instead of single files"
-            ) from error
-        if regex:
-            yield _Pattern(regex, is_negated=False, only_matches_folders=only_matches_folders)
-
-
 def _read_patterns(chart: Path) -> Iterator[_Pattern]:
     file = chart / HELMIGNORE
     lines = file.read_text("utf-8-sig", "replace").split("\n") if file.is_file() else []
@@ -84,14 +64,13 @@ def _read_patterns(chart: Path) -> Iterator[_Pattern]:
         folder_prefix = "" if "/" in glob else "(?:.*/)?"
         try:
             tokens = map(_translate_token, _GLOB_TOKEN.findall(glob.removeprefix("/")))
-            regex = f"^{folder_prefix}{''.join(tokens)}$"
-            has_match("", regex)  # raises ValueError for an invalid `[…]`
+            matches_name = make_matcher(f"^{folder_prefix}{''.join(tokens)}$")
         except ValueError as error:
             raise AgentRejected(
                 f"line {number} of {HELMIGNORE} in chart {chart.name} is invalid: "
                 "write a pattern such as `docs/*.md`, without `**`"
             ) from error
-        yield _Pattern(regex, line.startswith("!"), line.endswith("/"))
+        yield _Pattern(matches_name, line.startswith("!"), line.endswith("/"))
 
 
 def _translate_token(token: str) -> str:
