@@ -155,6 +155,29 @@ async def test_agents_warn_about_an_outdated_copy(planner: Planner, chart: str) 
         assert_absent(CANARY, done.message)
 
 
+@pytest.mark.parametrize(("other_dependency", "has_changes"), [(False, False), (True, None)])
+async def test_an_outdated_copy_beside_a_missing_dependency_makes_the_result_unknown(
+    planner: Planner, other_dependency: bool, has_changes: bool | None
+) -> None:
+    other = ", {name: cache, version: 1.0.0, repository: 'file://../cache'}]"
+    queue = {"queue/Chart.yaml": QUEUE % "1.0.0", "queue/templates/files.yaml": LIST_FILES}
+    files = {
+        **queue,
+        **{f"web/charts/{name}": text for name, text in queue.items()},
+        "web/Chart.yaml": (WEB % "^1").replace("]", other if other_dependency else "]"),
+        "cache/Chart.yaml": QUEUE.replace("queue", "cache") % "1.0.0",
+        ROOT: application(path="web"),
+    }
+    edits = {"queue/new.txt": "text"}
+    context = planner.make_context(files, edits, chart="web")
+    for done in (
+        (await plan_until_done(HelmAgent(planner.tools), context))[0],
+        await planner.manifests(files, edits),
+    ):
+        assert done.results[0].has_changes is has_changes
+        assert "doesn't match its file:// source" in done.message
+
+
 NESTED = "dependencies: [{name: cache, version: 1.0.0}]\n"
 NESTED_CHART = {"queue/charts/cache/Chart.yaml": QUEUE.replace("queue", "cache") % "1.0.0"}
 

@@ -167,6 +167,9 @@ class Chart:
     root: Path | None
     info: ChartInfo
     warnings: tuple[str, ...] = ()
+    may_deploy_other_dependencies: bool = False
+    """One dependency in `charts/` is outdated, and another is missing. To deploy the chart, you or
+    Argo CD must run `helm dependency build`, which also replaces the outdated one."""
 
 
 PulledCharts = Mapping[Dependency, Path]
@@ -232,8 +235,17 @@ def open_chart(tree: SourceTree, cache: Path, pulled: PulledCharts) -> Chart:
         raise AgentRejected(f"there is no chart {tree.name}: check the path and the revision")
     root = tree.root.resolve()
     complete_chart, info = add_dependencies(path, root, cache, pulled)
-    warnings = _describe_outdated_copies(path, root, set()) if info.dependencies else ()
-    return Chart(tree.name, complete_chart, tree.root, info, tuple(dict.fromkeys(warnings)))
+    outdated = _describe_outdated_copies(path, root, set()) if info.dependencies else ()
+    warnings = tuple(dict.fromkeys(outdated))
+    has_missing_dependencies = complete_chart != path
+    return Chart(
+        tree.name,
+        complete_chart,
+        tree.root,
+        info,
+        warnings,
+        may_deploy_other_dependencies=has_missing_dependencies and bool(warnings),
+    )
 
 
 def read_chart(path: Path, reader: "_ChartReader | None" = None) -> ChartInfo:

@@ -57,6 +57,10 @@ from foretell.kit.sources import Sources, SourceTree
 from foretell.ports import AgentTools
 
 _MAX_SOURCES = 2000
+_OUTDATED_DEPENDENCY = RenderGap(
+    "a chart has an outdated dependency, which `helm dependency build` would replace",
+    lacks_objects=False,
+)
 _MAX_POST_RENDERERS = 20
 _MAX_REMOTES = 50
 _MAX_CACHED_FETCHES = 10_000
@@ -263,7 +267,8 @@ class SourceRenderer:
             second_render = await run_isolated(
                 read_release_output, rendered.second_render, release, chart
             )
-        return RenderResult(documents, second_render, values=tuple(inputs.values_to_mask))
+        gaps = (_OUTDATED_DEPENDENCY,) if chart.may_deploy_other_dependencies else ()
+        return RenderResult(documents, second_render, gaps, tuple(inputs.values_to_mask))
 
     def _make_helm_config(self, release: Release) -> HelmConfig:
         """Return the release's config for helm, after validating its command-line arguments."""

@@ -212,6 +212,8 @@ class HelmAgent(ManifestAgent[HelmConfig]):
         if rename_warning := _describe_renamed_release(current, proposed):
             results = tuple(replace(result, has_changes=True) for result in results)
             warnings.append(mask(rename_warning))
+        if proposed and proposed.inputs and proposed.inputs.chart.may_deploy_other_dependencies:
+            results = tuple(map(_replace_no_changes_with_unknown, results))
         if proposed is not None and proposed.folder:
             results = await self._add_template_files(results, proposed)
         if not is_live:
@@ -355,6 +357,10 @@ def _compare_masked_values(
     for manifest in manifests:
         collect_secrets(manifest, secrets)
     return compare_values(*values, secrets, hmac_key)
+
+
+def _replace_no_changes_with_unknown(result: KindResult) -> KindResult:
+    return replace(result, has_changes=None) if result.has_changes is False else result
 
 
 def _describe_renamed_release(current: ChartRender | None, proposed: ChartRender | None) -> str:
