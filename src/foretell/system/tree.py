@@ -47,6 +47,31 @@ def safe_join(root: Path, relative: str) -> Path:
     return path
 
 
+def join_without_links(root: Path, relative: str) -> Path | None:
+    """Return the same as `safe_join`, faster, if the path has no link and stays in `root`.
+
+    Otherwise, return None. `root` must be a real path.
+    """
+    if relative.startswith("/"):
+        return None
+    names: list[str] = []
+    for name in relative.split("/"):
+        if name == ".." and names:
+            names.pop()
+        elif name not in ("", "."):
+            names.append(name)
+            if name == ".." or not _is_known_to_be_no_link("/".join((str(root), *names))):
+                return None
+    return root.joinpath("/".join(names))
+
+
+def _is_known_to_be_no_link(path: str) -> bool:
+    try:
+        return not stat.S_ISLNK(os.lstat(path).st_mode)
+    except (OSError, ValueError) as error:
+        return isinstance(error, FileNotFoundError)
+
+
 def _resolve(path: str) -> Path:
     """Resolve symlinks in the existing part of a path. Raises OSError for an unreadable symlink.
 
@@ -97,9 +122,8 @@ def publish_read_only(staging_dir: Path, folder: Path) -> Path:
 
     If another process has created `folder` meanwhile, that process's files are kept.
     """
-    _, *descendants = _walk(staging_dir)
-    for path in descendants:
-        path.chmod(stat.S_IMODE(path.stat().st_mode) & 0o500)
+    for entry in list(_walk(str(staging_dir))):
+        os.chmod(entry, stat.S_IMODE(entry.stat().st_mode) & 0o500)
     try:
         staging_dir.rename(folder)
     except OSError:
@@ -153,9 +177,12 @@ def link_or_copy(source: str, destination: str) -> None:
         shutil.copy2(source, destination)
 
 
-def _walk(folder: Path) -> Iterator[Path]:
-    """Yield `folder` and everything below it except links, each folder before its content."""
-    yield folder
-    for parent, folders, files in os.walk(folder):
-        paths = (Path(parent, name) for name in (*folders, *files))
-        yield from (path for path in paths if not path.is_symlink())
+def _walk(folder: str) -> Iterator[os.DirEntry[str]]:
+    """Yield everything below `folder` except links."""
+    pending = [folder]
+    while pending:
+        for entry in list(os.scandir(pending.pop())):
+            if entry.is_dir(follow_symlinks=False):
+                pending.append(entry.path)
+            if not entry.is_symlink():
+                yield entry

@@ -11,7 +11,7 @@ from foretell.errors import AgentRejected
 from foretell.kubernetes.helm.chart import MAX_CHART_BYTES
 from foretell.kubernetes.sources.specs import Folder, NotRenderable, RenderGap
 from foretell.system.reads import Reads
-from foretell.system.tree import safe_join
+from foretell.system.tree import join_without_links, safe_join
 from foretell.text.yaml import load_documents
 
 KUSTOMIZATION_FILES = ("kustomization.yaml", "kustomization.yml", "Kustomization")
@@ -55,7 +55,7 @@ class RepositoryReader:
             if self.reads and self.reads.root == self.root:
                 # Whatever the caller finds in a folder, it reads next. So that is recorded too.
                 self.reads.searched.add(self.reads.add(name) or "")
-            path = safe_join(self.root, name)
+            path = join_without_links(self.root, name) or safe_join(self.root, name)
             self._real_paths[name] = self._real_paths[self.relative_path(path)] = path
         return path
 
