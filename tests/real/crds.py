@@ -1,0 +1,31 @@
+"""Compare an allow-list with the CRD that its project publishes."""
+
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import yaml
+
+from foretell.kubernetes.sources.allow_lists import AllowList
+
+
+def read_spec_schema(crd: Path) -> dict[str, Any]:
+    """Return the schema of `spec` in the version that the API server stores."""
+    versions = yaml.load(crd.read_bytes(), yaml.CSafeLoader)["spec"]["versions"]
+    (stored,) = (version for version in versions if version["storage"])
+    return dict(stored["schema"]["openAPIV3Schema"]["properties"]["spec"])
+
+
+def list_mismatches(
+    allow_list: AllowList, schema: dict[str, Any], prefix: str = "spec."
+) -> Iterator[str]:
+    """Yield a message for each field that only one side has, or that the list has twice."""
+    properties = schema.get("items", schema).get("properties", {})
+    for name in sorted({*properties, *allow_list.names}):
+        if name not in properties:
+            yield f"{prefix}{name} isn't in the CRD"
+        elif (count := allow_list.names.count(name)) != 1:
+            yield f"{prefix}{name} is listed {count} times"
+        elif name in allow_list.nested:
+            nested = allow_list.nested[name]
+            yield from list_mismatches(nested, properties[name], f"{prefix}{name}.")
