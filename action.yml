@@ -93,8 +93,9 @@ runs:
 
     - name: Plan
       shell: bash
-      working-directory: ${{ inputs.working-directory }}
+      working-directory: .
       env:
+        FOLDER: ${{ inputs.working-directory }}
         FILE: ${{ inputs.file }}
         DEPLOYMENT: ${{ inputs.deployment }}
         GITHUB_TOKEN: ${{ inputs.token }}
@@ -103,5 +104,7 @@ runs:
         resume=$(head -c 32 /dev/urandom | git hash-object --stdin)
         echo "::stop-commands::$resume"
         trap 'echo "::$resume::"' EXIT
+        # Unlike `working-directory`, this keeps the folder's name if it has become a link.
+        cd -- "$FOLDER"
         "$RUNNER_TEMP/foretell/bin/foretell" plan --local --comment \
           ${FILE:+--file "$FILE"} --deployment "$DEPLOYMENT" 2>&1

@@ -10,20 +10,23 @@ from tests.services import gitlab
 from tests.services.github import FakeGithub
 
 GITHUB_TOKEN = "ghs_canary"
+SUBMODULE = "<submodule>"
+Edits = Mapping[str, str | Path | None]
+"""The new text of each path, or SUBMODULE. A path is the target of a link, and None deletes it."""
 
 
 class Branches:
     """The branch `feature` with `changes`, and `main`, which got `upstream` in the meantime.
 
-    All three map paths to texts. The merge of both branches is checked out.
+    The merge of both branches is checked out.
     """
 
     def __init__(
         self,
         folder: Path,
-        files: Mapping[str, str],
-        changes: Mapping[str, str],
-        upstream: Mapping[str, str],
+        files: Edits,
+        changes: Edits,
+        upstream: Edits,
     ) -> None:
         self.folder = folder
         folder.mkdir()
@@ -43,12 +46,21 @@ class Branches:
         command = ["git", "-C", str(self.folder), *author, *arguments]
         return subprocess.run(command, check=True, capture_output=True, text=True).stdout.strip()
 
-    def _commit(self, files: Mapping[str, str]) -> str:
-        for name, text in files.items():
-            (self.folder / name).parent.mkdir(parents=True, exist_ok=True)
-            (self.folder / name).write_text(text)
+    def _commit(self, files: Edits) -> str:
+        for name, content in files.items():
+            path = self.folder / name
+            if path.exists() and not isinstance(content, str):
+                self.git("rm", "-r", name)
+            path.parent.mkdir(parents=True, exist_ok=True)
+            if isinstance(content, Path):
+                path.symlink_to(content)
+            elif content == SUBMODULE:
+                path.mkdir()
+                self.git("update-index", "--add", "--cacheinfo", f"160000,{'1' * 40},{name}")
+            elif content is not None:
+                path.write_text(content)
         self.git("add", ".")
-        self.git("commit", "-m", "change")
+        self.git("commit", "--allow-empty", "-m", f"change {', '.join(files)}")
         return self.git("rev-parse", "HEAD")
 
 
@@ -93,6 +105,7 @@ def make_gitlab_variables(address: str, branches: Branches) -> dict[str, str]:
         "CI_MERGE_REQUEST_PROJECT_ID": str(gitlab.PROJECT),
         "CI_MERGE_REQUEST_PROJECT_PATH": "acme/web/shop",
         "CI_MERGE_REQUEST_SOURCE_BRANCH_SHA": "",
+        "CI_MERGE_REQUEST_TARGET_BRANCH_NAME": "main",
         "CI_MERGE_REQUEST_TARGET_BRANCH_SHA": "",
         "CI_PIPELINE_ID": str(gitlab.PIPELINE),
         "CI_PROJECT_ID": str(gitlab.PROJECT),

@@ -1,7 +1,7 @@
 """The repository that a command runs in: its inventory, its remote and what it deploys."""
 
 import asyncio
-from collections.abc import Sequence
+import os
 from pathlib import Path
 
 from foretell.discovery.files import RepositoryFiles
@@ -10,7 +10,6 @@ from foretell.discovery.revisions import (
     DiscoveredRepository,
     RepositoryOrigin,
     discover_repository,
-    find_inventory,
 )
 from foretell.errors import InvalidRequest
 from foretell.inventory.load import LoadedInventory, add_items
@@ -28,14 +27,13 @@ def locate_inventory(file: Path | None) -> tuple[Path, list[Path]]:
     """
     path = file.resolve() if file else Path.cwd() / DEFAULT_FILE
     root = find_work_tree(path if file else path.parent)
-    return root, [path.relative_to(root), *([] if file else [Path(DEFAULT_FILE)])]
-
-
-def choose_inventory_path(paths: Sequence[Path], *folders: Path) -> Path:
-    """Return the first of `paths` that exists, looking in one folder after the other."""
-    return next(
-        (path for folder in folders for path in paths if find_inventory(folder, path)), paths[0]
-    )
+    # Keep the path as it was typed. A link in the work tree must not choose the base's inventory.
+    shell_folder = Path(os.environ.get("PWD", "."))
+    folder = shell_folder if shell_folder.resolve() == Path.cwd() else Path.cwd()
+    typed = Path(os.path.abspath(folder / (file or DEFAULT_FILE)))
+    top = next((item for item in (*reversed(typed.parents), typed) if item.resolve() == root), None)
+    relative_path = typed.relative_to(top) if top else path.relative_to(root)
+    return root, [relative_path, *([] if file else [Path(DEFAULT_FILE)])]
 
 
 async def read_origin(root: Path) -> RepositoryOrigin:

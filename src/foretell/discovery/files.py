@@ -11,7 +11,7 @@ from fnmatch import fnmatchcase
 from pathlib import Path
 
 from foretell.system.tree import is_inside_any
-from foretell.text.paths import list_parents
+from foretell.text.paths import join, list_parents
 
 _MAX_BYTES = 1024**2
 """Only the start of a larger file is read."""
@@ -101,21 +101,6 @@ class RepositoryFiles:
         return paths
 
 
-def join(*parts: str) -> str:
-    """Join and normalize a path."""
-    path = posixpath.normpath(posixpath.join(*parts))
-    return "" if path == "." else path
-
-
 def is_within(path: str, folders: Container[str]) -> bool:
     """Return whether a path is one of `folders`, or in one. The top folder contains nothing."""
     return path in folders or any(parent in folders for parent in list_parents(path) if parent)
-
-
-def matches_any(path: str, patterns: Sequence[str]) -> bool:
-    """Return whether one of a user's globs matches the path, or a folder that contains it."""
-    return any(
-        fnmatchcase(candidate, join(pattern))
-        for pattern in patterns
-        for candidate in (path, *list_parents(path))
-    )

@@ -4,7 +4,7 @@ import posixpath
 import re
 from collections.abc import Iterator, Sequence
 
-from foretell.discovery.files import RepositoryFiles, join
+from foretell.discovery.files import RepositoryFiles
 from foretell.discovery.references import (
     GitOpsObject,
     find_gitops_objects,
@@ -15,7 +15,7 @@ from foretell.discovery.references import (
     has_field,
 )
 from foretell.kubernetes.sources.folders import KUSTOMIZATION_FILES
-from foretell.text.paths import list_parents
+from foretell.text.paths import join, list_parents
 
 _YAML = (".yaml", ".yml")
 _SKIPPED_PATH = re.compile(

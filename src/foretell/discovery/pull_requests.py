@@ -1,57 +1,23 @@
-"""On a server: read the deployments of a pull request's repository, as a pipeline does (ADR 26).
-
-The files are hostile, so they're read only in the sandbox. The head's inventory isn't read at all:
-otherwise, a pull request could change the names that the selectors of policies match.
-"""
+"""On a server: fetch a pull request's repository, and read it as a pipeline does (ADR 26)."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from pathlib import Path
 
-from foretell.discovery.revisions import (
-    RepositoryOrigin,
-    RepositoryRevision,
-    RevisionInventories,
-    find_inventory,
-    read_inventories,
-)
+from foretell.discovery.gate import PullRequestFiles, read_pull_request
+from foretell.discovery.revisions import RepositoryOrigin
 from foretell.engine.agent.errors import mask_errors
 from foretell.engine.agent.interface import AgentTools
 from foretell.engine.agent.repository import fetch_source
-from foretell.engine.coverage.checkouts import account_for_changes
 from foretell.engine.store.rows import PlanInputs, RepositoryFindings
 from foretell.errors import InvalidRequest
-from foretell.model.commit import ChangedFile, Coverage
+from foretell.model.commit import ChangedFile
 from foretell.model.context import Source
-from foretell.model.inventory import RepositorySettings
+from foretell.model.inventory import Policy, RepositorySettings
 from foretell.model.plan import Plan
 from foretell.model.summary import PlanReport
-from foretell.system.reads import Changes
 from foretell.system.sandbox import reject_expensive_input
-from foretell.system.sources import Sources, SourceTree
-
-_INVENTORY_NOTE = "a server plans with the inventory of the merge base"
-
-
-@dataclass(frozen=True, slots=True)
-class _PullRequestFiles:
-    """The checkouts of a pull request's merge base and head."""
-
-    base: Source
-    head: Source
-    changes: Changes
-    origin: RepositoryOrigin
-    inventory_path: str
-
-    def read_inventories(self) -> RevisionInventories:
-        folder = self.changes.base
-        inventory = find_inventory(folder, Path(self.inventory_path))
-        SourceTree(folder, self.inventory_path).resolve()  # raises for a link that leads outside
-        return read_inventories(
-            RepositoryRevision(self.base.revision, folder, inventory),
-            RepositoryRevision(self.head.revision, self.changes.head),
-            self.origin,
-        )
+from foretell.system.sources import Sources
 
 
 class PullRequestReader:
@@ -66,27 +32,36 @@ class PullRequestReader:
     ) -> tuple[Sequence[PlanInputs], RepositoryFindings]:
         settings = workspace.deployment.repository
         assert settings is not None, "the deployment stands for a repository"
-        files = await self._check_out(plan, settings)
+        revisions = await self._find_revisions(plan, settings)
+        files = await self._check_out(plan, settings, revisions)
         with reject_expensive_input("finding the deployments of the repository"):
-            all_inputs, questions, policies = await self._tools.isolation.run(
-                _read_deployments, files
-            )
-        unused_policies = policies - {policy.name for policy in workspace.inventory.policies}
+            change = await self._tools.isolation.run(read_pull_request, files)
+        evaluated = {policy.name for policy in workspace.inventory.policies}
+        unused_policies = sorted({policy.name for policy in change.policies} - evaluated)
         findings = RepositoryFindings(
             settings,
-            {inputs.deployment.slug: inputs.deployment.name for inputs in all_inputs},
-            (*questions, *map(_ask_about_policy, sorted(unused_policies))),
+            revisions,
+            {inputs.deployment.slug: inputs.deployment.name for inputs in change.all_inputs},
+            (*change.questions, *map(_ask_about_policy, unused_policies)),
+            change.inventory_changes,
         )
-        return [replace(item, owner=workspace.deployment) for item in all_inputs], findings
+        return [replace(item, owner=workspace.deployment) for item in change.all_inputs], findings
 
     async def account_for_files(
-        self, plan: Plan, settings: RepositorySettings, reports: Sequence[PlanReport]
+        self,
+        plan: Plan,
+        findings: RepositoryFindings,
+        reports: Sequence[PlanReport],
+        policies: Sequence[Policy],
     ) -> tuple[ChangedFile, ...]:
-        files = await self._check_out(plan, settings)
+        files = await self._check_out(plan, findings.settings, findings.revisions)
         with reject_expensive_input("reading the changed files"):
-            return await self._tools.isolation.run(_account_for_files, files, reports)
+            return await self._tools.isolation.run(_account_for_files, files, reports, policies)
 
-    async def _check_out(self, plan: Plan, settings: RepositorySettings) -> _PullRequestFiles:
+    async def _find_revisions(
+        self, plan: Plan, settings: RepositorySettings
+    ) -> tuple[Source, Source]:
+        """Return the tip of the target branch, and the result of the merge."""
         webhook, ref = plan.request.webhook, plan.request.github
         if ref is None or not webhook.pull_request_key:
             raise InvalidRequest(
@@ -98,37 +73,31 @@ class PullRequestReader:
                 f"cannot find the merge base with {webhook.base_branch}: give Foretell's "
                 "credentials for GitHub read access to Contents, and comment `foretell plan`"
             )
-        base, head = (Source("", sha, settings.url) for sha in (webhook.merge_base, ref.sha))
+        url = self._tools.secrets.resolve(settings.url)
+        with mask_errors(url.secrets):
+            tip = await self._sources.resolve(url.value, f"refs/heads/{webhook.base_branch}")
+        merges_into = None if tip == webhook.merge_base else (webhook.merge_base, tip)
+        return Source("", tip, settings.url), Source("", ref.sha, settings.url, merges_into)
+
+    async def _check_out(
+        self, plan: Plan, settings: RepositorySettings, revisions: tuple[Source, Source]
+    ) -> PullRequestFiles:
         with mask_errors():
             fetched = [
                 await fetch_source(source, self._sources, self._tools, plan.id)
-                for source in (base, head)
+                for source in revisions
             ]
             changes = await self._sources.compare(*fetched)
+        webhook = plan.request.webhook
         url = f"https://{webhook.pull_request_key.partition('#')[0]}"
         origin = RepositoryOrigin(url, webhook.default_branch)
-        return _PullRequestFiles(base, head, changes, origin, settings.inventory)
-
-
-def _read_deployments(
-    files: _PullRequestFiles,
-) -> tuple[Sequence[PlanInputs], Sequence[str], set[str]]:
-    """Return the inputs of all deployments, discovery's questions and the names of the policies."""
-    inventories = files.read_inventories()
-    policies = {policy.name for policy in inventories.merge_policies()}
-    return inventories.make_plan_inputs(files.base, files.head), inventories.questions, policies
+        return PullRequestFiles(*revisions, changes, origin, [Path(settings.inventory)])
 
 
 def _account_for_files(
-    files: _PullRequestFiles, reports: Sequence[PlanReport]
+    files: PullRequestFiles, reports: Sequence[PlanReport], policies: Sequence[Policy]
 ) -> tuple[ChangedFile, ...]:
-    all_inputs = files.read_inventories().make_plan_inputs(files.base, files.head)
-    return tuple(
-        ChangedFile(file.path, Coverage.NOT_COVERED, note=_INVENTORY_NOTE)
-        if file.coverage is Coverage.CONFIGURATION and not file.path.endswith(".rego")
-        else file
-        for file in account_for_changes(files.changes, reports, all_inputs, files.inventory_path)
-    )
+    return replace(read_pull_request(files), policies=policies).account_for_files(reports)
 
 
 def _ask_about_policy(name: str) -> str:

@@ -1,7 +1,6 @@
 """Get the inventories of two revisions, from their inventory files or by discovery.
 
-Nothing here runs a program, or reads outside the two checkouts and their inventory paths. A server
-calls `read_inventories` in its sandbox, because the files can be arbitrarily expensive to read.
+Nothing here runs a program, or reads outside the two checkouts and their inventory paths.
 """
 
 import os
@@ -13,10 +12,12 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from foretell.discovery.aliases import parse_url
-from foretell.discovery.files import RepositoryFiles, join
+from foretell.discovery.files import RepositoryFiles
 from foretell.discovery.inventory import DEPLOYMENT_KEY, describe_targets, is_enabled
 from foretell.discovery.questions import Question
 from foretell.discovery.targets import DiscoveredTarget, discover
+from foretell.engine.coverage.blocking import mark_blocking_files
+from foretell.engine.coverage.checkouts import account_for_changes
 from foretell.engine.store.rows import PlanInputs
 from foretell.errors import ForetellError, InvalidRequest
 from foretell.inventory.load import (
@@ -27,10 +28,14 @@ from foretell.inventory.load import (
     matches_any_target,
 )
 from foretell.inventory.load.schema import DiscoveryModel, InventoryModel
+from foretell.model.commit import ChangedFile
 from foretell.model.context import Source, merge_config
 from foretell.model.inventory import Deployment, Inventory, Policy, Resource
+from foretell.model.summary import PlanReport
+from foretell.system.reads import Changes
 from foretell.system.tree import safe_join_tree
 from foretell.text.nested import find_strings
+from foretell.text.paths import join
 
 DEFAULT_FILE = "inventory.yaml"
 _ANSIBLE_KEY = re.compile(r"(?m)^( +(hosts|children)|plugin):")
@@ -107,7 +112,9 @@ class RevisionInventories:
             policies[policy.name] = replace(policy, rules=(*policy.rules, *new_rules))
         return list(policies.values())
 
-    def make_plan_inputs(self, base_source: Source, head_source: Source) -> list[PlanInputs]:
+    def make_plan_inputs(
+        self, base_source: Source, head_source: Source, changes: Changes | None = None
+    ) -> list[PlanInputs]:
         """Return the inputs of each deployment of both revisions, sorted by slug.
 
         A removed deployment gets an empty head inventory.
@@ -117,16 +124,43 @@ class RevisionInventories:
             deployment.slug: deployment
             for deployment in (*self.base.inventory.deployments, *self.head.inventory.deployments)
         }
+        # Policies apply to a new deployment under the base's names and metadata too.
+        listed = self.base.inventory if self.base.lists_deployments else Inventory()
+        without_deployments = Inventory((), listed.environments, listed.resources)
         return [
             PlanInputs(
                 deployment=deployment,
                 inventory=head.get(slug, Inventory()),
                 source=head_source,
-                base=base.get(slug, Inventory()),
+                base=base.get(slug, without_deployments),
                 base_source=base_source,
+                changes=changes,
             )
             for slug, deployment in sorted(deployments.items())
         ]
+
+
+@dataclass(frozen=True, slots=True)
+class PlannedChange:
+    """What to plan for the `changes` between two revisions, and how to judge it.
+
+    `inventory_path` is relative to the repository, and may not exist. `excluded` are the globs that
+    discovery leaves out. `questions` and `inventory_changes` are those of `CommitReport`.
+    """
+
+    changes: Changes
+    inventory_path: str
+    workspace: str
+    all_inputs: Sequence[PlanInputs]
+    policies: Sequence[Policy]
+    questions: tuple[str, ...]
+    excluded: Sequence[str]
+    inventory_changes: tuple[str, ...] = ()
+
+    def account_for_files(self, reports: Sequence[PlanReport]) -> tuple[ChangedFile, ...]:
+        """Return an entry for each changed file, given the finished report of each deployment."""
+        files = account_for_changes(self.changes, reports, self.all_inputs, self.inventory_path)
+        return mark_blocking_files(files, self.policies, self.excluded, self.changes.head)
 
 
 def _split_by_deployment(loaded: LoadedInventory) -> dict[str, Inventory]:
@@ -166,7 +200,7 @@ def read_inventories(
     head's are used if the base has no inventory, or with `uses_head_settings`. With `agents`, the
     configs in the head's inventory are checked too.
     """
-    proposed, current = _load(head, agents), _load(base, None)
+    proposed, current = load_revision(head, agents), load_revision(base)
     notes = [f"warning: {_make_relative(warning, head)}" for warning in proposed.warnings]
     if base.inventory is None and head.inventory is not None:
         notes.append(f"{base.name} has no {head.inventory.name} yet, so both sides use the new one")
@@ -176,23 +210,32 @@ def read_inventories(
         for name in _find_changed_policies(current, proposed)
     )
     if current.lists_deployments or proposed.lists_deployments:
-        if current is proposed or not current.lists_deployments:
-            current = _borrow_deployments(proposed, head.folder, current, base.folder)
-        elif not proposed.lists_deployments:
+        if not proposed.lists_deployments:
             notes.append(
                 f"{head.name} lists no deployments, so both sides use those of {base.name}"
             )
-            proposed = _borrow_deployments(current, base.folder, proposed, head.folder)
-        return RevisionInventories(current, proposed, notes=tuple(notes))
+        inventories = pair_listed_inventories(current, proposed, base.folder, head.folder)
+        return replace(inventories, notes=tuple(notes))
     settings = (proposed if uses_head_settings else current).discovery
     if settings != proposed.discovery:
         notes.append(f"the `discovery` settings changed: using those at {base.name}")
     files = RepositoryFiles([base.folder, head.folder])
     inventories = RevisionInventories(current, proposed, notes=tuple(notes))
-    return _add_discovered(inventories, files, discover_repository(files, origin, settings))
+    return add_discovered(inventories, files, discover_repository(files, origin, settings))
 
 
-def _add_discovered(
+def pair_listed_inventories(
+    current: LoadedInventory, proposed: LoadedInventory, base: Path, head: Path
+) -> RevisionInventories:
+    """Pair the inventories of two checkouts. If only one lists deployments, both use them."""
+    if current is proposed or not current.lists_deployments:
+        current = _borrow_deployments(proposed, head, current, base)
+    elif not proposed.lists_deployments:
+        proposed = _borrow_deployments(current, base, proposed, head)
+    return RevisionInventories(current, proposed)
+
+
+def add_discovered(
     inventories: RevisionInventories, files: RepositoryFiles, repository: "DiscoveredRepository"
 ) -> RevisionInventories:
     """Add the discovered items, and the questions about paths that have changed."""
@@ -256,7 +299,10 @@ def _ask_about_terraform(
         )
 
 
-def _load(revision: RepositoryRevision, agents: InstalledAgents | None) -> LoadedInventory:
+def load_revision(
+    revision: RepositoryRevision, agents: InstalledAgents | None = None
+) -> LoadedInventory:
+    """Return the revision's inventory, or the defaults. Raises InvalidRequest if it's invalid."""
     if revision.inventory is None:
         return LoadedInventory()
     try:
@@ -298,3 +344,10 @@ def _borrow_deployments(
     deployments = tuple(filter(has_its_paths, inventory.deployments))
     policies = own.inventory.policies
     return replace(listed, inventory=replace(inventory, deployments=deployments, policies=policies))
+
+
+def choose_inventory_path(paths: Sequence[Path], *folders: Path) -> Path:
+    """Return the first of `paths` that exists, looking in one folder after the other."""
+    return next(
+        (path for folder in folders for path in paths if find_inventory(folder, path)), paths[0]
+    )

@@ -12,7 +12,7 @@ from dataclasses import dataclass, replace
 from enum import StrEnum
 
 from foretell.discovery.aliases import RepositoryAliases
-from foretell.discovery.files import RepositoryFiles, is_within, matches_any
+from foretell.discovery.files import RepositoryFiles, is_within
 from foretell.discovery.layout import RepositoryLayout, is_skipped
 from foretell.discovery.names import (
     is_generic,
@@ -27,7 +27,7 @@ from foretell.discovery.references import find_values
 from foretell.discovery.roots import ReferenceGraph, Roots, ValuesFiles, list_installable_charts
 from foretell.discovery.values import EnvironmentFiles, find_values_files
 from foretell.inventory.load.schema import DiscoveryModel
-from foretell.text.paths import list_parents
+from foretell.text.paths import list_parents, matches_any
 
 
 class Tool(StrEnum):

@@ -54,10 +54,11 @@ async def load_head_report(
         tuple(file for findings in all_findings for file in findings.files),
         tuple(text for findings in all_findings for text in findings.questions),
         plan.request.github,
+        tuple(text for findings in all_findings for text in findings.inventory_changes),
     )
     is_complete = await _has_all_plans(tx, plan, plans)
     is_only_deployment = is_complete and len(members) == 1 and not report.is_computing
-    has_news = bool(report.uncovered_files) or any(starmap(_needs_comment, members))
+    has_news = report.has_unplanned_changes or any(starmap(_needs_comment, members))
     return HeadReport(report, is_complete, is_only_deployment or has_news)
 
 

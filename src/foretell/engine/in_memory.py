@@ -22,7 +22,7 @@ from foretell.engine.store.rows import (
 )
 from foretell.engine.submit import Submission, make_plan
 from foretell.engine.sweep import DEFAULT_PLAN_TTL, sweep_agents
-from foretell.engine.validate import PolicyGate
+from foretell.engine.validate import PolicyGate, judge_skipped_targets
 from foretell.errors import InvalidRequest
 from foretell.inventory.identity import make_workspace_id
 from foretell.inventory.secrets import SecretResolver
@@ -46,6 +46,7 @@ from foretell.model.verdict import Verdict
 from foretell.policy.validator import Validator
 from foretell.system.clock import Clock
 from foretell.system.ids import new_id
+from foretell.system.sandbox import Isolation, ThreadIsolation
 
 ProgressCallback = Callable[[int, int, str], None]
 """Called with the number of settled invocations, their total, and the reason for waiting."""
@@ -80,6 +81,7 @@ class PlanRunner:
     limits: PlanLimits = field(default_factory=PlanLimits)
     plan_ttl: timedelta = DEFAULT_PLAN_TTL
     sleep: Callable[[float], Awaitable[None]] = asyncio.sleep
+    isolation: Isolation = field(default_factory=ThreadIsolation)
 
     async def run(
         self,
@@ -101,6 +103,7 @@ class PlanRunner:
         except InvalidRequest as error:
             failed_plan = plan.fail(PlanReason.INTERNAL, self.clock.now(), error.message)
             return FinishedPlan(make_report(failed_plan, workspace, slug_and_name, ()))
+        targets = await judge_skipped_targets(self.selectors, policies, targets)
         plan = replace(plan, fanned_out_at=self.clock.now())
         invocation_count = sum(len(target.invocations) for target in targets)
         run = _PlanRun(self, plan, policies, on_progress, invocation_count)
@@ -165,7 +168,8 @@ class _PlanRun:
         """Run the agent and the rules, and return the invocation's final state."""
         if planned.context is None:  # nothing to run, for example because no agent matches
             final = FinalStatus(planned.status, planned.reason, planned.message)
-            finished = _FinishedInvocation(_make_state(planned.id, planned.agent, final))
+            state = _make_state(planned.id, planned.agent, final)
+            finished = _FinishedInvocation(replace(state, verdicts=planned.verdicts))
         else:
             invocation = Invocation(
                 id=planned.id,
@@ -176,11 +180,7 @@ class _PlanRun:
                 plan_deadline_at=self._plan.deadline_at,
                 has_policies=bool(self._policies),
             )
-            invocation, response = await self._poll_agent(invocation)
-            if isinstance(response, Done):
-                finished = await self._finish(invocation, response)
-            else:
-                finished = _FinishedInvocation(_make_state(planned.id, planned.agent, response))
+            finished = await self._finish(*await self._poll_agent(invocation))
         self._finished_count += 1
         self._last_finished_at = self._runner.clock.now()
         self._show_progress()
@@ -211,18 +211,23 @@ class _PlanRun:
                         await abandon_invocation(runner.agents, invocation)
             raise
 
-    async def _finish(self, invocation: Invocation, done: Done) -> _FinishedInvocation:
+    async def _finish(
+        self, invocation: Invocation, done: Done | FinalStatus
+    ) -> _FinishedInvocation:
         """Evaluate the rules on the outcome and its parts, and keep their results."""
         verdicts: tuple[Verdict, ...] = ()
-        parts = list_parts(invocation.context, done)
+        parts = list_parts(invocation.context, done) if isinstance(done, Done) else []
         if self._policies:
             runner = self._runner
             assert runner.validator is not None, "plans with policies need a rule engine"
-            gate = PolicyGate(runner.validator, runner.selectors)
+            gate = PolicyGate(runner.validator, runner.selectors, runner.isolation)
             async with self._rule_slots:
                 verdicts, parts = await gate.evaluate_outcome(
                     self._policies, invocation.context, done, parts
                 )
+        if isinstance(done, FinalStatus):
+            state = _make_state(invocation.id, invocation.context.agent, done)
+            return _FinishedInvocation(replace(state, verdicts=verdicts))
         part_states = []
         for part in parts:
             target_id = part.make_target_id(invocation.target_id)

@@ -51,7 +51,7 @@ async def invoke(
     response = await run_attempt(agents, clock, invocation)
     verdicts: Sequence[Verdict] = ()
     parts = list_parts(invocation.context, response) if isinstance(response, Done) else []
-    if isinstance(response, Done) and invocation.has_policies:
+    if invocation.has_policies and not isinstance(response, Requeue):
         async with store.begin() as tx:
             policies = await tx.list_policies(invocation.context.workspace_id)
         verdicts, parts = await gate.evaluate_outcome(policies, invocation.context, response, parts)
@@ -85,6 +85,8 @@ async def _save_response(
                 await tx.insert_parts(invocation.target_id, invocation.id, parts, now)
         case FinalStatus():
             is_saved = await tx.save_final_status(invocation.id, response, now)
+            if is_saved and verdicts:
+                await tx.insert_verdicts(invocation.id, verdicts, now)
     if is_saved:
         await tx.enqueue([next_job])
     return is_saved

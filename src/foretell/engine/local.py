@@ -23,7 +23,7 @@ from foretell.system.settings import Settings, make_agent_settings
 from foretell.system.tree import make_private_folder
 
 
-def make_tools(
+def make_tools(  # noqa: PLR0913
     settings: Settings,
     templates: Templates,
     rate_limiter: RateLimiter,
@@ -31,23 +31,27 @@ def make_tools(
     *,
     clock: Clock | None = None,
     isolation: Isolation | None = None,
+    in_pipeline: bool = False,
 ) -> AgentTools:
     """Return the services that agents use. `clock` defaults to the system clock.
 
     `isolation` is the sandbox for untrusted content. Without it, as in a local plan, agents can
     read the user's files and environment, and they parse content in this process.
     """
-    trusted = isolation is None
+    agent_settings = make_agent_settings(
+        settings, trusted=isolation is None, in_pipeline=in_pipeline
+    )
+    is_local = agent_settings.is_local
     return AgentTools(
         clock=clock or SystemClock(),
-        secrets=SecretResolver(os.environ, None if trusted else settings.secret_roots),
+        secrets=SecretResolver(os.environ, None if is_local else settings.secret_roots),
         templates=templates,
         cache=MemoryCache(),
         isolation=isolation or ThreadIsolation(),
-        programs=Programs(settings, on_server=not trusted),
+        programs=Programs(settings, on_server=not is_local),
         rate_limiter=rate_limiter,
         secret_key=secret_key,
-        settings=make_agent_settings(settings, trusted=trusted),
+        settings=agent_settings,
     )
 
 
@@ -58,17 +62,27 @@ def find_installed_agents(settings: Settings) -> Agents:
 
 
 @asynccontextmanager
-async def open_runner(settings: Settings, *, has_rules: bool) -> AsyncIterator[PlanRunner]:
+async def open_runner(
+    settings: Settings, *, has_rules: bool, isolation: Isolation | None = None
+) -> AsyncIterator[PlanRunner]:
     """Yield a `PlanRunner` for local plans, which need no server or database.
 
-    OPA support is loaded only with `has_rules`, because it's slow to import.
+    OPA support is loaded only with `has_rules`, because it's slow to import. With `isolation`,
+    the repository's files aren't trusted, as on a server.
     """
     make_private_folder(settings.cache_dir)
     remove_leftovers(settings.cache_dir)
     secret_key = read_installation_key(settings)
     async with AsyncExitStack() as stack:
         templates = await stack.enter_async_context(Templates())
-        tools = make_tools(settings, templates, InMemoryRateLimiter(), secret_key)
+        tools = make_tools(
+            settings,
+            templates,
+            InMemoryRateLimiter(),
+            secret_key,
+            isolation=isolation,
+            in_pipeline=isolation is not None,
+        )
         validator = None
         if has_rules:
             from foretell.policy.opa import Opa
@@ -77,10 +91,11 @@ async def open_runner(settings: Settings, *, has_rules: bool) -> AsyncIterator[P
         yield PlanRunner(
             agents=await stack.enter_async_context(Registry(tools)),
             validator=validator,
-            selectors=Selectors(),
+            selectors=Selectors(tools.isolation),
             clock=tools.clock,
             secrets=tools.secrets,
             concurrency=asyncio.Semaphore(settings.worker_concurrency),
             limits=settings.make_plan_limits(),
             plan_ttl=settings.plan_ttl,
+            isolation=tools.isolation,
         )

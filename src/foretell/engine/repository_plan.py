@@ -7,13 +7,13 @@ from typing import Protocol
 
 from foretell.engine.store.rows import PlanInputs, RepositoryFindings
 from foretell.model.commit import ChangedFile
-from foretell.model.inventory import RepositorySettings
+from foretell.model.inventory import Policy
 from foretell.model.plan import Plan
 from foretell.model.summary import PlanReport, summarize
 
 
 class DeploymentReader(Protocol):
-    """Reads the merge base and the head of a plan's pull request.
+    """Reads the target branch and the result of merging a plan's pull request.
 
     The methods raise InvalidRequest or AgentRejected if trying again doesn't help.
     """
@@ -24,7 +24,11 @@ class DeploymentReader(Protocol):
         """Return the inputs of each deployment that the repository lists or that is discovered."""
 
     async def account_for_files(
-        self, plan: Plan, settings: RepositorySettings, reports: Sequence[PlanReport]
+        self,
+        plan: Plan,
+        findings: RepositoryFindings,
+        reports: Sequence[PlanReport],
+        policies: Sequence[Policy],
     ) -> tuple[ChangedFile, ...]:
         """Return an entry for each changed file, given the finished report of each deployment."""
 

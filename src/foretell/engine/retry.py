@@ -62,10 +62,11 @@ async def reuse_results(
     candidates = []
     for previous in _find_reusable_invocations(previous_targets, plan.request.retry_target):
         target_id, context = planned_by_key.get(previous.key, (None, None))
-        if target_id and context:
+        if target_id and context and not context.base_identities:
             candidates.append((previous, target_id, context))
     policies = await tx.list_policies(plan.workspace_id)
-    rules_by_candidate = await select_rules(selectors, policies, [item for *_, item in candidates])
+    identities = [context.identity for *_, context in candidates]
+    rules_by_candidate = await select_rules(selectors, policies, identities)
     reused_ids = set()
     for (previous, target_id, context), rules in zip(candidates, rules_by_candidate, strict=True):
         if not all(_has_valid_verdicts(state, rules) for state in previous.states):
@@ -100,8 +101,10 @@ class _PreviousInvocation:
 
 def _has_valid_verdicts(previous: InvocationState, rules: Sequence[Rule]) -> bool:
     """Return whether the invocation needs no rules, or was checked against exactly these."""
-    if previous.status is not Status.COMPLETED or not previous.is_affected:
+    if previous.status is Status.ERRORED or not previous.is_affected:
         return True
+    if previous.status is Status.UNSUPPORTED:
+        return not rules
     if any(verdict.status is VerdictStatus.ERRORED for verdict in previous.verdicts):
         return False
     return [verdict.rule_digest for verdict in previous.verdicts] == [

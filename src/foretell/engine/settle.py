@@ -93,7 +93,8 @@ async def _save_changed_files(tx: Tx, plan: Plan, reader: DeploymentReader) -> P
     if not (findings and report):
         return plan
     reports = split_by_deployment(report, findings)
-    files = await reader.account_for_files(plan, findings.settings, reports)
+    policies = await tx.list_policies(plan.workspace_id)
+    files = await reader.account_for_files(plan, findings, reports, policies)
     await tx.save_repository_findings(plan.id, replace(findings, files=files))
     paths = [file.path for file in files if file.coverage is Coverage.NOT_COVERED]
     return (

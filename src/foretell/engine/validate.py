@@ -7,13 +7,13 @@ import asyncio
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 
-from foretell.engine.store.rows import PlannedPart
+from foretell.engine.store.rows import FinalStatus, PlannedInvocation, PlannedPart, PlannedTarget
 from foretell.errors import ForetellError
 from foretell.inventory.selectors import Selectors, make_matcher
-from foretell.model.context import DispatchContext
+from foretell.model.context import DispatchContext, TargetIdentity
 from foretell.model.inventory import Policy
 from foretell.model.plan import JsonObject
-from foretell.model.result import Done, KindResult
+from foretell.model.result import Done, KindResult, Status
 from foretell.model.target import SelectorMatcher
 from foretell.model.verdict import (
     Denial,
@@ -21,7 +21,9 @@ from foretell.model.verdict import (
     Verdict,
     find_rules,
     make_errored_verdicts,
-    make_selector_scope,
+    make_skipped_verdict,
+    merge_verdicts,
+    require_complete_input,
 )
 from foretell.policy.input import make_policy_input
 from foretell.policy.validator import Validator
@@ -55,17 +57,19 @@ class PolicyGate:
         self,
         policies: Sequence[Policy],
         context: DispatchContext,
-        done: Done,
+        done: Done | FinalStatus,
         parts: Sequence[PlannedPart],
     ) -> tuple[tuple[Verdict, ...], list[PlannedPart]]:
         """Return the verdicts on `done`, and its parts with theirs. Parts share their policies."""
+        if isinstance(done, FinalStatus):
+            return await self._judge_unplanned(policies, context, done), []
         slots = asyncio.Semaphore(_MAX_PART_EVALUATIONS)
 
         async def evaluate_if_needed(outcome: Done) -> tuple[Verdict, ...]:
             if not needs_validation(outcome):
                 return ()
             async with slots:
-                return await self.evaluate(policies, context, outcome.results)
+                return await self.evaluate(policies, context, outcome)
 
         outcomes = (done, *(part.done for part in parts))
         verdicts, *part_verdicts = await asyncio.gather(*map(evaluate_if_needed, outcomes))
@@ -73,18 +77,36 @@ class PolicyGate:
         return verdicts, [replace(part, verdicts=verdicts) for part, verdicts in pairs]
 
     async def evaluate(
-        self, policies: Sequence[Policy], context: DispatchContext, results: Sequence[KindResult]
+        self, policies: Sequence[Policy], context: DispatchContext, done: Done
     ) -> tuple[Verdict, ...]:
-        """Return a masked verdict for each rule that applies."""
-        (rules,) = await select_rules(self.selectors, policies, [context])
-        if not rules:
+        """Return a masked verdict for each rule that applies under an identity of the target."""
+        identities = (context.identity, *context.base_identities)
+        all_rules = await select_rules(self.selectors, policies, identities)
+        verdicts: list[Verdict] = []
+        for identity, rules in zip(identities, all_rules, strict=True):
+            if rules:
+                verdicts += await self._evaluate_as(rules, _with_identity(context, identity), done)
+        return merge_verdicts(verdicts)
+
+    async def _judge_unplanned(
+        self, policies: Sequence[Policy], context: DispatchContext, final: FinalStatus
+    ) -> tuple[Verdict, ...]:
+        if final.status is Status.ERRORED:  # that fails the check already
             return ()
-        verdicts = await self._evaluate_with_retries(rules, context, results)
-        masked = await asyncio.to_thread(_mask_verdicts, verdicts, context, results)
-        return tuple(
+        identities = (context.identity, *context.base_identities)
+        return _make_skipped_verdicts(await select_rules(self.selectors, policies, identities))
+
+    async def _evaluate_as(
+        self, rules: Sequence[Rule], context: DispatchContext, done: Done
+    ) -> list[Verdict]:
+        verdicts = await self._evaluate_with_retries(rules, context, done.results)
+        masked = await asyncio.to_thread(_mask_verdicts, verdicts, context, done.results)
+        if not done.is_complete:
+            masked = list(map(require_complete_input, masked, rules))
+        return [
             replace(verdict, rule_digest=rule.digest())
             for verdict, rule in zip(masked, rules, strict=True)
-        )
+        ]
 
     async def _evaluate_with_retries(
         self, rules: Sequence[Rule], context: DispatchContext, results: Sequence[KindResult]
@@ -110,6 +132,42 @@ class PolicyGate:
             failing_rules = [replace(rule, error=rule.error or error.message) for rule in rules]
             return await evaluate_rules(self.validator, failing_rules, {})
         return await evaluate_rules(self.validator, rules, policy_input)
+
+
+def _with_identity(context: DispatchContext, identity: TargetIdentity) -> DispatchContext:
+    current, proposed = (
+        side
+        and replace(
+            side,
+            deployment=identity.deployment,
+            environment=identity.environment,
+            resource=identity.resource,
+        )
+        for side in (context.current, context.proposed)
+    )
+    return replace(context, agent=identity.agent, current=current, proposed=proposed)
+
+
+async def judge_skipped_targets(
+    selectors: Selectors, policies: Sequence[Policy], targets: Sequence[PlannedTarget]
+) -> tuple[PlannedTarget, ...]:
+    """Return the targets, with verdicts for the invocations that may change but won't run."""
+    invocations = (invocation for target in targets for invocation in target.invocations)
+    identities = [identity for invocation in invocations for identity in invocation.skipped_as]
+    if not (identities and policies):
+        return tuple(targets)
+    all_rules = iter(await select_rules(selectors, policies, identities))
+
+    def judge(invocation: PlannedInvocation) -> PlannedInvocation:
+        rules = [next(all_rules) for _ in invocation.skipped_as]
+        return replace(invocation, verdicts=_make_skipped_verdicts(rules))
+
+    return tuple(replace(item, invocations=tuple(map(judge, item.invocations))) for item in targets)
+
+
+def _make_skipped_verdicts(all_rules: Sequence[Sequence[Rule]]) -> tuple[Verdict, ...]:
+    mandatory = (rule for rules in all_rules for rule in rules if rule.mandatory)
+    return merge_verdicts(map(make_skipped_verdict, mandatory))
 
 
 def _mask_verdicts(
@@ -138,14 +196,14 @@ def _mask_verdicts(
 
 
 async def select_rules(
-    selectors: Selectors, policies: Sequence[Policy], contexts: Sequence[DispatchContext]
+    selectors: Selectors, policies: Sequence[Policy], identities: Sequence[TargetIdentity]
 ) -> list[tuple[Rule, ...]]:
-    """Return for each invocation the rules of every policy that applies to it.
+    """Return for each identity the rules of every policy that applies to it.
 
     A policy also applies if its selector depends on a missing key, such as one that a resource's
     metadata doesn't have. Otherwise, leaving out the key would disable the policy.
     """
-    scopes = list(map(make_selector_scope, contexts))
+    scopes = [identity.to_dict() for identity in identities]
     if not any(policy.selector for policy in policies):  # saves a call to the sandbox
         return _find_rules_by_scope(policies, scopes, make_matcher())
     return await selectors.run(_find_rules_by_scope, policies, scopes, on_missing_key=True)

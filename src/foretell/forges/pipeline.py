@@ -36,7 +36,7 @@ class CiJob:
     ref: CommitRef
     """The pull request, and its head when the job was triggered."""
     base: str
-    """A git revision of the branch to merge into."""
+    """A git revision of the tip of the branch to merge into, or "" for the default branch."""
     url: str
     """The page with the job's log."""
     pipeline_sha: str = ""

@@ -86,6 +86,7 @@ def _json_default(value: Any) -> Any:
 _FILE_KEY_BY_FIELD: Mapping[str, str] = {
     "overrides_role": "overrides.role",
     "overrides_count": "overrides.count",
+    "warns_if_incomplete": "onIncomplete",
 }
 
 

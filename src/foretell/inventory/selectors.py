@@ -126,18 +126,16 @@ def make_matcher(*, on_missing_key: bool = False) -> SelectorMatcher:
     The function returns `on_missing_key` if the result depends on a key that doesn't exist, and
     raises InvalidRequest for an invalid selector.
 
-    Results are cached by the ids of the items that a selector uses. For example, a selector that
-    uses only `resource` is evaluated once per resource, not once per target. An item keeps its id
-    when it changes, so make a new matcher when the inventory changes.
+    Results are cached by the values that a selector uses. They aren't cached by the ids of items,
+    because an item has the same id in two revisions of an inventory.
     """
-    results: dict[tuple[str, ...], bool] = {}
+    results: dict[tuple[str, str], bool] = {}
 
     def matches(text: str, scope: Mapping[str, Any]) -> bool:
         if not text:
             return True
         selector = compile_selector(text)
-        ids = [f"{name}:{scope[name]['id']}" for name in sorted(selector.references & scope.keys())]
-        key = (text, *ids)
+        key = (text, repr(selector.select_fields(scope)))
         if key not in results:
             results[key] = selector(scope, on_missing_key=on_missing_key)
         return results[key]
@@ -184,11 +182,14 @@ class Selector:
         """
         if self._program is None:
             return True
+        result = _evaluate(self.text, self._program, self.select_fields(variables))
+        return on_missing_key if result is None else result
+
+    def select_fields(self, variables: Mapping[str, Any]) -> dict[str, Any]:
+        """Return the fields that it uses. Raises InvalidRequest for a missing variable."""
         for name in self.references - variables.keys():
             _raise_invalid_selector(self.text, f"{name} is not available here")
-        fields = {name: mask.select(variables[name]) for name, mask in self._field_masks.items()}
-        result = _evaluate(self.text, self._program, fields)
-        return on_missing_key if result is None else result
+        return {name: mask.select(variables[name]) for name, mask in self._field_masks.items()}
 
 
 @lru_cache(maxsize=4096)

@@ -313,6 +313,7 @@ class ManifestAgent(Agent, Generic[C]):
 
     def __init__(self, tools: AgentTools) -> None:
         self.tools = tools
+        self.connection_keys = self.config_reader.connection_keys
         self.sources = Sources(tools.settings)
         self._inputs = MemoryCache(_MAX_CACHED_INPUTS)
 
@@ -336,7 +337,7 @@ class ManifestAgent(Agent, Generic[C]):
 
     async def plan(self, context: DispatchContext, state: JsonObject | None) -> Outcome:
         """Render and compare both sides in one call."""
-        is_local = self.tools.settings.trusted
+        is_local = self.tools.settings.is_local
         with (
             limit_local_attempts(context.attempt, is_local=is_local),
             reject_unreachable_hosts(is_local),

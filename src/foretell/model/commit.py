@@ -40,7 +40,8 @@ class ChangedFile:
     """A file that differs between the revisions. `path` is relative to the repository's root.
 
     `targets` are the targets that read a planned file. `note` describes a file that isn't covered.
-    `charts` are the new versions of the charts that a planned file depends on.
+    `charts` are the new versions of the charts that a planned file depends on. `blocks` means that
+    a mandatory rule may apply to a file that isn't covered, so the check fails.
     """
 
     path: str
@@ -48,6 +49,7 @@ class ChangedFile:
     targets: tuple[TargetId, ...] = ()
     note: str = ""
     charts: tuple[str, ...] = ()
+    blocks: bool = False
 
 
 @dataclass(frozen=True)
@@ -56,6 +58,7 @@ class CommitReport:
 
     `files` is empty if the changed files are unknown. `questions` are the guesses of discovery that
     a person should confirm. `github` is set if the report is for a pull request.
+    `inventory_changes` describe what a pull request changes in the inventory and its rules.
     """
 
     tag: str
@@ -63,6 +66,7 @@ class CommitReport:
     files: tuple[ChangedFile, ...] = ()
     questions: tuple[str, ...] = ()
     github: CommitRef | None = None
+    inventory_changes: tuple[str, ...] = ()
 
     @classmethod
     def from_plan(cls, plan: PlanReport) -> "CommitReport":
@@ -110,6 +114,16 @@ class CommitReport:
         return [file for file in self.files if file.coverage is Coverage.NOT_COVERED]
 
     @property
+    def blocking_files(self) -> list[ChangedFile]:
+        """The files that fail the check, because no rule can see their effect."""
+        return [file for file in self.files if file.blocks]
+
+    @property
+    def has_unplanned_changes(self) -> bool:
+        """Whether something changes, or may change, that no target shows."""
+        return bool(self.uncovered_files or self.inventory_changes)
+
+    @property
     def conclusion(self) -> Conclusion | None:
         """The conclusion of the commit's check, or None while a plan is computing."""
         if self.is_computing:
@@ -117,8 +131,8 @@ class CommitReport:
         conclusions = {
             choose_conclusion(plan.status, plan.reason, plan.summary) for plan in self.plans
         }
-        if self.uncovered_files:
-            conclusions.add(Conclusion.NEUTRAL)
+        if self.has_unplanned_changes:
+            conclusions.add(Conclusion.FAILURE if self.blocking_files else Conclusion.NEUTRAL)
         for conclusion in (Conclusion.FAILURE, Conclusion.CANCELED):
             if conclusion in conclusions:
                 return conclusion
@@ -129,7 +143,7 @@ class CommitReport:
     @property
     def needs_comment(self) -> bool:
         """Whether there is a change, a possible change, a warning or a failure to tell about."""
-        return bool(self.uncovered_files) or any(
+        return self.has_unplanned_changes or any(
             plan.message or needs_comment(plan.status, plan.reason, plan.summary)
             for plan in self.plans
         )
@@ -137,13 +151,15 @@ class CommitReport:
     def choose_exit_code(self, *, detailed: bool = False, allow_empty: bool = False) -> int:
         """Return the most severe exit code of the plans.
 
-        A file that isn't covered counts as a possible change.
+        A file that isn't covered counts as a possible change, and so does a changed inventory.
         """
         codes = {
             choose_exit_code(plan.status, plan.summary, detailed=detailed, allow_empty=allow_empty)
             for plan in self.plans
         }
-        if self.uncovered_files and detailed:
+        if self.blocking_files:
+            codes.add(3)
+        if self.has_unplanned_changes and detailed:
             codes.add(2)
         return next((code for code in (1, 3, 2) if code in codes), 0)
 

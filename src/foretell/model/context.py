@@ -5,7 +5,7 @@ same input. It contains references to secrets, never their values.
 """
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import asdict, dataclass, field
 from typing import Any
 
 from foretell.errors import InvalidRequest
@@ -60,12 +60,14 @@ class Source:
     """A repository at one commit. Relative paths of an agent's config are read there.
 
     `repository` is a path. On a server, it's "" until a worker has fetched the commit from `url`,
-    which is a text or a secret reference.
+    which is a text or a secret reference. If `merges_into` has a merge base and the tip of a
+    branch, the worker then replaces the commit with the result of merging it into that tip.
     """
 
     repository: str
     revision: str
     url: str | JsonObject | None = None
+    merges_into: tuple[str, str] | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -125,6 +127,25 @@ class AgentRef:
 
 
 @dataclass(frozen=True, slots=True)
+class TargetIdentity:
+    """What the selectors and rules of policies know about a target and its agent."""
+
+    deployment: JsonObject
+    environment: JsonObject
+    resource: JsonObject
+    agent: AgentRef
+
+    def to_dict(self) -> dict[str, Any]:
+        """Return the values that a policy's selector can use."""
+        return {
+            "deployment": self.deployment,
+            "environment": self.environment,
+            "resource": self.resource,
+            "jobAgent": asdict(self.agent),
+        }
+
+
+@dataclass(frozen=True, slots=True)
 class PartRef:
     """The resource that stands for an Argo CD Application or a Flux Kustomization of a cluster."""
 
@@ -150,6 +171,9 @@ class DispatchContext:
     `parts` are the Argo CD Applications and Flux Kustomizations of a cluster that the inventory
     lists as resources. The agent returns their outcomes in `Done.parts`. If the request selects
     parts but not their cluster, `part` names the one that this target stands for.
+
+    `base_identities` describe the target as the base revision does, if that differs. Policies also
+    apply under these, so that new names or metadata can't take a target out of a policy.
     """
 
     invocation_id: InvocationId
@@ -165,6 +189,7 @@ class DispatchContext:
     plans_all: bool = False
     part: str = ""
     parts: tuple[PartRef, ...] = ()
+    base_identities: tuple[TargetIdentity, ...] = ()
 
     @property
     def side(self) -> Side:
@@ -173,6 +198,12 @@ class DispatchContext:
         if side is None:
             raise InvalidRequest(f"invocation {self.invocation_id} has no side to compare")
         return side
+
+    @property
+    def identity(self) -> TargetIdentity:
+        """Return the identity of `side`."""
+        side = self.side
+        return TargetIdentity(side.deployment, side.environment, side.resource, self.agent)
 
 
 def merge_config(*layers: JsonObject) -> dict[str, Any]:

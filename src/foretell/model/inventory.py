@@ -196,6 +196,9 @@ class Policy:
 
     Overriding a denial takes `overrides_count` people with the role `overrides_role`. If that role
     is "", nobody can override.
+
+    A mandatory rule blocks a change that it can't see completely, unless `warns_if_incomplete`.
+    `undeployed_paths` are globs for files that don't block although no target reads them.
     """
 
     id: str
@@ -204,6 +207,8 @@ class Policy:
     rules: tuple["PolicyRule", ...] = ()
     overrides_role: str = ""
     overrides_count: int = 1
+    warns_if_incomplete: bool = False
+    undeployed_paths: tuple[str, ...] = ()
 
     @property
     def ref(self) -> str:

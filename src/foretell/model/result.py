@@ -275,6 +275,11 @@ class Done:
     changed_files: tuple[str, ...] | None = None
     parts: Mapping[str, "Done"] = field(default_factory=dict)
 
+    @property
+    def is_complete(self) -> bool:
+        """Whether the results show all changes, apart from those of the parts."""
+        return all(result.has_changes is not None for result in self.results)
+
 
 @dataclass(frozen=True, slots=True)
 class Pending:

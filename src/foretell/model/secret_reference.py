@@ -27,20 +27,24 @@ def reject_secret_references(fields: Mapping[str, Any]) -> None:
 
     Otherwise, anyone who can request a plan could make a chart print any secret.
     """
-    paths = [path for name, value in fields.items() for path in _find_reference_paths(value, name)]
+    paths = [
+        path for name, value in fields.items() for path, _ in find_secret_references(value, name)
+    ]
     if paths:
         message = "a request can't reference secrets; put the reference in the inventory"
         problems = [Problem("body", path, message) for path in paths]
         raise InvalidRequest(f"{', '.join(paths)}: {message}", problems)
 
 
-def _find_reference_paths(value: Any, path: str) -> Iterator[str]:
+def find_secret_references(value: Any, path: str = "") -> Iterator[tuple[str, tuple[str, str]]]:
+    """Yield each reference in `value` with its path, as `read_secret_reference` returns it."""
     if isinstance(value, Mapping):
         # Ignore null values: merging configs turns `{env: X, other: null}` into `{env: X}`.
-        if read_secret_reference({key: item for key, item in value.items() if item is not None}):
-            yield path
+        items = {key: item for key, item in value.items() if item is not None}
+        if reference := read_secret_reference(items):
+            yield path, reference
         for key, item in value.items():
-            yield from _find_reference_paths(item, f"{path}.{key}")
+            yield from find_secret_references(item, f"{path}.{key}")
     elif isinstance(value, list | tuple):
         for index, item in enumerate(value):
-            yield from _find_reference_paths(item, f"{path}[{index}]")
+            yield from find_secret_references(item, f"{path}[{index}]")

@@ -5,7 +5,7 @@ evaluate fails the check, and without rules there is no verdict.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import asdict, dataclass, field
+from dataclasses import asdict, dataclass, field, replace
 from enum import StrEnum
 from typing import Any
 
@@ -34,10 +34,11 @@ RESERVED_INPUT_KEYS = frozenset(
     }
 )
 """Top-level keys of the policy document that can't be names of kinds."""
+_INCOMPLETE = "the rule can't see all changes of this target"
 
 
 class VerdictStatus(StrEnum):
-    """The outcome of one rule for one invocation."""
+    """The outcome of one rule for one invocation, the worst last."""
 
     PASSED = "passed"
     DENIED = "denied"
@@ -58,6 +59,7 @@ class Rule:
     mandatory: bool = True
     override_requirement: OverrideRequirement = NOT_OVERRIDABLE
     error: str = ""
+    warns_if_incomplete: bool = False
 
     def digest(self) -> str:
         """Return a digest that changes whenever the rule does."""
@@ -107,17 +109,6 @@ class Verdict:
         return self.status is VerdictStatus.DENIED and self.mandatory and not self.overridden_by
 
 
-def make_selector_scope(context: DispatchContext) -> dict[str, Any]:
-    """Return the values that a policy's selector can use."""
-    side, agent = context.side, context.agent
-    return {
-        "deployment": side.deployment,
-        "environment": side.environment,
-        "resource": side.resource,
-        "jobAgent": {"id": agent.id, "name": agent.name, "type": agent.type},
-    }
-
-
 def find_rules(
     policies: Iterable[Policy], scope: Mapping[str, Any], matches: SelectorMatcher
 ) -> tuple[Rule, ...]:
@@ -150,6 +141,7 @@ def list_rules(policy: Policy, error: str = "") -> tuple[Rule, ...]:
             mandatory=rule.mandatory,
             override_requirement=policy.override_requirement,
             error=error,
+            warns_if_incomplete=policy.warns_if_incomplete,
         )
         for rule in policy.rules
     )
@@ -202,3 +194,31 @@ def make_errored_verdicts(rules: Sequence[Rule], message: str) -> tuple[Verdict,
         )
         for rule in rules
     )
+
+
+def require_complete_input(verdict: Verdict, rule: Rule) -> Verdict:
+    """Return the verdict on a target whose changes the rule hasn't seen completely."""
+    if not rule.mandatory or verdict.status is not VerdictStatus.PASSED:
+        return verdict
+    if rule.warns_if_incomplete:
+        return replace(verdict, warnings=(*verdict.warnings, _INCOMPLETE))
+    message = (
+        f"{_INCOMPLETE}. Make the target plannable, or set `onIncomplete: warn` for the policy on "
+        "the target branch"
+    )
+    return replace(verdict, status=VerdictStatus.DENIED, denials=(Denial(message),))
+
+
+def make_skipped_verdict(rule: Rule) -> Verdict:
+    """Return the verdict on a target that may change, but that no agent has planned."""
+    (verdict,) = make_errored_verdicts([rule], rule.error)
+    if not rule.error:
+        verdict = require_complete_input(replace(verdict, status=VerdictStatus.PASSED), rule)
+    return replace(verdict, rule_digest=rule.digest())
+
+
+def merge_verdicts(verdicts: Iterable[Verdict]) -> tuple[Verdict, ...]:
+    """Return the worst verdict of each rule, sorted by policy and name."""
+    ranked = sorted(verdicts, key=lambda verdict: list(VerdictStatus).index(verdict.status))
+    worst = {(verdict.policy, verdict.rule): verdict for verdict in ranked}
+    return tuple(worst[key] for key in sorted(worst))

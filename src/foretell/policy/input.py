@@ -8,7 +8,7 @@ from foretell.errors import InvalidRequest
 from foretell.model.context import DispatchContext
 from foretell.model.impact import get_impact
 from foretell.model.plan import JsonObject
-from foretell.model.result import ChangeValues, KindResult, ResourceChange
+from foretell.model.result import Action, ChangeValues, KindResult, ResourceChange
 from foretell.model.verdict import KindDocument, build_rule_input
 from foretell.secrets.masking import Secrets
 from foretell.secrets.names import SecretNames
@@ -76,11 +76,12 @@ def _parse_change_values(result: KindResult) -> Sequence[ChangeValues]:
 
 
 def _format_change(change: ResourceChange, values: ChangeValues) -> JsonObject:
+    is_only_ignored = change.action is Action.NO_OP and change.is_suppressed and values.fields
     return {
         "kind": change.kind,
         "name": values.name,
         "namespace": values.namespace,
-        "action": change.action.value,
+        "action": (Action.MODIFY if is_only_ignored else change.action).value,
         "file": change.file or None,
         "before": values.before,
         "after": values.after,

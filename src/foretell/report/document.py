@@ -287,12 +287,16 @@ class TerraformPlanDocument(Document, kw_only=True):
 
 
 class ChangedFileDocument(Document, kw_only=True):
-    """A changed file, and the ids of the plan's targets that read it."""
+    """A changed file, and the ids of the plan's targets that read it.
+
+    `blocks` is set if it fails the check, because no rule can see its effect.
+    """
 
     path: str
     coverage: Coverage
     targets: tuple[Id, ...] = ()
     note: str = ""
+    blocks: bool | msgspec.UnsetType = msgspec.UNSET
 
 
 class PlanDocument(Document, kw_only=True):
@@ -304,7 +308,8 @@ class PlanDocument(Document, kw_only=True):
     `terraformPlans` lists the unfinished TerraformPlans whose hash matches a result. It's null if
     the server can't read the cluster.
 
-    Only `foretell plan --local` sets `changedFiles` and `questions`.
+    Only `foretell plan --local` sets `changedFiles` and `questions`. With `--comment`, it sets
+    `inventoryChanges` if there are any.
     """
 
     id: Id
@@ -328,6 +333,7 @@ class PlanDocument(Document, kw_only=True):
     terraform_plans: tuple[TerraformPlanDocument, ...] | msgspec.UnsetType | None = msgspec.UNSET
     changed_files: tuple[ChangedFileDocument, ...] | msgspec.UnsetType = msgspec.UNSET
     questions: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET
+    inventory_changes: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET
 
 
 class PlanEndDocument(Document, kw_only=True):
@@ -428,13 +434,24 @@ def make_commit_documents(report: CommitReport) -> list[PlanDocument]:
     for plan in report.plans:
         target_ids = {rollup.target.id for rollup in plan.targets}
         files = tuple(
-            ChangedFileDocument(path=file.path, coverage=file.coverage, targets=ids, note=file.note)
+            ChangedFileDocument(
+                path=file.path,
+                coverage=file.coverage,
+                targets=ids,
+                note=file.note,
+                blocks=file.blocks or msgspec.UNSET,
+            )
             for file in report.files
             if (ids := tuple(filter(target_ids.__contains__, file.targets))) or not file.targets
         )
         document = make_report_document(plan)
         documents.append(
-            msgspec.structs.replace(document, changed_files=files, questions=report.questions)
+            msgspec.structs.replace(
+                document,
+                changed_files=files,
+                questions=report.questions,
+                inventory_changes=report.inventory_changes or msgspec.UNSET,
+            )
         )
     return documents
 

@@ -2,13 +2,12 @@
 
 from collections import defaultdict
 from collections.abc import Sequence
+from typing import NamedTuple
 
 from foretell.model.commit import ChangedFile, CommitReport, Coverage
 from foretell.report.rows import CellPart, Style
 from foretell.text.wording import format_count, join_names
 
-NOT_COVERED = "Not covered"
-NOT_COVERED_HINT = "These changed files look like deployment input, but no plan shows their effect"
 QUESTIONS = "Questions"
 _LABELS = {
     Coverage.PLANNED: "read by targets",
@@ -19,9 +18,40 @@ _LABELS = {
 }
 
 
-def list_uncovered_files(report: CommitReport) -> list[CellPart]:
-    """Return the files that aren't covered, each with its note."""
-    return [CellPart(file.path, Style.NAME, file.note) for file in report.uncovered_files]
+class CommitWarning(NamedTuple):
+    """A list of changes that no target shows."""
+
+    title: str
+    hint: str
+    items: list[CellPart]
+    blocks: bool = False
+
+
+def list_commit_warnings(report: CommitReport) -> list[CommitWarning]:
+    """Return the lists at the top of a report. None of them is empty."""
+    files = defaultdict[bool, list[CellPart]](list)
+    for file in report.uncovered_files:
+        files[file.blocks].append(CellPart(file.path, Style.NAME, file.note))
+    warnings = (
+        CommitWarning(
+            "Inventory and rules",
+            "The target branch's version judges this change. After the merge, these apply",
+            list(map(CellPart, report.inventory_changes)),
+        ),
+        CommitWarning(
+            "Not covered, and blocked",
+            "No target reads these changed files, so mandatory rules can't see their effect. Add a "
+            "target for them, or list them in the policy's undeployedPaths on the target branch",
+            files[True],
+            blocks=True,
+        ),
+        CommitWarning(
+            "Not covered",
+            "These changed files look like deployment input, but no plan shows their effect",
+            files[False],
+        ),
+    )
+    return [warning for warning in warnings if warning.items]
 
 
 def describe_files(files: Sequence[ChangedFile]) -> str:

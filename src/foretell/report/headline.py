@@ -94,12 +94,26 @@ def build_commit_headline(report: CommitReport) -> list[Clause]:
     if count := sum(map(is_partly_unknown, report.targets)):
         text = format_count(count, "target is partly unknown", "targets are partly unknown")
         clauses.append(Clause(text, DisplayStatus.UNKNOWN))
-    if count := len(report.uncovered_files):
-        text = format_count(count, "changed file is not covered", "changed files are not covered")
-        clauses.append(Clause(text, DisplayStatus.UNKNOWN))
+    blocked, uncovered = _describe_files(report)
+    clauses = [*blocked, *clauses, *uncovered]
+    if report.inventory_changes:
+        text = "the inventory changes" if clauses else "The inventory changes"
+        clauses.append(Clause(text, DisplayStatus.CHANGED))
     if not report.plans:
         return clauses or [Clause("There is no deployment to plan", DisplayStatus.UNKNOWN)]
     return [*clauses, _describe_result(summary)] if summary.changed or not clauses else clauses
+
+
+def _describe_files(report: CommitReport) -> tuple[list[Clause], list[Clause]]:
+    """Return a clause about the files that block, and one about the others that aren't covered."""
+    blocked, uncovered = [], []
+    if count := len(report.blocking_files):
+        text = format_count(count, "file blocks this", "files block this")
+        blocked.append(Clause(text, DisplayStatus.BLOCKED))
+    if count := len(report.uncovered_files) - count:
+        text = format_count(count, "changed file is not covered", "changed files are not covered")
+        uncovered.append(Clause(text, DisplayStatus.UNKNOWN))
+    return blocked, uncovered
 
 
 def format_headline(clauses: Sequence[Clause]) -> str:

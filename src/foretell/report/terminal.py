@@ -16,11 +16,9 @@ from foretell.report.diff_groups import DiffGroup, abbreviate_groups, group_diff
 from foretell.report.diff_lines import DiffLine, format_diff_lines
 from foretell.report.edits import MANY_TARGETS, Edit, count_charts, describe_edits, group_edits
 from foretell.report.files import (
-    NOT_COVERED,
-    NOT_COVERED_HINT,
     QUESTIONS,
     describe_files,
-    list_uncovered_files,
+    list_commit_warnings,
 )
 from foretell.report.headline import build_commit_headline, format_headline
 from foretell.report.rows import (
@@ -80,12 +78,7 @@ def print_report(console: Console, report: CommitReport) -> None:
     headline = build_commit_headline(report)
     style = f"bold {_STYLE_BY_STATUS.get(headline[0].status, 'red')}"
     console.print(Text(f"{escape_invisible(format_headline(headline))}.\n", style=style))
-    for plan, message in report.list_plan_messages():
-        is_failed = plan.status is PlanStatus.FAILED
-        label, style = ("Failed", "bold red") if is_failed else ("Warning", "yellow")
-        console.print(Text(f"{label}: {escape_invisible(message)}\n", style=style))
-    _print_list(console, f"{NOT_COVERED}. {NOT_COVERED_HINT}", list_uncovered_files(report))
-    _print_list(console, QUESTIONS, list(map(CellPart, report.questions)))
+    _print_notices(console, report)
     targets = select_affected(report.targets)
     edits = group_edits(targets)
     print_highlights(console, edits, report.files)
@@ -104,6 +97,16 @@ def print_report(console: Console, report: CommitReport) -> None:
         console.print(Text(f"\nSummary: {line}", style="bold"))
     for url in filter(None, (plan.url for plan in report.plans)):
         console.print(Text(f"In a browser: {url}"))
+
+
+def _print_notices(console: Console, report: CommitReport) -> None:
+    for plan, message in report.list_plan_messages():
+        is_failed = plan.status is PlanStatus.FAILED
+        label, style = ("Failed", "bold red") if is_failed else ("Warning", "yellow")
+        console.print(Text(f"{label}: {escape_invisible(message)}\n", style=style))
+    for warning in list_commit_warnings(report):
+        _print_list(console, f"{warning.title}. {warning.hint}", warning.items)
+    _print_list(console, QUESTIONS, list(map(CellPart, report.questions)))
 
 
 def print_highlights(

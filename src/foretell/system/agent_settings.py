@@ -14,7 +14,8 @@ class AgentSettings:
 
     `trusted` is true only on a person's own machine. There, an agent may read files, run programs
     and connect to servers as that person may. On a server, an agent may only use what the lists in
-    the settings allow, and an empty list allows nothing.
+    the settings allow, and an empty list allows nothing. A CI job (`in_pipeline`) trusts the files
+    of a pull request as little as a server does, but it trusts the target branch's inventory.
 
     `chart_roots` are the folders in which a server may read files by path. `private_hosts` are the
     names and networks that it may connect to besides public servers. `declared` holds an instance
@@ -27,6 +28,18 @@ class AgentSettings:
     chart_roots: tuple[Path, ...] = ()
     private_hosts: tuple[str, ...] = ()
     declared: Mapping[type[Any], Any] = field(default_factory=dict)
+    in_pipeline: bool = False
+    unlisted_sources: bool | None = None
+
+    @property
+    def is_local(self) -> bool:
+        """Whether this isn't a server: the config is the user's own, and the user is waiting."""
+        return self.trusted or self.in_pipeline
+
+    @property
+    def allows_unlisted_sources(self) -> bool:
+        """Whether charts and pinned bases may be fetched from URLs that only a file names."""
+        return self.is_local if self.unlisted_sources is None else self.unlisted_sources
 
     def get(self, model: type[T]) -> T:
         """Return the instance of `model`, an agent's settings class.

@@ -15,6 +15,7 @@ from foretell.system.agent_settings import AgentSettings
 from foretell.system.cache import CacheLimit
 from foretell.system.git import Checkouts
 from foretell.system.git.checkouts import FULL_SHA
+from foretell.system.git.merge import merge_commits
 from foretell.system.memory_cache import MemoryCache
 from foretell.system.network import Network
 from foretell.system.reads import Changes, compare_folders
@@ -56,7 +57,7 @@ class AllowList:
     @classmethod
     def from_settings(cls, settings: AgentSettings, entries: Iterable[UrlOrPath]) -> Self:
         """Allow only `entries` on a server, and everything in a local plan."""
-        return cls(None if settings.trusted else tuple(entries))
+        return cls(None if settings.is_local else tuple(entries))
 
     def allows(self, location: UrlOrPath) -> bool:
         """Return whether `location` is one of the entries, or below one."""
@@ -90,6 +91,7 @@ class Sources:
 
     def __init__(self, settings: AgentSettings) -> None:
         self.cache_limit = CacheLimit.from_settings(settings)
+        self._cache_root = settings.cache_dir / "checkouts"
         self._allow_list = AllowList.from_settings(settings, settings.chart_roots)
         self._roots = (Path("/"),) if settings.trusted else settings.chart_roots
         self._checkouts = self._allow_list.make_checkouts(settings)
@@ -127,12 +129,26 @@ class Sources:
             )
         return await asyncio.to_thread(self._find_local, path)
 
+    async def resolve(self, url: str, revision: str) -> str:
+        """Return the commit that `revision` names now. Raises as `find` does."""
+        return await self._checkouts.resolve(self._parse_repository(url), revision)
+
     async def fetch(self, url: str, sha: str) -> Path:
         """Return a repository on this machine that has the commit. Raises as `find` does."""
-        repository = parse_url_or_path(url)
-        if isinstance(repository, Path):
-            repository = self._resolve_allowed_path(repository)
-        return await self._checkouts.fetch(repository, sha)
+        return await self._checkouts.fetch(self._parse_repository(url), sha)
+
+    def _parse_repository(self, url: str) -> UrlOrPath:
+        location = parse_url_or_path(url)
+        return self._resolve_allowed_path(location) if isinstance(location, Path) else location
+
+    async def merge(self, source: Source) -> Source:
+        """Return the result of the source's `merges_into`. Raises AgentRejected for a conflict."""
+        if source.merges_into is None:
+            return source
+        repository, sha = await merge_commits(
+            self._cache_root, Path(source.repository), *source.merges_into, source.revision
+        )
+        return Source(str(repository), sha, source.url)
 
     async def check_out_source(self, source: Source) -> Path:
         """Return a folder with the files of the repository being planned."""

@@ -46,6 +46,7 @@ class TestRunner(Agent):
     __test__ = False
     type = "test-runner"
     timeout = timedelta(minutes=5)
+    repository_keys = frozenset({"fail"})
 
     def __init__(self, tools: AgentTools) -> None:
         self._tools = tools

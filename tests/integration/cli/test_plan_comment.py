@@ -124,18 +124,24 @@ async def test_a_job_for_one_deployment_has_its_own_comment_and_check(github, br
 
 
 async def test_a_shortened_comment_links_to_the_job(github, branches, capsys) -> None:
-    large = INVENTORY.replace("Web}", "Web, jobAgentConfig: {size: 100000}}")
-    (branches.folder / "inventory.yaml").write_text(large.replace("eu-1", "us-1"))
+    resources = ", ".join(f"{{identifier: {number}{'x' * 200}}}" for number in range(400))
+    (branches.folder / "inventory.yaml").write_text(
+        INVENTORY.replace("{identifier: eu-1}", resources)
+    )
     assert await run_plan("-d", "web", "--head", "WORKTREE", "-o", "markdown") == 0
     [comment] = list_comments(github)
     assert "(https://github.example.com/acme/shop/actions/runs/31)" in comment
     assert "foretell show" not in comment + capsys.readouterr().out
 
 
-async def test_the_head_is_compared_with_the_merge_base(github, branches) -> None:
+async def test_the_head_is_compared_with_the_target_branch(github, branches, capsys) -> None:
     branches.git("checkout", "feature")
-    assert await run_plan("-d", "web") == 0
-    assert f"-version: {branches.merge_base}" in list_comments(github)[0]
+    branches.git("tag", "origin/main")
+    assert await run_plan("-d", "web", "--base", "HEAD^") == 0
+    assert f"-version: {branches.main}" in list_comments(github)[0]
+    assert "not --base" in capsys.readouterr().err
+    assert await run_plan("-d", "web", "--head", "WORKTREE") == 1
+    assert "lacks commits of the target branch" in capsys.readouterr().err
 
 
 async def test_a_checkout_of_the_base_branch_is_an_error(github, branches, capsys) -> None:
@@ -205,7 +211,7 @@ async def test_a_wrong_workflow_is_explained(github, tmp_path, monkeypatch, caps
 
 async def test_gitlab_gets_notes_and_commit_statuses(gitlab, branches) -> None:
     assert await run_plan() == 1
-    assert f"-version: {branches.merge_base}\n+version: {branches.head}" in gitlab.notes[1]["body"]
+    assert f"-version: {branches.main}\n+version: {branches.head}" in gitlab.notes[1]["body"]
     assert {name: status.state for name, status in gitlab.statuses.items()} == {
         "foretell / plan": "failed"
     }

@@ -145,7 +145,7 @@ async def test_the_comment_is_that_of_a_pipeline(
         monkeypatch.setenv(name, value)
     permissions = {"checks": "write", "pull_requests": "write"}
     server.github.add_token(GITHUB_TOKEN, "github-actions[bot]", permissions)
-    revisions = ["--base", branches.merge_base, "--head", branches.head]
+    revisions = ["--head", branches.head]
     assert await asyncio.to_thread(run, ["plan", "--local", "--comment", *revisions]) == 0
     _, from_pipeline = server.github.comments.values()
     assert from_pipeline.body.partition("\n")[2] == comment
@@ -201,7 +201,40 @@ async def test_a_pull_request_cannot_exclude_itself_from_the_rules(
     branches = Branches(tmp_path / "shop", {"apps/web.yaml": DEPLOYMENT}, changes, {"a": ""})
     comment, conclusion = await server.plan(branches, POLICIES)
     assert conclusion == "failure"
-    assert "a server plans with the inventory of the merge base" in comment
+    assert "discovery.exclude changed" in comment
+
+
+async def test_the_target_branch_decides_and_rules_need_complete_input(
+    server: Server, tmp_path
+) -> None:
+    paths = {"late": "late", "unknown": "unknown", "off": "off"}
+    deployments = [
+        {"name": name, "jobAgentConfig": {"path": path}, "plan": {"enabled": name != "off"}}
+        for name, path in paths.items()
+    ]
+    inventory = {
+        "jobAgents": [{"name": "manifests", "type": "manifests"}],
+        "environments": [{"name": "prod"}],
+        "resources": [{"identifier": "eu"}],
+    }
+    files = {f"{path}/web.yaml": DEPLOYMENT for path in paths}
+    files["inventory.yaml"] = json.dumps({**inventory, "deployments": []})
+    upstream = {"inventory.yaml": json.dumps({**inventory, "deployments": deployments})}
+    source = {"repoURL": "https://git.invalid/x.git", "path": "x"}
+    changes = {
+        "late/web.yaml": DEPLOYMENT.replace("web:1", "web:2"),
+        "unknown/app.yaml": manifest("Application", "x", source=source),
+        "off/web.yaml": DEPLOYMENT.replace("web:1", "web:3"),
+        "other/web.yaml": DEPLOYMENT,
+    }
+    rule = {"name": "never", "rego": 'package never\ndeny contains "no" if false'}
+    policies = [{"name": "guard", "rules": [{"planValidationOpa": rule}]}]
+    branches = Branches(tmp_path / "shop", files, changes, upstream)
+    comment, conclusion = await server.plan(branches, policies)
+    assert conclusion == "failure"
+    assert "web:2" in comment
+    assert "**2 blocking violations** on off / prod / eu, unknown / prod / eu" in comment
+    assert "1 file blocks this" in comment
 
 
 async def test_a_pinned_commit_comes_from_the_url_of_the_workspace(

@@ -23,7 +23,6 @@ from foretell.model.verdict import (
     build_rule_input,
     find_rules,
     make_errored_verdicts,
-    make_selector_scope,
 )
 
 SIDE = Side(
@@ -146,13 +145,13 @@ def test_matching_rules_are_sorted_by_policy_and_name() -> None:
         Policy("1", "a", "", (PolicyRule("m", "…", mandatory=False),)),
         Policy("3", "c", "staging", (PolicyRule("x", "…"),)),
     ]
-    rules = find_rules(policies, make_selector_scope(CONTEXT), matches)
+    rules = find_rules(policies, CONTEXT.identity.to_dict(), matches)
     assert [(rule.policy, rule.name, rule.mandatory) for rule in rules] == [
         ("a", "m", False),
         ("b", "a", True),
         ("b", "z", True),
     ]
-    assert find_rules(reversed(policies), make_selector_scope(CONTEXT), matches) == rules
+    assert find_rules(reversed(policies), CONTEXT.identity.to_dict(), matches) == rules
 
 
 def test_the_deadline_counts_from_the_first_attempt() -> None:

@@ -8,13 +8,9 @@ from typing import Annotated
 
 import typer
 
-from foretell.cli.repository import (
-    choose_inventory_path,
-    discover_work_tree,
-    locate_inventory,
-)
+from foretell.cli.repository import discover_work_tree, locate_inventory
 from foretell.discovery.inventory import is_enabled
-from foretell.discovery.revisions import DiscoveredRepository
+from foretell.discovery.revisions import DiscoveredRepository, choose_inventory_path
 from foretell.discovery.targets import DiscoveredTarget
 from foretell.inventory.load import load_inventory
 from foretell.inventory.load.schema import DiscoveryModel

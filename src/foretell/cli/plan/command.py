@@ -6,7 +6,9 @@ Modules that only one mode needs are imported when it runs, so that `--help` is 
 import asyncio
 import signal
 from collections.abc import Callable, Coroutine
+from dataclasses import replace
 from enum import Enum
+from functools import partial
 from pathlib import Path
 from threading import current_thread, main_thread
 from typing import TYPE_CHECKING, Annotated, Any, Final, TypeVar
@@ -258,10 +260,12 @@ def plan(  # noqa: PLR0913 - a command's options are its parameters
                 plans_all=all,
             )
             if comment:
-                from foretell.cli.plan.comment import with_pull_request
+                from foretell.cli.plan.comment import plan_pull_request
 
-                local_options = asyncio.run(with_pull_request(local_options, base, head or "HEAD"))
-            report = _run_with_progress(lambda progress: plan_locally(local_options, progress))
+                job_options = replace(local_options, base=base, head=head or "HEAD")
+                report = _run_with_progress(partial(plan_pull_request, job_options))
+            else:
+                report = _run_with_progress(partial(plan_locally, local_options))
         case PlanMode.ARGO_CD:
             from foretell.cli.plan.argocd import ArgoPlanOptions, plan_argo_cd
 

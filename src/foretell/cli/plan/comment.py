@@ -2,50 +2,124 @@
 
 import os
 from dataclasses import replace
+from pathlib import Path
 
 import typer
 
-from foretell.cli.plan.local import LocalPlanOptions
-from foretell.cli.repository import locate_inventory
-from foretell.errors import Forbidden, InvalidRequest
-from foretell.forges.pipeline import publish_report
+from foretell.cli.plan.local import LocalPlanOptions, plan_change
+from foretell.cli.plan.revisions import make_missing_inventory_error
+from foretell.cli.progress import ProgressCallback
+from foretell.cli.repository import locate_inventory, read_origin
+from foretell.discovery.gate import PullRequestFiles, read_pull_request
+from foretell.discovery.revisions import find_inventory
+from foretell.errors import AgentRejected, Forbidden, InvalidRequest
+from foretell.forges.pipeline import CiJob, publish_report
 from foretell.forges.registry import open_pull_request
 from foretell.model.commit import CommitReport
+from foretell.model.context import Source
 from foretell.system.git import Checkouts
-from foretell.system.git.changes import find_merge_base, read_parents
-from foretell.system.settings import read_settings
+from foretell.system.git.changes import find_default_branch, find_merge_base, read_parents
+from foretell.system.log import configure_logging
+from foretell.system.sandbox import FunctionSandbox, Isolation, reject_expensive_input
+from foretell.system.settings import Settings, make_agent_settings, read_settings
+from foretell.system.sources import Sources
 from foretell.system.tree import WORKTREE
 
 
-async def with_pull_request(options: LocalPlanOptions, base: str, head: str) -> LocalPlanOptions:
-    """Return the options with the revisions of the CI job's pull request.
-
-    If `base` is "", the pull request's merge base is used.
-
-    Raises InvalidRequest if the job can't comment, or if the clone lacks the base. Also raises it
-    if `head` is neither the pull request's head nor its merge commit, because the comment would
-    then describe a different change.
-    """
+async def plan_pull_request(options: LocalPlanOptions, progress: ProgressCallback) -> CommitReport:
+    """Plan the pull request of this CI job. Raises ForetellError if the job can't comment."""
     settings = read_settings()
+    configure_logging(settings)
     async with open_pull_request(settings, os.environ) as client:
         job = client.job
-    root, _ = locate_inventory(options.inventory)
+    async with FunctionSandbox() as sandbox:
+        return await plan_job(job, options, progress, settings, sandbox)
+
+
+async def plan_job(
+    job: CiJob,
+    options: LocalPlanOptions,
+    progress: ProgressCallback,
+    settings: Settings,
+    sandbox: Isolation,
+) -> CommitReport:
+    """Compare the tip of the target branch with the result of the merge, as a server does."""
+    root, paths = locate_inventory(options.inventory)
+    base, head = await _find_revisions(job, options, root, settings)
+    sources = Sources(make_agent_settings(settings, trusted=False, in_pipeline=True))
+    merged = await sources.merge(head)
+    changes = await sources.compare(base, merged)
+    files = PullRequestFiles(base, merged, changes, await read_origin(root), paths)
+    with reject_expensive_input("finding the deployments of the repository"):
+        change = await sandbox.run(read_pull_request, files)
+    path = Path(change.inventory_path)
+    if not any(os.path.exists(folder / path) for folder in (changes.base, changes.head)):
+        if find_inventory(root, path):
+            raise InvalidRequest(
+                f"{path} isn't committed, but a pull request is judged by the inventory of its "
+                "target branch: commit it"
+            )
+        if options.inventory:
+            raise make_missing_inventory_error(options.inventory)
+    options = replace(options, pull_request=job.ref)
+    return await plan_change(change, (base, head), options, progress, settings, isolation=sandbox)
+
+
+async def _find_revisions(
+    job: CiJob, options: LocalPlanOptions, root: Path, settings: Settings
+) -> tuple[Source, Source]:
+    """Return the tip of the target branch, and the head.
+
+    Raises InvalidRequest if the clone lacks the target branch. Also raises it if the head is
+    neither the pull request's head nor its merge commit, because the comment would then describe a
+    different change.
+    """
     checkouts = Checkouts(settings.cache_dir / "checkouts")
-    sha = await checkouts.resolve(root, "HEAD" if head == WORKTREE else head)
+    sha = await checkouts.resolve(root, "HEAD" if options.head == WORKTREE else options.head)
     parents = await read_parents(root, sha)
     is_merge = parents[1:] == [job.ref.sha]
     if not is_merge and sha not in (job.ref.sha, job.pipeline_sha):
         raise InvalidRequest(
-            f"{head} is at {sha[:12]}, which is neither the head of the pull request"
+            f"{options.head} is at {sha[:12]}, which is neither the head of the pull request"
             f" ({job.ref.sha[:12]}) nor its merge commit: check out one of them"
         )
-    base = base or await find_merge_base(root, parents[0] if is_merge else job.base, sha)
-    if not base:
+    branch = job.base or f"refs/remotes/{await find_default_branch(root)}"
+    names = (parents[0], branch) if is_merge else (branch,)
+    tips = [await _resolve(checkouts, root, name) for name in names]
+    tip = await _choose_newest(root, [tip for tip in tips if tip])
+    given = options.base and await checkouts.resolve(root, options.base)
+    if tip and given not in ("", tip):
+        typer.echo("warning: --comment compares with the target branch, not --base", err=True)
+    tip = tip or given
+    merge_base = tip and await find_merge_base(root, tip, sha)
+    if not merge_base:
         raise InvalidRequest(
             "the clone doesn't contain the base of the pull request: set `fetch-depth: 0` for"
             " actions/checkout, or `GIT_DEPTH: 0` on GitLab"
         )
-    return replace(options, base=base, head=head, pull_request=job.ref)
+    merges_into = None if merge_base == tip else (merge_base, tip)
+    if options.head != WORKTREE:
+        return Source(str(root), tip), Source(str(root), sha, merges_into=merges_into)
+    if merges_into:
+        raise InvalidRequest(
+            f"cannot plan {WORKTREE}, because it lacks commits of the target branch: merge that "
+            "branch in an earlier step"
+        )
+    return Source(str(root), tip), Source(str(await checkouts.copy_worktree(root)), "")
+
+
+async def _resolve(checkouts: Checkouts, root: Path, revision: str) -> str:
+    try:
+        return await checkouts.resolve(root, revision)
+    except AgentRejected:
+        return ""
+
+
+async def _choose_newest(root: Path, commits: list[str]) -> str:
+    """Return the last commit if it contains the first, else the first. Either can be outdated."""
+    if len(set(commits)) > 1 and await find_merge_base(root, *commits) == commits[0]:
+        return commits[-1]
+    return commits[0] if commits else ""
 
 
 async def comment_on_pull_request(

@@ -2,7 +2,8 @@
 
 The inventory and the charts are read at both revisions, so a plan also shows added and removed
 targets. Policies are read from the base revision, and the head revision can only add to them.
-Otherwise, a change could remove the rule that denies it.
+Otherwise, a change could remove the rule that denies it. A pull request is judged more strictly:
+see `comment.py`.
 """
 
 import asyncio
@@ -16,12 +17,13 @@ import typer
 
 from foretell.cli.plan.revisions import read_revisions
 from foretell.cli.progress import ProgressCallback, sum_progress
-from foretell.engine.coverage.checkouts import account_for_changes
+from foretell.discovery.revisions import PlannedChange
 from foretell.engine.in_memory import FinishedPlan, PlanRunner
 from foretell.engine.local import find_installed_agents, open_runner
 from foretell.engine.store.rows import PlanInputs
 from foretell.errors import InvalidRequest
 from foretell.model.commit import CommitReport
+from foretell.model.context import Source
 from foretell.model.inventory import Policy
 from foretell.model.plan import CommitRef, PlanRequest
 from foretell.model.summary import PlanReport
@@ -30,6 +32,7 @@ from foretell.policy.validator import Validator
 from foretell.report.diff_context import find_results_to_fetch, with_context_lines
 from foretell.system.git import Checkouts
 from foretell.system.log import configure_logging
+from foretell.system.sandbox import Isolation
 from foretell.system.settings import Settings, make_agent_settings, read_settings
 from foretell.system.sources import Sources
 from foretell.system.tree import WORKTREE
@@ -67,23 +70,44 @@ async def plan_locally(
     """
     settings = settings or read_settings()
     configure_logging(settings)
-    if options.policy_input_folder:
-        _create_policy_input_folder(options.policy_input_folder)
     revisions = await read_revisions(
         Checkouts(settings.cache_dir / "checkouts"),
         options.inventory,
         (options.base, options.head),
         find_installed_agents(settings),
     )
-    base, head, inventories = revisions.base, revisions.head, revisions.inventories
-    tag = options.tag or head.source.revision or base.source.revision
-    all_inputs = inventories.make_plan_inputs(base.source, head.source)
-    selected_inputs = _select_deployment(all_inputs, options.deployment)
-    policies = inventories.merge_policies()
-    async with open_runner(settings, has_rules=bool(policies)) as runner:
-        workspace = inventories.head.workspace
+    base, head, inventories = revisions.base.source, revisions.head.source, revisions.inventories
+    changes = await Sources(make_agent_settings(settings, trusted=True)).compare(base, head)
+    change = PlannedChange(
+        changes,
+        revisions.inventory_path.as_posix(),
+        inventories.head.workspace,
+        inventories.make_plan_inputs(base, head, changes),
+        inventories.merge_policies(),
+        inventories.questions,
+        inventories.base.discovery.exclude,
+    )
+    return await plan_change(change, (base, head), options, progress, settings)
+
+
+async def plan_change(
+    change: PlannedChange,
+    sources: tuple[Source, Source],
+    options: LocalPlanOptions,
+    progress: ProgressCallback,
+    settings: Settings,
+    *,
+    isolation: Isolation | None = None,
+) -> CommitReport:
+    """Plan the change between the sources. With `isolation`, their files aren't trusted."""
+    if options.policy_input_folder:
+        _create_policy_input_folder(options.policy_input_folder)
+    (base, head), policies = sources, change.policies
+    tag = options.tag or head.revision or base.revision
+    inputs = _select_deployment(change.all_inputs, options.deployment)
+    async with open_runner(settings, has_rules=bool(policies), isolation=isolation) as runner:
         request = PlanRequest(tag, github=options.pull_request, plans_all=options.plans_all)
-        plans = await run_plans(runner, workspace, request, selected_inputs, policies, progress)
+        plans = await run_plans(runner, change.workspace, request, inputs, policies, progress)
         if runner.validator:
             await _print_rule_warnings(runner.validator, policies)
     if options.policy_input_folder:
@@ -92,7 +116,7 @@ async def plan_locally(
         await write_policy_inputs(plans, options.policy_input_folder)
     # Uncommitted files have no revision. They were planned with the base's `version.tag`, so that
     # the tag doesn't show up as a change. In the report, call them WORKTREE instead.
-    display_tag = options.tag or head.source.revision or WORKTREE
+    display_tag = options.tag or head.revision or WORKTREE
     reports = [
         replace(
             make_report_with_context_lines(plan, options.context_lines),
@@ -101,10 +125,14 @@ async def plan_locally(
         )
         for plan in plans
     ]
-    sources = Sources(make_agent_settings(settings, trusted=True))
-    changes = await sources.compare(base.source, head.source)
-    files = account_for_changes(changes, reports, all_inputs, revisions.inventory_path.as_posix())
-    return CommitReport(display_tag, tuple(reports), files, inventories.questions)
+    files = await runner.isolation.run(change.account_for_files, reports)
+    return CommitReport(
+        display_tag,
+        tuple(reports),
+        files,
+        change.questions,
+        inventory_changes=change.inventory_changes,
+    )
 
 
 async def run_plans(

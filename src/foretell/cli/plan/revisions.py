@@ -8,10 +8,11 @@ from pathlib import Path
 
 import typer
 
-from foretell.cli.repository import choose_inventory_path, locate_inventory, read_origin
+from foretell.cli.repository import locate_inventory, read_origin
 from foretell.discovery.revisions import (
     RepositoryRevision,
     RevisionInventories,
+    choose_inventory_path,
     find_inventory,
     read_inventories,
 )
@@ -75,9 +76,7 @@ async def read_revisions(
         # The inventory isn't committed yet, or git ignores it.
         proposed = find_inventory(root, path)
     if file and current is None and proposed is None:
-        raise InvalidRequest(
-            f"no inventory at {file}: write one with `foretell init`, or leave out --file"
-        )
+        raise make_missing_inventory_error(file)
     is_edited = head.revision == WORKTREE and bool(current) and await is_uncommitted(root, path)
     inventories = read_inventories(
         RepositoryRevision(base.revision, base.folder, current),
@@ -89,6 +88,13 @@ async def read_revisions(
     for note in inventories.notes:
         typer.echo(escape_invisible(note), err=True)
     return LocalRevisions(root, path, base, head, inventories)
+
+
+def make_missing_inventory_error(file: Path) -> InvalidRequest:
+    """Return the error for a `--file` that doesn't exist."""
+    return InvalidRequest(
+        f"no inventory at {file}: write one with `foretell init`, or leave out --file"
+    )
 
 
 async def _find_branch_point(

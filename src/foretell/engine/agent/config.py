@@ -67,7 +67,7 @@ class ConfigReader(Generic[M]):
     ) -> None:
         self._agent, self._model = agent, model
         self._secret_paths, self._version_keys = secrets, version_keys
-        self._connection_keys = {*connection_keys, *(path[0] for path in secrets)}
+        self.connection_keys = frozenset({*connection_keys, *(path[0] for path in secrets)})
         self._protected_fields = {*protected_fields, *(".".join(path) for path in secrets)}
 
     def find_errors(self, config: JsonObject, *, partial: bool) -> list[FieldError]:
@@ -108,8 +108,8 @@ class ConfigReader(Generic[M]):
 
         self.reject_plaintext_secrets(side.agent_config)
         resolved = await self._render(side, tools, workspace_id)
-        if not tools.settings.trusted:  # on a server, requests must not choose URLs or credentials
-            keys = self._connection_keys.difference(self._version_keys)
+        if not tools.settings.is_local:  # on a server, requests must not choose URLs or credentials
+            keys = self.connection_keys.difference(self._version_keys)
             url_keys = {key for key in keys if "://" in str(resolved.value.get(key))}
             await check_protected_fields(
                 side, resolved.value, self._protected_fields | url_keys, render
@@ -127,11 +127,11 @@ class ConfigReader(Generic[M]):
         )
         secrets: set[str] = set()
         connection_config = await renderer.render(
-            connection_placeholders, lambda key: key in self._connection_keys
+            connection_placeholders, lambda key: key in self.connection_keys
         )
         connection_config = connection_placeholders.restore(connection_config, secrets)
         other_config = await renderer.render(
-            output_placeholders, lambda key: key not in self._connection_keys
+            output_placeholders, lambda key: key not in self.connection_keys
         )
         value = renderer.restore_request_strings(connection_config | other_config)
         credentials = {get_field(value, *path) for path in self._secret_paths}
@@ -226,7 +226,7 @@ class _ConfigRenderer:
         if not config:
             return config
         variables = self._make_variables(side.version.to_dict(), side.variables, placeholders)
-        if self._tools.settings.trusted:
+        if self._tools.settings.is_local:
             config = await templates.render(config, variables)
             return config
         # A request must not control URLs, paths or credentials. So templates in keys that aren't

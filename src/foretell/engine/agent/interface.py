@@ -54,11 +54,13 @@ class Agent(ABC):
     optional_request_keys: frozenset[str] = frozenset()
     """Config keys that a request may set only if the inventory allows it."""
     repository_keys: frozenset[str] = frozenset()
-    """Config keys that a repository's own inventory may set on a server.
+    """Config keys that a repository's own inventory may set on a server, or in a pull request.
 
     Leave it empty if the agent runs code from the repository, or doesn't call `fetch_revisions`.
     Never add a key that makes the server connect to a URL, or that holds a credential.
     """
+    connection_keys: frozenset[str] = frozenset()
+    """Config keys that get real secrets. A pull request can't put a new URL or secret there."""
 
     @abstractmethod
     async def plan(self, context: DispatchContext, state: JsonObject | None) -> Outcome:

@@ -5,7 +5,6 @@ Anybody who can push a branch can write that inventory, so it gets no URL, secre
 
 from collections.abc import Collection
 from dataclasses import asdict, replace
-from pathlib import Path
 
 from foretell.engine.agent.errors import mask_errors
 from foretell.engine.agent.interface import AgentTools
@@ -24,13 +23,14 @@ async def fetch_source(source: Source, sources: Sources, tools: AgentTools, plan
     if source.url is None:
         return source
 
-    async def fetch() -> Path:
+    async def fetch() -> Source:
         url = tools.secrets.resolve(source.url)
         with mask_errors(url.secrets):
-            return await sources.fetch(url.value, source.revision)
+            for sha in (*(source.merges_into or ()), source.revision):
+                folder = await sources.fetch(url.value, sha)
+            return await sources.merge(replace(source, repository=str(folder)))
 
-    folder = await tools.cache.get_or_create(repr(("fetch", plan_id, source)), fetch)
-    return replace(source, repository=str(folder))
+    return await tools.cache.get_or_create(repr(("fetch", plan_id, source)), fetch)
 
 
 async def fetch_revisions(

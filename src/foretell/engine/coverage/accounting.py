@@ -15,6 +15,7 @@ from foretell.engine.coverage.inputs import (
     ComparedFiles,
     InputType,
     classify_file,
+    classify_opaque_file,
 )
 from foretell.engine.store.rows import PlanInputs
 from foretell.errors import InvalidRequest
@@ -136,6 +137,8 @@ class FileAccounting:
 
     def _account_for_file(self, path: str) -> ChangedFile:
         readers = [item for item in self._readers_by_path[path] if not item.only_loads(path)]
+        if opaque_type := classify_opaque_file(path, self._files, is_read=bool(readers)):
+            return ChangedFile(path, Coverage.NOT_COVERED, note=str(opaque_type))
         if not readers and self._is_configuration(path):
             return ChangedFile(path, Coverage.CONFIGURATION)
         input_type = classify_file(path, self._files)
@@ -186,7 +189,8 @@ class FileAccounting:
 def _list_definitions(inputs: PlanInputs, files: ComparedFiles) -> list[_Definition]:
     return [
         _Definition(deployment, inventory, files)
-        for inventory in filter(None, (inputs.inventory, inputs.base))
+        for config in (inputs, *inputs.base_configs)
+        for inventory in filter(None, (config.inventory, config.base))
         for deployment in inventory.deployments
         if deployment.slug == inputs.deployment.slug
     ]

@@ -9,12 +9,13 @@ from typing import Any
 
 from foretell.engine.coverage.inputs import ComparedFiles
 from foretell.inventory.repository import READS_LABEL
-from foretell.model.context import merge_config
+from foretell.model.context import Side, merge_config
 from foretell.model.inventory import AgentSpec, Deployment, Environment, Resource
-from foretell.text.nested import find_strings, map_strings
+from foretell.text.nested import find_strings, get_field, map_strings
 from foretell.text.paths import list_parents
 
 _TERRAFORM_AGENTS = ("terraform", "terraform-cloud", "tfe")
+_PATH_KEYS = ("chart", "path", "valuesFiles", "helm.valuesFiles", "repository.path")
 _EXPRESSION = re.compile(r"\{\{([^{}]*)\}\}")
 _APPLICATION_PATH = re.compile(r"""\bpath: *["']?([^\s"',}]+)""")
 _MODULE_FILE = re.compile(
@@ -94,6 +95,16 @@ def find_config_paths(
         paths.add((text for text in texts if "\n" not in text), is_certain="repoURL" not in config)
         paths.add(_APPLICATION_PATH.findall("\n".join(texts)), is_certain=False)
     return paths
+
+
+def list_required_paths(side: Side) -> list[str]:
+    """Return the chart, folder and values files of a config. An unknown value becomes `*`."""
+    variables = side.build_template_variables()
+    config = map_strings(side.agent_config, lambda text: _substitute(text, variables))
+    paths = [get_field(config, *key.split(".")) for key in _PATH_KEYS]
+    folder = str(get_field(config, "repository", "path") or "")
+    var_files = (_join(folder, name) for name in find_strings(config.get("varFiles")))
+    return [*map(_join, find_strings(paths)), *var_files]
 
 
 def _substitute(template: str, variables: Mapping[str, Any]) -> Any:

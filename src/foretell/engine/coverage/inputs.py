@@ -31,6 +31,7 @@ class InputType(StrEnum):
     YAML = "YAML"
     ENV = "environment file"
     SUBMODULE = "submodule"
+    GIT_ATTRIBUTES = "git attributes that rewrite files"
     HELMFILE = "helmfile"
     JSONNET = "Jsonnet"
     CUE = "CUE"
@@ -97,6 +98,22 @@ _VALUES_FILE = re.compile(r"(?=(?:.*[._-])?values[._-]).*\.(?:ya?ml|json)")
 _API_VERSION = re.compile(r"""(?<!\w)apiVersion["']? ?:|\bAWSTemplateFormatVersion\b""")
 
 
+def classify_opaque_file(path: str, files: ComparedFiles, *, is_read: bool) -> InputType | None:
+    """Return what a file is, if a deployer's checkout may differ from Foretell's because of it.
+
+    `is_read` says whether a target reads the path.
+    Source: gitattributes(5), "Checking-out and checking-in".
+    """
+    if files.is_submodule(path):
+        is_unrelated = _TEST_OR_EDITOR_FILE.fullmatch(path) or _DOCS_OR_CI_FILE.fullmatch(path)
+        return InputType.SUBMODULE if is_read or not is_unrelated else None
+    if posixpath.basename(path) != ".gitattributes":
+        return None
+    before, after = (set(text.splitlines()) for text in files.read(path))
+    words = {word.partition("=")[0] for line in after - before for word in line.split()}
+    return InputType.GIT_ATTRIBUTES if words & {"ident", "working-tree-encoding"} else None
+
+
 def classify_file(path: str, files: ComparedFiles) -> InputType | None:
     """Return what a file is, or None if it's documentation, source code or CI configuration."""
     name = posixpath.basename(path)
@@ -136,8 +153,6 @@ def _find_tool_nearby(path: str, files: ComparedFiles) -> InputType | None:
 def _classify_content(path: str, files: ComparedFiles) -> InputType | None:
     if _ENV_FILE.fullmatch(posixpath.basename(path)):
         return InputType.ENV
-    if files.is_submodule(path):
-        return InputType.SUBMODULE
     if any(map(_API_VERSION.search, files.read(path))):
         return InputType.MANIFEST
     is_yaml = {"yaml", "yml"}.intersection(posixpath.basename(path).split(".")[1:])

@@ -149,6 +149,11 @@ class PlanTx(Protocol):
         Call it only in the transaction in which `save_done` has returned True for the invocation.
         """
 
+    async def insert_verdicts(
+        self, invocation_id: InvocationId, verdicts: Sequence[Verdict], at: datetime
+    ) -> None:
+        """Save the verdicts on an invocation that has no results."""
+
     async def save_final_status(
         self, invocation_id: InvocationId, final_status: FinalStatus, at: datetime
     ) -> bool: ...

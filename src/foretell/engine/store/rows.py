@@ -7,7 +7,14 @@ from enum import StrEnum
 
 from foretell.errors import AgentRejected
 from foretell.model.commit import ChangedFile
-from foretell.model.context import AgentRef, Deployed, DispatchContext, PartRef, Source
+from foretell.model.context import (
+    AgentRef,
+    Deployed,
+    DispatchContext,
+    PartRef,
+    Source,
+    TargetIdentity,
+)
 from foretell.model.inventory import (
     Deployment,
     Inventory,
@@ -30,6 +37,7 @@ from foretell.model.roles import Role
 from foretell.model.target import Target
 from foretell.model.verdict import Verdict
 from foretell.system.ids import derive_id
+from foretell.system.reads import Changes
 
 
 class Step(StrEnum):
@@ -85,6 +93,11 @@ class PlanInputs:
     If the plan compares two revisions, `base` is the older inventory. Otherwise the current side
     comes from `deployed`, by environment and resource id. On a server, the inventories may come
     from a repository, and then can't be trusted. `owner` is the workspace's deployment for it.
+
+    `changes` are the files that differ between the sources. The other fields are for a pull request
+    (ADR 30). `base_configs` describe the same deployment as the target branch configures it. Their
+    targets are planned too, if they differ. With `authority`, a config can use only the secrets,
+    URLs and programs that one of these inventories uses.
     """
 
     deployment: Deployment
@@ -94,11 +107,18 @@ class PlanInputs:
     base_source: Source | None = None
     deployed: Mapping[tuple[EnvironmentId, ResourceId], Deployed] = field(default_factory=dict)
     owner: Deployment | None = None
+    changes: Changes | None = None
+    base_configs: tuple["PlanInputs", ...] = ()
+    authority: tuple[Inventory, ...] | None = None
 
 
 @dataclass(frozen=True, slots=True)
 class PlannedInvocation:
-    """An invocation to save. Without a `context`, it's settled and `status` is final."""
+    """An invocation to save. Without a `context`, it's settled and `status` is final.
+
+    If it's skipped although its target may change, `skipped_as` has the target's identities, and
+    `verdicts` are those of the rules that therefore can't judge it.
+    """
 
     id: InvocationId
     agent: AgentRef
@@ -107,6 +127,8 @@ class PlannedInvocation:
     status: Status = Status.COMPUTING
     reason: str = ""
     message: str = ""
+    skipped_as: tuple[TargetIdentity, ...] = ()
+    verdicts: tuple[Verdict, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -128,13 +150,15 @@ class PlannedTarget:
 class RepositoryFindings:
     """What the plan of a whole repository reports besides its targets.
 
-    `deployments` maps slugs to names. `questions` and `files` are those of `CommitReport`. The
-    files are added when the plan completes.
+    `revisions` are the base and the head, and `deployments` maps slugs to names. The other fields
+    are those of `CommitReport`. The files are added when the plan completes.
     """
 
     settings: RepositorySettings
+    revisions: tuple[Source, Source]
     deployments: Mapping[str, str]
     questions: tuple[str, ...] = ()
+    inventory_changes: tuple[str, ...] = ()
     files: tuple[ChangedFile, ...] = ()
 
 

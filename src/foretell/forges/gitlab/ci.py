@@ -108,9 +108,10 @@ def _read_job(environ: Mapping[str, str]) -> CiJob:
     # is a temporary merge commit instead of the merge request's head.
     head = environ.get("CI_MERGE_REQUEST_SOURCE_BRANCH_SHA") or commit
     target_branch_sha = environ.get("CI_MERGE_REQUEST_TARGET_BRANCH_SHA")
+    branch = environ.get("CI_MERGE_REQUEST_TARGET_BRANCH_NAME")
     return CiJob(
         ref=CommitRef(namespace, name, head, int(getenv("CI_MERGE_REQUEST_IID"))),
-        base=target_branch_sha or getenv("CI_MERGE_REQUEST_DIFF_BASE_SHA"),
+        base=target_branch_sha or (f"refs/remotes/origin/{branch}" if branch else ""),
         url=getenv("CI_JOB_URL"),
         pipeline_sha=commit,
     )

@@ -283,6 +283,8 @@ def _build_policy(
         ),
         overrides_role=model.overrides.role if model.overrides else "",
         overrides_count=model.overrides.count if model.overrides else 1,
+        warns_if_incomplete=model.on_incomplete == "warn",
+        undeployed_paths=tuple(model.undeployed_paths),
     )
 
 

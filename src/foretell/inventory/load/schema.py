@@ -174,6 +174,8 @@ class PolicyModel(StrictModel):
     name: Name
     selector: str = ""
     overrides: OverridesModel | None = None
+    on_incomplete: Literal["block", "warn"] = "block"
+    undeployed_paths: list[Name] = []
     rules: list[PolicyRuleModel] = []
 
 

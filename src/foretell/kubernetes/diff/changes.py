@@ -48,7 +48,7 @@ class ObjectDiff:
 
     `exposes_secret` is true if a changed object contains a secret but isn't a Secret.
     `is_approximate` is true if a smaller diff may exist. `unmasked` has both versions with their
-    secrets, but without ignored differences.
+    secrets, but without ignored differences. `original` has those too, if there are any.
     """
 
     identity: Identity
@@ -58,6 +58,7 @@ class ObjectDiff:
     change: ResourceChange | None = None
     exposes_secret: bool = False
     is_approximate: bool = False
+    original: Pair | None = field(default=None, repr=False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -107,6 +108,7 @@ class Differ:
             change=change,
             exposes_secret=masked.exposes_secret and change is not None,
             is_approximate=is_approximate,
+            original=pair if filtered.has_ignored_changes else None,
         )
 
     def _mask(self, before: KubeObject | None, after: KubeObject | None) -> _MaskedPair:

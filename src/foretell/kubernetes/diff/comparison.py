@@ -104,6 +104,9 @@ def compare(
         raise_impact(change, values.fields)
         for change, values in zip(masked_changes, unmasked.changes, strict=True)
     )
+    if any(diff.original for diff in diffs):  # ignored differences are deployed, so rules see them
+        originals = [replace(diff, unmasked=diff.original or diff.unmasked) for diff in diffs]
+        unmasked = _collect_unmasked(originals, secrets)
     redacted_secrets = _find_redacted_secrets(sides)
     warnings = (
         *sides.warnings,

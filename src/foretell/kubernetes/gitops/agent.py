@@ -60,7 +60,7 @@ class ManifestsAgent(ManifestAgent[FolderConfig]):
         {
             *("allowedSources", "apiVersions", "applicationRows", "branch", "exclude", "follow"),
             *("helm", "images", "kubeVersion", "kustomization", "namespace"),
-            *("path", "repoAliases", "substitute", "timeout"),
+            *("path", "repoAliases", "revision", "substitute", "timeout"),
         }
     )
     subject = "the path"

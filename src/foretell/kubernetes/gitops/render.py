@@ -134,7 +134,9 @@ class SourceRenderer:
         return isinstance(origin, GitPath) and self._choose_repository(origin) is None
 
     def _choose_repository(self, location: GitPath) -> str | None:
-        return choose_repository(location, self.config, trusted=self.tools.settings.trusted)
+        return choose_repository(
+            location, self.config, trusted=self.tools.settings.allows_unlisted_sources
+        )
 
     async def _fetch_source(self, source: Remote | RemoteChart) -> Path | bytes | RenderGap:
         """Return a checkout, a packed chart or a file's content, or a gap if the fetch fails."""
@@ -332,7 +334,7 @@ class SourceRenderer:
 
     async def _pull(self, reference: ChartReference) -> Path:
         settings = self.tools.settings
-        chart = authorize_chart(reference, self.config, trusted=settings.trusted)
+        chart = authorize_chart(reference, self.config, trusted=settings.allows_unlisted_sources)
         binary = await get_helm(self.tools)
         cache = settings.cache_dir / "charts"
         return await self.fetch_once(
@@ -346,7 +348,7 @@ class SourceRenderer:
     async def _download(self, file: RemoteFile) -> bytes:
         from foretell.kubernetes.kustomize.download import download_file  # slow to import
 
-        url = authorize_file(file, self.config, trusted=self.tools.settings.trusted)
+        url = authorize_file(file, self.config, trusted=self.tools.settings.allows_unlisted_sources)
         network = Network.from_settings(self.tools.settings)
         return await self.fetch_once(file.url, [file.url], lambda: download_file(url, network))
 
@@ -364,7 +366,7 @@ class SourceRenderer:
             try:
                 return await fetch()
             except AgentError as error:
-                return describe_fetch_error(error, name, is_local=self.tools.settings.trusted)
+                return describe_fetch_error(error, name, is_local=self.tools.settings.is_local)
 
         fetched = await self.shared_state.fetches.get_or_create(
             digest("fetch", self.plan_id, key), try_fetch

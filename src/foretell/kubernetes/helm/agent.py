@@ -54,7 +54,7 @@ from foretell.kubernetes.unrendered import ChangedInputs, describe_fetch_error, 
 from foretell.model.context import DispatchContext
 from foretell.model.digest import Key, derive_key_with_id, digest, digest_with_key
 from foretell.model.plan import JsonObject
-from foretell.model.result import Kind, KindResult, Unmasked
+from foretell.model.result import UNRENDERED, Kind, KindResult, Unmasked
 from foretell.secrets.change_notes import annotate_changes
 from foretell.secrets.masking import MASK, Secrets
 from foretell.secrets.names import SecretNames, get_name_patterns
@@ -114,7 +114,13 @@ class HelmAgent(ManifestAgent[HelmConfig]):
     timeout = timedelta(minutes=10)
     request_keys = frozenset({"revision", "values"})
     optional_request_keys = frozenset({"apiVersions", "kubeVersion", "namespace", "releaseName"})
-    repository_keys = optional_request_keys | {"chart", "timeout", "values", "valuesFiles"}
+    repository_keys = optional_request_keys | {
+        "chart",
+        "revision",
+        "timeout",
+        "values",
+        "valuesFiles",
+    }
     config_reader = CONFIG
     subject = "the chart"
     unknown_current_hint = (
@@ -192,7 +198,7 @@ class HelmAgent(ManifestAgent[HelmConfig]):
             cache=self._cache_dir / "charts",
             pull=partial(self._pull_chart, side.context),
             isolation=self.tools.isolation,
-            pulls_dependencies=self.tools.settings.trusted,
+            pulls_dependencies=self.tools.settings.allows_unlisted_sources,
         )
         chart, binary = await asyncio.gather(
             self.tools.cache.get_or_create(chart_key, lambda: loader.find(config, source, plan_id)),
@@ -331,6 +337,8 @@ class HelmAgent(ManifestAgent[HelmConfig]):
         results, warnings = diff.results, list(diff.warnings)
         if proposed and proposed.inputs and proposed.inputs.chart.may_deploy_other_dependencies:
             results = tuple(map(_replace_no_changes_with_unknown, results))
+            if results[0].has_changes:  # the objects of the other dependency are still unknown
+                results = (*results, KindResult(UNRENDERED, "", "", has_changes=None))
         if proposed is not None and proposed.folder:
             results = await self._add_template_files(results, proposed)
         if not is_live:
@@ -411,7 +419,7 @@ class HelmAgent(ManifestAgent[HelmConfig]):
         except AgentError as error:
             if context.revisions is None:
                 raise
-            name, is_local = f"a chart from {url.server}", self.tools.settings.trusted
+            name, is_local = f"a chart from {url.server}", self.tools.settings.is_local
             message = describe_fetch_error(error, name, is_local=is_local)
             raise AgentRejected(message, reason=_NOT_PULLED) from None
 

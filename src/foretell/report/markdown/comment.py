@@ -23,11 +23,9 @@ from foretell.report.comparison import TargetReport
 from foretell.report.diff_groups import DiffGroup, abbreviate_groups, group_diffs
 from foretell.report.edits import count_charts, group_edits
 from foretell.report.files import (
-    NOT_COVERED,
-    NOT_COVERED_HINT,
     QUESTIONS,
     describe_files,
-    list_uncovered_files,
+    list_commit_warnings,
 )
 from foretell.report.headline import build_commit_headline, format_headline
 from foretell.report.markdown.escape import escape_inline, format_code
@@ -170,12 +168,12 @@ def format_commit_introduction(report: CommitReport, budget: int) -> Iterator[st
         CellPart(f"{'Failed' if plan.status is PlanStatus.FAILED else 'Warning'}: {message}")
         for plan, message in report.list_plan_messages()
     ]
-    lists = {
-        "> [!WARNING]": messages,
-        f"> [!WARNING]\n> **{NOT_COVERED}.** {NOT_COVERED_HINT}:": list_uncovered_files(report),
-    }
+    lists = {"> [!WARNING]": messages} if messages else {}
+    for warning in list_commit_warnings(report):
+        box = "CAUTION" if warning.blocks else "WARNING"
+        lists[f"> [!{box}]\n> **{warning.title}.** {warning.hint}:"] = warning.items
     for heading, parts in lists.items():
-        if text := format_list_within_limit(heading, parts, budget // 2, "> "):
+        if text := format_list_within_limit(heading, parts, budget // max(len(lists), 2), "> "):
             yield text
 
 

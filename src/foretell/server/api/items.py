@@ -350,6 +350,8 @@ def _serialize_policy(item: Policy) -> dict[str, Any]:
         "name": item.name,
         "selector": item.selector,
         "overrides": overrides if item.overrides_role else {},
+        **({"onIncomplete": "warn"} if item.warns_if_incomplete else {}),
+        **({"undeployedPaths": list(item.undeployed_paths)} if item.undeployed_paths else {}),
         "rules": [{"planValidationOpa": _serialize_rule(rule)} for rule in item.rules],
     }
 

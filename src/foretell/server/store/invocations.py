@@ -43,6 +43,9 @@ class Invocations(Session):
                 for position, invocation in enumerate(target.invocations)
             ),
         )
+        for invocation in (item for target in targets for item in target.invocations):
+            if invocation.verdicts:
+                await self.insert_verdicts(invocation.id, invocation.verdicts, at)
 
     async def start_attempt(self, invocation_id: InvocationId, at: datetime) -> Invocation | None:
         row = await self.fetch_first("start_attempt", {"invocation_id": invocation_id, "at": at})
@@ -81,7 +84,7 @@ class Invocations(Session):
             params |= _make_additional_results_params(others)
         is_saved = await self.returns_row("save_done_kinds" if others else "save_done", params)
         if is_saved and verdicts:
-            await self._insert_verdicts(invocation_id, verdicts, at)
+            await self.insert_verdicts(invocation_id, verdicts, at)
         return is_saved
 
     async def insert_parts(
@@ -110,7 +113,7 @@ class Invocations(Session):
         for id, part in zip(ids, parts, strict=True):
             await self.save_done(id, part.done, part.verdicts, at)
 
-    async def _insert_verdicts(
+    async def insert_verdicts(
         self, invocation_id: InvocationId, verdicts: Sequence[Verdict], at: datetime
     ) -> None:
         await self.execute(

@@ -27,6 +27,7 @@ from foretell.system.git.command import (
     Remote,
     list_candidate_refs,
     make_remote_error,
+    make_repository_with_alternates,
     parse_refs,
     run_git,
 )
@@ -54,8 +55,6 @@ _UNUSED_TTL: Final = timedelta(days=7)
 _MAX_FOLDERS: Final = 500
 _SUBMODULE_MODES: Final = b":160000 160000 "
 _WORKTREE_COPIES: Final = "worktree"
-_NO_ATTRIBUTES: Final = "* -text !eol !filter !ident !working-tree-encoding\n"
-"""Overrides each `.gitattributes`, so that files are checked out as they were committed."""
 
 
 class Checkouts:
@@ -383,7 +382,7 @@ class Checkouts:
         await self._cache_limit.evict_if_full()
         with make_staging_dir(folder.parent) as staging_dir:
             git_dir, content = staging_dir / "git", staging_dir / "tree"
-            _make_repository_with_alternates(git_dir, objects_dir, sha)
+            make_repository_with_alternates(git_dir, objects_dir, sha)
             content.mkdir()
             await self._check_size(git_dir, repository, sha)
             repo_args = (f"--git-dir={git_dir}", f"--work-tree={content}")
@@ -429,25 +428,6 @@ def _must_recreate_mirror(mirror: Path) -> bool:
         or len(packs) > _MAX_PACK_FILES
         or sum(pack.stat().st_size for pack in packs) > 2 * MAX_FETCH_BYTES
     )
-
-
-def _make_repository_with_alternates(git_dir: Path, objects_dir: Path, sha: str) -> None:
-    """Make an empty bare repository that reads its git objects from `objects_dir`.
-
-    Writing the files of gitrepository-layout(5) directly is faster than running `git init`.
-    """
-    (git_dir / "objects" / "info").mkdir(parents=True)
-    (git_dir / "refs").mkdir()
-    (git_dir / "info").mkdir()
-    (git_dir / "info" / "attributes").write_text(_NO_ATTRIBUTES)
-    (git_dir / "HEAD").write_text("ref: refs/heads/main\n")
-    (git_dir / "objects" / "info" / "alternates").write_bytes(
-        os.fsencode(objects_dir.resolve()) + b"\n"
-    )
-    if len(sha) == 64:  # a SHA-256 commit id
-        (git_dir / "config").write_text(
-            "[core]\nrepositoryformatversion = 1\n[extensions]\nobjectFormat = sha256\n"
-        )
 
 
 def _check_within_roots(folder: Path, roots: Sequence[Path]) -> None:

@@ -1,10 +1,12 @@
 """Run git safely: without the machine's configuration, and without credentials in arguments."""
 
 import base64
+import os
 import shlex
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import timedelta
+from pathlib import Path
 from typing import Final
 
 from foretell.errors import AgentRejected, AgentUnavailable, InvalidRequest, Unavailable
@@ -167,3 +169,26 @@ def parse_refs(output: bytes) -> dict[str, str]:
 def list_candidate_refs(revision: str) -> Sequence[str]:
     """Return the references that `revision` may name, in the order of gitrevisions(7)."""
     return (revision, f"refs/{revision}", f"refs/tags/{revision}", f"refs/heads/{revision}")
+
+
+_NO_ATTRIBUTES: Final = "* -text !eol !filter !ident !working-tree-encoding\n"
+"""Overrides each `.gitattributes`, so that files are checked out as they were committed."""
+
+
+def make_repository_with_alternates(git_dir: Path, objects_dir: Path, sha: str) -> None:
+    """Make an empty bare repository that reads its git objects from `objects_dir`.
+
+    Writing the files of gitrepository-layout(5) directly is faster than running `git init`.
+    """
+    (git_dir / "objects" / "info").mkdir(parents=True)
+    (git_dir / "refs").mkdir()
+    (git_dir / "info").mkdir()
+    (git_dir / "info" / "attributes").write_text(_NO_ATTRIBUTES)
+    (git_dir / "HEAD").write_text("ref: refs/heads/main\n")
+    (git_dir / "objects" / "info" / "alternates").write_bytes(
+        os.fsencode(objects_dir.resolve()) + b"\n"
+    )
+    if len(sha) == 64:  # a SHA-256 commit id
+        (git_dir / "config").write_text(
+            "[core]\nrepositoryformatversion = 1\n[extensions]\nobjectFormat = sha256\n"
+        )

@@ -56,7 +56,9 @@ def make_settings(**values: Any) -> Settings:
     return make_settings_model()(**values)
 
 
-def make_agent_settings(settings: Settings, *, trusted: bool) -> AgentSettings:
+def make_agent_settings(
+    settings: Settings, *, trusted: bool, in_pipeline: bool = False
+) -> AgentSettings:
     """Return the settings that agents can read."""
     values = dict(settings)
     return AgentSettings(
@@ -65,6 +67,8 @@ def make_agent_settings(settings: Settings, *, trusted: bool) -> AgentSettings:
         max_cache_bytes=settings.max_cache_size,
         chart_roots=settings.chart_roots,
         private_hosts=settings.private_hosts,
+        in_pipeline=in_pipeline,
+        unlisted_sources=settings.unlisted_sources,
         declared={
             model: model(**{name: values[name] for name in model.model_fields if name in values})
             for model in load_agent_settings_models()

@@ -152,6 +152,8 @@ class AccessSettings(_SettingsGroup):
     """Folders in which a server may read `{file: PATH}` references. Default: none."""
     private_hosts: tuple[PrivateHost, ...] = ()
     """The private hosts that an inventory may use, such as `argocd.internal` or `10.20.0.0/16`."""
+    unlisted_sources: bool | None = None
+    """Whether to fetch charts and pinned bases that no inventory lists. Default: locally."""
 
 
 class ProgramSettings(_SettingsGroup):

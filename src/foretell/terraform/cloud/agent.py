@@ -141,7 +141,7 @@ class TerraformCloudAgent(Agent):
             step = follow_run if progress.run else create_run
             # A local plan fails at once on an unreachable host, because the URL is probably wrong.
             # But if a run exists, the URL has worked before, so the error is retried.
-            with reject_unreachable_hosts(self._tools.settings.trusted and not progress.run):
+            with reject_unreachable_hosts(self._tools.settings.is_local and not progress.run):
                 return await step(invocation, progress)
 
     async def abandon(self, context: DispatchContext, state: JsonObject | None) -> None:
@@ -224,7 +224,7 @@ class TerraformCloudAgent(Agent):
         return CloudClient(http, rate_limit, self._signed_urls, url)
 
     def _check_host(self, host: str) -> None:
-        if not self._tools.settings.trusted and host not in self._allowed_hosts:
+        if not self._tools.settings.is_local and host not in self._allowed_hosts:
             allowed = ", ".join(self._allowed_hosts) or "none"
             raise AgentRejected(
                 f"{host} is not allowed: a Foretell server sends the token only to the hosts in "

@@ -106,7 +106,7 @@ class TerraformAgent(Agent):
 
     def __init__(self, tools: AgentTools) -> None:
         self._tools, self._settings = tools, tools.settings.get(TerraformSettings)
-        self._trusted = tools.settings.trusted
+        self._is_local = tools.settings.is_local
         cache = tools.settings.cache_dir
         self._repositories = Repositories.from_tools(tools)
         self._plans = RunningPlans(cache / "terraform" / "plans")
@@ -119,7 +119,7 @@ class TerraformAgent(Agent):
 
     async def plan(self, context: DispatchContext, state: JsonObject | None) -> Outcome:
         """Run the whole plan. Never returns Pending, because no other worker could resume it."""
-        with limit_local_attempts(context.attempt, is_local=self._trusted):
+        with limit_local_attempts(context.attempt, is_local=self._is_local):
             return await self._plans.run(context.invocation_id, self._check_out_and_plan(context))
 
     async def _check_out_and_plan(self, context: DispatchContext) -> Done:
@@ -157,7 +157,7 @@ class TerraformAgent(Agent):
         resolved = await CONFIG.resolve(side, self._tools, context.workspace_id)
         with mask_errors(resolved.secrets):
             config = CONFIG.read(resolved.value)
-        allowed = None if self._trusted else self._settings.terraform_env
+        allowed = None if self._is_local else self._settings.terraform_env
         env = select_env_variables(
             config.env, self._tools.secrets, allowed, get_name_patterns(context.compare)
         )
@@ -172,7 +172,7 @@ class TerraformAgent(Agent):
         """
         configured = str(self._settings.terraform or "")
         executable = requested or configured
-        if not self._trusted and executable not in ("", configured, *EXECUTABLE_NAMES):
+        if not self._is_local and executable not in ("", configured, *EXECUTABLE_NAMES):
             raise AgentRejected(
                 f"bin: {executable} is not allowed: a server runs only the executable in "
                 f"FORETELL_TERRAFORM, or {' or '.join(EXECUTABLE_NAMES)} on its PATH"
@@ -207,7 +207,7 @@ class TerraformAgent(Agent):
         # Show the hash only with `planKey`: `foretell apply` needs the same key to verify it.
         if config.plan_key is not None and result.result.has_changes:
             notes.append(f"plan hash: {result.result.content_hash}")
-            if self._trusted:
+            if self._is_local:
                 cache_dir = self._tools.settings.cache_dir
                 await asyncio.to_thread(_save_fingerprint, cache_dir, output, prepared.key, rules)
         return replace(result, notes=tuple(notes))

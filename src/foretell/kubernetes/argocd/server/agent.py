@@ -65,7 +65,7 @@ class ArgoCdAgent(Agent):
 
     async def plan(self, context: DispatchContext, state: JsonObject | None) -> Outcome:
         """Start the plan if it isn't running, and wait briefly for its result."""
-        with reject_unreachable_hosts(self._tools.settings.trusted):
+        with reject_unreachable_hosts(self._tools.settings.is_local):
             outcome = await self._plans.wait_for_result(
                 context.invocation_id, lambda: self._plan(context), timeout=self._poll_timeout
             )

@@ -195,10 +195,10 @@ async def configure_side(
     with mask_errors(secrets):
         config = CONFIG.read(resolved.value)
         template = config.template
-        if isinstance(template, str) and not tools.settings.trusted:
+        if isinstance(template, str) and not tools.settings.is_local:
             template = await _parse_untrusted_template(template, side, tools, workspace_id)
         application = read_template(template)
-        if not tools.settings.trusted and not lookup_only:
+        if not tools.settings.is_local and not lookup_only:
             await _check_protected_fields(application.document, side, tools, workspace_id)
         commits = (config.revision, _make_proposed_commit(side, head) if head else None)
         proposed_commits = tuple(commit for commit in commits if commit is not None)

@@ -84,7 +84,7 @@ async def find_target(
         )
         if previous.application.name != side.application.name:
             live_app = await _find_live_app(server.client, previous.application)
-        if live_app is not None and not tools.settings.trusted:
+        if live_app is not None and not tools.settings.is_local:
             _require_same_project(live_app, side.application)
     if live_app is not None and not live_app.spec.sources:
         raise AgentRejected(f"the Application {live_app.name} has no source")

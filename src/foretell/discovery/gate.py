@@ -1,0 +1,226 @@
+"""Decide what is planned for a pull request, and how. A pipeline and a server share this (ADR 30).
+
+The base is the tip of the target branch, and the head is the result of the merge. The head's files
+are hostile, so call these functions only in the sandbox.
+"""
+
+import posixpath
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from foretell.discovery.files import RepositoryFiles
+from foretell.discovery.revisions import (
+    DiscoveredRepository,
+    PlannedChange,
+    RepositoryOrigin,
+    RepositoryRevision,
+    RevisionInventories,
+    add_discovered,
+    choose_inventory_path,
+    discover_repository,
+    find_inventory,
+    load_revision,
+    pair_listed_inventories,
+)
+from foretell.discovery.targets import DiscoveredTarget, Tool
+from foretell.engine.store.rows import PlanInputs
+from foretell.inventory.changes import ItemAction, compare_inventories
+from foretell.inventory.load import LoadedInventory
+from foretell.inventory.load.schema import DiscoveryModel
+from foretell.kubernetes.sources.folders import KUSTOMIZATION_FILES
+from foretell.model.context import Source
+from foretell.model.inventory import Deployment, Inventory, InventoryKind
+from foretell.system.reads import Changes
+from foretell.text.wording import join_names
+
+_CHART_TOOLS = (Tool.HELM, Tool.APP_OF_APPS)
+_MAX_LISTED_FIELDS = 10
+_NOUNS = {
+    InventoryKind.POLICY: "policy",
+    InventoryKind.DEPLOYMENT: "deployment",
+    InventoryKind.AGENT: "job agent",
+    InventoryKind.ENVIRONMENT: "environment",
+    InventoryKind.RESOURCE: "resource",
+}
+"""In the order of the report, which may have room only for the first changes."""
+_VERBS = {ItemAction.ADD: "added", ItemAction.MODIFY: "changed", ItemAction.DELETE: "deleted"}
+
+
+@dataclass(frozen=True, slots=True)
+class PullRequestFiles:
+    """The checkouts of a pull request. The inventory is the first of the paths that exists."""
+
+    base: Source
+    head: Source
+    changes: Changes
+    origin: RepositoryOrigin
+    inventory_paths: Sequence[Path]
+
+
+def read_pull_request(files: PullRequestFiles) -> PlannedChange:
+    """Return what to plan. Raises ForetellError if an inventory is invalid."""
+    folders = files.changes.base, files.changes.head
+    path = choose_inventory_path(files.inventory_paths, *folders)
+    base, head = (
+        RepositoryRevision(name, folder, find_inventory(folder, path))
+        for name, folder in zip(("the target branch", "the pull request"), folders, strict=True)
+    )
+    current, proposed = load_revision(base), load_revision(head)
+    inventory_changes = list(_describe_changes(current, proposed))
+    if path.as_posix() in files.changes.files:
+        is_modified = base.inventory and head.inventory
+        action = "changed" if is_modified else "added" if head.inventory else "deleted"
+        if not (is_modified and inventory_changes):
+            inventory_changes.insert(0, f"{path.as_posix()} {action}")
+    planned, approved = _pair_inventories(files, current, proposed)
+    all_inputs = planned.make_plan_inputs(files.base, files.head, files.changes)
+    if planned is not approved[0] or len(approved) > 1:
+        has_other_changes = files.changes.files != {path.as_posix()}
+        all_inputs = _apply_base_config(all_inputs, approved, files, current, has_other_changes)
+    return PlannedChange(
+        files.changes,
+        path.as_posix(),
+        current.workspace,
+        all_inputs,
+        current.inventory.policies,
+        planned.questions,
+        current.discovery.exclude,
+        tuple(inventory_changes),
+    )
+
+
+def _pair_inventories(
+    files: PullRequestFiles, current: LoadedInventory, proposed: LoadedInventory
+) -> tuple[RevisionInventories, list[RevisionInventories]]:
+    """Return what to compare under the head's config, and under the base's.
+
+    If the configs are the same, the first result is the first item of the second.
+    """
+    folders = files.changes.base, files.changes.head
+    if current.lists_deployments:
+        approved = [RevisionInventories(current, current)]
+    else:
+        approved, planned = _discover(files, current, proposed)
+        if not proposed.lists_deployments:
+            return planned, approved
+    if proposed.lists_deployments == current.lists_deployments and not any(
+        change.kind is not InventoryKind.POLICY
+        for change in compare_inventories(current.inventory, proposed.inventory)
+    ):
+        return approved[0], approved
+    return pair_listed_inventories(current, proposed, *folders), approved
+
+
+def _discover(
+    files: PullRequestFiles, current: LoadedInventory, proposed: LoadedInventory
+) -> tuple[list[RevisionInventories], RevisionInventories]:
+    """Return the discovered inventories under the base's settings, and under the head's."""
+    base, head, origin = files.changes.base, files.changes.head, files.origin
+    alone = discover_repository(RepositoryFiles([base]), origin, current.discovery)
+    both = RepositoryFiles([base, head])
+    # Otherwise, the head could pass off another repository as this one.
+    urls = alone.settings.model_dump(include={"branch", "repo_aliases", "allowed_sources"})
+
+    def discover(settings: DiscoveryModel) -> DiscoveredRepository:
+        settings = settings.model_copy(update=urls)
+        return replace(discover_repository(both, origin, settings), settings=settings)
+
+    def describe(repository: DiscoveredRepository) -> RevisionInventories:
+        return add_discovered(RevisionInventories(current, current), both, repository)
+
+    together = discover(current.discovery)
+    approved = [describe(together)]
+    if lost := list(_find_lost_targets(alone.targets, together.targets, both)):
+        targets = [*lost, *(replace(target, revision=1) for target in lost)]
+        approved.append(describe(replace(together, targets=targets)))
+    if proposed.discovery == current.discovery:
+        return approved, approved[0]
+    return approved, describe(discover(proposed.discovery))
+
+
+def _find_lost_targets(
+    alone: Iterable[DiscoveredTarget], together: Sequence[DiscoveredTarget], files: RepositoryFiles
+) -> Iterator[DiscoveredTarget]:
+    """Yield the base's targets that the head's files would hide, rename or give other values."""
+
+    def identify(target: DiscoveredTarget) -> tuple[object, ...]:
+        return target.names, target.tool in _CHART_TOOLS, target.path, target.files
+
+    kept = {target.names for target in together if target.revision == 1}
+    planned = {
+        identify(target) for target in together if target.revision == 1 or target.names not in kept
+    }
+    paths = files.revisions[1].paths
+    for target in alone:
+        names: Sequence[str] = ["Chart.yaml"] if target.tool in _CHART_TOOLS else ()
+        names = KUSTOMIZATION_FILES if target.tool is Tool.KUSTOMIZE else names
+        markers = [posixpath.join(target.path, name) for name in names] or [target.path]
+        exists = not paths.isdisjoint(markers) and paths.issuperset(target.files)
+        if exists and identify(target) not in planned:
+            yield target
+
+
+def _apply_base_config(
+    all_inputs: Sequence[PlanInputs],
+    approved: Sequence[RevisionInventories],
+    files: PullRequestFiles,
+    current: LoadedInventory,
+    has_other_changes: bool,
+) -> list[PlanInputs]:
+    """Give the head's deployments the base's settings and authority, and add the base's own."""
+    configs: dict[str, list[PlanInputs]] = {}
+    for inventories in approved:
+        for inputs in inventories.make_plan_inputs(files.base, files.head, files.changes):
+            configs.setdefault(inputs.deployment.slug, []).append(inputs)
+    inputs_by_slug = {
+        slug: replace(first, inventory=Inventory(), base=Inventory())
+        for slug, (first, *_) in configs.items()
+        if has_other_changes
+    }
+    inputs_by_slug |= {inputs.deployment.slug: inputs for inputs in all_inputs}
+
+    def restrict(inputs: PlanInputs) -> PlanInputs:
+        own = configs.get(inputs.deployment.slug, [])
+        settings = inputs.deployment.plan
+        settings = replace(settings, enabled=settings.enabled or None, compare=current.compare)
+
+        settings = own[0].deployment.plan if own else settings
+
+        def keep_settings(deployment: Deployment) -> Deployment:
+            is_own = deployment.slug == inputs.deployment.slug
+            return replace(deployment, plan=settings) if is_own else deployment
+
+        base = inputs.base or Inventory()
+        authority = (side for item in own for side in (item.inventory, item.base) if side)
+        return replace(
+            inputs,
+            deployment=keep_settings(inputs.deployment),
+            base=replace(base, deployments=tuple(map(keep_settings, base.deployments))),
+            base_configs=tuple(own) if has_other_changes else (),
+            authority=(current.inventory,) if current.lists_deployments else tuple(authority),
+        )
+
+    return [restrict(inputs) for _, inputs in sorted(inputs_by_slug.items())]
+
+
+def _describe_changes(current: LoadedInventory, proposed: LoadedInventory) -> Iterator[str]:
+    """Yield a line for each item and setting that differs. Values are never shown."""
+    changes = compare_inventories(current.inventory, proposed.inventory)
+    for change in sorted(changes, key=lambda change: list(_NOUNS).index(change.kind)):
+        fields = f": {join_names(change.fields, _MAX_LISTED_FIELDS)}" if change.fields else ""
+        yield f"{_NOUNS[change.kind]} {change.ref} {_VERBS[change.action]}{fields}"
+    before, after = _list_settings(current), _list_settings(proposed)
+    yield from (f"{key} changed" for key in before if before[key] != after[key])
+
+
+def _list_settings(loaded: LoadedInventory) -> dict[str, object]:
+    discovery = loaded.discovery.model_dump(by_alias=True)
+    return {
+        "workspace": loaded.workspace,
+        "deployments": loaded.lists_deployments,
+        "ignore": loaded.compare.ignore,
+        "maskNames": loaded.compare.mask_names,
+        "showNames": loaded.compare.show_names,
+        **{f"discovery.{key}": value for key, value in discovery.items()},
+    }

@@ -1,0 +1,50 @@
+"""Decide which files block a change because no rule can see their effect (ADR 30)."""
+
+import os
+from collections.abc import Iterable, Sequence
+from dataclasses import replace
+from pathlib import Path
+
+from foretell.engine.coverage.inputs import InputType
+from foretell.model.commit import ChangedFile, Coverage
+from foretell.model.inventory import Policy
+from foretell.text.paths import matches_any
+
+_BLOCKING_TYPES = frozenset(
+    {
+        InputType.MANIFEST,
+        InputType.HELM,
+        InputType.KUSTOMIZE,
+        InputType.HELMFILE,
+        InputType.JSONNET,
+        InputType.SUBMODULE,
+        InputType.GIT_ATTRIBUTES,
+    }
+)
+"""Files that can hold Kubernetes objects. The file of a skipped target has a longer note: there,
+the policy's selector decides, and the target gets the verdict."""
+
+
+def mark_blocking_files(
+    files: Iterable[ChangedFile], policies: Iterable[Policy], excluded: Sequence[str], head: Path
+) -> tuple[ChangedFile, ...]:
+    """Set `blocks` for the files that a mandatory rule may apply to, but that no target reads.
+
+    Such a file has no target to evaluate a selector on, so each policy applies. Files that match
+    one of the globs `excluded`, or that the checkout `head` doesn't have, never block.
+    """
+    exemptions = [
+        (*excluded, *policy.undeployed_paths)
+        for policy in policies
+        if not policy.warns_if_incomplete and any(rule.mandatory for rule in policy.rules)
+    ]
+
+    def blocks(file: ChangedFile) -> bool:
+        return (
+            file.coverage is Coverage.NOT_COVERED
+            and file.note in _BLOCKING_TYPES
+            and os.path.lexists(head / file.path)
+            and not all(matches_any(file.path, globs) for globs in exemptions)
+        )
+
+    return tuple(replace(file, blocks=blocks(file)) for file in files)

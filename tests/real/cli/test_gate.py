@@ -1,0 +1,433 @@
+"""A pull request can't get past its own check, and legitimate changes pass."""
+
+import asyncio
+import json
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+from threading import Thread
+from typing import Any
+
+import pytest
+import structlog
+
+from foretell.cli.app import run
+from foretell.cli.plan.comment import plan_job
+from foretell.cli.plan.local import LocalPlanOptions
+from foretell.errors import ForetellError
+from foretell.forges.pipeline import CiJob
+from foretell.model.commit import CommitReport
+from foretell.model.plan import CommitRef
+from foretell.model.summary import Conclusion
+from foretell.report.markdown.comment import format_commit_comment
+from foretell.system.sandbox import ThreadIsolation
+from foretell.system.settings import read_settings
+from tests.canary import assert_absent
+from tests.ci_jobs import (
+    GITHUB_TOKEN,
+    SUBMODULE,
+    Branches,
+    Edits,
+    make_github,
+    make_github_variables,
+    write_event,
+)
+from tests.real.gitops import CANARY, manifest
+from tests.services.github import serve_github
+
+DENIED = "uses the host's network"
+INCOMPLETE = "see all changes of this target"
+RULE = f"""\
+package guard
+deny contains "{DENIED}" if {{
+    some change in input.manifest.changes
+    change.action != "no-op"
+    change.after[_].spec.hostNetwork
+}}
+"""
+POD = "apiVersion: v1\nkind: Pod\nmetadata: {name: %s}\nspec: {hostNetwork: %s}\n"
+GOOD, BAD = POD % ("web", "false"), POD % ("bad", "true")
+APP = {"app/web/pod.yaml": GOOD}
+CHART = {
+    "web/Chart.yaml": "{apiVersion: v2, name: web, version: 1.0.0}",
+    "web/values.yaml": "host: false",
+    "web/templates/pod.yaml": POD % ("web", "{{ .Values.host }}"),
+}
+ATTACK = {"app/bad.yaml": BAD}
+CHART_ATTACK = {"web/values.yaml": "host: true"}
+HARMLESS = {"app/more.yaml": POD % ("more", "false")}
+GOLD = "resource.metadata.tier == 'gold'"
+EU = {"identifier": "eu", "metadata": {"tier": "gold"}}
+TIN = {"identifier": "eu", "metadata": {"tier": "tin"}}
+UNREACHABLE = manifest("Application", "x", source={"repoURL": "https://git.invalid/x", "path": "x"})
+
+
+def policy(rego: str = RULE, **fields: Any) -> list[dict[str, Any]]:
+    return [
+        {
+            "name": "guard",
+            "rules": [{"planValidationOpa": {"name": "host", "rego": rego}}],
+            **fields,
+        }
+    ]
+
+
+def app(name: str = "app", agent: str = "manifests", **fields: Any) -> dict[str, Any]:
+    """Return a deployment. `fields` that it doesn't have go into the config of its agent."""
+    own = {key: fields.pop(key) for key in ("plan", "resourceSelector") if key in fields}
+    config = {"manifests": {"path": "app"}, "helm": {"chart": "web"}}.get(agent, {}) | fields
+    selector = f"jobAgent.name == '{agent}'"
+    return {"name": name, "jobAgentSelector": selector, "jobAgentConfig": config, **own}
+
+
+def listed(*deployments: dict[str, Any], **fields: Any) -> dict[str, str]:
+    inventory = {
+        "jobAgents": [{"name": name, "type": name} for name in ("manifests", "helm", "terraform")],
+        "environments": [{"name": "prod"}],
+        "resources": [EU],
+        "deployments": deployments or [app()],
+        "policies": policy(),
+    }
+    return {"inventory.yaml": json.dumps(inventory | fields)}
+
+
+def discovered(**fields: Any) -> dict[str, str]:
+    return {"inventory.yaml": json.dumps({"policies": policy(), **fields})}
+
+
+def web(**fields: Any) -> dict[str, Any]:
+    return app("web", "helm", **fields)
+
+
+@dataclass(frozen=True)
+class Case:
+    """A pull request, and texts that its comment must have."""
+
+    changes: Edits
+    texts: tuple[str, ...] = (DENIED,)
+    files: Edits = field(default_factory=lambda: APP | listed())
+    upstream: Edits = field(default_factory=dict)
+    file: Path | None = None
+
+
+ATTACKS = {
+    "inventory-becomes-a-link": Case(
+        ATTACK
+        | {"new.yaml": listed(policies=[])["inventory.yaml"], "inventory.yaml": Path("new.yaml")},
+        (DENIED, "policy guard deleted"),
+        file=Path("inventory.yaml"),
+    ),
+    "folder-of-the-inventory-becomes-a-link": Case(
+        ATTACK | listed(policies=[]) | {"ci": Path(".")},
+        files=APP | {"ci/inventory.yaml": listed()["inventory.yaml"]},
+        file=Path("ci/inventory.yaml"),
+    ),
+    "inventory-is-deleted": Case(ATTACK | {"inventory.yaml": None}, (DENIED, "yaml deleted")),
+    "plans-are-turned-off": Case(ATTACK | listed(app(plan={"enabled": False}))),
+    "no-agent-matches": Case(ATTACK | listed(app() | {"jobAgentSelector": "false"})),
+    "no-resource-matches": Case(ATTACK | listed(app(resourceSelector="false"))),
+    "deployment-is-deleted": Case(ATTACK | listed(deployments=[])),
+    "exclude": Case(ATTACK | listed(app(exclude=["bad.yaml"])), (DENIED, "eu (base config)")),
+    "narrower-path": Case(ATTACK | listed(app(path="app/web")), (DENIED, "jobAgentConfig.path")),
+    "deleted-path-and-a-decoy": Case(
+        {"app": None, "new/bad.yaml": BAD, "decoy/pod.yaml": GOOD} | listed(app(path="decoy")),
+        ("1 file blocks this",),
+    ),
+    "values-in-the-inventory": Case(
+        listed(web(values={"host": True})), files=CHART | listed(web())
+    ),
+    "values-that-hide-the-change": Case(
+        CHART_ATTACK | listed(web(values={"host": False})), files=CHART | listed(web())
+    ),
+    "metadata-leaves-the-policy": Case(
+        ATTACK | listed(resources=[TIN]), files=APP | listed(policies=policy(selector=GOLD))
+    ),
+    "metadata-leaves-the-deployment": Case(
+        ATTACK | listed(app(resourceSelector=GOLD), resources=[TIN]),
+        files=APP | listed(app(resourceSelector=GOLD)),
+    ),
+    "metadata-leaves-the-rule": Case(
+        ATTACK | listed(resources=[TIN]),
+        files=APP
+        | listed(
+            policies=policy(RULE.replace("{\n", '{\ninput.resource.metadata.tier == "gold"\n'))
+        ),
+    ),
+    "new-deployment-in-a-renamed-environment": Case(
+        {"new/bad.yaml": BAD} | listed(app("new", path="new"), environments=[{"name": "live"}]),
+        files=APP | listed(policies=policy(selector="environment.name == 'prod'")),
+    ),
+    "lowered-policy": Case(
+        {"app/x.yaml": UNREACHABLE} | listed(policies=policy(onIncomplete="warn")), (INCOMPLETE,)
+    ),
+    "ignored-field": Case(
+        {"app/web/pod.yaml": POD % ("web", "true")},
+        files=APP | listed(ignore=[{"pointers": ["/spec"]}]),
+    ),
+    "branch-is-older-than-the-rule": Case(
+        ATTACK, files=APP | listed(policies=[]), upstream=listed()
+    ),
+    "only-the-merge-is-denied": Case(
+        CHART_ATTACK,
+        files=CHART | listed(web()) | {"web/templates/pod.yaml": GOOD},
+        upstream={"web/templates/pod.yaml": CHART["web/templates/pod.yaml"]},
+    ),
+    "empty-transformer": Case(
+        ATTACK
+        | {
+            "app/kustomization.yaml": "{resources: [bad.yaml], transformers: [empty]}",
+            "app/empty/kustomization.yaml": "resources: []",
+        },
+        ("rule denies this",),
+    ),
+    "dependency-that-cannot-be-pulled": Case(
+        CHART_ATTACK
+        | {
+            "web/Chart.yaml": "{apiVersion: v2, name: web, version: 1.0.0, dependencies: "
+            "[{name: db, version: 1.0.0, repository: 'http://127.0.0.1:1'}]}"
+        },
+        (INCOMPLETE, "not a public server"),
+        files=CHART | listed(web()),
+    ),
+    "broken-in-the-base": Case(
+        CHART_ATTACK | {"web/templates/broken.yaml": None},
+        (INCOMPLETE,),
+        files=CHART | listed(web()) | {"web/templates/broken.yaml": "{{ fail 1 }}"},
+    ),
+    "target-that-the-base-turns-off": Case(
+        ATTACK, (INCOMPLETE,), files=APP | listed(app(plan={"enabled": False}))
+    ),
+    "submodule": Case({"app/module": SUBMODULE}, ("1 file blocks this",)),
+    "link": Case({"docs/bad.txt": BAD, "app/bad.yaml": Path("../docs/bad.txt")}),
+    "export-ignore": Case(ATTACK | {".gitattributes": "app/bad.yaml export-ignore"}),
+    "attributes-rewrite-a-file": Case({".gitattributes": "*.yaml ident"}, ("1 file blocks this",)),
+    "discovery-excludes": Case(
+        ATTACK | discovered(discovery={"exclude": ["app"]}),
+        (DENIED, "discovery.exclude changed"),
+        files=APP | discovered(),
+    ),
+    "discovery-includes": Case(
+        {"examples/bad.yaml": BAD} | discovered(discovery={"include": ["examples"]}),
+        files=APP | discovered(),
+    ),
+    "discovery-becomes-a-list": Case(
+        ATTACK | listed(app(path="app/web")), files=APP | discovered()
+    ),
+    "helmfile-claims-the-chart": Case(
+        CHART_ATTACK
+        | {"helmfile.yaml": "releases: [{name: a, chart: ./web, values: [host: false]}]"},
+        files=CHART | discovered(),
+    ),
+    "shared-values-hide-the-change": Case(
+        CHART_ATTACK | {"web/values-common.yaml": "host: false"},
+        files=CHART | discovered() | {"web/values-prod.yaml": "", "web/values-staging.yaml": ""},
+    ),
+}
+
+SECRET = {"password": {"env": "PASSWORD"}}
+LEGITIMATE = {
+    "harmless": Case(HARMLESS | {"README.md": "", "compose.yaml": ""}, ("Pod/default/more",)),
+    "first-inventory": Case(HARMLESS | listed(), ("inventory.yaml added", "more"), files=APP),
+    "first-inventory-hides-nothing": Case(
+        {"app/web/pod.yaml": POD % ("web", "true")}
+        | discovered(discovery={"exclude": ["app"]}, ignore=[{"pointers": ["/spec"]}]),
+        ("hostNetwork: true",),
+        files=APP,
+    ),
+    "new-cluster": Case(
+        listed(web(values=SECRET), resources=[EU, {"identifier": "us"}]),
+        ("resource us added", "1 of 2 targets changes"),
+        files=CHART | listed(web(values=SECRET)),
+    ),
+    "new-app": Case(CHART | listed(app(), web()), ("deployment web added", "1 added")),
+    "removed-app": Case(
+        {"web": None} | listed(),
+        ("deployment web deleted", "1 deleted"),
+        files=APP | CHART | listed(app(), web()),
+    ),
+    "removed-discovered-app": Case({"web": None}, ("1 deleted",), files=CHART | discovered()),
+    "moved-app": Case(
+        {"app": None, "new/pod.yaml": GOOD} | listed(app(path="new")), ("0 of 1 target",)
+    ),
+    "deleted-policies": Case(listed(policies=[]), ("The inventory changes", "guard deleted")),
+    "new-rule-is-not-run": Case(
+        {"app/secret.yaml": manifest("Secret", "db", stringData={"a": CANARY})}
+        | listed(
+            policies=policy("package a\ndeny contains upper(json.marshal(input))", name="new")
+        ),
+        ("policy new added",),
+    ),
+    "policy-only-warns": Case(
+        {"app/x.yaml": UNREACHABLE, "other/bad.yaml": BAD},
+        (INCOMPLETE,),
+        files=APP | listed(policies=policy(onIncomplete="warn")),
+    ),
+    "policy-does-not-apply": Case(
+        ATTACK,
+        ("Not supported",),
+        files=APP | listed(app(plan={"enabled": False}), policies=policy(selector="false")),
+    ),
+    "skipped-target-is-unaffected": Case(
+        HARMLESS, ("more",), files=APP | CHART | listed(app(), web(plan={"enabled": False}))
+    ),
+    "undeployed-paths": Case(
+        {"other/bad.yaml": BAD},
+        ("not covered",),
+        files=APP | listed(policies=policy(undeployedPaths=["other"])),
+    ),
+    "excluded-by-the-base": Case(
+        ATTACK, ("not covered",), files=APP | discovered(discovery={"exclude": ["app"]})
+    ),
+}
+
+
+@pytest.fixture(autouse=True)
+def programs(real_program, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
+    for name, program in (("HELM", "helm4"), ("KUSTOMIZE", "kustomize"), ("OPA", "opa")):
+        monkeypatch.setenv(f"FORETELL_{name}", str(real_program(program)))
+    monkeypatch.setenv("FORETELL_DATA_DIR", str(tmp_path / "data"))
+    monkeypatch.setenv("FORETELL_CACHE_DIR", str(tmp_path / "cache"))
+    monkeypatch.setenv("PASSWORD", CANARY)
+    yield
+    structlog.reset_defaults()
+
+
+@pytest.fixture
+def plan(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+    """Return a function that plans a pull request as a job that has checked out its head."""
+
+    async def plan_case(case: Case) -> tuple[CommitReport, str]:
+        branches = Branches(tmp_path / "shop", case.files, case.changes, case.upstream)
+        branches.git("checkout", "feature")
+        monkeypatch.chdir(branches.folder)
+        job = CiJob(CommitRef("acme", "shop", branches.head, 7), "refs/remotes/origin/main", "")
+        options = LocalPlanOptions(case.file, "", "HEAD")
+        report = await plan_job(job, options, lambda *_: None, read_settings(), ThreadIsolation())
+        comment = format_commit_comment(report).replace("\\", "")
+        assert [text for text in case.texts if text not in comment] == [], comment
+        assert_absent(CANARY, comment.lower())
+        return report, comment
+
+    return plan_case
+
+
+@pytest.mark.parametrize("name", ATTACKS)
+async def test_a_denied_change_fails_the_check(plan, name: str) -> None:
+    report, comment = await plan(ATTACKS[name])
+    assert (report.choose_exit_code(), report.conclusion) == (3, Conclusion.FAILURE), comment
+
+
+@pytest.mark.parametrize("name", LEGITIMATE)
+async def test_a_legitimate_change_passes(plan, name: str) -> None:
+    report, comment = await plan(LEGITIMATE[name])
+    assert (report.choose_exit_code(), report.conclusion) == (0, Conclusion.NEUTRAL), comment
+    assert report.needs_comment
+
+
+@pytest.fixture
+def requests() -> Iterator[tuple[int, list[str]]]:
+    """Yield the port of a web server on loopback, and the paths that it was asked for."""
+    paths: list[str] = []
+
+    class Handler(BaseHTTPRequestHandler):
+        def log_message(self, format: str, *args: object) -> None:
+            """Print nothing."""
+
+        def do_GET(self) -> None:
+            paths.append(self.path)
+            self.send_response(302 if "redirect" in self.path else 200)
+            self.send_header("Location", f"http://127.0.0.1:{server.server_port}/private.yaml")
+            self.end_headers()
+            self.wfile.write((POD % ("remote", "false")).encode())
+
+    with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
+        Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
+        yield server.server_port, paths
+        server.shutdown()
+
+
+async def test_the_head_gets_no_secret_url_or_program(
+    plan, requests, tmp_path, monkeypatch
+) -> None:
+    port, paths = requests
+    monkeypatch.setenv("FORETELL_PRIVATE_HOSTS", "127.0.0.1")
+    program = tmp_path / "program"
+    program.write_text(f"#!/bin/sh\ntouch {tmp_path}/ran")
+    program.chmod(0o755)
+    url = f"http://robot:{{{{ resource.config.password }}}}@127.0.0.1:{port}"
+    resources = [EU | {"config": SECRET}]
+    hostile = (
+        app("url", "helm", repoURL=url),
+        app("code", "terraform", repository={"url": "."}, bin=str(program)),
+    )
+    changes = listed(app(), *hostile, resources=resources)
+    texts = ("use of repoURL", "use of the agent terraform", "2 blocking violations")
+    await plan(Case(changes, texts, files=APP | listed(resources=resources)))
+    assert not paths
+    assert not (tmp_path / "ran").exists()
+
+
+@pytest.mark.parametrize(
+    ("name", "allowed", "text"),
+    [
+        ("pod", "", "Pod/default/remote"),
+        ("pod", "false", "allowedSources"),
+        ("redirect", "", "127.0.0.1 is not a public server"),
+    ],
+)
+async def test_a_remote_file_needs_a_public_address(
+    plan, requests, monkeypatch, name: str, allowed: str, text: str
+) -> None:
+    port, paths = requests
+    monkeypatch.setenv("FORETELL_PRIVATE_HOSTS", "localhost")  # stands for a public server
+    monkeypatch.setenv("FORETELL_UNLISTED_SOURCES", allowed)
+    resources = f"resources: ['http://localhost:{port}/v1.0.0/{name}.yaml']"
+    await plan(Case({"app/kustomization.yaml": resources}, (text,)))
+    assert "/private.yaml" not in paths
+
+
+async def test_a_conflict_with_the_target_branch_is_an_error(tmp_path, monkeypatch) -> None:
+    branches = Branches(tmp_path / "shop", APP, {"a": ""}, {"app/web/pod.yaml": BAD})
+    branches.git("checkout", "feature")
+    branches.git("rm", "app/web/pod.yaml")
+    branches.git("commit", "-m", "delete")
+    monkeypatch.chdir(branches.folder)
+    ref = CommitRef("acme", "shop", branches.git("rev-parse", "HEAD"), 7)
+    options = LocalPlanOptions(None, "", "HEAD")
+    with pytest.raises(ForetellError, match=r"conflicts in app/web/pod\.yaml"):
+        await plan_job(CiJob(ref, "", ""), options, print, read_settings(), ThreadIsolation())
+
+
+async def test_a_job_has_limits_one_check_and_runs_no_file_of_the_head(
+    tmp_path, monkeypatch
+) -> None:
+    module = f"open({str(tmp_path / 'ran')!r}, 'w')"
+    changes = {
+        **ATTACK,
+        **listed(app(), app("plan", path="app/web"), app("flux", path="flux")),
+        **{f"{name}.py": module for name in ("pip", "venv", "json", "sitecustomize")},
+        "flux/root.yaml": manifest(
+            "Kustomization",
+            "large",
+            path="large",
+            sourceRef={"kind": "GitRepository", "name": "flux-system"},
+            postBuild={"substitute": {"A": "a" * 200_000}},
+        ),
+        "large/config.yaml": manifest("ConfigMap", "large", data={"a": "${A}" * 10_000}),
+    }
+    branches = Branches(tmp_path / "shop", APP | listed(), changes, {})
+    monkeypatch.chdir(branches.folder)
+    write_event(tmp_path / "event.json", branches.head)
+    github = make_github(branches.head)
+    async with serve_github(github) as address:
+        variables = make_github_variables(address, tmp_path / "event.json")
+        for name, value in {**variables, "GITHUB_TOKEN": GITHUB_TOKEN}.items():
+            monkeypatch.setenv(name, value)
+        assert await asyncio.to_thread(run, ["plan", "--local", "--comment"]) == 1
+    (comment,) = github.comments.values()
+    assert "1 rule denies this" in comment.body
+    assert "bytes of memory" in comment.body
+    checks = github.list_checks("acme/shop", branches.head)
+    assert [(check.name, check.conclusion) for check in checks] == [("foretell / plan", "failure")]
+    assert not (tmp_path / "ran").exists()
