@@ -1,0 +1,108 @@
+"""Apply assignments in the syntax of `helm --set`.
+
+Source: Helm's docs, "The Format and Limitations of --set", and its package `strvals`.
+"""
+
+import re
+from collections.abc import Iterator
+from typing import Any
+
+from foretell.errors import AgentRejected
+
+_MAX_SKIPPED_ITEMS = 100
+"""Helm allows more, but then a short text could fill the memory with nulls."""
+_MAX_DEPTH = 30
+_KEY = re.compile(r"(?:\\.|[^\\=\[,.])*+", re.DOTALL)
+_INDEX = re.compile(r"\[([0-9]{1,9})\]")
+_SCALAR = re.compile(r"(?:\\.?|[^\\,])*+", re.DOTALL)
+_LIST_ITEM = re.compile(r"((?:\\.|[^\\,}])*+)([,}])", re.DOTALL)
+_ESCAPE = re.compile(r"\\(.?)", re.DOTALL)
+_INTEGER = re.compile(r"0|[-+][0-9]{1,18}|[1-9][0-9]{0,17}")
+_KEYWORDS = {"true": True, "false": False, "null": None}
+
+
+def set_values(
+    values: dict[str, Any], assignments: str, source: str, *, force_string: bool = False
+) -> None:
+    """Edit `values` in place, as `helm --set` or `--set-string` does with `a.b[0]=x,c={y,z}`.
+
+    Raises AgentRejected with `source`. The message has no part of `assignments`.
+    """
+    try:
+        for path, text in _parse_assignments(assignments):
+            convert = str if force_string else _convert
+            value = convert(text) if isinstance(text, str) else list(map(convert, text))
+            _set_value(values, path, value)
+    except ValueError as error:
+        raise AgentRejected(f"{source} isn't valid for `helm --set`: {error}") from None
+
+
+def escape_value(text: str) -> str:
+    """Return the text as a value that `set_values` reads unchanged."""
+    return re.sub(r"[\\,{]", r"\\\g<0>", text)
+
+
+def _parse_assignments(text: str) -> Iterator[tuple[list[str | int], str | list[str]]]:
+    position = 0
+    while position < len(text):
+        path, position = _parse_path(text, position)
+        value, position = _parse_value(text, position)
+        yield path, value
+
+
+def _parse_path(text: str, position: int) -> tuple[list[str | int], int]:
+    """Return the keys and indexes of a path, and the position after its `=`."""
+    path: list[str | int] = []
+    while len(path) <= _MAX_DEPTH:
+        key = _KEY.match(text, position)
+        assert key, "it matches empty text"
+        path.append(_unescape(key[0]))
+        position = key.end()
+        while index := _INDEX.match(text, position):
+            path.append(int(index[1]))
+            position = index.end()
+        if text.startswith("=", position):
+            return path, position + 1
+        if not text.startswith(".", position):
+            raise ValueError(r"a key has no value. Write a comma in a value as \,")
+        position += 1
+    raise ValueError(f"a path has more than {_MAX_DEPTH} levels")
+
+
+def _parse_value(text: str, position: int) -> tuple[str | list[str], int]:
+    """Return a text or a list, and the position of the next assignment."""
+    if not text.startswith("{", position):
+        scalar = _SCALAR.match(text, position)
+        assert scalar, "it matches empty text"
+        return _unescape(scalar[0]), scalar.end() + 1
+    items, position = [], position + 1
+    while item := _LIST_ITEM.match(text, position):
+        items.append(_unescape(item[1]))
+        position = item.end()
+        if item[2] == "}":
+            return items, position + text.startswith(",", position)
+    raise ValueError("a list must end with }")
+
+
+def _unescape(text: str) -> str:
+    return _ESCAPE.sub(r"\1", text)
+
+
+def _convert(text: str) -> Any:
+    return int(text) if _INTEGER.fullmatch(text) else _KEYWORDS.get(text.lower(), text)
+
+
+def _set_value(parent: Any, path: list[str | int], value: Any) -> None:
+    key, *below = path
+    if not isinstance(parent, dict if isinstance(key, str) else list):
+        raise ValueError("a path leads through a value of another type")
+    if isinstance(parent, list):
+        if int(key) > len(parent) + _MAX_SKIPPED_ITEMS:
+            raise ValueError(f"an index skips more than {_MAX_SKIPPED_ITEMS} items")
+        parent += [None] * (int(key) + 1 - len(parent))
+    if not below:
+        parent[key] = value
+        return
+    if (parent.get(key) if isinstance(parent, dict) else parent[key]) is None:
+        parent[key] = {} if isinstance(below[0], str) else []
+    _set_value(parent[key], below, value)
