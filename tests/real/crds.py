@@ -9,10 +9,15 @@ import yaml
 from foretell.kubernetes.sources.allow_lists import AllowList
 
 
-def read_spec_schema(crd: Path) -> dict[str, Any]:
-    """Return the schema of `spec` in the version that the API server stores."""
-    versions = yaml.load(crd.read_bytes(), yaml.CSafeLoader)["spec"]["versions"]
-    (stored,) = (version for version in versions if version["storage"])
+def read_spec_schema(file: Path, kind: str = "") -> dict[str, Any]:
+    """Return the schema of `spec` in the stored version. `kind` selects one of several CRDs."""
+    (crd,) = (
+        item["spec"]
+        for item in yaml.load_all(file.read_bytes(), yaml.CSafeLoader)
+        if item["kind"] == "CustomResourceDefinition"
+        and kind in ("", item["spec"]["names"]["kind"])
+    )
+    (stored,) = (version for version in crd["versions"] if version["storage"])
     return dict(stored["schema"]["openAPIV3Schema"]["properties"]["spec"])
 
 

@@ -6,6 +6,7 @@ available is skipped with a reason, or is an error in CI.
 """
 
 import asyncio
+import json
 import os
 import re
 import shutil
@@ -45,6 +46,18 @@ class FromGo:
 
 
 @dataclass(frozen=True, slots=True)
+class FromGoModule:
+    """A folder with the files of a Go module that match `patterns`. Nothing is compiled.
+
+    `checksum` is the module's hash, as in a go.sum.
+    """
+
+    module: str
+    checksum: str
+    patterns: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
 class FromChannel:
     """Downloaded from the channel conda-forge."""
 
@@ -63,12 +76,12 @@ class FromSystem:
 class Program:
     """A program. `version` is exact, or "system" if the system provides the program.
 
-    `version_arguments` make the program print its version.
+    `version_arguments` make the program print its version. They're empty if it can't.
     """
 
     version: str
-    recipe: FromGo | FromChannel | FromSystem
-    version_arguments: tuple[str, ...]
+    recipe: FromGo | FromGoModule | FromChannel | FromSystem
+    version_arguments: tuple[str, ...] = ()
 
 
 def _find_postgres() -> Path | None:
@@ -147,6 +160,23 @@ PROGRAMS: Mapping[str, Program] = {
         ),
         ("version", "--output=short"),
     ),
+    "kustomize-controller": Program(
+        "1.9.6",
+        FromGo(
+            "kustomize-controller",
+            "github.com/fluxcd/kustomize-controller",
+            data_folder="config/crd/bases",
+        ),
+    ),
+    # The module of the Flux Operator has its own CRDs, and those of all controllers of Flux.
+    "flux-crds": Program(
+        "2.9.4",
+        FromGoModule(
+            "github.com/controlplaneio-fluxcd/flux-operator@v0.58.1",
+            "h1:ME/p3jGf5h9bNmQ5dhQBSjvj0G+7NTI1k3At+pCscis=",
+            ("config/crd/bases/*.yaml", "config/data/flux/v2.9.4/*.yaml"),
+        ),
+    ),
 }
 
 
@@ -171,7 +201,7 @@ def find(name: str) -> Path:
             if located is None:
                 raise MissingProgram(f"{name} is not installed: install {install}")
             return located
-        case FromGo() | FromChannel():
+        case FromGo() | FromGoModule() | FromChannel():
             path = _get_cache_path(name, program)
             if not path.exists():
                 raise MissingProgram(f"{name} {program.version} is not built: make real-programs")
@@ -181,7 +211,9 @@ def find(name: str) -> Path:
 
 
 def read_version(name: str) -> str:
-    """Return the line with the version that the program prints."""
+    """Return the line with the version that the program prints, or else the pinned version."""
+    if not PROGRAMS[name].version_arguments:
+        return PROGRAMS[name].version
     process = subprocess.run(
         [find(name), *PROGRAMS[name].version_arguments],
         env=os.environ | {"CLUSTERCTL_DISABLE_VERSIONCHECK": "true"},
@@ -223,20 +255,27 @@ def _move_into_place(built: Path, destination: Path) -> None:
             raise
 
 
-def _run_recipe(path: Path, recipe: FromGo | FromChannel) -> None:
+def _run_recipe(path: Path, recipe: FromGo | FromGoModule | FromChannel) -> None:
     match recipe:
         case FromGo():
             _build(path, recipe)
+        case FromGoModule():
+            _copy_from_module(path, recipe)
         case FromChannel():
             _download(path, recipe)
         case _:
             assert_never(recipe)
 
 
-def _build(path: Path, recipe: FromGo) -> None:
+def _find_go() -> str:
     go = shutil.which("go") or shutil.which("/usr/local/go/bin/go")
     if go is None:
         raise MissingProgram("Go is not installed: install Go 1.26 or later")
+    return go
+
+
+def _build(path: Path, recipe: FromGo) -> None:
+    go = _find_go()
     ldflags = f"-s -w {recipe.ldflags}".strip()
     arguments = ["-mod=readonly", "-trimpath", "-ldflags", ldflags, "-o", str(path), recipe.package]
     recipe_folder = PROGRAMS_FOLDER / recipe.folder
@@ -254,6 +293,17 @@ def _build(path: Path, recipe: FromGo) -> None:
         source = Path(process.stdout.strip()) / recipe.data_folder
         copy = shutil.copytree(source, path.parent / source.name, copy_function=shutil.copyfile)
         Path(copy).chmod(0o755)  # Go's module cache is read-only
+
+
+def _copy_from_module(path: Path, recipe: FromGoModule) -> None:
+    path.mkdir()
+    command = [_find_go(), "mod", "download", "-json", recipe.module]
+    module = json.loads(subprocess.run(command, cwd=path, capture_output=True, check=True).stdout)
+    if module["Sum"] != recipe.checksum:
+        raise MissingProgram(f"{recipe.module} has the hash {module['Sum']}, not {recipe.checksum}")
+    for pattern in recipe.patterns:
+        for file in Path(module["Dir"]).glob(pattern):
+            shutil.copyfile(file, path / file.name)
 
 
 def _download(path: Path, recipe: FromChannel) -> None:
