@@ -94,15 +94,18 @@ def _convert(text: str) -> Any:
 
 def _set_value(parent: Any, path: list[str | int], value: Any) -> None:
     key, *below = path
-    if not isinstance(parent, dict if isinstance(key, str) else list):
-        raise ValueError("a path leads through a value of another type")
-    if isinstance(parent, list):
-        if int(key) > len(parent) + _MAX_SKIPPED_ITEMS:
+    match key, parent:
+        case str(), dict():
+            parent.setdefault(key, None)
+        case int(), list() if key <= len(parent) + _MAX_SKIPPED_ITEMS:
+            parent += [None] * (key + 1 - len(parent))
+        case int(), list():
             raise ValueError(f"an index skips more than {_MAX_SKIPPED_ITEMS} items")
-        parent += [None] * (int(key) + 1 - len(parent))
-    if not below:
-        parent[key] = value
-        return
-    if (parent.get(key) if isinstance(parent, dict) else parent[key]) is None:
+        case _:
+            raise ValueError("a path leads through a value of another type")
+    if below and parent[key] is None:
         parent[key] = {} if isinstance(below[0], str) else []
-    _set_value(parent[key], below, value)
+    if below:
+        _set_value(parent[key], below, value)
+    else:
+        parent[key] = value
