@@ -6,7 +6,7 @@ needs its own order of steps calls `compare_manifests` alone, as the agent `argo
 
 import asyncio
 from abc import abstractmethod
-from collections.abc import Awaitable, Collection, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import asdict, astuple, dataclass, field, replace
 from typing import Any, Generic, TypeVar
 
@@ -28,6 +28,8 @@ from foretell.kubernetes.diff import (
 )
 from foretell.kubernetes.diff.comparison import deletes_from_cluster
 from foretell.kubernetes.diff.releases import ObjectKey, ReleaseObjects, Upgrades, remove_objects
+from foretell.kubernetes.findings.cluster import ClusterInput, ComparedRow
+from foretell.kubernetes.findings.collect import collect_findings
 from foretell.kubernetes.ignore_rules import open_compare_options
 from foretell.kubernetes.inputs import InputFinder, encode
 from foretell.model.context import DispatchContext, Side
@@ -64,6 +66,7 @@ class Manifests:
     objects of the same target. Secrets found in `values` or `related` are also masked in `text`.
 
     `releases` say who deploys the objects of `text`. That decides what happens to hooks and CRDs.
+    `kube_version` is the cluster's version of Kubernetes, "" if unknown.
     """
 
     text: str = field(repr=False)
@@ -74,6 +77,7 @@ class Manifests:
     values: Any = field(default=None, repr=False)
     related: str = field(default="", repr=False)
     releases: tuple[ReleaseObjects, ...] = ()
+    kube_version: str = ""
 
     def digest(self) -> str:
         """Return a cache key for the render, valid in this process."""
@@ -101,7 +105,8 @@ class DiffConfig:
 
     `placeholders` stand for secrets, and are masked. `subject` names the source in messages, as in
     "the chart renders no objects". Turn off `use_cache` if no two targets have the same objects.
-    `related` has other manifests of the same target: their secrets are masked too.
+    `related` has other manifests of the same target: their secrets are masked too. Turn off
+    `has_findings` if the objects aren't deployed, or are checked together with others.
     """
 
     settings: CompareSettings
@@ -109,6 +114,7 @@ class DiffConfig:
     subject: str
     kind: Kind = MANIFEST
     use_cache: bool = True
+    has_findings: bool = True
     related: tuple[str, ...] = field(default=(), repr=False)
 
 
@@ -134,13 +140,24 @@ async def compare_manifests(
     Raises AgentRejected if a side isn't valid Kubernetes YAML.
     """
 
-    def compare_in_child_process() -> Awaitable[ManifestDiff]:
+    kube_version = proposed.kube_version if proposed else ""
+
+    async def compare_in_child_process() -> ManifestDiff:
         # Compare by identity here, because the child process gets copies of the two sides.
         is_same_render = current is proposed
         hmac_key = derive_key_with_id(tools.secret_key, "content")
-        return tools.isolation.run(
+        diff = await tools.isolation.run(
             compare_renders, current, proposed, diff_config, hmac_key, is_same_render=is_same_render
         )
+        result = diff.result
+        if not (diff_config.has_findings and result.unmasked):
+            return diff
+        row = ComparedRow(
+            result.resources, result.unmasked, "", proposed.releases if proposed else ()
+        )
+        cluster = ClusterInput([row], diff_config.settings, kube_version=kube_version)
+        findings = await collect_findings(cluster, tools.isolation)
+        return replace(diff, result=replace(result, findings=findings.get("", ())))
 
     if not diff_config.use_cache:
         return await compare_in_child_process()
@@ -151,7 +168,7 @@ async def compare_manifests(
         sorted(diff_config.placeholders),
         diff_config.related,
         asdict(diff_config.settings),
-        (diff_config.subject, diff_config.kind),
+        (diff_config.subject, diff_config.kind, diff_config.has_findings, kube_version),
     )
     return await tools.cache.get_or_create(cache_key, compare_in_child_process)
 
@@ -310,6 +327,8 @@ class ManifestAgent(Agent, Generic[C]):
     """The subject of messages, as in "the chart renders no objects"."""
     unknown_current_hint = "record the current version, or compare with a base revision"
     """Advice that is added to the warning that the deployed version is unknown."""
+    collects_own_findings = False
+    """Whether the subclass checks the objects of several comparisons together."""
 
     def __init__(self, tools: AgentTools) -> None:
         self.tools = tools
@@ -371,7 +390,9 @@ class ManifestAgent(Agent, Generic[C]):
 
         `placeholders` are the strings that the renderer got in place of secrets.
         """
-        diff_config = DiffConfig(context.compare, placeholders, self.subject)
+        diff_config = DiffConfig(
+            context.compare, placeholders, self.subject, has_findings=not self.collects_own_findings
+        )
         diff = await compare_manifests(self.tools, current, proposed, diff_config)
         warnings = diff.warnings
         if proposed is None and any(map(deletes_from_cluster, diff.result.resources)):

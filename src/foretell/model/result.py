@@ -11,6 +11,7 @@ from enum import StrEnum
 from typing import Any, NewType
 
 from foretell.model.context import DispatchContext
+from foretell.model.finding import Finding
 from foretell.model.plan import InvocationId, JsonObject, PlanId, PlanReason, PlanStatus, TargetId
 from foretell.text.diff.fields import FieldChange
 from foretell.text.diff.hunks import remove_header
@@ -222,6 +223,7 @@ class KindChanges:
     resources: tuple[ResourceChange, ...] = ()
     suppressed: int = 0
     fields: tuple[FieldChange, ...] = ()
+    findings: tuple[Finding, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,6 +8,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field, replace
 
 from foretell.model.context import AgentRef
+from foretell.model.finding import Finding, sort_findings
 from foretell.model.override import PlanOverride
 from foretell.model.plan import (
     EnvironmentId,
@@ -72,6 +73,7 @@ class ResultState(KindChanges):
             resources=strip_before_after(result.resources),
             suppressed=result.suppressed,
             fields=result.fields,
+            findings=result.findings,
         )
 
 
@@ -174,6 +176,11 @@ class TargetRollup:
     def resources(self) -> tuple[ResourceChange, ...]:
         """Return the changed objects of all results."""
         return tuple(change for result in self.results for change in result.resources)
+
+    @property
+    def findings(self) -> tuple[Finding, ...]:
+        """Return the findings of all results, the worst first."""
+        return sort_findings(finding for result in self.results for finding in result.findings)
 
     @property
     def verdicts(self) -> tuple[Verdict, ...]:

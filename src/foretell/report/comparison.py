@@ -72,6 +72,7 @@ class TargetReport:
         """Return the JSON document. With `full`, each change includes `before` and `after`."""
         return {
             "hasChanges": self.target.has_changes,
+            "findings": self.target.findings,
             "images": list(count_images(self.edits)),
             "changes": [make_change_document(item, full=full) for item in self.target.resources],
             "summary": {

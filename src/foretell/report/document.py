@@ -14,6 +14,7 @@ import msgspec
 from foretell.errors import InvalidRequest
 from foretell.model.commit import CommitReport, Coverage
 from foretell.model.context import AgentRef
+from foretell.model.finding import Finding
 from foretell.model.impact import describe_change, get_impact
 from foretell.model.override import NOT_OVERRIDABLE, Override, OverrideRequirement
 from foretell.model.plan import (
@@ -157,6 +158,7 @@ class ResultDocument(Document, kw_only=True):
     suppressed: int = 0
     diff: str | None = None
     fields: tuple[FieldChange, ...] = ()
+    findings: tuple[Finding, ...] = ()
 
 
 class VerdictDocument(Document, kw_only=True):
@@ -218,6 +220,7 @@ class TargetDocument(Document, kw_only=True):
     message: str | None = None
     has_changes: bool | None
     affected: bool = True
+    findings: tuple[Finding, ...] = ()
     diff: DiffDocument | None
     agents: tuple[AgentDocument, ...]
 
@@ -523,6 +526,7 @@ def make_target_document(rollup: TargetRollup, mode: DiffMode = DiffMode.FULL) -
         message=rollup.message or None,
         has_changes=rollup.has_changes,
         affected=rollup.is_affected,
+        findings=rollup.findings,
         diff=_make_diff_document(rollup, mode),
         agents=tuple(_make_agent_document(agent, mode) for agent in rollup.agents),
     )
@@ -587,6 +591,7 @@ def _make_result_document(result: ResultState, mode: DiffMode) -> ResultDocument
         suppressed=result.suppressed,
         diff=result.diff if mode is DiffMode.FULL else None,
         fields=result.fields if mode is DiffMode.FULL else (),
+        findings=result.findings,
     )
 
 
@@ -747,6 +752,7 @@ def _read_result(document: ResultDocument, changes: tuple[ResourceChange, ...]) 
         resources=changes,
         suppressed=document.suppressed,
         fields=document.fields,
+        findings=document.findings,
     )
 
 

@@ -23,7 +23,11 @@ from foretell.cli.output import write, write_json
 from foretell.errors import InvalidRequest, NotFound
 from foretell.kubernetes.diff import CompareOptions, Comparison, compare
 from foretell.kubernetes.diff.report import make_target_report
+from foretell.kubernetes.findings.cluster import ClusterInput, ComparedRow
+from foretell.kubernetes.findings.collect import collect_findings
 from foretell.kubernetes.ignore_rules import IgnoreRules
+from foretell.model.finding import Finding
+from foretell.model.inventory import CompareSettings
 from foretell.model.plan import PlanStatus
 from foretell.model.result import ResourceChange
 from foretell.model.summary import choose_exit_code
@@ -46,6 +50,7 @@ from foretell.report.terminal import (
 from foretell.secrets.names import SecretNames
 from foretell.system.git import Checkouts
 from foretell.system.git.changes import get_outdated_branch_warning
+from foretell.system.sandbox import ThreadIsolation
 from foretell.system.tree import WORKTREE, find_work_tree
 from foretell.text.invisible import escape_invisible
 
@@ -242,7 +247,7 @@ def diff(  # noqa: PLR0913 - a command's options are its parameters
         context=context_lines,
     )
     comparison, side_names = asyncio.run(_read_and_compare(request, options))
-    report = make_target_report(comparison)
+    report = make_target_report(comparison, asyncio.run(_check(comparison, options)))
     write_comparison(report, side_names, DisplayOptions(output, context_lines, full, line_numbers))
     raise CommandExit(
         choose_exit_code(PlanStatus.COMPLETED, report.summary, detailed=detailed_exitcode)
@@ -281,6 +286,13 @@ async def _read_and_compare(
         )
         warnings = (*before.warnings, *after.warnings, *comparison.warnings, *rules.warnings)
     return replace(comparison, warnings=warnings), (before.name, after.name)
+
+
+async def _check(comparison: Comparison, options: CompareOptions) -> tuple[Finding, ...]:
+    assert comparison.unmasked, "a comparison has real values"
+    settings = CompareSettings(mask_names=options.names.mask, show_names=options.names.show)
+    cluster = ClusterInput([ComparedRow(comparison.changes, comparison.unmasked)], settings)
+    return (await collect_findings(cluster, ThreadIsolation())).get("", ())
 
 
 async def _read_sides(request: DiffRequest) -> tuple[DiffSide, DiffSide]:

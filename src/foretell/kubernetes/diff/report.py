@@ -1,6 +1,7 @@
 """Convert a comparison of manifests to a report on one target, for `foretell diff`."""
 
 from foretell.kubernetes.diff import Comparison
+from foretell.model.finding import Finding
 from foretell.model.plan import ResultId
 from foretell.model.result import Kind, Status
 from foretell.model.rollup import (
@@ -9,7 +10,7 @@ from foretell.model.rollup import (
 from foretell.report.comparison import TargetReport, make_unnamed_target
 
 
-def make_target_report(comparison: Comparison) -> TargetReport:
+def make_target_report(comparison: Comparison, findings: tuple[Finding, ...] = ()) -> TargetReport:
     """Return the report on a target whose only result is `comparison`."""
     result = ResultState(
         id=ResultId(""),
@@ -20,6 +21,7 @@ def make_target_report(comparison: Comparison) -> TargetReport:
         additions=comparison.additions,
         deletions=comparison.deletions,
         suppressed=comparison.suppressed,
+        findings=findings,
     )
     return TargetReport(
         make_unnamed_target(result),

@@ -65,6 +65,7 @@ class ManifestsAgent(ManifestAgent[FolderConfig]):
     )
     subject = "the path"
     needs_kustomization = False
+    collects_own_findings = True
 
     def __init__(self, tools: AgentTools) -> None:
         super().__init__(tools)

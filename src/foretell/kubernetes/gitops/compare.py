@@ -34,6 +34,7 @@ from foretell.kubernetes.gitops.applications import (
     list_applications,
     name_rows,
 )
+from foretell.kubernetes.gitops.findings import ComparedClusters
 from foretell.kubernetes.gitops.follow import ObjectTree
 from foretell.kubernetes.gitops.gaps import (
     describe_gaps,
@@ -143,16 +144,18 @@ class RowComparer:
         affected = [row for row in rows.values() if trees.affect(row)]
         shared_secrets = await self._find_shared_secrets(trees, affected)
         diffs = dict.fromkeys(rows, UNAFFECTED)
+        compared = ComparedClusters(self.context.compare, trees.sides[-1].config.kube_version or "")
         for row in affected:
             secrets = placeholders.union(shared_secrets.get(row.name, ()))
             try:
                 with mask_errors(secrets):
-                    diff = await self._compare_row(trees, row, secrets)
+                    diff = await self._compare_row(trees, row, secrets, compared)
             except AgentRejected as error:
                 if len(rows) == 1:
                     raise
                 diff = TargetDiff((KindResult(UNRENDERED, "", "", None),), failure=error.message)
             diffs[row.name] = replace(diff, changed_files=trees.list_changed_files(row))
+        diffs = await compared.add_findings(diffs, list(rows.values()), self.isolation)
         parts = {name: diff for name, diff in diffs.items() if name != CLUSTER_ROW}
         return replace(diffs[self.context.part], parts=parts)
 
@@ -182,7 +185,9 @@ class RowComparer:
         )
         return dict.fromkeys(names, values)
 
-    async def _compare_row(self, trees: _Trees, row: Row, secrets: frozenset[str]) -> TargetDiff:
+    async def _compare_row(
+        self, trees: _Trees, row: Row, secrets: frozenset[str], compared: ComparedClusters
+    ) -> TargetDiff:
         """Compare a row's objects, separately for each cluster that they're deployed to."""
         current, proposed = trees.current, trees.proposed
         mask = Secrets(get_name_patterns(self.context.compare), secrets).mask_text
@@ -197,6 +202,7 @@ class RowComparer:
             )
             diff = await self.compare_objects(before, after, self.context, secrets)
             result = diff.results[0]
+            compared.add(cluster, row, result, after)
             if proposed and proposed.is_in_pull_request_repository:
                 result = _attach_source_files(result, row.sides[-1].objects, cluster)
             results.append(_tag_cluster(result, mask(cluster)))

@@ -437,7 +437,9 @@ def _prepare_comparison(side: ChartRender | None) -> ChartRender | None:
         return replace(side, releases=(release,))
     release = replace(release, name=f"{side.inputs.namespace}/{side.inputs.release_name}")
     values = [side.values, *side.inputs.chart.info.dependency_values]
-    return replace(side, releases=(release,), values=values)
+    return replace(
+        side, releases=(release,), values=values, kube_version=side.inputs.kube_version or ""
+    )
 
 
 def _without_crds_folder(side: ChartRender) -> ChartRender:

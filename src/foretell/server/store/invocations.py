@@ -214,6 +214,7 @@ def _make_result_params(result: KindResult) -> dict[str, Any]:
         "suppressed": result.suppressed,
         "resources": Json(dump(strip_before_after(result.resources))),
         "fields": Json(dump(result.fields)),
+        "findings": Json(dump(result.findings)),
         "resource_texts": Json(dump(before_after)),
         "policy_sides": result.policy and Json(dump(result.policy)),
     }

@@ -41,7 +41,7 @@ async def diff_applications(
         for side in (current, proposed)
     )
     diff = await compare_manifests(
-        tools, before, after, replace(diff_config, kind=CR, use_cache=False)
+        tools, before, after, replace(diff_config, kind=CR, use_cache=False, has_findings=False)
     )
     # Use an HMAC, because the hash covers the unmasked secrets.
     key = derive_key_with_id(tools.secret_key, "content")

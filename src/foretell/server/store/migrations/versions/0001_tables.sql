@@ -193,6 +193,7 @@ CREATE TABLE deployment_plan_target_result (
     suppressed BIGINT NOT NULL DEFAULT 0,
     resources JSON,
     fields JSON,
+    findings JSON,
     resource_texts JSON,
     policy_sides JSON
 ) WITH (fillfactor = 80);

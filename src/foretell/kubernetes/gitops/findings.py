@@ -1,0 +1,56 @@
+"""Check the rows of a tree together, because their objects refer to each other."""
+
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field, replace
+
+from foretell.kubernetes.agent import Manifests, TargetDiff
+from foretell.kubernetes.findings.cluster import ClusterInput, ComparedRow
+from foretell.kubernetes.findings.collect import collect_findings
+from foretell.kubernetes.gitops.applications import Row
+from foretell.kubernetes.sources.objects import join_documents
+from foretell.model.finding import Finding, sort_findings
+from foretell.model.inventory import CompareSettings
+from foretell.model.result import KindResult
+from foretell.system.sandbox import Isolation
+
+
+@dataclass(frozen=True, slots=True)
+class ComparedClusters:
+    """Collects the compared rows of each cluster. "" is the target's own cluster."""
+
+    settings: CompareSettings
+    kube_version: str
+    _rows: dict[str, list[ComparedRow]] = field(default_factory=lambda: defaultdict(list))
+
+    def add(self, cluster: str, row: Row, result: KindResult, proposed: Manifests | None) -> None:
+        """Remember the result for a row's objects in one cluster."""
+        assert result.unmasked, "a comparison of manifests has real values"
+        objects = row.sides[-1].objects
+        owners = {item.title: item.owners[-1] for item in objects if item.cluster == cluster}
+        releases = proposed.releases if proposed else ()
+        compared = ComparedRow(result.resources, result.unmasked, row.name, releases, owners)
+        self._rows[cluster].append(compared)
+
+    async def add_findings(
+        self, diffs: Mapping[str, TargetDiff], rows: Sequence[Row], isolation: Isolation
+    ) -> dict[str, TargetDiff]:
+        """Return the diffs of the rows, each with the findings that its changes cause."""
+        findings = defaultdict[str, list[Finding]](list)
+        unaffected = [row for row in rows if not diffs[row.name].is_affected]
+        neighbors = [item for row in unaffected for item in row.sides[-1].objects]
+        has_gaps = any(gap.lacks_objects for row in rows for gap in row.gaps)
+        for name, compared in self._rows.items():
+            text = join_documents(item for item in neighbors if item.cluster == name)
+            version = "" if name else self.kube_version
+            cluster = ClusterInput(compared, self.settings, text, has_gaps, version)
+            for row_name, items in (await collect_findings(cluster, isolation)).items():
+                findings[row_name] += items
+        return {name: _add_to_diff(diff, findings[name]) for name, diff in diffs.items()}
+
+
+def _add_to_diff(diff: TargetDiff, findings: Sequence[Finding]) -> TargetDiff:
+    if not findings:
+        return diff
+    first, *others = diff.results
+    return replace(diff, results=(replace(first, findings=sort_findings(findings)), *others))

@@ -1,0 +1,43 @@
+"""Findings: what a change does to a cluster that its diff doesn't show."""
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+from enum import StrEnum
+
+
+class Severity(StrEnum):
+    """How bad a finding is, the worst first."""
+
+    FAILS = "fails"
+    """The cluster refuses the object, or its pods. This blocks the change."""
+    BREAKS = "breaks"
+    """The cluster accepts the change, and something that worked stops working."""
+    NOTE = "note"
+
+
+class Check(StrEnum):
+    """The name of a check. docs/reference/findings.md has a section for each."""
+
+    IMMUTABLE_FIELD = "immutable-field"
+    NOT_CHECKED = "not-checked"
+
+
+@dataclass(frozen=True, slots=True)
+class Finding:
+    """One problem that a change introduces. All its texts are masked.
+
+    `object` is a title such as `Deployment/shop/web`, and `field` a path in that object. Both may
+    be empty. `message` can be read without them, and has code in backticks.
+    """
+
+    severity: Severity
+    check: str
+    object: str
+    field: str
+    message: str
+
+
+def sort_findings(findings: Iterable[Finding]) -> tuple[Finding, ...]:
+    """Return each finding once, the worst first. Those of one severity keep their order."""
+    severities = list(Severity)
+    return tuple(sorted(dict.fromkeys(findings), key=lambda item: severities.index(item.severity)))
