@@ -475,7 +475,7 @@ FIELDS = [
 
 def test_the_json_has_exactly_the_documented_fields(command: DiffCommand, write: Write) -> None:
     document = command.json(write("a.yaml", CONFIG % 1), write("b.yaml", CONFIG % 2))
-    assert list(document) == ["hasChanges", "images", "changes", "summary", "warnings"]
+    assert list(document) == ["hasChanges", "findings", "images", "changes", "summary", "warnings"]
     (change,) = document["changes"]
     assert list(change) == FIELDS
     assert change["resultKind"] == "manifest"
