@@ -160,7 +160,7 @@ def _diff_file(
     """Return the masked diff, and if both sides have YAML, its fields below `name`."""
     if not (before.is_shown and after.is_shown):
         return _make_note(name), ()
-    old, new = (secrets.mask_value(file.content, file.flags) for file in (before, after))
+    old, new = (secrets.mask_manifest(file.content, file.flags) for file in (before, after))
     new = annotate_changes(secrets, before.content, after.content, old, new)
     diff = diff_texts(_to_text(old), _to_text(new), names=(name, name))
     if not all(side and isinstance(side, list) for side in (old, new)):

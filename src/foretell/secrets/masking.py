@@ -15,6 +15,7 @@ from foretell.secrets.names import (
     has_secret_word,
     is_non_secret_key,
 )
+from foretell.secrets.privileges import find_privileges
 from foretell.secrets.readable import (
     MIN_SECRET_LENGTH,
     is_field_name,
@@ -27,6 +28,7 @@ from foretell.secrets.sensitivity import SensitiveFlags
 from foretell.secrets.walker import LAST_APPLIED_ANNOTATIONS, Walker
 from foretell.text.encoded_text import decode_text, find_base64_blocks, gunzip_text
 from foretell.text.exact_json import dumps, format_json_literal, parse_json_container
+from foretell.text.nested import get_at, replace_at
 
 MASK: Final = "***"
 """Replaces a secret inside a longer string, or in a key."""
@@ -71,6 +73,23 @@ class Secrets:
     def mask_value(self, value: Any, flags: SensitiveFlags = None) -> Any:
         """Return a document with all secrets masked. It's the same object if it has none."""
         return self._get_masker().walk(value, flags)
+
+    def mask_manifest(self, value: Any, flags: SensitiveFlags = None) -> Any:
+        """Like `mask_value`, but keep copies readable where they say what runs or is allowed.
+
+        `value` is a Kubernetes object, Helm values, or a list of these. Tokens and passwords that
+        are recognized by their format are masked in those fields too.
+        """
+        masked = self.mask_value(value, flags)
+        if masked is value or flags:
+            return masked
+        readable = {
+            path: mask_credentials(item) if isinstance(item, str) else item
+            for path in find_privileges(value, self._names)
+            if (item := get_at(value, path)) is not get_at(masked, path)
+        }
+        masked = replace_at(masked, readable)
+        return value if readable and masked == value else masked
 
     def mask_text(self, text: str) -> str:
         """Return a message with `***` in place of known secrets, tokens and passwords in URLs.

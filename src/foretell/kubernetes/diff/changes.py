@@ -114,7 +114,7 @@ class Differ:
 
         `exposes_secret` is true if the new version contains a secret but isn't a Secret.
         """
-        old_value, new_value = self._secrets.mask_value(before), self._secrets.mask_value(after)
+        old_value, new_value = map(self._secrets.mask_manifest, (before, after))
         exposes_secret = new_value is not after and not is_secret_manifest(after)
         return _MaskedPair(
             old_value,

@@ -515,8 +515,8 @@ def compare_values(
     """
     for side in (current, proposed):
         secrets.collect(side)
-    old = secrets.mask_value(current)
-    new = annotate_changes(secrets, current, proposed, old, secrets.mask_value(proposed))
+    old = secrets.mask_manifest(current)
+    new = annotate_changes(secrets, current, proposed, old, secrets.mask_manifest(proposed))
     before, after = _dump_values(old), _dump_values(new)
     fields = find_field_changes(Writer().locate(old), Writer().locate(new)) if old and new else ()
     diff = diff_texts(before, after, names=("values (current)", "values (proposed)"), fields=fields)

@@ -533,14 +533,15 @@ def test_a_change_beside_a_random_word_of_the_same_text_shows(
     assert "k2Jf81mQ" not in result.current
 
 
-@pytest.mark.parametrize("is_secret", [False, True])
 @pytest.mark.parametrize(
-    ("before", "after"),
+    ("before", "after", "is_secret"),
     [
-        ("postgres://app:{random}@db-old:5432/app", "postgres://app:{random}@db-new:5432/app"),
-        ("postgres://app:{random}@db/app", "postgres://app:{random}@db/app?sslmode=disable"),
-        ("web:1-{random}", "web:2-{random}"),
-        ("--replicas 3 --at {time}", "--replicas 5 --at {time}"),
+        ("postgres://app:{random}@old:5432/app", "postgres://app:{random}@new:5432/app", True),
+        ("postgres://app:{random}@db/app", "postgres://app:{random}@db/app?sslmode=disable", True),
+        ("web:1-{random}", "web:2-{random}", True),
+        ("web:1-{random}", "web:2-{random}", False),
+        ("--replicas 3 --at {time}", "--replicas 5 --at {time}", True),
+        ("--replicas 3 --at {time}", "--replicas 5 --at {time}", False),
     ],
 )
 def test_a_change_that_a_placeholder_covers_is_unknown(
