@@ -445,7 +445,9 @@ def _prepare_comparison(side: ChartRender | None) -> ChartRender | None:
         return replace(side, releases=(release,))
     release = replace(release, name=f"{side.inputs.namespace}/{side.inputs.release_name}")
     values = [side.values, *side.inputs.chart.info.dependency_values]
-    return replace(side, releases=(release,), values=values)
+    return replace(
+        side, releases=(release,), values=values, kube_version=side.inputs.kube_version or ""
+    )
 
 
 def _without_crds_folder(side: ChartRender) -> ChartRender:
@@ -523,8 +525,8 @@ def compare_values(
     """
     for side in (current, proposed):
         secrets.collect(side)
-    old = secrets.mask_value(current)
-    new = annotate_changes(secrets, current, proposed, old, secrets.mask_value(proposed))
+    old = secrets.mask_manifest(current)
+    new = annotate_changes(secrets, current, proposed, old, secrets.mask_manifest(proposed))
     before, after = _dump_values(old), _dump_values(new)
     fields = find_field_changes(Writer().locate(old), Writer().locate(new)) if old and new else ()
     diff = diff_texts(before, after, names=("values (current)", "values (proposed)"), fields=fields)
