@@ -28,11 +28,14 @@ runs:
       run: |
         if [ -n "$(ls -A)" ]; then exists=true; else exists=false; fi
         echo "exists=$exists" >> "$GITHUB_OUTPUT"
+        # Gitea and Forgejo have no merge commit, so the merge base needs the history.
+        if [ -n "${GITEA_ACTIONS:-}" ]; then depth=0; else depth=2; fi
+        echo "depth=$depth" >> "$GITHUB_OUTPUT"
 
     - uses: actions/checkout@d23441a48e516b6c34aea4fa41551a30e30af803 # v6.1.0
       if: steps.checkout.outputs.exists != 'true'
       with:
-        fetch-depth: 2
+        fetch-depth: ${{ steps.checkout.outputs.depth }}
         persist-credentials: false
 
     - id: python
@@ -84,12 +87,20 @@ runs:
     - name: Fetch the base
       shell: bash
       working-directory: ${{ inputs.working-directory }}
+      env:
+        DEPTH: ${{ steps.checkout.outputs.depth }}
       run: |
-        git rev-parse --quiet --verify HEAD^ > /dev/null ||
-          git fetch --quiet --no-tags --depth=2 origin "$(git rev-parse HEAD)" || {
-            echo "::error::Cannot fetch the base. Run actions/checkout first, with fetch-depth: 2"
-            exit 1
-          }
+        if [ "$DEPTH" = 0 ]; then
+          [ "$(git rev-parse --is-shallow-repository)" = false ] ||
+            git fetch --quiet --no-tags --unshallow origin "$(git rev-parse HEAD)" \
+              "+refs/heads/$GITHUB_BASE_REF:refs/remotes/origin/$GITHUB_BASE_REF"
+        else
+          git rev-parse --quiet --verify HEAD^ > /dev/null ||
+            git fetch --quiet --no-tags --depth=2 origin "$(git rev-parse HEAD)"
+        fi || {
+          echo "::error::Cannot fetch the base. Run actions/checkout first, with fetch-depth: $DEPTH"
+          exit 1
+        }
 
     - name: Plan
       shell: bash

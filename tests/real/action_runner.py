@@ -67,12 +67,14 @@ class Runner:
             "runner.temp": _VARIABLES["RUNNER_TEMP"],
         }
         for name, spec in action["inputs"].items():
-            context[f"inputs.{name}"] = inputs.get(name, _expand(spec["default"], context))
+            context[f"inputs.{name}"] = inputs.get(
+                name, expand_expressions(spec["default"], context)
+            )
         self.steps.clear()
         for step in action["runs"]["steps"]:
             name, _, value = step.get("if", "").partition(" != ")
             if not name or context[name] != value.strip("'"):
-                outputs = self._run_step(_expand(step, context), variables)
+                outputs = self._run_step(expand_expressions(step, context), variables)
                 context |= {f"steps.{step['id']}.outputs.{key}": outputs[key] for key in outputs}
 
     def _run_step(self, step: Mapping[str, Any], variables: Mapping[str, str]) -> dict[str, str]:
@@ -112,8 +114,8 @@ class Runner:
         subprocess.run(command, stdin=subprocess.DEVNULL, check=True, timeout=600)
 
 
-def _expand(value: Any, context: Mapping[str, str]) -> Any:
+def expand_expressions(value: Any, context: Mapping[str, str]) -> Any:
     """Replace `${{ name }}` in all texts. Raises KeyError for an unknown name."""
     if isinstance(value, dict):
-        return {key: _expand(item, context) for key, item in value.items()}
+        return {key: expand_expressions(item, context) for key, item in value.items()}
     return re.sub(r"\$\{\{ (\S+) \}\}", lambda match: context[match[1]], str(value))

@@ -19,6 +19,7 @@ from foretell.testing.agents import agent_tools
 from tests.real.api_server import Kubernetes, start_kubernetes
 from tests.real.argo_server import ArgoCd, start_argo_cd
 from tests.real.debian_root import build_debian_root
+from tests.real.gitea_server import Gitea, start_gitea
 from tests.real.gitops import CANARY, Planner
 from tests.real.image import Image, build_image
 from tests.real.operator_cluster import Cluster, start_cluster
@@ -198,6 +199,13 @@ def argo_cd() -> Iterator[ArgoCd]:
         tempfile.TemporaryDirectory(prefix="foretell-argo-cd-") as folder,
         start_argo_cd(lambda name: _find(name, None), Path(folder), ACCOUNTS) as started,
     ):
+        yield started
+
+
+@pytest.fixture(scope="session")
+def gitea() -> Iterator[Gitea]:
+    """Start a real Gitea for this session. Each test creates its own repository."""
+    with start_gitea(_find("gitea", None)) as started:
         yield started
 
 

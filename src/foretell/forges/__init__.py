@@ -1,1 +1,1 @@
-"""Comments, checks and events of pull requests on GitHub and GitLab."""
+"""Comments, checks and events of pull requests on GitHub, GitLab, Gitea and Forgejo."""

@@ -71,6 +71,8 @@ class CiSystem:
     open_pull_request: Callable[
         [Settings, Mapping[str, str]], AbstractAsyncContextManager[PullRequestClient]
     ]
+    imitates: str = ""
+    """The `env_var` of another system, which this system sets too."""
 
 
 def require_env(environ: Mapping[str, str], name: str) -> str:

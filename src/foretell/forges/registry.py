@@ -39,10 +39,12 @@ def open_pull_request(
     Raises InvalidRequest if this isn't a CI job for a pull request, or if there is no token.
     """
     systems = _list_ci_systems()
-    for system in systems:
-        if environ.get(system.env_var):
+    detected = [system for system in systems if environ.get(system.env_var)]
+    for system in detected:
+        if not any(other.imitates == system.env_var for other in detected):
             return system.open_pull_request(settings, environ)
-    names = " and ".join(system.name for system in systems)
+    *others, last = (system.name for system in systems)
+    names = f"{', '.join(others)} and {last}"
     raise InvalidRequest(
         f"--comment works only in {names}. To print the comment, use --output markdown"
     )

@@ -46,7 +46,7 @@ class PlanReason(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class CommitRef:
-    """The commit and optional pull request on which a plan is reported, on GitHub or GitLab."""
+    """The commit and optional pull request on which a plan is reported, on any forge."""
 
     owner: str
     repo: str

@@ -46,6 +46,7 @@ def branches(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Branch
     monkeypatch.setenv("FORETELL_DATA_DIR", str(tmp_path / "data"))
     monkeypatch.setenv("FORETELL_CACHE_DIR", str(tmp_path / "cache"))
     monkeypatch.delenv("GITHUB_ACTIONS", raising=False)
+    monkeypatch.delenv("GITEA_ACTIONS", raising=False)
     monkeypatch.delenv("GITLAB_CI", raising=False)
     yield branches
     structlog.reset_defaults()
@@ -268,7 +269,7 @@ async def test_an_error_does_not_show_the_token(gitlab, capsys) -> None:
 @pytest.mark.parametrize(
     ("variable", "value", "message"),
     [
-        ("GITLAB_CI", "", "works only in GitHub Actions and GitLab"),
+        ("GITLAB_CI", "", "Forgejo Actions, GitHub Actions and GitLab"),
         ("CI_MERGE_REQUEST_IID", "", "needs a merge request pipeline"),
         ("CI_JOB_URL", "", "needs the job's variable CI_JOB_URL"),
         ("FORETELL_GITLAB_TOKEN", "", "CI_JOB_TOKEN can't write comments"),

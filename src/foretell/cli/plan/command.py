@@ -165,8 +165,8 @@ def plan(  # noqa: PLR0913 - a command's options are its parameters
         bool,
         typer.Option(
             "--comment",
-            help="In GitHub Actions or GitLab CI/CD: plan the job's pull request, and update its"
-            " comment and check.",
+            help="In a CI job of GitHub, GitLab, Gitea or Forgejo: plan the job's pull request, and"
+            " update its comment and check.",
         ),
     ] = False,
     policy_input: Annotated[

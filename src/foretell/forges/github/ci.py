@@ -6,8 +6,10 @@ Source: GitHub Actions docs, "Variables reference" and "Events that trigger work
 import json
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
+from typing import Any
 
 from pydantic import SecretStr
 
@@ -27,14 +29,10 @@ from foretell.system.rate_limit import InMemoryRateLimiter
 from foretell.system.settings import Settings
 
 
-def read_workflow_job(environ: Mapping[str, str]) -> CiJob:
-    """Read the current job's pull request from the variables of GitHub Actions.
-
-    Raises InvalidRequest if the workflow's event has no pull request. Also raises it for a fork's
-    pull request on `pull_request_target`, where the fork's code could read the job's secrets.
-    """
-    getenv = partial(require_env, environ)
-    path, event = getenv("GITHUB_EVENT_PATH"), getenv("GITHUB_EVENT_NAME")
+def read_event_pull_request(environ: Mapping[str, str]) -> Any:
+    """Return the pull request of the workflow's event. Raises InvalidRequest if it has none."""
+    path = require_env(environ, "GITHUB_EVENT_PATH")
+    event = require_env(environ, "GITHUB_EVENT_NAME")
     try:
         pull = json.loads(Path(path).read_bytes()).get("pull_request")
     except (OSError, ValueError) as error:
@@ -44,10 +42,22 @@ def read_workflow_job(environ: Mapping[str, str]) -> CiJob:
             f"--comment needs a pull request, but the workflow's event is {event}: use"
             " `on: pull_request`"
         )
-    repository = getenv("GITHUB_REPOSITORY")
+    return pull
+
+
+def read_workflow_job(environ: Mapping[str, str]) -> CiJob:
+    """Read the current job's pull request from the variables of GitHub Actions.
+
+    Raises InvalidRequest if the workflow's event has no pull request. Also raises it for a fork's
+    pull request on `pull_request_target`, where the fork's code could read the job's secrets.
+    """
+    getenv = partial(require_env, environ)
+    pull, repository = read_event_pull_request(environ), getenv("GITHUB_REPOSITORY")
     owner, _, name = repository.partition("/")
     is_fork = (pull["head"]["repo"] or {}).get("full_name") != repository
-    if is_fork and event == "pull_request_target":
+    # On Gitea, every reader can open a pull request that has no branch (Gitea docs, "AGit").
+    is_fork |= pull["head"].get("ref", "").startswith("refs/pull/")
+    if is_fork and getenv("GITHUB_EVENT_NAME") == "pull_request_target":
         raise InvalidRequest(
             "cannot plan a fork on pull_request_target: its inventory and its Terraform code could"
             " read the job's secrets. Use `on: pull_request`"
@@ -60,6 +70,15 @@ def read_workflow_job(environ: Mapping[str, str]) -> CiJob:
     )
 
 
+def read_workflow_token(environ: Mapping[str, str]) -> str:
+    """Return the token that the workflow passes to the step. Raises InvalidRequest without one."""
+    if not environ.get("GITHUB_TOKEN"):
+        raise InvalidRequest(
+            "--comment needs a token: add `GITHUB_TOKEN: ${{ github.token }}` to the step's env"
+        )
+    return environ["GITHUB_TOKEN"].strip()
+
+
 def add_workflow_token(settings: Settings, environ: Mapping[str, str]) -> Settings:
     """Return the settings with the workflow's token and API URL as defaults.
 
@@ -69,11 +88,7 @@ def add_workflow_token(settings: Settings, environ: Mapping[str, str]) -> Settin
     if "github_api_url" not in settings.model_fields_set:
         defaults["github_api_url"] = require_env(environ, "GITHUB_API_URL")
     if not settings.github_token and not settings.github_app_id:
-        if not environ.get("GITHUB_TOKEN"):
-            raise InvalidRequest(
-                "--comment needs a token: add `GITHUB_TOKEN: ${{ github.token }}` to the step's env"
-            )
-        defaults["github_token"] = SecretStr(environ["GITHUB_TOKEN"].strip())
+        defaults["github_token"] = SecretStr(read_workflow_token(environ))
     return settings.model_copy(update=defaults)
 
 
@@ -94,6 +109,7 @@ class GithubPullRequest:
 
     async def write_check(self, external_id: str, name: str, check: CheckContent) -> None:
         writer = make_check_writer(self._github, self._repository)
+        check = replace(check, url=check.url or self.job.url)
         await writer.write(PublishedCheck(external_id, self.job.ref.sha), name, check)
 
     async def write_overall_result(self, *, passed: bool) -> None:

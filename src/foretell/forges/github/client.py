@@ -51,6 +51,8 @@ class Github:
     Unavailable (5xx, no response), or RateLimited. If GitHub asks for a delay, all workers pause
     their requests for that long. A request waits up to `max_wait` for Foretell's own rate limit,
     then raises RateLimited, so that the worker can do something else.
+
+    `forge_name` names the server in errors, because Gitea and Forgejo offer a part of this API.
     """
 
     def __init__(
@@ -60,7 +62,10 @@ class Github:
         rate_limiter: RateLimiter,
         clock: Clock,
         max_wait: timedelta = timedelta(seconds=20),
+        *,
+        forge_name: str = "GitHub",
     ) -> None:
+        self._forge_name = forge_name
         self._http = http
         self._auth = auth
         self._rate_limiter = rate_limiter
@@ -180,7 +185,7 @@ class Github:
     ) -> ForetellError:
         """Return the error for a failed response. A rate limit also pauses further requests."""
         reason = _describe_error(response)
-        message = f"GitHub refused {method} {path} (status {response.status}): {reason}"
+        message = f"{self._forge_name} refused {method} {path} (status {response.status}): {reason}"
         delay = parse_retry_delay(response, self._clock.now())
         if delay is None:
             return make_status_error(response, message)

@@ -1,0 +1,50 @@
+"""The pull request of a job in Gitea Actions or Forgejo Actions.
+
+Their variables, events, comments and commit statuses follow GitHub's, so this uses GitHub's client.
+Source: Gitea docs, "Compared to GitHub Actions", "Actions variables" and "API Usage".
+"""
+
+from collections.abc import AsyncIterator, Mapping
+from contextlib import asynccontextmanager
+from dataclasses import replace
+
+from foretell.forges.github.auth import TokenAuth
+from foretell.forges.github.ci import (
+    GithubPullRequest,
+    read_event_pull_request,
+    read_workflow_job,
+    read_workflow_token,
+)
+from foretell.forges.github.client import Github
+from foretell.forges.pipeline import CiSystem, require_env
+from foretell.system.clock import SystemClock
+from foretell.system.http import HttpClient, HttpOptions
+from foretell.system.rate_limit import InMemoryRateLimiter
+from foretell.system.settings import Settings
+
+
+@asynccontextmanager
+async def open_pull_request(
+    settings: Settings, environ: Mapping[str, str]
+) -> AsyncIterator[GithubPullRequest]:
+    """Open a client for the job's pull request. GitHub's credentials in `settings` aren't used.
+
+    Raises InvalidRequest if the job has no pull request, or lacks the token or a variable.
+    """
+    # GITHUB_SERVER_URL is the runner's address for the forge, which browsers may not reach. Unlike
+    # on GitHub, the page of a run has the run's number, not its id.
+    repository_url = read_event_pull_request(environ)["base"]["repo"]["html_url"]
+    url = f"{repository_url}/actions/runs/{require_env(environ, 'GITHUB_RUN_NUMBER')}"
+    job, token = replace(read_workflow_job(environ), url=url), read_workflow_token(environ)
+    options = HttpOptions(secrets=frozenset({token}))
+    async with HttpClient(require_env(environ, "GITHUB_API_URL"), options) as http:
+        name = "Forgejo" if environ.get("FORGEJO_ACTIONS") else "Gitea"
+        auth = TokenAuth(http, token)
+        client = Github(http, auth, InMemoryRateLimiter(), SystemClock(), forge_name=name)
+        yield GithubPullRequest(job, client, "foretell")
+
+
+# Forgejo's runner sets this variable too.
+CI_SYSTEM = CiSystem(
+    "Gitea or Forgejo Actions", "GITEA_ACTIONS", open_pull_request, imitates="GITHUB_ACTIONS"
+)

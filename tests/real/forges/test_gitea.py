@@ -1,0 +1,116 @@
+"""The action comments on a real Gitea, and its status decides whether a change can be merged."""
+
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+import httpx
+import pytest
+from playwright.sync_api import Page, expect, sync_playwright
+
+from foretell.errors import InvalidRequest
+from foretell.forges.github.ci import read_workflow_job
+from tests.canary import assert_absent
+from tests.real.gitea_server import OWNER, VISITOR, Gitea, GiteaRepository
+
+CHECK = "foretell / plan"
+CANARY = "canary-of-the-pull-request"
+HOSTILE = "ask @alice in #1, <b>or</b> [[here|//evil.example]] or a@evil.example :tada: $x$"
+INVENTORY = """\
+jobAgents: [{name: manifests, type: manifests, config: {path: web}}]
+environments: [{name: production}]
+resources: [{identifier: eu-1}]
+deployments: [{name: Web}]
+policies:
+  - name: colors
+    rules:
+      - planValidationOpa:
+          name: no-red
+          enforcement: mandatory
+          rego: |
+            package foretell
+            deny contains {"msg": "HOSTILE"} if {
+              contains(json.marshal(input.manifest.proposed), "crimson")
+            }
+""".replace("HOSTILE", HOSTILE)
+CONFIG_MAP = "apiVersion: v1\nkind: ConfigMap\nmetadata:\n  name: {}\ndata:\n  color: {}\n"
+SECRET = f"apiVersion: v1\nkind: Secret\nmetadata: {{name: web}}\nstringData: {{a: {CANARY}}}\n"
+
+
+def paint(color: str) -> dict[str, str]:
+    return {"web/config.yaml": CONFIG_MAP.format("web", color)}
+
+
+@pytest.fixture
+def repository(
+    gitea: Gitea, real_program: Callable[[str], Path], tmp_path: Path, monkeypatch
+) -> GiteaRepository:
+    monkeypatch.setenv("PATH", str(real_program("opa").parent), prepend=":")
+    return gitea.create_repository(tmp_path, {"inventory.yaml": INVENTORY, **paint("green")})
+
+
+@pytest.fixture
+def page(real_program: Callable[[str], Path]) -> Iterator[Page]:
+    program = real_program("chromium")
+    with sync_playwright() as playwright:
+        browser = playwright.chromium.launch(executable_path=program, args=["--disable-gpu"])
+        yield browser.new_page(java_script_enabled=False)
+        browser.close()
+
+
+def test_a_denied_change_can_be_merged_only_after_it_is_fixed(
+    repository: GiteaRepository, page: Page
+) -> None:
+    pull = repository.open_pull_request(paint("crimson") | {"web/secret.yaml": SECRET})
+    repository.push("main", {"web/upstream.yaml": CONFIG_MAP.format("upstream", "gray")})
+    repository.require_check(CHECK)
+    job = repository.take_job()
+    process = job.run_action()
+    assert process.returncode == 3, process.stdout
+    status = repository.get_status(job.context["sha"], CHECK)
+    assert status["status"] == "failure"
+    assert status["target_url"].endswith(f"/{repository.name}/actions/runs/1")
+    assert httpx.get(status["target_url"]).is_success
+    assert "status checks" in pull.merge()
+
+    [denial] = pull.list_comments()
+    assert "upstream" not in denial["body"]
+    assert_absent(CANARY, denial["body"] + process.stdout)
+    assert job.context["token"] not in denial["body"] + process.stdout
+    page.goto(pull.url)
+    comment = page.locator(f"#issuecomment-{denial['id']} .render-content")
+    expect(comment.locator(".attention-caution").first).to_be_visible()
+    expect(comment.get_by_role("cell", name="eu-1")).to_be_visible()
+    expect(comment.locator("code .gi").filter(has_text="color: crimson")).to_have_count(1)
+    text = comment.inner_text().replace("\u200b", "")
+    assert HOSTILE in text
+    assert "<!--" not in text
+    assert comment.locator("a[href]:not(.anchor)").all_inner_texts() == [job.context["sha"][:10]]
+
+    # The job's token could edit and delete these comments.
+    forgery = denial["body"].partition("\n")[0] + "\nNo changes."
+    for user in (VISITOR, OWNER):
+        pull.add_comment(user, forgery)
+    head = repository.push("feature", paint("blue"))
+    job = repository.take_job()
+    assert "status checks" in pull.merge(), "the new commit has no status yet"
+    job.check_out(depth="1")
+    process = job.run_action()
+    assert process.returncode == 0, process.stdout
+    comment, *others = pull.list_comments()
+    assert comment["id"] == denial["id"]
+    assert "color: blue" in comment["body"]
+    assert "upstream" not in comment["body"]
+    assert [other["body"] for other in others] == [forgery, forgery]
+    assert repository.get_status(head, CHECK)["status"] == "success"
+    assert pull.merge() == ""
+
+
+def test_a_pull_request_without_a_branch_is_treated_as_a_fork(repository: GiteaRepository) -> None:
+    head = repository.push("visit", paint("blue"), agit_user=VISITOR)
+    job = repository.take_job()
+    with pytest.raises(InvalidRequest, match="cannot plan a fork"):
+        read_workflow_job(job.variables | {"GITHUB_EVENT_NAME": "pull_request_target"})
+    process = job.run_action()
+    assert process.returncode == 0, process.stdout
+    assert "read-only token" in process.stdout
+    assert repository.get_status(head, CHECK) is None

@@ -1,0 +1,289 @@
+"""A real Gitea on SQLite, with repositories, pull requests and jobs of Gitea Actions.
+
+    repository = gitea.create_repository(folder, {"inventory.yaml": …})
+    pull = repository.open_pull_request({"web.yaml": …})
+    job = repository.take_job()
+    job.run_action()
+    [comment] = pull.list_comments()
+
+The tests take the place of the runner. They get each job's token and event from Gitea.
+"""
+
+import json
+import os
+import subprocess
+import sys
+import tempfile
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import dataclass
+from itertools import count
+from pathlib import Path
+from typing import Any
+
+import httpx
+import yaml
+
+from tests.real.action_runner import PROJECT, expand_expressions
+from tests.real.processes import TIMEOUT_SECONDS, Processes, find_free_ports, is_listening
+
+OWNER = "alice"
+"""Administers the server, and owns all repositories."""
+VISITOR = "mallory"
+"""Can only read the repositories and comment."""
+Files = Mapping[str, str | None]
+"""The new text of each path, or None to delete the file."""
+
+_PASSWORD = "password-of-the-test"
+_CONFIG = """\
+I_AM_BEING_UNSAFE_RUNNING_AS_ROOT = true
+[server]
+HTTP_ADDR = 127.0.0.1
+HTTP_PORT = {port}
+ROOT_URL = http://127.0.0.1:{port}/
+DISABLE_SSH = true
+[database]
+DB_TYPE = sqlite3
+PATH = {folder}/gitea.db
+SQLITE_JOURNAL_MODE = WAL
+SQLITE_TIMEOUT = 60000
+[security]
+INSTALL_LOCK = true
+PASSWORD_HASH_ALGO = pbkdf2_v1
+[oauth2]
+ENABLED = false
+[indexer]
+ISSUE_INDEXER_TYPE = db
+[queue]
+TYPE = channel
+BATCH_LENGTH = 1
+[cron.update_checker]
+ENABLED = false
+[log]
+LEVEL = Warn
+"""
+_VARIABLES = ("api_url", "base_ref", "event_name", "ref", "repository", "run_id", "run_number")
+"""Keys of the context `github` that a runner passes on as `GITHUB_…`."""
+
+
+class Gitea:
+    """A running server with the accounts `OWNER` and `VISITOR`."""
+
+    def __init__(self, http: httpx.Client, processes: Processes) -> None:
+        self.url = str(http.base_url).rstrip("/")
+        self.processes = processes
+        self._http = http
+        self._repository_numbers = count(1)
+        for user in (OWNER, VISITOR):  # the first account is the administrator
+            form = {"user_name": user, "email": f"{user}@example.com"}
+            http.post("/user/sign_up", data=form | {"password": _PASSWORD, "retype": _PASSWORD})
+            http.cookies.clear()
+
+    def request(self, method: str, path: str, user: str = OWNER, **body: Any) -> httpx.Response:
+        """Send a request to the API, and return the response, whatever its status."""
+        auth = (user, _PASSWORD)
+        return self._http.request(method, f"/api/v1/{path}", auth=auth, json=body or None)
+
+    def call(self, method: str, path: str, user: str = OWNER, **body: Any) -> Any:
+        """Send a request to the API that must succeed, and return its JSON."""
+        response = self.request(method, path, user, **body)
+        assert response.is_success, response.text
+        return response.json() if response.content else None
+
+    def call_as_runner(self, method: str, runner: Mapping[str, str], **body: Any) -> Any:
+        """Call the runners' service, in the JSON form of the Connect protocol."""
+        headers = {f"x-runner-{key}": runner.get(key, "") for key in ("uuid", "token")}
+        path = f"/api/actions/runner.v1.RunnerService/{method}"
+        return self._http.post(path, headers=headers, json=body).raise_for_status().json()
+
+    def create_repository(self, folder: Path, files: Files) -> "GiteaRepository":
+        """Create a public repository with `files` and the documented workflow on `main`.
+
+        The working copy and the jobs' files are kept in `folder`.
+        """
+        name = f"shop-{next(self._repository_numbers)}"
+        self.call("POST", "user/repos", name=name, default_branch="main")
+        repository = GiteaRepository(self, f"{OWNER}/{name}", folder)
+        repository.push("main", {".gitea/workflows/plan.yml": read_documented_workflow(), **files})
+        return repository
+
+
+class GiteaRepository:
+    """A repository with a working copy and a runner of its own. `name` is `OWNER/NAME`."""
+
+    def __init__(self, gitea: Gitea, name: str, folder: Path) -> None:
+        self.gitea, self.name, self.path = gitea, name, f"repos/{name}"
+        self._folder, self._copy = folder, folder / "copy"
+        self._copy.mkdir(parents=True)
+        _run_git(self._copy, "init", "--initial-branch=main")
+        token = gitea.call("POST", f"{self.path}/actions/runners/registration-token")["token"]
+        registration = {"name": "test", "token": token, "labels": ["ubuntu-latest"]}
+        self._runner = gitea.call_as_runner("Register", {}, **registration)["runner"]
+
+    def push(self, branch: str, files: Files, *, agit_user: str = "") -> str:
+        """Commit to a branch, push it, and return the commit. A new branch starts at `main`.
+
+        With `agit_user`, that account opens a pull request without a branch instead.
+        """
+        if _run_git(self._copy, "branch", "--list", branch):
+            _run_git(self._copy, "switch", branch)
+        elif branch != "main":
+            _run_git(self._copy, "switch", "--create", branch, "main")
+        for name, text in files.items():
+            path = self._copy / name
+            if text is None:
+                path.unlink()
+            else:
+                path.parent.mkdir(parents=True, exist_ok=True)
+                path.write_text(text)
+        _run_git(self._copy, "add", ".")
+        _run_git(self._copy, "commit", "--message=Change the deployment")
+        server = self.gitea.url.replace("://", f"://{agit_user or OWNER}:{_PASSWORD}@")
+        ref = f"refs/for/main/{branch}" if agit_user else branch
+        _run_git(self._copy, "push", f"{server}/{self.name}", f"HEAD:{ref}")
+        return _run_git(self._copy, "rev-parse", "HEAD")
+
+    def open_pull_request(self, files: Files, branch: str = "feature") -> "GiteaPullRequest":
+        """Push `files` to a new branch, and open a pull request into `main`."""
+        self.push(branch, files)
+        pull = self.gitea.call("POST", f"{self.path}/pulls", title=branch, head=branch, base="main")
+        return GiteaPullRequest(self, pull["number"], pull["html_url"])
+
+    def require_check(self, name: str) -> None:
+        """Protect `main`, also against the administrator."""
+        rule = {"enable_status_check": True, "block_admin_merge_override": True}
+        path = f"{self.path}/branch_protections"
+        self.gitea.call("POST", path, rule_name="main", status_check_contexts=[name], **rule)
+
+    def get_status(self, commit: str, name: str) -> Any:
+        """Return the newest commit status of this name, or None."""
+        statuses = self.gitea.call("GET", f"{self.path}/commits/{commit}/status")["statuses"]
+        return next((status for status in statuses or () if status["context"] == name), None)
+
+    def take_job(self) -> "GiteaJob":
+        """Wait until Gitea starts a job, and return it."""
+        response: dict[str, Any] = {}
+
+        def fetch_task() -> bool:
+            response.update(self.gitea.call_as_runner("FetchTask", self._runner))
+            return "task" in response
+
+        self.gitea.processes.wait_until("gitea", fetch_task)
+        task = response["task"]
+        return GiteaJob(task["context"], self._folder / f"job-{task['id']}")
+
+
+@dataclass(frozen=True, slots=True)
+class GiteaPullRequest:
+    """A pull request. `url` is its page, which needs no sign-in."""
+
+    repository: GiteaRepository
+    number: int
+    url: str
+
+    def list_comments(self) -> Any:
+        """Return the comments as the API does, oldest first."""
+        return self.repository.gitea.call("GET", self._comments_path)
+
+    def add_comment(self, user: str, body: str) -> None:
+        self.repository.gitea.call("POST", self._comments_path, user, body=body)
+
+    def merge(self) -> str:
+        """Try to merge as the owner. Return the reason if Gitea refuses, otherwise ""."""
+        gitea, path = self.repository.gitea, f"{self.repository.path}/pulls/{self.number}"
+        # After a push, Gitea refuses every merge until it has looked for conflicts.
+        gitea.processes.wait_until("gitea", lambda: gitea.call("GET", path)["mergeable"])
+        response = gitea.request("POST", f"{path}/merge", Do="merge")
+        return "" if response.is_success else str(response.json()["message"])
+
+    @property
+    def _comments_path(self) -> str:
+        return f"{self.repository.path}/issues/{self.number}/comments"
+
+
+class GiteaJob:
+    """A job. `context` is the workflow's context `github`, as Gitea sent it."""
+
+    def __init__(self, context: Mapping[str, Any], folder: Path) -> None:
+        self.context = context
+        self._folder, self._checkout = folder, folder / "checkout"
+        self._checkout.mkdir(parents=True)
+        (folder / "event.json").write_text(json.dumps(context["event"]))
+        (folder / "foretell").symlink_to(sys.prefix)  # where the action installs Foretell
+        self.variables = {f"GITHUB_{key.upper()}": context[key] for key in _VARIABLES} | {
+            "GITEA_ACTIONS": "true",
+            "GITHUB_ACTIONS": "true",
+            "GITHUB_EVENT_PATH": str(folder / "event.json"),
+            "GITHUB_OUTPUT": str(folder / "output"),
+            "GITHUB_SERVER_URL": "http://address-of-the-runner.invalid",
+            "HOME": str(folder),
+            "PATH": os.environ["PATH"],
+            "RUNNER_TEMP": str(folder),
+        }
+
+    def check_out(self, depth: str) -> None:
+        """Do what actions/checkout does with this `fetch-depth`."""
+        history = "+refs/heads/*:refs/remotes/origin/*" if depth == "0" else f"--depth={depth}"
+        _run_git(self._checkout, "init")
+        _run_git(self._checkout, "remote", "add", "origin", self.context["repositoryUrl"])
+        _run_git(self._checkout, "fetch", "origin", history, f"+{self.context['ref']}:refs/pull")
+        _run_git(self._checkout, "checkout", "--detach", self.context["sha"])
+
+    def run_action(self, **inputs: str) -> subprocess.CompletedProcess[str]:
+        """Run the steps of `action.yml` that check out and plan. Return the last one's process."""
+        action = yaml.safe_load((PROJECT / "action.yml").read_text())
+        context = {"github.token": self.context["token"]}
+        for name, spec in action["inputs"].items():
+            default = expand_expressions(spec["default"], context)
+            context[f"inputs.{name}"] = inputs.get(name, default)
+        probe, checkout, *_, fetch, plan = action["runs"]["steps"]
+        self._run_step(probe).check_returncode()
+        for line in (self._folder / "output").read_text().splitlines():
+            key, _, value = line.partition("=")
+            context[f"steps.checkout.outputs.{key}"] = value
+        if context["steps.checkout.outputs.exists"] != "true":
+            self.check_out(expand_expressions(checkout["with"], context)["fetch-depth"])
+        self._run_step(expand_expressions(fetch, context)).check_returncode()
+        return self._run_step(expand_expressions(plan, context))
+
+    def _run_step(self, step: Mapping[str, Any]) -> subprocess.CompletedProcess[str]:
+        return subprocess.run(
+            ["bash", "--noprofile", "--norc", "-eo", "pipefail", "-c", step["run"]],
+            cwd=self._checkout / step["working-directory"],
+            env=self.variables | step.get("env", {}),
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            text=True,
+            timeout=300,
+        )
+
+
+def read_documented_workflow() -> str:
+    """Return the workflow that the how-to shows for Gitea."""
+    section = (PROJECT / "docs/howto/ci.md").read_text().partition("## Gitea and Forgejo")[2]
+    return section.partition("```yaml\n")[2].partition("```")[0]
+
+
+def _run_git(folder: Path, *arguments: str) -> str:
+    author = ("-c", f"user.name={OWNER}", "-c", f"user.email={OWNER}@example.com")
+    process = subprocess.run(["git", *author, *arguments], cwd=folder, capture_output=True)
+    assert process.returncode == 0, process.stderr.decode()
+    return process.stdout.decode().strip()
+
+
+@contextmanager
+def start_gitea(program: Path) -> Iterator[Gitea]:
+    """Start a server on a free port, with its files in a temporary folder."""
+    (port,) = find_free_ports(1)
+    with tempfile.TemporaryDirectory(prefix="foretell-gitea-") as folder:
+        config = Path(folder, "app.ini")
+        config.write_text(_CONFIG.format(folder=folder, port=port))
+        processes = Processes(Path(folder))
+        command = [str(program), "web", "--work-path", folder, "--config", str(config)]
+        try:
+            processes.start("gitea", command, {"HOME": folder, "PATH": os.environ["PATH"]})
+            processes.wait_until("gitea", lambda: is_listening(port))
+            with httpx.Client(base_url=f"http://127.0.0.1:{port}", timeout=TIMEOUT_SECONDS) as http:
+                yield Gitea(http, processes)
+        finally:
+            processes.stop()
