@@ -11,7 +11,7 @@ from foretell.cli.output import write_report, write_stored_plan
 from foretell.kubernetes.unrendered import ChangedInputs, diff_inputs
 from foretell.model.commit import ChangedFile, CommitReport, Coverage
 from foretell.model.impact import assess_change
-from foretell.model.plan import PlanStatus, ResultId, TargetId
+from foretell.model.plan import CommitRef, PlanStatus, ResultId, TargetId
 from foretell.model.result import Action, ResourceChange, Status
 from foretell.model.rollup import InvocationState, ResultState
 from foretell.model.summary import Conclusion, PlanReport
@@ -69,6 +69,13 @@ def test_unaffected_targets_are_one_line(output: Output, capsys) -> None:
     for text in (capsys.readouterr().out, make_plan_check(plan).summary):
         assert "1 other target is unaffected" in text
         assert "web1" not in text
+
+
+@pytest.mark.parametrize(("tag", "names_commit"), [("a" * 40, False), ("1.9.0", True)])
+def test_a_commit_that_is_the_version_is_named_once(tag: str, names_commit: bool) -> None:
+    ref = CommitRef("acme", "shop", "a" * 40, 7)
+    comment = format_commit_comment(CommitReport(tag, (make_plan("web", CHANGED),), github=ref))
+    assert ("**Commit:**" in comment) == names_commit
 
 
 def test_json_tells_which_targets_are_affected() -> None:

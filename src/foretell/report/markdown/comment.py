@@ -36,6 +36,7 @@ from foretell.report.markdown.table import (
     format_finding_lists,
     format_highlights,
     format_list_within_limit,
+    format_subject,
     format_target_table,
     join_target_names,
 )
@@ -44,7 +45,15 @@ from foretell.report.markdown.truncation import (
     append_diffs_within_limit,
     describe_omitted_diffs,
 )
-from foretell.report.rows import CellPart, Section, Style, abbreviate_findings, collect_findings
+from foretell.report.rows import (
+    VIOLATIONS,
+    CellPart,
+    Finding,
+    Section,
+    Style,
+    abbreviate_findings,
+    collect_findings,
+)
 from foretell.text.wording import format_count
 
 COMMENT_LIMIT = 65_536
@@ -52,6 +61,9 @@ COMMENT_LIMIT = 65_536
 RESERVED_DIFF_COUNT = 20
 """If the table of targets doesn't fit in full, it's cut further to fit up to this many diffs."""
 MAX_ALERT_TARGETS = 3
+MAX_ALERT_FINDINGS = 3
+"""The box at the top names the rules or objects of a kind of finding if there are no more."""
+MAX_TITLE_TARGETS = 2
 SELECTOR_LIMIT = 500
 """The maximum number of characters shown of the plan's environment and resource selectors."""
 MAX_PUSH_TARGETS = 10
@@ -121,8 +133,10 @@ def _format_comment(
     sections = collect_findings(targets)
     alert = _format_alert(targets, sections)
     # The alert can be dropped if it doesn't fit, because the summary line has the same counts.
+    named: set[str] = set()
     if alert and len("\n\n".join([*above_table, alert, *below_table, longest_footer])) < limit:
         above_table.append(alert)
+        named = {item.subject for section in sections for item in _list_alert_findings(section)}
     budget = limit - len("\n\n".join([*above_table, *below_table, longest_footer])) - 1
     edits = group_edits(targets)
     groups, charts = group_diffs(edits), None
@@ -130,7 +144,7 @@ def _format_comment(
         charts = count_charts(edits, files)
         sections = abbreviate_findings(sections, len(targets))
         groups = abbreviate_groups(groups, len(targets))
-    if highlights := format_highlights(edits, budget // 4, charts):
+    if highlights := format_highlights(edits, budget // 4, charts, named):
         above_table.append(highlights)
         budget -= len(highlights) + len("\n\n")
     findings = list(format_finding_lists(sections, budget // 2))
@@ -164,7 +178,8 @@ def format_commit_introduction(report: CommitReport, budget: int) -> Iterator[st
     yield f"**{escape_inline(format_headline(build_commit_headline(report)))}.**"
     label = "Deployment" if len(report.plans) == 1 else "Deployments"
     name = escape_inline(report.title) if len(report.plans) == 1 else len(report.plans)
-    commit = f" **Commit:** {_format_short_sha(report.github.sha)}" if report.github else ""
+    sha = report.github.sha if report.github else ""
+    commit = f" **Commit:** {_format_short_sha(sha)}" if sha not in ("", report.tag) else ""
     yield f"**{label}:** {name} **Version:** {escape_inline(report.tag)}{commit}"
     messages = [
         CellPart(f"{'Failed' if plan.status is PlanStatus.FAILED else 'Warning'}: {message}")
@@ -250,14 +265,13 @@ def _format_short_sha(sha: str) -> str:
 
 
 def _make_collapsible(group: DiffGroup) -> CollapsibleDiff:
-    """Return a collapsible diff whose title names the object and its first target."""
-    other_count = len(group.target_names) - 1
-    suffix = f" and {other_count} more" if other_count > 0 else ""
-    notes = [
-        join_target_names(group.target_names) if other_count > 0 else "",
-        escape_inline(group.note),
-    ]
-    title = ": ".join([group.title, *group.target_names[:1]]) + suffix
+    """Return a collapsible diff whose title names the object and its first targets."""
+    names, notes = group.target_names, [escape_inline(group.note)]
+    targets = ", ".join(names)
+    if len(names) > MAX_TITLE_TARGETS:
+        targets = f"{names[0]} and {len(names) - 1} more"
+        notes.insert(0, f"*Targets:* {join_target_names(names)}")
+    title = f"{group.title}: {targets}" if targets else group.title
     return CollapsibleDiff(title, group.diff, "\n\n".join(filter(None, notes)), group.ranks)
 
 
@@ -266,10 +280,10 @@ def _format_alert(targets: Sequence[TargetRollup], sections: Sequence[Section]) 
 
     Returns "" if there are no blocking violations, errors or destructive changes.
     """
-    lines = list(_format_alert_lines(targets, sections))
-    if len(lines) > 1:
-        lines = [f"- {line}" for line in lines]
-    return "\n".join(["> [!CAUTION]", *(f"> {line}" for line in lines)]) if lines else ""
+    items = list(_format_alert_lines(targets, sections))
+    if len(items) > 1:
+        items = ["- " + item.replace("\n", "\n  ") for item in items]
+    return "\n".join(["> [!CAUTION]", *items]).replace("\n", "\n> ") if items else ""
 
 
 def _format_alert_lines(
@@ -286,22 +300,47 @@ def _format_alert_lines(
                 violations += [name] * count_denials(verdict)
         if rollup.status is Status.ERRORED and rollup.settled:
             target_errors.append(name)
-    yield from _format_alert_line(len(violations), "blocking violation", "", violations)
+    denials = next((_list_alert_findings(s) for s in sections if s.title == VIOLATIONS), [])
+    yield from _format_alert_line(len(violations), "blocking violation", "", violations, denials)
     yield from _format_alert_line(len(rule_errors), "rule", " errored", rule_errors)
     yield from _format_alert_line(len(target_errors), "target", " errored", target_errors)
     for section in sections:
         if suffix := _ALERT_SUFFIXES.get(section.title):
             target_names = (name for names in section.findings.values() for name in names)
-            yield from _format_alert_line(len(section.findings), "resource", suffix, target_names)
+            yield from _format_alert_line(
+                len(section.findings),
+                "resource",
+                suffix,
+                target_names,
+                _list_alert_findings(section),
+            )
+
+
+def _list_alert_findings(section: Section) -> list[Finding]:
+    """Return the blocking or destructive findings of a section, or [] if there are too many."""
+    findings = [finding for finding in section.findings if finding.severity == "denied"]
+    return findings if len(findings) <= MAX_ALERT_FINDINGS else []
 
 
 def _format_alert_line(
-    count: int, noun: str, suffix: str, target_names: Iterable[str]
+    count: int,
+    noun: str,
+    suffix: str,
+    target_names: Iterable[str],
+    findings: Sequence[Finding] = (),
 ) -> Iterator[str]:
-    """Yield a line such as `**2 rules errored** on production / eu`, unless `count` is 0."""
+    """Yield a line such as `**2 rules errored** on production / eu`, unless `count` is 0.
+
+    A list of `findings` follows the line.
+    """
     if count:
         names = join_target_names(list(dict.fromkeys(target_names)), MAX_ALERT_TARGETS)
-        yield f"**{format_count(count, noun)}{suffix}** on {names}"
+        lines = [f"**{format_count(count, noun)}{suffix}** on {names}"]
+        for finding in findings:
+            note = f" ({escape_inline(finding.note)})" if finding.note else ""
+            message = f": {escape_inline(finding.message)}" if finding.message else ""
+            lines.append(f"- {format_subject(finding)}{note}{message}")
+        yield "\n".join(lines)
 
 
 def format_comparison_comment(report: TargetReport, limit: int = COMMENT_LIMIT) -> str:

@@ -14,9 +14,12 @@ TEXT_LIMIT = 500
 # Characters that are markup anywhere, and those that start a heading or a list item.
 _MARKUP = re.compile(r"([\\`*_\[\]|~$]|^[-+#]|^\d+(?=[.)](?:\s|$)))")
 # Text that GitHub converts even if it's escaped: mentions, issue references, URLs, and emoji, as in
-# `arn:aws:key:…`. On GitLab, `!12` is a merge request.
+# `arn:aws:key:…`. On GitLab, `!12` is a merge request. Gitea turns `[[text|url]]` into a link, and
+# can read a paragraph that starts with an escaped bracket as a formula.
 _EMOJI = r"(?:(?=[\w+-]*?[a-z])[\w+-]++|[+-]1|100|1234):"
-_AUTOLINK = re.compile(rf"(@|#|!(?=\d)|:(?=//|{_EMOJI})|\bwww(?=\.)|\bGH-(?=\d))", re.IGNORECASE)
+_AUTOLINK = re.compile(
+    rf"(@|#|!(?=\d)|:(?=//|{_EMOJI})|\bwww(?=\.)|\bGH-(?=\d)|\[(?=\[)|^(?=\[))", re.IGNORECASE
+)
 _BACKTICK_RUNS = re.compile(r"`{3,}")
 
 

@@ -1,7 +1,7 @@
 """Format tables and lists of findings in Markdown, with as many rows as fit."""
 
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Container, Iterable, Iterator, Sequence
 from itertools import islice
 from typing import TypeVar
 
@@ -76,12 +76,19 @@ def _format_part(part: CellPart) -> str:
 
 
 def format_highlights(
-    edits: Sequence[Edit], budget: int, charts: Counter[str] | None = None
+    edits: Sequence[Edit],
+    budget: int,
+    charts: Counter[str] | None = None,
+    already_named: Container[str] = (),
 ) -> str:
-    """Return the lists of `list_highlights`, or "" if they exceed `budget`."""
+    """Return the lists of `list_highlights`, or "" if they exceed `budget`.
+
+    A list is left out if all of its items are in `already_named`.
+    """
     text = "\n\n".join(
         "\n".join([f"**{title}**\n", *(f"- {_format_part(part)}" for part in parts)])
         for title, parts in list_highlights(edits, charts).items()
+        if not all(part.text in already_named for part in parts)
     )
     return text if len(text) <= budget else ""
 
@@ -184,14 +191,16 @@ def _format_finding_line(finding: Finding, target_names: Sequence[str]) -> str:
     """Format a finding as a list item: `- **rule** on production / eu: message`."""
     label = join_target_names(target_names)
     if finding.subject:
-        subject = (
-            format_code(finding.subject)
-            if finding.is_object
-            else f"**{escape_inline(finding.subject)}**"
-        )
         note = f" ({escape_inline(finding.note)})" if finding.note else ""
-        label = f"{subject}{note} on {label}"
+        label = f"{format_subject(finding)}{note} on {label}"
     return f"- {label}: {escape_inline(finding.message)}" if finding.message else f"- {label}"
+
+
+def format_subject(finding: Finding) -> str:
+    """Return the name of a finding's object as code, or that of its rule in bold."""
+    if finding.is_object:
+        return format_code(finding.subject)
+    return f"**{escape_inline(finding.subject)}**"
 
 
 def join_target_names(target_names: Sequence[str], limit: int = MAX_LISTED_TARGETS) -> str:
