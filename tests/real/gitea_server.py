@@ -120,10 +120,10 @@ class GiteaRepository:
         registration = {"name": "test", "token": token, "labels": ["ubuntu-latest"]}
         self._runner = gitea.call_as_runner("Register", {}, **registration)["runner"]
 
-    def push(self, branch: str, files: Files, *, agit_user: str = "") -> str:
+    def push(self, branch: str, files: Files, *, agit: bool = False) -> str:
         """Commit to a branch, push it, and return the commit. A new branch starts at `main`.
 
-        With `agit_user`, that account opens a pull request without a branch instead.
+        With `agit`, open a pull request that has no branch on the server.
         """
         if _run_git(self._copy, "branch", "--list", branch):
             _run_git(self._copy, "switch", branch)
@@ -138,8 +138,8 @@ class GiteaRepository:
                 path.write_text(text)
         _run_git(self._copy, "add", ".")
         _run_git(self._copy, "commit", "--message=Change the deployment")
-        server = self.gitea.url.replace("://", f"://{agit_user or OWNER}:{_PASSWORD}@")
-        ref = f"refs/for/main/{branch}" if agit_user else branch
+        server = self.gitea.url.replace("://", f"://{OWNER}:{_PASSWORD}@")
+        ref = f"refs/for/main/{branch}" if agit else branch
         _run_git(self._copy, "push", f"{server}/{self.name}", f"HEAD:{ref}")
         return _run_git(self._copy, "rev-parse", "HEAD")
 

@@ -106,7 +106,7 @@ def test_a_denied_change_can_be_merged_only_after_it_is_fixed(
 
 
 def test_a_pull_request_without_a_branch_is_treated_as_a_fork(repository: GiteaRepository) -> None:
-    head = repository.push("visit", paint("blue"), agit_user=VISITOR)
+    head = repository.push("visit", paint("blue"), agit=True)
     job = repository.take_job()
     with pytest.raises(InvalidRequest, match="cannot plan a fork"):
         read_workflow_job(job.variables | {"GITHUB_EVENT_NAME": "pull_request_target"})

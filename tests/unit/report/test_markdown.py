@@ -103,14 +103,6 @@ def parse_rows(text: str) -> list[list[str]]:
 
 @settings(max_examples=50)
 @given(seeds, limits)
-@pytest.mark.parametrize(
-    ("text", "expected"),
-    [("a [[b|//c]]", "a \\[\u200b\\[b\\|//c\\]\\]"), ("[a", "\u200b\\[a")],
-)
-def test_brackets_are_no_link_or_formula_on_gitea(text: str, expected: str) -> None:
-    assert escape_inline(text) == expected
-
-
 def test_a_comment_is_short_enough_well_formed_and_escaped(seed: int, limit: int) -> None:
     report = RandomValues(seed).report()
     text = format_comment(report, limit)
@@ -437,3 +429,11 @@ def test_invisible_characters_are_replaced(character: str) -> None:
 def test_an_empty_code_span_is_closed() -> None:
     tokens = PARSER.parseInline(f"{format_code('')} x {format_code('')}")[0].children or ()
     assert [token.type for token in tokens] == ["code_inline", "text", "code_inline"]
+
+
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [("a [[b|//c]]", "a \\[\u200b\\[b\\|//c\\]\\]"), ("[a", "\u200b\\[a")],
+)
+def test_brackets_are_no_link_or_formula_on_gitea(text: str, expected: str) -> None:
+    assert escape_inline(text) == expected
