@@ -151,9 +151,14 @@ class GiteaRepository:
 
     def require_check(self, name: str) -> None:
         """Protect `main`, also against the administrator."""
-        rule = {"enable_status_check": True, "block_admin_merge_override": True}
-        path = f"{self.path}/branch_protections"
-        self.gitea.call("POST", path, rule_name="main", status_check_contexts=[name], **rule)
+        self.gitea.call(
+            "POST",
+            f"{self.path}/branch_protections",
+            rule_name="main",
+            enable_status_check=True,
+            status_check_contexts=[name],
+            block_admin_merge_override=True,
+        )
 
     def get_status(self, commit: str, name: str) -> Any:
         """Return the newest commit status of this name, or None."""
