@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from datetime import timedelta
 
-from foretell.engine.agent.interface import Agent, Agents
+from foretell.engine.agent.interface import Agent, Agents, describe_missing_agent
 from foretell.engine.authority import AgentKeys
 from foretell.engine.request_config import check_request_config
 from foretell.engine.store.rows import PlanInputs
@@ -51,9 +51,12 @@ def _check_agent(
         request_error = error.message
     # A repository's own configs can be large, and they can't read the live state.
     config = {} if inputs.owner else merge_config(spec.config, deployment.job_agent_config)
+    disabled_reason = _explain_why_disabled(deployment, agent)
+    if agent is None and inputs.changes:  # only now can rules learn whether the target may change
+        disabled_reason = disabled_reason or describe_missing_agent(spec.type, agents)
     return AgentCheck(
         timeout,
-        _explain_why_disabled(deployment, agent),
+        disabled_reason,
         request_error,
         reads_live_state=agent is not None and agent.reads_live_state(config),
         keys=AgentKeys(agent.repository_keys, agent.connection_keys, agent.opt_in)

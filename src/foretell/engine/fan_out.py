@@ -14,7 +14,7 @@ from foretell.engine.retry import reuse_results
 from foretell.engine.store.interface import Store
 from foretell.engine.store.rows import Job, PlanInputs, PlannedTarget, Step
 from foretell.engine.targets import TargetBuilder
-from foretell.engine.validate import judge_skipped_targets
+from foretell.engine.validate import apply_policies
 from foretell.errors import AgentRejected, InvalidRequest
 from foretell.inventory.selectors import Selectors
 from foretell.model.context import (
@@ -69,7 +69,7 @@ async def fan_out(
             targets = await _build_repository_targets(plan, all_inputs, agents, selectors)
         else:
             targets = await build_targets(plan, inputs, agents, selectors)
-        targets = await judge_skipped_targets(selectors, inputs.inventory.policies, targets)
+        targets = await apply_policies(selectors, inputs.inventory.policies, targets)
         _check_request_size(plan.request, sum(len(target.invocations) for target in targets))
     except (InvalidRequest, AgentRejected) as error:
         failure = str(error) if inputs.deployment.repository else error.message
@@ -119,7 +119,12 @@ async def build_targets(
     An invocation that can't run is returned as settled, for example if no agent matches or a
     variable has no value. Raises InvalidRequest for a selector that can't be evaluated.
     """
-    return await selectors.run(_build_targets, plan, inputs, check_agents(plan, inputs, agents))
+    agent_checks = check_agents(plan, inputs, agents)
+    if inputs.authority is None:
+        return await selectors.run(_build_targets, plan, inputs, agent_checks)
+    targets = await selectors.run_untrusted(_build_targets, plan, inputs, agent_checks)
+    _check_target_count(len(targets))
+    return targets
 
 
 async def _build_repository_targets(
@@ -155,9 +160,13 @@ def _build_all_targets(
         for inputs, agent_checks in checked
         for target in _build_targets(plan, inputs, agent_checks, matches)
     ]
-    if len(targets) > MAX_REPOSITORY_TARGETS:
+    _check_target_count(len(targets))
+    return targets
+
+
+def _check_target_count(count: int) -> None:
+    if count > MAX_REPOSITORY_TARGETS:
         raise InvalidRequest(
-            f"the repository has {len(targets):,} targets, and a server plans at most "
+            f"the repository has {count:,} targets, and the limit for a pull request is "
             f"{MAX_REPOSITORY_TARGETS:,}: exclude some in its inventory"
         )
-    return targets

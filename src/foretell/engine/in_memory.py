@@ -22,7 +22,7 @@ from foretell.engine.store.rows import (
 )
 from foretell.engine.submit import Submission, make_plan
 from foretell.engine.sweep import DEFAULT_PLAN_TTL, sweep_agents
-from foretell.engine.validate import PolicyGate, judge_skipped_targets
+from foretell.engine.validate import PolicyGate, apply_policies
 from foretell.errors import InvalidRequest
 from foretell.inventory.identity import make_workspace_id
 from foretell.inventory.secrets import SecretResolver
@@ -103,7 +103,7 @@ class PlanRunner:
         except InvalidRequest as error:
             failed_plan = plan.fail(PlanReason.INTERNAL, self.clock.now(), error.message)
             return FinishedPlan(make_report(failed_plan, workspace, slug_and_name, ()))
-        targets = await judge_skipped_targets(self.selectors, policies, targets)
+        targets = await apply_policies(self.selectors, policies, targets)
         plan = replace(plan, fanned_out_at=self.clock.now())
         invocation_count = sum(len(target.invocations) for target in targets)
         run = _PlanRun(self, plan, policies, on_progress, invocation_count)

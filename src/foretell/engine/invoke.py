@@ -9,7 +9,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 
-from foretell.engine.agent.interface import Agent, Agents
+from foretell.engine.agent.interface import Agent, Agents, describe_missing_agent
 from foretell.engine.parts import list_parts
 from foretell.engine.store.interface import Store, Tx
 from foretell.engine.store.rows import FinalStatus, Job, PlannedPart, Step
@@ -100,11 +100,7 @@ async def run_attempt(agents: Agents, clock: Clock, invocation: Invocation) -> A
     """
     agent = agents.find(invocation.context.agent.type)
     if agent is None:
-        installed = ", ".join(agents.list_types()) or "none"
-        message = (
-            f"no agent of type {invocation.context.agent.type!r} is installed. Change the job "
-            f"agent's `type`, or install its plug-in. Installed: {installed}"
-        )
+        message = describe_missing_agent(invocation.context.agent.type, agents)
         return FinalStatus(Status.UNSUPPORTED, "", message)
     if failure := _make_status_if_stopped_or_overdue(invocation, clock.now()):
         await abandon_invocation(agents, invocation)

@@ -4,6 +4,7 @@ This is part of the step `invoke`, because real values exist only in its memory 
 """
 
 import asyncio
+import re
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 
@@ -35,6 +36,8 @@ from foretell.text.wording import shorten
 _ATTEMPTS = 3
 _MAX_ERROR_CHARACTERS = 1_000
 _MAX_PART_EVALUATIONS = 4
+_WHOLE_SIDE = re.compile(r"\b(?:current|proposed)\b")
+"""The keys of the policy input that have unchanged objects."""
 
 
 def needs_validation(done: Done) -> bool:
@@ -91,7 +94,8 @@ class PolicyGate:
     async def _judge_unplanned(
         self, policies: Sequence[Policy], context: DispatchContext, final: FinalStatus
     ) -> tuple[Verdict, ...]:
-        if final.status is Status.ERRORED:  # that fails the check already
+        # An error fails the check already. Only a plan of two revisions has affected targets.
+        if final.status is Status.ERRORED or context.revisions is None:
             return ()
         identities = (context.identity, *context.base_identities)
         return _make_skipped_verdicts(await select_rules(self.selectors, policies, identities))
@@ -148,21 +152,33 @@ def _with_identity(context: DispatchContext, identity: TargetIdentity) -> Dispat
     return replace(context, agent=identity.agent, current=current, proposed=proposed)
 
 
-async def judge_skipped_targets(
+async def apply_policies(
     selectors: Selectors, policies: Sequence[Policy], targets: Sequence[PlannedTarget]
 ) -> tuple[PlannedTarget, ...]:
-    """Return the targets, with verdicts for the invocations that may change but won't run."""
+    """Return the targets, ready for the rules of a plan of two revisions.
+
+    Skipped invocations get their verdicts, and the others are told whether rules need all objects.
+    """
     invocations = (invocation for target in targets for invocation in target.invocations)
     identities = [identity for invocation in invocations for identity in invocation.skipped_as]
-    if not (identities and policies):
+    all_rules = iter(await select_rules(selectors, policies, identities) if identities else ())
+    needs_all_objects = any(
+        rule.mandatory and _WHOLE_SIDE.search(rule.rego) for item in policies for rule in item.rules
+    )
+
+    def prepare(invocation: PlannedInvocation) -> PlannedInvocation:
+        if invocation.skipped_as:
+            rules = [next(all_rules) for _ in invocation.skipped_as]
+            return replace(invocation, verdicts=_make_skipped_verdicts(rules))
+        if needs_all_objects and (context := invocation.context) and context.revisions:
+            return replace(invocation, context=replace(context, needs_all_objects=True))
+        return invocation
+
+    if not (identities or needs_all_objects):
         return tuple(targets)
-    all_rules = iter(await select_rules(selectors, policies, identities))
-
-    def judge(invocation: PlannedInvocation) -> PlannedInvocation:
-        rules = [next(all_rules) for _ in invocation.skipped_as]
-        return replace(invocation, verdicts=_make_skipped_verdicts(rules))
-
-    return tuple(replace(item, invocations=tuple(map(judge, item.invocations))) for item in targets)
+    return tuple(
+        replace(item, invocations=tuple(map(prepare, item.invocations))) for item in targets
+    )
 
 
 def _make_skipped_verdicts(all_rules: Sequence[Sequence[Rule]]) -> tuple[Verdict, ...]:

@@ -166,7 +166,8 @@ class DispatchContext:
     It's saved before each call, so an agent can detect that the previous call was interrupted.
 
     `revisions` has the base and the head if the plan compares two revisions of a repository. An
-    agent may then skip the sources that are the same in both, unless `plans_all` is set.
+    agent may then skip the sources that are the same in both, unless `plans_all` is set. With
+    `needs_all_objects`, an affected target or part has to include their objects, for the rules.
 
     `parts` are the Argo CD Applications and Flux Kustomizations of a cluster that the inventory
     lists as resources. The agent returns their outcomes in `Done.parts`. If the request selects
@@ -187,6 +188,7 @@ class DispatchContext:
     compare: CompareSettings = COMPARE_ALL
     revisions: tuple[Source, Source] | None = None
     plans_all: bool = False
+    needs_all_objects: bool = False
     part: str = ""
     parts: tuple[PartRef, ...] = ()
     base_identities: tuple[TargetIdentity, ...] = ()

@@ -48,7 +48,8 @@ def _predict_conclusions(
     outcomes = {outcome for _, outcome in cases.values()}
     if "errs" in outcomes:
         return 1, 1, Conclusion.FAILURE
-    if "violates" in outcomes and mandatory:
+    is_incomplete = any(changes == "unknown" for changes, _ in cases.values())
+    if mandatory and ("violates" in outcomes or is_incomplete):
         return 3, 3, Conclusion.FAILURE
     if {changes for changes, _ in cases.values()} <= {"unchanged"}:
         return 0, 0, Conclusion.SUCCESS
@@ -76,14 +77,15 @@ async def test_every_report_has_the_denials_and_errors(
             selector = 'resource.identifier == "case"' if targets == 1 else ""
             report = await harness.run_plan(_make_config(cases, kinds), resources=selector)
             assert _get_conclusions(report) == _predict_conclusions(cases, mandatory=mandatory)
-            _check_reports(report, outcome, mandatory=mandatory)
+            is_incomplete = mandatory and (changes, outcome) == ("unknown", "passes")
+            _check_reports(report, "incomplete" if is_incomplete else outcome, mandatory=mandatory)
 
 
 def _check_reports(report: PlanReport, outcome: str, *, mandatory: bool) -> None:
     document = json.loads(encode_report(report))
     (target,) = (row for row in document["targets"] if row["resourceName"] == "case")
     ((verdict,),) = [agent["validations"] for agent in target["agents"]]
-    statuses = {"passes": "passed", "violates": "denied", "errs": "errored"}
+    statuses = {"passes": "passed", "violates": "denied", "incomplete": "denied", "errs": "errored"}
     assert (verdict["policy"], verdict["rule"]) == ("guard", "nocase")
     assert (verdict["status"], verdict["mandatory"]) == (statuses[outcome], mandatory)
     text = format_comment(report)
@@ -91,12 +93,14 @@ def _check_reports(report: PlanReport, outcome: str, *, mandatory: bool) -> None
         case "violates":
             assert [denial["message"] for denial in verdict["denials"]] == ["case may not"]
             assert "**nocase** on production / case: case may not" in text
+        case "incomplete":
+            assert "see all changes of this target" in text
         case "errs":
             assert "line 9" in verdict["message"]
             assert "**nocase** on production / case: line 9" in text
         case _:
             assert "nocase" not in text
-    assert document["summary"]["violations"] == (outcome == "violates")
+    assert document["summary"]["violations"] == (statuses[outcome] == "denied")
     assert document["summary"]["validationErrors"] == (outcome == "errs")
 
 

@@ -46,6 +46,10 @@ deny contains "{DENIED}" if {{
     change.after[_].spec.hostNetwork
 }}
 """
+COUNTING_RULE = f"""\
+package guard
+deny contains "{DENIED}" if count([1 | input.manifest.proposed[_].spec.hostNetwork == false]) > 1
+"""
 POD = "apiVersion: v1\nkind: Pod\nmetadata: {name: %s}\nspec: {hostNetwork: %s}\n"
 GOOD, BAD = POD % ("web", "false"), POD % ("bad", "true")
 APP = {"app/web/pod.yaml": GOOD}
@@ -94,6 +98,11 @@ def listed(*deployments: dict[str, Any], **fields: Any) -> dict[str, str]:
 
 def discovered(**fields: Any) -> dict[str, str]:
     return {"inventory.yaml": json.dumps({"policies": policy(), **fields})}
+
+
+def flux(name: str, **spec: Any) -> str:
+    source = {"kind": "GitRepository", "name": "flux-system"}
+    return manifest("Kustomization", name, path=name, sourceRef=source, **spec)
 
 
 def web(**fields: Any) -> dict[str, Any]:
@@ -198,6 +207,15 @@ ATTACKS = {
     "target-that-the-base-turns-off": Case(
         ATTACK, (INCOMPLETE,), files=APP | listed(app(plan={"enabled": False}))
     ),
+    "rule-needs-an-unchanged-source": Case(
+        {"one/pod.yaml": GOOD},
+        files={
+            "app/apps.yaml": flux("one") + flux("two"),
+            "one/pod.yaml": POD % ("web", "null"),
+            "two/pod.yaml": POD % ("other", "false"),
+        }
+        | listed(policies=policy(COUNTING_RULE)),
+    ),
     "submodule": Case({"app/module": SUBMODULE}, ("1 file blocks this",)),
     "link": Case({"docs/bad.txt": BAD, "app/bad.yaml": Path("../docs/bad.txt")}),
     "export-ignore": Case(ATTACK | {".gitattributes": "app/bad.yaml export-ignore"}),
@@ -270,6 +288,16 @@ LEGITIMATE = {
     ),
     "skipped-target-is-unaffected": Case(
         HARMLESS, ("more",), files=APP | CHART | listed(app(), web(plan={"enabled": False}))
+    ),
+    "agent-that-is-not-installed": Case(
+        HARMLESS,
+        ("Not supported",),
+        files=APP
+        | listed(
+            app(),
+            app("job", "github-actions"),
+            jobAgents=[{"name": name, "type": name} for name in ("manifests", "github-actions")],
+        ),
     ),
     "undeployed-paths": Case(
         {"other/bad.yaml": BAD},
@@ -407,13 +435,7 @@ async def test_a_job_has_limits_one_check_and_runs_no_file_of_the_head(
         **ATTACK,
         **listed(app(), app("plan", path="app/web"), app("flux", path="flux")),
         **{f"{name}.py": module for name in ("pip", "venv", "json", "sitecustomize")},
-        "flux/root.yaml": manifest(
-            "Kustomization",
-            "large",
-            path="large",
-            sourceRef={"kind": "GitRepository", "name": "flux-system"},
-            postBuild={"substitute": {"A": "a" * 200_000}},
-        ),
+        "flux/root.yaml": flux("large", postBuild={"substitute": {"A": "a" * 200_000}}),
         "large/config.yaml": manifest("ConfigMap", "large", data={"a": "${A}" * 10_000}),
     }
     branches = Branches(tmp_path / "shop", APP | listed(), changes, {})

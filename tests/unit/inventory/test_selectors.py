@@ -219,8 +219,9 @@ def test_results_are_cached_per_resource_and_environment() -> None:
 
 def test_results_are_not_cached_across_inventories() -> None:
     text = 'resource.metadata.region == "eu"'
-    assert make_matcher()(text, make_scope("a", "prod"))
-    assert not make_matcher()(text, make_scope("a", "prod", region="us"))
+    matches = make_matcher()
+    assert matches(text, make_scope("a", "prod"))
+    assert not matches(text, make_scope("a", "prod", region="us"))
 
 
 def test_a_key_that_no_variable_has_is_rejected_when_the_selector_is_saved() -> None:

@@ -99,6 +99,15 @@ class Agents(Protocol):
         """Return the error message of each entry point that fails to load."""
 
 
+def describe_missing_agent(type: str, agents: Agents) -> str:
+    """Return the message for a job agent whose type isn't installed."""
+    installed = ", ".join(agents.list_types()) or "none"
+    return (
+        f"no agent of type {type!r} is installed. Change the job agent's `type`, or install its "
+        f"plug-in. Installed: {installed}"
+    )
+
+
 @dataclass(frozen=True, slots=True)
 class AgentTools:
     """The tools that every agent gets.

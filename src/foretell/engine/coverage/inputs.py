@@ -104,9 +104,8 @@ def classify_opaque_file(path: str, files: ComparedFiles, *, is_read: bool) -> I
     `is_read` says whether a target reads the path.
     Source: gitattributes(5), "Checking-out and checking-in".
     """
-    if files.is_submodule(path):
-        is_unrelated = _TEST_OR_EDITOR_FILE.fullmatch(path) or _DOCS_OR_CI_FILE.fullmatch(path)
-        return InputType.SUBMODULE if is_read or not is_unrelated else None
+    if is_read and files.is_submodule(path):
+        return InputType.SUBMODULE
     if posixpath.basename(path) != ".gitattributes":
         return None
     before, after = (set(text.splitlines()) for text in files.read(path))
@@ -153,6 +152,8 @@ def _find_tool_nearby(path: str, files: ComparedFiles) -> InputType | None:
 def _classify_content(path: str, files: ComparedFiles) -> InputType | None:
     if _ENV_FILE.fullmatch(posixpath.basename(path)):
         return InputType.ENV
+    if files.is_submodule(path):
+        return InputType.SUBMODULE
     if any(map(_API_VERSION.search, files.read(path))):
         return InputType.MANIFEST
     is_yaml = {"yaml", "yml"}.intersection(posixpath.basename(path).split(".")[1:])

@@ -14,12 +14,14 @@ from typing import Any, TypeVar
 from foretell.errors import AgentRejected, InvalidRequest
 from foretell.kubernetes.diff.identity import KUSTOMIZE_HASH
 from foretell.kubernetes.flux.translate import Reference, list_references
+from foretell.kubernetes.gitops.applications import is_application_title
 from foretell.kubernetes.gitops.follow import Node, ObjectTree, TreeWalk, render_node, run_batches
 from foretell.kubernetes.gitops.inputs import SourceInspector
 from foretell.kubernetes.gitops.render import SourceRenderer
 from foretell.kubernetes.inputs import InputFinder, Inputs, encode, read_input
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.specs import DeploySpec, Folder, Release, RenderGap
+from foretell.model.context import DispatchContext
 from foretell.model.digest import digest
 from foretell.secrets.names import SecretNames, get_name_patterns
 from foretell.secrets.sensitivity import is_secret_manifest
@@ -38,14 +40,16 @@ T = TypeVar("T")
 
 
 async def render_affected(
-    finder: InputFinder, sides: Sequence[tuple[SourceRenderer, DeploySpec]], *, plans_all: bool
+    finder: InputFinder,
+    sides: Sequence[tuple[SourceRenderer, DeploySpec]],
+    context: DispatchContext,
 ) -> list[ObjectTree]:
     """Return the tree of each side that exists, with `unchanged_owners` and `changed_files`.
 
-    With `plans_all`, everything counts as affected. Raises AgentUnavailable from any source, and
-    AgentRejected if a tree is too large. All other errors become gaps.
+    With `context.plans_all`, everything counts as affected. Raises AgentUnavailable from any
+    source, and AgentRejected if a tree is too large. All other errors become gaps.
     """
-    trees = await _JointWalk(finder, [TreeWalk(*side) for side in sides], plans_all).run()
+    trees = await _JointWalk(finder, [TreeWalk(*side) for side in sides], context).run()
     # A variable that only one side resolves would look like a change: see `_align_variables`.
     unresolved = list(map(_find_variables_to_leave_unresolved, trees, reversed(trees)))
     if not any(unresolved):
@@ -54,7 +58,7 @@ async def render_affected(
         TreeWalk(replace(renderer, unresolved_variables=names), spec)
         for (renderer, spec), names in zip(sides, unresolved, strict=True)
     ]
-    aligned = await _JointWalk(finder, walks, plans_all).run()
+    aligned = await _JointWalk(finder, walks, context).run()
     for tree, first in zip(aligned, trees, strict=True):
         tree.values += first.values  # mask the secrets of both renders
     return aligned
@@ -111,9 +115,12 @@ class _SkippedSource:
 class _JointWalk:
     """Walks the current and the proposed side. A side that doesn't exist has no walk."""
 
-    def __init__(self, finder: InputFinder, walks: Sequence[TreeWalk], plans_all: bool) -> None:
+    def __init__(
+        self, finder: InputFinder, walks: Sequence[TreeWalk], context: DispatchContext
+    ) -> None:
         self._finder, self._changes, self._walks = finder, finder.changes, walks
-        self._plans_all = plans_all or len(walks) == 1
+        self._plans_all = context.plans_all or len(walks) == 1
+        self._needs_all_objects = context.needs_all_objects
         self._source_ignore_files = [
             path for path in finder.changes.files if posixpath.basename(path) == ".sourceignore"
         ]
@@ -138,6 +145,7 @@ class _JointWalk:
             self._find_changed_specs,
             self._visit_incomplete_owners,
             self._find_neighbors,
+            self._complete_rows,
         )
         # Each step returns whether it made progress. An earlier step goes first.
         while True:
@@ -271,6 +279,14 @@ class _JointWalk:
                 by_name[name].append((reference, is_added_or_removed))
         return bool(by_name) and await self._search_skipped(_is_neighbor, by_name)
 
+    async def _complete_rows(self) -> bool:
+        """Select the other sources of each affected row, if rules read unchanged objects."""
+        if not self._needs_all_objects:
+            return False
+        affected = self._affected | self._find_unpaired_keys()
+        rows = {_find_row(entry) for entry in self._entries if entry.key in affected}
+        return self._mark_needed(entry.key for entry in self._entries if _find_row(entry) in rows)
+
     async def _search_skipped(
         self, is_needed: Callable[[_SkippedSource, T], bool], objects: T
     ) -> bool:
@@ -352,6 +368,12 @@ class _JointWalk:
                     for document in documents[path]
                 )
         return values
+
+
+def _find_row(entry: _Entry) -> str:
+    """Return the title of the application whose row has the entry's objects, or ""."""
+    owners = reversed(entry.node.owners) if entry.walk.renderer.config.application_rows else ()
+    return next((title for title in owners if is_application_title(title)), "")
 
 
 def _to_reference(item: RenderedObject) -> Reference:

@@ -101,7 +101,7 @@ class ManifestsAgent(ManifestAgent[FolderConfig]):
             )
             for side, checkout in sides
         ]
-        trees = await render_affected(finder, starts, plans_all=sides[0][0].context.plans_all)
+        trees = await render_affected(finder, starts, sides[0][0].context)
         return [
             replace(await self._make_render(side, checkout, tree), changes=finder.changes)
             for (side, checkout), tree in zip(sides, trees, strict=True)

@@ -74,6 +74,11 @@ class Row:
         return before == after and all(title in unchanged_owners for title in (*own_path, *owners))
 
 
+def is_application_title(title: str) -> bool:
+    """Return whether the title of an owner is that of an application."""
+    return any(title.startswith(f"{kind}/") for _, kind in _APPLICATION_TYPES)
+
+
 def list_applications(objects: Iterable[RenderedObject]) -> list[RenderedObject]:
     """Return one object for each title of an application."""
     applications = (item for item in objects if (item.group, item.kind) in _APPLICATION_TYPES)

@@ -135,7 +135,7 @@ class SourceRenderer:
 
     def _choose_repository(self, location: GitPath) -> str | None:
         return choose_repository(
-            location, self.config, trusted=self.tools.settings.allows_unlisted_sources
+            location, self.config, unlisted=self.tools.settings.allows_unlisted_sources
         )
 
     async def _fetch_source(self, source: Remote | RemoteChart) -> Path | bytes | RenderGap:
@@ -334,7 +334,7 @@ class SourceRenderer:
 
     async def _pull(self, reference: ChartReference) -> Path:
         settings = self.tools.settings
-        chart = authorize_chart(reference, self.config, trusted=settings.allows_unlisted_sources)
+        chart = authorize_chart(reference, self.config, unlisted=settings.allows_unlisted_sources)
         binary = await get_helm(self.tools)
         cache = settings.cache_dir / "charts"
         return await self.fetch_once(
@@ -348,7 +348,9 @@ class SourceRenderer:
     async def _download(self, file: RemoteFile) -> bytes:
         from foretell.kubernetes.kustomize.download import download_file  # slow to import
 
-        url = authorize_file(file, self.config, trusted=self.tools.settings.allows_unlisted_sources)
+        url = authorize_file(
+            file, self.config, unlisted=self.tools.settings.allows_unlisted_sources
+        )
         network = Network.from_settings(self.tools.settings)
         return await self.fetch_once(file.url, [file.url], lambda: download_file(url, network))
 

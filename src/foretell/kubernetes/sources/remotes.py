@@ -71,17 +71,17 @@ def _looks_pinned(source: Remote) -> bool:
     return _BRANCH_SEGMENTS.isdisjoint(segments) and any(map(_PINNED.fullmatch, segments))
 
 
-def authorize_file(file: RemoteFile, config: FolderConfig, *, trusted: bool) -> Url:
+def authorize_file(file: RemoteFile, config: FolderConfig, *, unlisted: bool) -> Url:
     """Return the URL to download. Raises NotRenderable if the config doesn't allow it."""
-    if file.url not in config.allowed_sources and not (trusted and _looks_pinned(file)):
+    if file.url not in config.allowed_sources and not (unlisted and _looks_pinned(file)):
         raise NotRenderable(f"it uses {file.url}. To download that, add it to allowedSources")
     return _require_url(file.url)
 
 
-def choose_repository(location: GitPath, config: FolderConfig, *, trusted: bool) -> str | None:
+def choose_repository(location: GitPath, config: FolderConfig, *, unlisted: bool) -> str | None:
     """Return the URL to check out, or None if `location` is in the revision being planned.
 
-    Raises NotRenderable for a repository that the config doesn't list. A local plan (`trusted`)
+    Raises NotRenderable for a repository that the config doesn't list. With `unlisted`, it
     can use an unlisted repository, but only at a commit or tag: the URL could be an alias of the
     planned repository, and a checkout of its branch would miss the planned changes.
     """
@@ -102,7 +102,7 @@ def choose_repository(location: GitPath, config: FolderConfig, *, trusted: bool)
     for candidate in config.allowed_sources:
         if is_same_repository(url, candidate):
             return candidate
-    if trusted and _looks_pinned(location):
+    if unlisted and _looks_pinned(location):
         return location.url
     raise NotRenderable(
         f"its files are in {url}. If that is the repository being planned, add the URL to "
@@ -129,11 +129,11 @@ def to_chart_reference(chart: RemoteChart) -> ChartReference:
 
 
 def authorize_chart(
-    chart: ChartReference, config: FolderConfig, *, trusted: bool
+    chart: ChartReference, config: FolderConfig, *, unlisted: bool
 ) -> ChartReference:
     """Return the chart with the URL and credentials from `allowedSources`.
 
-    Raises NotRenderable if its repository isn't listed there, unless `trusted` (a local plan).
+    Raises NotRenderable if its repository isn't listed there, unless `unlisted` allows that.
     """
     url, name = chart.url, chart.chart
     if url.scheme == "oci" and re.fullmatch(f"(/{_NAME})+", url.path):
@@ -144,7 +144,7 @@ def authorize_chart(
     for allowed in map(parse_url_or_path, config.allowed_sources):
         if isinstance(allowed, Url) and str(allowed).rstrip("/") == str(url).rstrip("/"):
             return replace(chart, url=allowed if chart.chart else allowed.add_path(name))
-    if not trusted:
+    if not unlisted:
         raise NotRenderable(
             f"a Foretell server pulls chart {name} only if you add {url} to allowedSources"
         )

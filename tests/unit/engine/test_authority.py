@@ -1,0 +1,75 @@
+"""Which configs a pull request's inventory may have."""
+
+import json
+from typing import Any
+
+import pytest
+
+from foretell.engine.authority import ANY_VERSION, AgentKeys, Authority
+from foretell.errors import InvalidRequest
+from foretell.inventory.load import parse_inventory
+from foretell.inventory.selectors import make_matcher
+from foretell.model.context import SideBuilder
+from foretell.model.inventory import Inventory
+from foretell.model.target import Target
+
+HELM = AgentKeys({"chart", "revision", "values"}, {"chart", "revision", "repoURL"})
+URL = "https://robot:{{ resource.config.token }}@{{ resource.config.host | lower }}"
+CONFIG = {"chart": "web", "repoURL": URL}
+RESOURCE = {"token": {"env": "TOKEN"}, "host": "charts.example.com", "scheme": "oci:"}
+
+
+def make_inventory(config: Any, resource: Any, **deployment: Any) -> Inventory:
+    content = {
+        "jobAgents": [{"name": "agent", "type": "tool", "config": CONFIG | config}],
+        "environments": [{"name": "prod"}],
+        "resources": [{"identifier": "eu", "config": RESOURCE | resource}],
+        "deployments": [{"name": "web", **deployment}],
+    }
+    return parse_inventory({"inventory.yaml": json.dumps(content)}).inventory
+
+
+def find_refusal(base: Inventory, head: Inventory, keys: AgentKeys = HELM) -> str:
+    matches, (agent,), (deployment,) = make_matcher(), head.agents, head.deployments
+    target = Target(head.environments[0], head.resources[0])
+    side = SideBuilder(deployment, matches).build_side(target, agent, ANY_VERSION)
+    try:
+        Authority([base], deployment.slug, {"tool": keys}, matches).check(agent, side)
+    except InvalidRequest as error:
+        return error.message.partition("this use of ")[2].partition(". ")[0]
+    return ""
+
+
+@pytest.mark.parametrize(
+    ("config", "resource", "refused"),
+    [
+        ({"chart": "api", "revision": "{{ version.tag }}"}, {"region": "us"}, ""),
+        ({"values": {"url": "https://example.com", "token": {"env": "TOKEN"}}}, {}, ""),
+        ({"repoURL": None}, {}, ""),
+        ({"repoURL": "https://evil.test"}, {}, "repoURL"),
+        ({}, {"host": "evil.test"}, "repoURL"),
+        ({"bin": "./x.sh"}, {}, "bin, repoURL"),
+        ({"values": {"a": {"env": "OTHER"}}}, {}, "the secret OTHER"),
+        ({}, {"unused": [{"file": "/etc/shadow"}]}, "the secret /etc/shadow"),
+        ({"chart": "oci://evil.test/x"}, {}, "chart"),
+        ({"chart": "{{ resource.config.scheme }}//evil.test/x"}, {}, "chart"),
+        ({"chart": "{{ 'oci%c//evil.test/x' % 58 }}"}, {}, "chart"),
+        ({"revision": "{{ .resource.config.token }}"}, {}, "revision"),
+        ({"revision": {"env": "TOKEN"}}, {}, "revision"),
+    ],
+)
+def test_only_harmless_keys_may_differ(config: Any, resource: Any, refused: str) -> None:
+    head = make_inventory(config, resource, name="new")
+    assert find_refusal(make_inventory({}, {}), head) == refused
+
+
+def test_an_agent_without_harmless_keys_gets_only_the_same_input() -> None:
+    base = make_inventory({}, {})
+    assert find_refusal(base, base, AgentKeys()) == ""
+    assert find_refusal(base, make_inventory({}, {"a": 1}), AgentKeys()) == "the agent tool"
+
+
+@pytest.mark.parametrize(("enabled", "opt_in"), [(False, False), (None, True)])
+def test_a_deployment_that_is_turned_off_allows_nothing(enabled: bool | None, opt_in: bool) -> None:
+    base = make_inventory({}, {}, plan={"enabled": enabled})
+    assert "the agent tool" in find_refusal(base, base, AgentKeys(opt_in=opt_in))
