@@ -203,7 +203,7 @@ def require_complete_input(verdict: Verdict, rule: Rule) -> Verdict:
     if rule.warns_if_incomplete:
         return replace(verdict, warnings=(*verdict.warnings, _INCOMPLETE))
     message = (
-        f"{_INCOMPLETE}. Make the target plannable, or set `onIncomplete: warn` for the policy on "
+        f"{_INCOMPLETE}. Make the target plannable, or set onIncomplete to warn in the policy on "
         "the target branch"
     )
     return replace(verdict, status=VerdictStatus.DENIED, denials=(Denial(message),))
