@@ -1,5 +1,6 @@
 """The action comments on a real Gitea, and its status decides whether a change can be merged."""
 
+import asyncio
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
@@ -7,8 +8,10 @@ import httpx
 import pytest
 from playwright.sync_api import Page, expect, sync_playwright
 
-from foretell.errors import InvalidRequest
+from foretell.errors import Forbidden, InvalidRequest
 from foretell.forges.github.ci import read_workflow_job
+from foretell.forges.registry import open_pull_request
+from foretell.system.settings import make_settings
 from tests.canary import assert_absent
 from tests.real.gitea_server import OWNER, VISITOR, Gitea, GiteaRepository
 
@@ -110,7 +113,19 @@ def test_a_pull_request_without_a_branch_is_treated_as_a_fork(repository: GiteaR
     job = repository.take_job()
     with pytest.raises(InvalidRequest, match="cannot plan a fork"):
         read_workflow_job(job.variables | {"GITHUB_EVENT_NAME": "pull_request_target"})
+    job.variables["FORETELL_GITHUB_TOKEN"] = "a-token-for-another-forge"
     process = job.run_action()
     assert process.returncode == 0, process.stdout
     assert "read-only token" in process.stdout
     assert repository.get_status(head, CHECK) is None
+    [comment] = repository.gitea.call("GET", f"{repository.path}/issues/1/comments")
+    assert "color: blue" in comment["body"]
+
+    async def use_wrong_token() -> None:
+        variables = job.variables | {"GITHUB_TOKEN": CANARY}
+        async with open_pull_request(make_settings(), variables) as client:
+            await client.get_head_sha()
+
+    with pytest.raises(Forbidden, match="Gitea refused GET") as refusal:
+        asyncio.run(use_wrong_token())
+    assert_absent(CANARY, refusal.value.message)

@@ -271,7 +271,8 @@ def _make_collapsible(group: DiffGroup) -> CollapsibleDiff:
     if len(names) > MAX_TITLE_TARGETS:
         targets = f"{names[0]} and {len(names) - 1} more"
         notes.insert(0, f"*Targets:* {join_target_names(names)}")
-    title = f"{group.title}: {targets}" if targets else group.title
+    subject = f"Helm {group.title}" if group.is_helm_values else group.title
+    title = f"{subject}: {targets}" if targets else subject
     return CollapsibleDiff(title, group.diff, "\n\n".join(filter(None, notes)), group.ranks)
 
 
