@@ -133,10 +133,9 @@ def test_a_terminal_shows_values_only_if_no_object_changes(
         make_result("values"), has_changes=True, diff=diff_texts("tag: 1\n", "tag: 2\n").text
     )
     manifest = make_result("manifest", *([make_update("web", IMAGE)] if has_objects else []))
-    write_stored_plan(
-        Scenario([make_target("prod", "eu", make_invocation(manifest, values))]).report(),
-        Output.TABLE,
-    )
+    report = Scenario([make_target("prod", "eu", make_invocation(manifest, values))]).report()
+    assert ("<summary>Helm values: prod / eu" in format_comment(report)) is has_objects
+    write_stored_plan(report, Output.TABLE)
     text = capsys.readouterr().out
     assert ("+tag: 2" in text) is not has_objects
     assert ("The Helm values of 1 target change too" in text) is has_objects
