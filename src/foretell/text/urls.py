@@ -19,6 +19,7 @@ DEFAULT_PORTS: Final = {"http": 80, "https": 443, "oci": 443, "ssh": 22, "git": 
 _SCHEME: Final = re.compile(r"[A-Za-z][A-Za-z0-9+.-]{0,20}")
 _REMOTE_HELPER: Final = re.compile(r"[\w+.-]{1,100}::")
 """Matches remotes such as `ext::COMMAND`, for which git runs a program (gitremote-helpers(7))."""
+_SSH_WITHOUT_COLON: Final = re.compile(r"\w[\w.-]*@[\w.-]+/")
 _INVALID_IN_PATH: Final = re.compile(r"[\0-\x1f\x7f]")
 _INVALID_IN_URL: Final = re.compile(r"[^!-~]|[\\\"<>^`{|}]")
 """Characters that different URL parsers handle differently."""
@@ -64,7 +65,7 @@ class Url:
     @property
     def repository(self) -> str:
         """Return the path for comparisons: lowercase, without outer slashes or `.git`."""
-        return self.path.strip("/").removesuffix(".git").lower()
+        return self.path.lower().strip("/").removesuffix(".git")
 
     def add_path(self, name: str) -> "Url":
         """Return this URL with `name` appended to its path."""
@@ -92,6 +93,12 @@ def parse_url_or_path(text: str) -> UrlOrPath:
     if separator and _SCHEME.fullmatch(scheme):
         return _parse_with_scheme(scheme.lower(), remainder)
     return _parse_scp_syntax(text) if ":" in text.partition("/")[0] else Path(text)
+
+
+def to_git_syntax(text: str) -> str:
+    """Add `ssh://` to `git@HOST/PATH`. For Argo CD that is a URL, and for git a folder."""
+    text = text.strip()
+    return f"ssh://{text}" if _SSH_WITHOUT_COLON.match(text) else text
 
 
 def parse_url(text: str) -> Url:

@@ -2,7 +2,8 @@
 
 import pytest
 
-from foretell.kubernetes.sources.remotes import parse_remote
+from foretell.kubernetes.sources.config import FolderConfig
+from foretell.kubernetes.sources.remotes import choose_repository, parse_remote
 from foretell.kubernetes.sources.specs import GitPath
 
 
@@ -20,3 +21,25 @@ def test_an_address_has_a_repository_a_folder_and_a_revision(
     reference, url, path, revision
 ) -> None:
     assert parse_remote(reference) == GitPath(path, url, revision)
+
+
+@pytest.mark.parametrize(
+    ("url", "alias"),
+    [
+        ("git@git.test/a/b", "https://git.test/a/b.git"),
+        ("https://me@git.test/a/b/", "git@git.test/a/b"),
+        (" HTTPS://Git.test/A/B.GIT ", "ssh://git@git.test:2222/a/b"),
+        ("ssh://git@ssh.github.com:443/a/b", "git@github.com:a/b"),
+        ("git@ssh.dev.azure.com:v3/a/b/c", "https://dev.azure.com/a/b/_git/c"),
+        ("ssh://git@git.test:7999/a/b.git", "https://git.test/scm/a/b.git"),
+    ],
+)
+def test_each_spelling_of_a_url_is_the_same_repository(url: str, alias: str) -> None:
+    config = FolderConfig.model_validate({"path": ".", "repoAliases": [alias]})
+    assert choose_repository(GitPath(".", url), config, trusted=False) is None
+
+
+def test_git_gets_a_url_that_it_does_not_take_for_a_folder() -> None:
+    location = GitPath(".", "git@git.test/a/b", "v1.0.0")
+    url = choose_repository(location, FolderConfig(path="."), trusted=True)
+    assert url == "ssh://git@git.test/a/b"

@@ -6,7 +6,7 @@ from bisect import bisect_left
 from collections.abc import Callable, Iterable, Mapping, Sequence
 
 from foretell.errors import InvalidRequest
-from foretell.text.urls import Url, parse_url_or_path
+from foretell.text.urls import Url, parse_url_or_path, to_git_syntax
 
 _OWNER_AND_NAME = re.compile(r"[\w.-]+(?:/[\w.-]+)+")
 # Argo CD treats names that look like a version, and version constraints, as tags.
@@ -33,7 +33,7 @@ def is_same_repository(repository: str, url: str) -> bool:
 def _split_repo_url(url: str) -> tuple[str, str]:
     """Return the host ("" if there is none) and the normalized repository path."""
     try:
-        parsed = parse_url_or_path(url.strip())
+        parsed = parse_url_or_path(to_git_syntax(url))
     except InvalidRequest:
         return "", _normalize_repo_path(url)
     if isinstance(parsed, Url):
@@ -42,7 +42,7 @@ def _split_repo_url(url: str) -> tuple[str, str]:
 
 
 def _normalize_repo_path(path: str) -> str:
-    return path.strip("/").removesuffix(".git").lower()
+    return path.lower().strip("/").removesuffix(".git")
 
 
 def is_pinned(revision: str) -> bool:

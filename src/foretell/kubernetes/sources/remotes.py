@@ -14,13 +14,19 @@ from foretell.kubernetes.sources.specs import (
     RemoteChart,
     RemoteFile,
 )
-from foretell.text.urls import HTTP_SCHEMES, Url, parse_url_or_path
+from foretell.text.urls import HTTP_SCHEMES, Url, parse_url_or_path, to_git_syntax
 
 _PINNED = re.compile(r"[0-9a-f]{7,64}|v?\d+\.\d+\.\d[\w.+-]*|refs/tags/[\w./+-]+")
 _NAME = r"\w[\w.-]*"
 _REMOTE = re.compile(r"(?i)[\w+:]+://|git::|[\w-]+@[^/]+:|github\.com[:/]")
-_SSH_WITHOUT_COLON = re.compile(r"\w[\w.-]*@[\w.-]+/")
 _INVALID_IN_QUERY = re.compile(r";|%(?![0-9a-fA-F]{2})")
+_HOST_ALIASES = {
+    "www.github.com": "github.com",
+    "ssh.github.com": "github.com",
+    "altssh.gitlab.com": "gitlab.com",
+    "altssh.bitbucket.org": "bitbucket.org",
+    "ssh.dev.azure.com": "dev.azure.com",
+}
 _BRANCH_SEGMENTS = frozenset({"main", "master", "HEAD", "heads", ".."})
 """URL segments that suggest a branch: `main/v1.2.3/app.yaml` is on `main`, not at a tag."""
 
@@ -94,16 +100,16 @@ def choose_repository(location: GitPath, config: FolderConfig, *, trusted: bool)
         if location.revision.removeprefix("refs/heads/") in ("", "HEAD", *branches):
             return None
         if _looks_pinned(location):
-            return planned_repo_urls[0]
+            return to_git_syntax(planned_repo_urls[0])
         raise NotRenderable(
             f"it tracks {location.revision}. If you merge into that branch, set `branch` in the "
             "agent's config to its name"
         )
     for candidate in config.allowed_sources:
         if is_same_repository(url, candidate):
-            return candidate
+            return to_git_syntax(candidate)
     if trusted and _looks_pinned(location):
-        return location.url
+        return to_git_syntax(location.url)
     raise NotRenderable(
         f"its files are in {url}. If that is the repository being planned, add the URL to "
         "repoAliases. Otherwise, add it to allowedSources"
@@ -112,12 +118,24 @@ def choose_repository(location: GitPath, config: FolderConfig, *, trusted: bool)
 
 def is_same_repository(url: Url, other_url: str) -> bool:
     """Return whether both URLs point to the same repository, over any protocol."""
-    other = parse_url_or_path(other_url)
-    if not isinstance(other, Url) or url.repository != other.repository:
+    other = parse_source_url(other_url)
+    if other is None:
         return False
+    url, other = _normalize_repository(url), _normalize_repository(other)
     # Compare ports only within one protocol: a server has different ports for SSH and HTTPS.
     is_same_protocol = (url.scheme in HTTP_SCHEMES) == (other.scheme in HTTP_SCHEMES)
-    return url.server == other.server if is_same_protocol else url.host == other.host
+    is_same_server = url.server == other.server if is_same_protocol else url.host == other.host
+    return is_same_server and url.repository == other.repository
+
+
+def _normalize_repository(url: Url) -> Url:
+    """Return a URL for comparisons. Some forges have other hosts or paths for SSH."""
+    host, path = _HOST_ALIASES.get(url.host), url.repository
+    if "dev.azure.com" in (host, url.host):
+        path = path.removeprefix("v3/").replace("/_git/", "/")
+    elif url.scheme in HTTP_SCHEMES and path.count("/") == 2:
+        path = path.removeprefix("scm/")  # Bitbucket Data Center
+    return replace(url, path=path, host=host or url.host, port=None if host else url.port)
 
 
 def to_chart_reference(chart: RemoteChart) -> ChartReference:
@@ -154,7 +172,7 @@ def authorize_chart(
 def parse_source_url(text: str) -> Url | None:
     """Parse the URL of a source, or return None. As in Argo CD, `git@HOST/PATH` is an SSH URL."""
     with suppress(InvalidRequest):
-        url = parse_url_or_path(f"ssh://{text}" if _SSH_WITHOUT_COLON.match(text) else text)
+        url = parse_url_or_path(to_git_syntax(text))
         return url if isinstance(url, Url) else None
     return None
 
