@@ -25,6 +25,7 @@ from foretell.model.context import (
     Side,
     SideBuilder,
     Version,
+    list_argo_clusters,
     make_version,
     merge_config,
 )
@@ -268,8 +269,9 @@ class _TargetBuilder:
         self._plan = plan
         self._inputs = inputs
         self._agent_checks = agent_checks
+        clusters = list_argo_clusters(inputs.inventory.resources)
         self._head = _Revision(
-            SideBuilder(inputs.deployment, matches, inputs.source), inputs.inventory
+            SideBuilder(inputs.deployment, matches, inputs.source, clusters), inputs.inventory
         )
         self._base = _find_base_revision(inputs, matches)
 
@@ -492,5 +494,7 @@ def _find_base_revision(inputs: PlanInputs, matches: SelectorMatcher) -> _Revisi
         return None
     for deployment in inputs.base.deployments:
         if deployment.slug == inputs.deployment.slug:
-            return _Revision(SideBuilder(deployment, matches, inputs.base_source), inputs.base)
+            clusters = list_argo_clusters(inputs.base.resources)
+            side_builder = SideBuilder(deployment, matches, inputs.base_source, clusters)
+            return _Revision(side_builder, inputs.base)
     return None

@@ -32,7 +32,8 @@ class Inputs:
     """What a source reads in one revision. `paths` and `searched` are as in `Reads`.
 
     `words` are texts with each word of its files and settings, between spaces. `has_remote_charts`
-    and `has_remote_files` mean that it has more inputs, whose words are unknown.
+    and `has_remote_files` mean that it has more inputs, whose words are unknown. A change in one
+    of the files and folders in `watched` affects the source, although it doesn't read them.
     """
 
     paths: frozenset[str] = frozenset()
@@ -40,6 +41,7 @@ class Inputs:
     words: tuple[bytes, ...] = ()
     has_remote_charts: bool = False
     has_remote_files: bool = False
+    watched: frozenset[str] = frozenset()
 
     @classmethod
     def from_settings(cls, settings: object) -> "Inputs":
@@ -53,6 +55,7 @@ class Inputs:
             self.words + other.words,
             self.has_remote_charts or other.has_remote_charts,
             self.has_remote_files or other.has_remote_files,
+            self.watched | other.watched,
         )
 
     def estimate_bytes(self) -> int:

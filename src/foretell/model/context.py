@@ -10,6 +10,7 @@ from typing import Any
 
 from foretell.errors import InvalidRequest
 from foretell.model.inventory import (
+    CLUSTER_LABEL,
     COMPARE_ALL,
     AgentSpec,
     CompareSettings,
@@ -29,6 +30,8 @@ from foretell.model.plan import (
     WorkspaceId,
 )
 from foretell.model.target import SelectorMatcher, Target
+
+_CLUSTER_KEYS = ("server", "project", "annotations")
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,7 +88,7 @@ class Side:
     use the inventory's values, so that a client can't change where the server connects.
 
     `request_config` is merged over `agent_config`. Templates and secret references in
-    `request_config` aren't resolved.
+    `request_config` aren't resolved. `clusters` are the resources that are clusters of Argo CD.
     """
 
     version: Version
@@ -97,6 +100,7 @@ class Side:
     source: Source | None = None
     inventory_variables: JsonObject | None = None
     request_config: JsonObject = field(default_factory=dict)
+    clusters: tuple[JsonObject, ...] = ()
 
     def build_template_variables(self) -> dict[str, Any]:
         """Return the variables for templates.
@@ -233,6 +237,19 @@ def _pick_highest_priority(
     return candidates[0]
 
 
+def list_argo_clusters(resources: Sequence[Resource]) -> tuple[JsonObject, ...]:
+    """Describe the resources whose metadata has the label of an Argo CD cluster."""
+    return tuple(
+        {
+            "name": resource.name,
+            "labels": dict(resource.metadata),
+            **{key: resource.config[key] for key in _CLUSTER_KEYS if key in resource.config},
+        }
+        for resource in resources
+        if resource.metadata.get(CLUSTER_LABEL) == "cluster"
+    )
+
+
 @dataclass(frozen=True, slots=True)
 class SideBuilder:
     """Builds the `Side` objects of one deployment. `source` is the commit that defines it."""
@@ -240,6 +257,7 @@ class SideBuilder:
     deployment: Deployment
     matches: SelectorMatcher
     source: Source | None = None
+    clusters: tuple[JsonObject, ...] = ()
 
     def build_side(
         self,
@@ -266,4 +284,5 @@ class SideBuilder:
             source=self.source,
             inventory_variables=None if variables is None else resolved,
             request_config=request_config or {},
+            clusters=self.clusters,
         )

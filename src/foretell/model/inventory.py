@@ -12,6 +12,9 @@ from typing import Any
 from foretell.model.override import OverrideRequirement
 from foretell.model.plan import AgentId, DeploymentId, EnvironmentId, JsonObject, ResourceId
 
+CLUSTER_LABEL = "argocd.argoproj.io/secret-type"
+"""With the value `cluster`, marks a Secret or a resource as a cluster of Argo CD."""
+
 
 @dataclass(frozen=True, slots=True)
 class VariableValue:

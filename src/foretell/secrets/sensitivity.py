@@ -9,7 +9,9 @@ from collections.abc import Iterable, Mapping
 from itertools import zip_longest
 from typing import Any, Final
 
+from foretell.model.inventory import CLUSTER_LABEL
 from foretell.text.diff.align import align
+from foretell.text.nested import get_field
 
 SensitiveFlags = Any
 
@@ -57,6 +59,9 @@ def _make_secret_flags(secret: Any) -> SensitiveFlags:
     for key in ("data", "stringData"):
         if isinstance(secret.get(key), dict):
             flags[key] = dict.fromkeys(secret[key], True)
+            if get_field(secret, "metadata", "labels", CLUSTER_LABEL) == "cluster":
+                # Argo CD puts these names into its Applications, where they stay readable.
+                flags[key] |= dict.fromkeys(secret[key].keys() & {"name", "project"}, INSIDE_SECRET)
     if isinstance(metadata := secret.get("metadata"), dict):
         unknown = metadata.keys() - _METADATA_FIELDS.split()
         invalid = {key for key in ("labels", "annotations") if isinstance(metadata.get(key), list)}

@@ -247,7 +247,6 @@ async def test_a_plugin_shows_the_diff_of_its_files(planner: Planner) -> None:
         manifest("Kustomization", "web", sourceRef=OWN_SOURCE, path="overlays/${STAGE}"),
         flux("overlays/production", patchesJson6902=[{}]).replace("name: overlays/", "name: "),
         application(path="transformed"),
-        application(path="jsonnet"),
     ],
 )
 async def test_a_source_that_cannot_be_rendered_may_read_what_it_names(
@@ -257,7 +256,6 @@ async def test_a_source_that_cannot_be_rendered_may_read_what_it_names(
         ROOT: root,
         "transformed/kustomization.yaml": "transformers: [a.yaml]\nresources: [../base]",
         "transformed/a.yaml": manifest("Plugin", "a"),
-        "jsonnet/main.jsonnet": "std.parseYaml(importstr '../base/web.yaml')",
     }
     assert_unaffected(await planner.commit(files, README))
     done = await planner.commit(files, SCALED)
@@ -393,7 +391,8 @@ async def test_the_inputs_of_all_sources_have_a_limit(
 
 
 async def test_a_chart_that_cannot_be_pulled_is_unknown_for_both_agents(planner: Planner) -> None:
-    chart = {"repoURL": UNREACHABLE, "chart": "web", "helm": {"valueFiles": ["$git/values.yaml"]}}
+    helm = {"valueFiles": ["$git/values.yaml"]}
+    chart = {"repoURL": UNREACHABLE, "chart": "web", "targetRevision": "1.0.0", "helm": helm}
     sources = [chart, {"repoURL": URL, "ref": "git"}]
     files = {ROOT: manifest("Application", "web", sources=sources), "values.yaml": "a: 1"}
     edits = {"values.yaml": f"{{a: 2, password: {CANARY}}}"}

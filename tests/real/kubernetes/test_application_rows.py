@@ -51,7 +51,8 @@ async def test_a_broken_or_unrenderable_application_affects_only_its_row(planner
         "db/a.yaml": SECRET,
         "x/a.txt": "a",
     }
-    done = await plan(planner, files, {"team/a.yaml": "{", "x/a.txt": "b", **SCALED})
+    broken = {"team/a.yaml": application("db") + "{"}
+    done = await plan(planner, files, {**broken, "x/a.txt": "b", **SCALED})
     assert list_rows(done) == {
         "": False,
         "apps": False,

@@ -29,6 +29,7 @@ ROOT = "cluster/root.yaml"
 
 def application(name: str = "web", cluster: str = "in-cluster", **source: Any) -> str:
     source = {"repoURL": "git@git.example.test:acme/fleet", "path": "base", **source}
+    source = {"targetRevision": "1.0.0"} | source if "chart" in source else source
     destination = {"name": cluster, "namespace": "shop"}
     return manifest("Application", name, source=source, destination=destination)
 
@@ -140,11 +141,9 @@ async def test_pinned_revisions_are_checked_out(planner: Planner, key: str) -> N
         (application(repoURL="file:///etc"), "isn't the URL of a server"),
         (application(targetRevision="develop"), "it tracks develop"),
         (application(plugin={}), "plug-in"),
-        (application(path="jsonnet"), "needs Jsonnet"),
-        (application(path="updated"), ".argocd-source-web.yaml"),
-        (application(helm={"valueFiles": ["http://127.0.0.1:1/values.yaml"]}), "URLs"),
-        (application(helm={"values": "a: $ARGOCD_APP_REVISION"}), "build environment"),
-        (application_set({"clusters": {}}), "generator clusters"),
+        (application(helm={"valueFiles": ["http://127.0.0.1:1/values.yaml"]}), "allowedSources"),
+        (application(helm={"valueFiles": ["secrets://values.yaml"]}), "isn't HTTP"),
+        (application_set({"clusters": {}}), "which clusters"),
         (manifest("Kustomization", "x", sourceRef={"kind": "Bucket", "name": "x"}), "Bucket"),
         (
             manifest("Kustomization", "x", sourceRef={**OWN_SOURCE, "name": "x"}),
@@ -161,7 +160,7 @@ async def test_pinned_revisions_are_checked_out(planner: Planner, key: str) -> N
     ids=lambda text: "" if "\n" in text else text,
 )
 async def test_an_unsupported_source_is_unknown(planner: Planner, root, reason) -> None:
-    files = {ROOT: root, "jsonnet/main.jsonnet": "[]", "updated/.argocd-source-web.yaml": ""}
+    files = {ROOT: root, "base/web.yaml": DEPLOYMENT}
     done = await planner.manifests(files, {})
     assert (done.results[0].has_changes, done.results[0].content_hash) == (None, "")
     assert reason in done.message
@@ -213,7 +212,7 @@ async def test_an_application_gets_its_values_in_order(planner: Planner) -> None
 
 
 FOLDERS = {"repoURL": URL, "directories": [{"path": "apps/*"}, {"path": "*/x", "exclude": True}]}
-FILES = {"repoURL": URL, "files": [{"path": "apps/**/config.json"}]}
+FILES = {"repoURL": URL, "files": [{"path": "apps/**/config.yaml"}]}
 MATRIX = {"generators": [{"list": {"elements": [{"region": "EU"}]}}, {"git": FOLDERS}]}
 
 
@@ -234,7 +233,7 @@ MATRIX = {"generators": [{"list": {"elements": [{"region": "EU"}]}}, {"git": FOL
 async def test_a_new_folder_adds_an_application(planner: Planner, root: str) -> None:
     edits = {
         "apps/api/web.yaml": DEPLOYMENT,
-        "apps/api/config.json": '{"cluster": {"region": "eu"}}',
+        "apps/api/config.yaml": "cluster: {region: eu}",
         "apps/api/drafts/service.yaml": manifest("Service", "web"),
         "apps/x/web.yaml": DEPLOYMENT,
     }
@@ -261,14 +260,6 @@ async def test_secrets_of_an_application_are_masked(planner: Planner, root: str)
     done = await planner.manifests(files | {ROOT: ""}, {ROOT: root})
     assert "add Application/default/web" in list_changes(done)
     assert_absent(CANARY, repr(done))
-
-
-async def test_too_many_generators_are_unknown(planner: Planner) -> None:
-    generators = [{"matrix": {"generators": [{"list": {}}] * 200}}]
-    files = {ROOT: manifest("ApplicationSet", "web", generators=generators)}
-    done = await planner.manifests(files, {})
-    assert done.results[0].has_changes is None
-    assert "more than 200 generators" in done.message
 
 
 async def test_a_fixed_value_that_becomes_random_is_a_change(planner: Planner) -> None:

@@ -5,66 +5,81 @@ See "Application Specification Reference" in Argo CD's docs.
 
 import posixpath
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
+from foretell.errors import AgentRejected
+from foretell.kubernetes.argocd import allow_lists
+from foretell.kubernetes.argocd.application import GENERATE_PATHS
+from foretell.kubernetes.argocd.clusters import has_cluster_generator
+from foretell.kubernetes.argocd.patterns import WILDCARD
+from foretell.kubernetes.argocd.source import TOOLS
 from foretell.kubernetes.argocd.spec import (
     ApplicationSource,
     ApplicationSpec,
     Destination,
     SourceType,
+    normalize_path,
 )
-from foretell.kubernetes.kustomize.kustomization import parse_image
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.objects import RenderedObject
-from foretell.kubernetes.sources.releases import parse_set_value
 from foretell.kubernetes.sources.specs import (
     ApplicationSet,
+    ArgoSource,
     DeploySpec,
-    Folder,
     GitPath,
     NotRenderable,
-    Release,
     RemoteChart,
-    SourceSpec,
+    RenderGap,
 )
 from foretell.text.nested import find_maps, find_strings, get_field, get_maps
 
+_REF = re.compile(r"[\w-]+", re.ASCII)
 _REF_OR_ROOT = re.compile(r"\$[\w-]+/|/")
-_MAX_GENERATORS = 200
-"""The limit for one ApplicationSet. The loop over its generators runs in the worker process, where
-the resource limits of child processes don't apply."""
 
 
 def read_application_set(owner: RenderedObject, objects: Sequence[RenderedObject]) -> DeploySpec:
     """Return what an ApplicationSet deploys: Applications in its own namespace."""
     spec = owner.parse().get_map("spec")
-    generators = spec.get_maps("generators")
-    nested_count = sum(len(item.get_map("matrix").get_maps("generators")) for item in generators)
-    if len(generators) + nested_count > _MAX_GENERATORS:
-        raise NotRenderable(f"it has more than {_MAX_GENERATORS} generators. Split it")
-    return DeploySpec((ApplicationSet(spec.value),), owner.namespace)
+    gaps = allow_lists.describe_undeclared(allow_lists.APPLICATION_SET.check(spec))
+    if spec.pick("preservedFields"):
+        reason = "spec.preservedFields keeps labels and annotations that only the cluster knows"
+        gaps.append(RenderGap(reason, lacks_objects=False))
+    source = ApplicationSet(spec.value, uses_clusters=has_cluster_generator(spec))
+    return DeploySpec((source,), owner.namespace, gaps=tuple(gaps))
 
 
 def read_application(owner: RenderedObject, objects: Sequence[RenderedObject]) -> DeploySpec:
-    """Return what an Application deploys."""
-    fields = owner.parse().get_map("spec")
-    fields.reject_unsupported("sourceHydrator")
-    _check_types(fields)
+    """Return what an Application deploys. With the source hydrator, that is its dry source."""
+    application = owner.parse()
+    fields = application.get_map("spec")
+    undeclared = allow_lists.APPLICATION.check(fields)
+    undeclared += allow_lists.SOURCE.check(fields.get_map("sourceHydrator").get_map("drySource"))
     spec = ApplicationSpec(fields.value)
-    if not spec.sources:
-        raise NotRenderable("spec.source.repoURL is missing")
-    sources = []
-    for index, source in enumerate(spec.sources):
-        prefix = f"spec.sources[{index}]." if spec.has_multiple_sources else "spec.source."
-        if not source.repo_url:
-            raise NotRenderable(f"{prefix}repoURL is missing")
-        if source.declared_type is not SourceType.REF:
-            sources.append(_read_source(owner.name, spec, source, Fields(source.fields, prefix)))
-    destination = spec.destination
-    cluster = "" if destination.is_in_cluster else destination.cluster
-    return DeploySpec(tuple(sources), destination.namespace or "default", cluster)
+    sources = _read_sources(spec, fields)
+    destination, refs = _read_destination(spec, fields), _read_refs(sources)
+    rendered = (
+        ArgoSource(
+            _read_location(source, prefix),
+            _read_options(spec, source),
+            prefix,
+            owner.name,
+            owner.namespace,
+            spec.project,
+            destination.namespace,
+            refs,
+            _list_watched_paths(application, source),
+        )
+        for prefix, source in sources.items()
+        if source.declared_type is not SourceType.REF
+    )
+    return DeploySpec(
+        tuple(rendered),
+        destination.namespace or "default",
+        "" if destination.is_in_cluster else destination.cluster,
+        gaps=tuple(allow_lists.describe_undeclared(undeclared)),
+    )
 
 
 def list_paths(owner: RenderedObject) -> list[GitPath]:
@@ -90,6 +105,7 @@ def _list_source_paths(source: dict[str, Any]) -> Iterator[GitPath]:
         get_field(source, "helm", "valueFiles"),
         [entry.get("path") for entry in get_maps(source, "helm", "fileParameters")],
         get_field(source, "kustomize", "components"),
+        [f"/{name}" for name in find_strings(get_field(source, "directory", "jsonnet", "libs"))],
     ]
     for name in find_strings(files):
         if prefix := _REF_OR_ROOT.match(name):
@@ -98,123 +114,78 @@ def _list_source_paths(source: dict[str, Any]) -> Iterator[GitPath]:
             yield replace(folder, path=f"{folder.path}/{name}")
 
 
-def _check_types(spec: Fields) -> None:
-    """Raise AgentRejected for the fields that ApplicationSpec reads, if Kubernetes refuses them."""
-    for key in Destination._fields:
-        spec.get_map("destination").get_str(key)
-    for source in spec.get_maps("sources") or [spec.get_map("source")]:
+def _read_sources(spec: ApplicationSpec, fields: Fields) -> dict[str, ApplicationSource]:
+    """Return the sources by the path of their fields. Raises AgentRejected for a wrong type."""
+    sources = fields.get_maps("sources") or [fields.get_map("source")]
+    if spec.is_hydrated:
+        sources = [fields.get_map("sourceHydrator").get_map("drySource")]
+    for source in sources:
         for key in ("repoURL", "path", "chart", "ref", "targetRevision"):
             source.get_str(key)
-        source.get_map("helm").get_str("releaseName")
-        source.get_map("helm").get_strs("valueFiles")
+    return {source.prefix: ApplicationSource(source.value) for source in sources}
 
 
-def _to_git_path(source: ApplicationSource, path: str) -> GitPath:
-    return GitPath(posixpath.normpath(path), source.repo_url, source.target_revision)
+def _read_destination(spec: ApplicationSpec, fields: Fields) -> Destination:
+    name, server, _ = map(fields.get_map("destination").get_str, Destination._fields)
+    if name and server:
+        raise AgentRejected("spec.destination can't have both name and server: remove one")
+    return spec.destination
 
 
-def _read_source(
-    name: str, spec: ApplicationSpec, source: ApplicationSource, fields: Fields
-) -> SourceSpec:
-    """Return what one source of the Application `name` renders. `fields` are the source's."""
-    if source.declared_type is SourceType.PLUGIN:
-        raise NotRenderable("only Argo CD can run its plug-in")
-    if any(variable in str(source.fields) for variable in ("$ARGOCD_", "${ARGOCD_")):
-        raise NotRenderable("only Argo CD knows the variables of its build environment")
-    release = _read_release(name, spec, source, fields.get_map("helm"))
-    if isinstance(release.chart, RemoteChart):
-        return release
-    directory = fields.get_map("directory")
-    return Folder(
-        release.chart,
-        overrides=_read_kustomize_options(fields.get_map("kustomize")),
-        needs_chart=source.declared_type is SourceType.HELM,
-        has_directory_options=source.declared_type is SourceType.DIRECTORY,
-        recurse=directory.get_bool("recurse"),
-        include=_expand_braces(directory.get_str("include")),
-        exclude=_expand_braces(directory.get_str("exclude")),
-        release=release,
-    )
-
-
-def _expand_braces(pattern: str) -> tuple[str, ...]:
-    """Expand alternatives as a shell does: `{a,b}.yaml` becomes `a.yaml` and `b.yaml`."""
-    if pattern.count("{") > 1:
-        raise NotRenderable("patterns with several pairs of braces aren't supported")
-    prefix, _, remainder = pattern.partition("{")
-    choices, _, suffix = remainder.partition("}")
-    return tuple(prefix + choice + suffix for choice in choices.split(",") if pattern)
-
-
-def _read_kustomize_options(kustomize: Fields) -> dict[str, Any]:
-    kustomize.reject_unsupported("kubeVersion", "apiVersions")
-    overrides = kustomize.pick(
-        "namePrefix", "nameSuffix", "namespace", "commonAnnotations", "patches", "components"
-    )
-    if images := kustomize.get_strs("images"):
-        overrides["images"] = list(map(parse_image, images))
-    if replicas := kustomize.get_maps("replicas"):
-        overrides["replicas"] = [
-            {**entry.value, **parse_set_value("count", str(entry.value.get("count")))}
-            for entry in replicas
-        ]
-    if labels := kustomize.get_map("commonLabels").value:
-        if kustomize.get_bool("labelWithoutSelector"):
-            in_templates = kustomize.get_bool("labelIncludeTemplates")
-            overrides["labels"] = [{"pairs": labels, "includeTemplates": in_templates}]
-        else:
-            overrides["commonLabels"] = labels
-    return overrides
-
-
-def _read_chart(source: ApplicationSource) -> GitPath | RemoteChart:
-    url, revision = source.repo_url, source.target_revision
+def _read_location(source: ApplicationSource, prefix: str) -> GitPath | RemoteChart:
+    url, revision = source.repo_url.strip(), source.target_revision
+    if not url:
+        raise NotRenderable(f"{prefix}repoURL is missing")
     if source.chart:
+        if not revision:
+            raise AgentRejected(f"{prefix}targetRevision is required if the source is a helm chart")
         return RemoteChart(url if "://" in url else f"oci://{url}", source.chart, revision)
-    if not url.startswith("oci://"):
-        return _to_git_path(source, source.path)
-    if source.folder:
-        raise NotRenderable("OCI artifacts other than charts aren't supported")
-    registry, _, name = url.rpartition("/")
-    return RemoteChart(registry, name, revision)
+    if url.startswith("oci://"):
+        if source.folder:
+            raise NotRenderable(f"{prefix}path: OCI artifacts other than charts aren't supported")
+        registry, _, name = url.rpartition("/")
+        return RemoteChart(registry, name, revision)
+    if source.path.startswith("/") or not (source.path or source.ref):
+        raise AgentRejected(f"{prefix}path: expected a relative path, or else a chart")
+    return GitPath(source.path, url, revision)
 
 
-def _read_release(
-    name: str, spec: ApplicationSpec, source: ApplicationSource, helm: Fields
-) -> Release:
-    helm.reject_unsupported("fileParameters")
-    chart, files = _read_chart(source), source.values_files
-    if isinstance(chart, RemoteChart) and files[:1] == ["values.yaml"]:
-        files = files[1:]  # the chart's defaults, which apply anyway
-    inline = (
-        helm.get_map("valuesObject").value or Fields.parse(helm.get_str("values"), "values").value
+def _read_refs(sources: Mapping[str, ApplicationSource]) -> dict[str, GitPath | RemoteChart]:
+    """Return the sources that Helm's files can refer to, by `$NAME`."""
+    refs = {}
+    for prefix, source in sources.items():
+        if source.ref and len(sources) > 1:
+            if f"${source.ref}" in refs or not _REF.fullmatch(source.ref):
+                raise AgentRejected(
+                    f"{prefix}ref: expected a unique name of letters, digits, _ and -"
+                )
+            refs[f"${source.ref}"] = _read_location(source, prefix)
+    return refs
+
+
+def _read_options(spec: ApplicationSpec, source: ApplicationSource) -> dict[str, Any]:
+    """Return the options of each tool. Argo CD drops empty ones, unless it has `sources`."""
+    fields = source.fields
+    return {
+        tool: fields[tool]
+        for tool in TOOLS
+        if fields.get(tool) is not None
+        and (spec.has_multiple_sources or tool == "plugin" or _has_content(fields[tool]))
+    }
+
+
+def _has_content(options: Any) -> bool:
+    if not isinstance(options, dict):
+        return bool(options)
+    return "valuesObject" in options or any(map(_has_content, options.values()))
+
+
+def _list_watched_paths(application: Fields, source: ApplicationSource) -> tuple[str, ...]:
+    """Return the paths of the annotation `manifest-generate-paths`, up to their wildcards."""
+    text = application.get_map("metadata").get_map("annotations").get_str(GENERATE_PATHS)
+    paths = (posixpath.join(source.folder, item.strip()) for item in text.split(";") if item)
+    folders = (
+        posixpath.dirname(path[: match.start()]) if (match := WILDCARD.search(path)) else path
+        for path in paths
     )
-    parameters = (
-        parse_set_value(
-            entry.get_str("name"),
-            entry.get_str("value"),
-            force_string=entry.get_bool("forceString"),
-        )
-        for entry in helm.get_maps("parameters")
-    )
-    return Release(
-        chart=chart,
-        name=source.get_release_name(name),
-        namespace=helm.get_str("namespace") or spec.destination.namespace or "default",
-        values=(*(_find_values_file(spec, source, file) for file in files), inline, *parameters),
-        ignores_missing_files=helm.get_bool("ignoreMissingValueFiles"),
-        includes_crds=not helm.get_bool("skipCrds"),
-        capabilities=helm.pick("kubeVersion", "apiVersions"),
-    )
-
-
-def _find_values_file(spec: ApplicationSpec, source: ApplicationSource, name: str) -> GitPath:
-    if "://" in name or set(name) & set("*?["):
-        raise NotRenderable("URLs and patterns in valueFiles aren't supported")
-    file = spec.resolve_file(source, name)
-    if file is None:
-        raise NotRenderable(f"values file {name} has an unknown ref or a variable")
-    owner, path = file
-    if isinstance(_read_chart(owner), RemoteChart):
-        raise NotRenderable(f"values file {name} is inside a packed chart")
-    return _to_git_path(owner, path)
+    return tuple(map(normalize_path, folders)) or ("",)

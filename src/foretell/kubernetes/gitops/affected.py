@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 from foretell.errors import AgentRejected, InvalidRequest
+from foretell.kubernetes.argocd.clusters import may_use_clusters
 from foretell.kubernetes.diff.identity import KUSTOMIZE_HASH
 from foretell.kubernetes.flux.translate import Reference, list_references
 from foretell.kubernetes.gitops.follow import Node, ObjectTree, TreeWalk, render_node, run_batches
@@ -19,8 +20,9 @@ from foretell.kubernetes.gitops.inputs import SourceInspector
 from foretell.kubernetes.gitops.render import SourceRenderer
 from foretell.kubernetes.inputs import InputFinder, Inputs, encode, read_input
 from foretell.kubernetes.sources.objects import RenderedObject
-from foretell.kubernetes.sources.specs import DeploySpec, Folder, Release, RenderGap
+from foretell.kubernetes.sources.specs import ArgoSource, DeploySpec, Release, RenderGap
 from foretell.model.digest import digest
+from foretell.model.inventory import CLUSTER_LABEL
 from foretell.secrets.names import SecretNames, get_name_patterns
 from foretell.secrets.sensitivity import is_secret_manifest
 from foretell.text.yaml import load_documents
@@ -28,9 +30,14 @@ from foretell.text.yaml import load_documents
 _LINKS_TO_FILES = ("repoURL", "GitRepository", "ExternalArtifact", "HelmChart")
 """A Flux or Argo CD object needs one of these words to deploy files of a git repository."""
 _LINKS_TO_CHARTS = ("sourceRef", "chartRef")
+_LINKS_TO_CLUSTERS = (f"{CLUSTER_LABEL} cluster", "clusterCredentials")
+"""The label of a cluster Secret, and the value from which Argo CD's own chart makes one."""
 _GENERATORS = {"ConfigMap": "configMapGenerator", "Secret": "secretGenerator"}
-ROOT_KEYS = {"path", "namespace", "exclude", "images", "kustomization", "substitute", "helm"}
-"""The keys of the config that matter only through the spec of the configured path."""
+ROOT_KEYS = {
+    *("path", "namespace", "exclude", "images", "kustomization", "substitute", "helm"),
+    *("ext_vars", "tlas", "libs", "environment", "clusters", "cluster_secrets"),
+}
+"""The keys of the config that matter only through the specs of sources."""
 _MAX_BYTES_SEARCHED_FOR_SECRETS = 100_000
 MAX_INPUT_BYTES = 1024**3
 """The limit for the `Inputs` of all sources, which the worker's own process keeps and searches."""
@@ -135,6 +142,7 @@ class _JointWalk:
             self._render_needed,
             self._visit_complete_owners,
             self._find_missing_references,
+            self._find_cluster_secrets,
             self._find_changed_specs,
             self._visit_incomplete_owners,
             self._find_neighbors,
@@ -183,7 +191,11 @@ class _JointWalk:
         return inputs | Inputs(frozenset(files))
 
     def _reads_changes(self, entry: _Entry) -> bool:
-        return not entry.inputs.paths.isdisjoint(self._changes.paths)
+        inputs, changes = entry.inputs, self._changes
+        is_watched = any(
+            path in changes.files or path in changes.folders for path in inputs.watched
+        )
+        return is_watched or not inputs.paths.isdisjoint(changes.paths)
 
     def _may_deploy_files(self, entry: _Entry) -> bool:
         follows = entry.walk.renderer.config.follow
@@ -204,7 +216,8 @@ class _JointWalk:
         async for entry, tree in run_batches(self._render, entries):
             entry.walk.add_tree(entry.node, tree)
             owner = entry.node.owner
-            if tree.gaps and owner and owner.kind == "ApplicationSet":
+            lacks_objects = any(gap.lacks_objects for gap in tree.gaps)
+            if lacks_objects and owner and owner.kind == "ApplicationSet":
                 # The Applications that it failed to generate would read files too.
                 inspector = SourceInspector(self._finder, entry.walk.renderer)
                 entry.inputs |= await inspector.find_possible_inputs(owner)
@@ -241,6 +254,15 @@ class _JointWalk:
             defined = set(map(Reference.to, walk.candidates))
             missing |= {item for items in found for item in items} - defined
         return bool(missing) and await self._search_skipped(_may_provide_any, missing)
+
+    async def _find_cluster_secrets(self) -> bool:
+        """Select the skipped sources that may define a cluster, if an ApplicationSet needs them."""
+        owners = (entry.node.owner for entry in self._entries if entry.node.owner)
+        return any(map(may_use_clusters, owners)) and self._mark_needed(
+            entry.key
+            for entry in self._list_skipped()
+            if any(map(entry.inputs.mentions, _LINKS_TO_CLUSTERS))
+        )
 
     async def _find_changed_specs(self) -> bool:
         """Select the nodes that were added or removed, or whose spec changed."""
@@ -409,9 +431,10 @@ def _list_values(node: Node) -> Iterator[Mapping[str, Any]]:
     if node.spec.variables:
         yield node.spec.variables.values
     for source in node.spec.sources:
-        release = source.release if isinstance(source, Folder) else source
-        if isinstance(release, Release):
-            yield from (layer for layer in release.values if isinstance(layer, Mapping))
+        if isinstance(source, ArgoSource):
+            yield source.options
+        elif isinstance(source, Release):
+            yield from (layer for layer in source.values if isinstance(layer, Mapping))
 
 
 def _read_possible_secrets(

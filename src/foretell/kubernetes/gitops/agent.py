@@ -23,6 +23,7 @@ from foretell.kubernetes.agent import (
 )
 from foretell.kubernetes.diff.releases import HELM
 from foretell.kubernetes.gitops.affected import render_affected
+from foretell.kubernetes.gitops.clusters import render_with_clusters
 from foretell.kubernetes.gitops.compare import RowComparer, TreeRender
 from foretell.kubernetes.gitops.follow import ObjectTree, render_tree
 from foretell.kubernetes.gitops.gaps import (
@@ -61,6 +62,7 @@ class ManifestsAgent(ManifestAgent[FolderConfig]):
             *("allowedSources", "apiVersions", "applicationRows", "branch", "exclude", "follow"),
             *("helm", "images", "kubeVersion", "kustomization", "namespace"),
             *("path", "repoAliases", "substitute", "timeout"),
+            *("clusters", "clusterSecrets", "plugins"),
         }
     )
     subject = "the path"
@@ -77,6 +79,7 @@ class ManifestsAgent(ManifestAgent[FolderConfig]):
         proposed: ConfiguredSide[FolderConfig] | None,
     ) -> tuple[Manifests | None, Manifests | None]:
         """Render both sides. In a plan of two revisions, skip what their changes can't affect."""
+        current, proposed = (side and self._add_clusters(side) for side in (current, proposed))
         sides = [side for side in (current, proposed) if side]
         finder = await self.make_input_finder(sides[0].context)
         if finder is None:
@@ -91,17 +94,24 @@ class ManifestsAgent(ManifestAgent[FolderConfig]):
         renders = await self._render_affected(finder, list(zip(sides, checkouts, strict=True)))
         return renders[0] if current else None, renders[-1] if proposed else None
 
+    def _add_clusters(self, side: ConfiguredSide[FolderConfig]) -> ConfiguredSide[FolderConfig]:
+        """Add the resources that the inventory marks as clusters of Argo CD to the config."""
+        if not side.raw.clusters:
+            return side
+        listed = self.config_reader.read({"path": ".", "clusters": list(side.raw.clusters)})
+        clusters = [*listed.clusters, *side.config.clusters]
+        return replace(side, config=side.config.model_copy(update={"clusters": clusters}))
+
     async def _render_affected(
         self, finder: InputFinder, sides: Sequence[tuple[ConfiguredSide[FolderConfig], SourceTree]]
     ) -> list[TreeRender]:
-        starts = [
-            (
-                self._make_renderer(side, checkout),
-                self._make_deploy_spec(side.config, checkout.path),
-            )
-            for side, checkout in sides
-        ]
-        trees = await render_affected(finder, starts, plans_all=sides[0][0].context.plans_all)
+        specs = [self._make_deploy_spec(side.config, checkout.path) for side, checkout in sides]
+
+        async def render(renderers: Sequence[SourceRenderer]) -> list[ObjectTree]:
+            starts = list(zip(renderers, specs, strict=True))
+            return await render_affected(finder, starts, plans_all=sides[0][0].context.plans_all)
+
+        trees = await render_with_clusters([self._make_renderer(*side) for side in sides], render)
         return [
             replace(await self._make_render(side, checkout, tree), changes=finder.changes)
             for (side, checkout), tree in zip(sides, trees, strict=True)
@@ -167,11 +177,15 @@ class ManifestsAgent(ManifestAgent[FolderConfig]):
             self._make_renderer(side, checkout), unresolved_variables=unresolved_variables
         )
         deploy_spec = self._make_deploy_spec(side.config, checkout.path)
+
+        async def render(renderers: Sequence[SourceRenderer]) -> list[ObjectTree]:
+            return [await render_tree(renderers[0], deploy_spec)]
+
         try:
             # Targets share this render, and it continues if they time out. So it needs its own
             # timeout.
             async with asyncio.timeout(self.timeout.total_seconds()):
-                tree = await render_tree(renderer, deploy_spec)
+                (tree,) = await render_with_clusters([renderer], render)
         except TimeoutError:
             message = f"rendering {checkout.name} timed out: plan a smaller folder"
             raise AgentRejected(message, reason="timeout") from None

@@ -8,8 +8,10 @@ from typing import Any, TypeVar
 
 from foretell.errors import AgentRejected, AgentUnavailable, ForetellError
 from foretell.kubernetes.argocd import translate as argo
+from foretell.kubernetes.argocd.clusters import add_clusters
 from foretell.kubernetes.diff.releases import APPLY, ReleaseObjects
 from foretell.kubernetes.flux import translate as flux
+from foretell.kubernetes.gitops.argo import render_application_set, render_argo_source
 from foretell.kubernetes.gitops.render import SourceRenderer, check_render_size
 from foretell.kubernetes.sources.objects import (
     RenderedObject,
@@ -19,10 +21,13 @@ from foretell.kubernetes.sources.objects import (
     read_objects,
 )
 from foretell.kubernetes.sources.specs import (
+    ApplicationSet,
+    ArgoSource,
     DeploySpec,
     NotRenderable,
     Release,
     RenderGap,
+    SourceSpec,
     Variables,
 )
 from foretell.model.digest import digest
@@ -81,6 +86,11 @@ class ObjectTree:
         self.unresolved_variables |= other.unresolved_variables
         self.releases |= other.releases
         self.notes |= other.notes
+
+    def remove_objects(self, keys: Collection[tuple[str, ...]]) -> None:
+        """Remove the objects with these keys from both renders."""
+        self.objects = [item for item in self.objects if item.key not in keys]
+        self.second_render = [item for item in self.second_render if item.key not in keys]
 
     def measure_bytes(self) -> int:
         """Return the size of the larger render."""
@@ -180,6 +190,8 @@ class TreeWalk:
                 if key not in unresolved_names
             }
             spec = replace(spec, variables=Variables(values))
+        if isinstance(spec, DeploySpec) and self.renderer.clusters is not None:
+            spec = add_clusters(spec, self.renderer.clusters, owner)
         return Node(owner, spec)
 
     async def visit(self, max_rank: int) -> list[Node]:
@@ -279,6 +291,19 @@ def _make_release(deploy_spec: DeploySpec, owner: str) -> ReleaseObjects:
             return ReleaseObjects(APPLY, owner=owner)
 
 
+async def _render_source(renderer: SourceRenderer, source: SourceSpec) -> RenderResult:
+    try:
+        match source:
+            case ApplicationSet():
+                return await render_application_set(renderer, source)
+            case ArgoSource():
+                return await render_argo_source(renderer, source)
+            case _:
+                return await renderer.render(source)
+    except NotRenderable as error:
+        return RenderResult(gaps=(RenderGap(error.message),))
+
+
 async def _render_spec(renderer: SourceRenderer, deploy_spec: DeploySpec, node: Node) -> ObjectTree:
     owners, title, cluster, file = node.owners, node.title, node.cluster, node.file
     if len(owners) > _MAX_DEPTH:
@@ -289,20 +314,22 @@ async def _render_spec(renderer: SourceRenderer, deploy_spec: DeploySpec, node: 
     ) -> list[RenderedObject]:
         return [
             replace(
-                item, owners=owners, cluster=cluster, file=item.file or file, name_affixes=affixes
+                item,
+                owners=owners,
+                cluster=cluster if title else item.cluster,
+                file=item.file or file,
+                name_affixes=affixes,
             )
             for item in await renderer.tools.isolation.run(read_objects, documents, deploy_spec)
         ]
 
     gaps = [RenderGap(reason, title, lacks_objects=False) for reason in deploy_spec.variable_errors]
+    gaps += (replace(gap, owner=title) for gap in deploy_spec.gaps)
     tree = ObjectTree(gaps=gaps, releases={(cluster, title): _make_release(deploy_spec, title)})
     if deploy_spec.variables:
         tree.values.append((title, deploy_spec.variables.values))
     for source in deploy_spec.sources:
-        try:
-            output = await renderer.render(source)
-        except NotRenderable as error:
-            output = RenderResult(gaps=(RenderGap(error.message),))
+        output = await _render_source(renderer, source)
         objects = second_render = await read_owned_objects(output.documents, output.name_affixes)
         if output.second_render is not None:
             second_render = await read_owned_objects(output.second_render, output.name_affixes)
@@ -310,6 +337,7 @@ async def _render_spec(renderer: SourceRenderer, deploy_spec: DeploySpec, node: 
         values = [(title, chart_values) for chart_values in output.values]
         generators = [(title, name) for name in output.generators]
         notes = set(output.notes)
+        tree.remove_objects({item.key for item in objects})  # in Argo CD, the last source wins
         tree.extend(ObjectTree(objects, second_render, gaps, values, generators, notes=notes))
         check_render_size(tree.measure_bytes())
     if deploy_spec.variable_errors:

@@ -1,32 +1,42 @@
 """Find the inputs of what a Flux or Argo CD object deploys, without fetching or rendering."""
 
 import posixpath
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from typing import Any, TypeVar
 
-from foretell.errors import ForetellError
-from foretell.kubernetes.argocd import application_set
+from foretell.errors import AgentRejected, ForetellError
 from foretell.kubernetes.argocd import translate as argo
+from foretell.kubernetes.argocd.application_set import record_generator_inputs
+from foretell.kubernetes.argocd.source import find_parts, list_named_paths
+from foretell.kubernetes.argocd.steps import StepContext
 from foretell.kubernetes.flux import translate as flux
+from foretell.kubernetes.gitops.argo import ArgoSteps, add_plugins
 from foretell.kubernetes.gitops.render import MAX_REMOTES, SourceRenderer
 from foretell.kubernetes.helm.inputs import find_chart_inputs
 from foretell.kubernetes.inputs import InputFinder, Inputs
+from foretell.kubernetes.jsonnet.program import prepare_program
 from foretell.kubernetes.kustomize.kustomization import KustomizeBuild, prepare_folder
-from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.objects import RenderedObject, RenderResult
 from foretell.kubernetes.sources.remotes import Remote
 from foretell.kubernetes.sources.specs import (
     ApplicationSet,
+    ArgoSource,
     DeploySpec,
     Folder,
     GitPath,
+    JsonnetSource,
     NotRenderable,
     Release,
     RemoteChart,
     RenderGap,
+    SourceSpec,
 )
 from foretell.system.reads import Reads
+
+T = TypeVar("T")
+U = TypeVar("U")
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,14 +50,22 @@ class SourceInspector:
         """Return the inputs of all sources of a spec."""
         inputs = settings = Inputs.from_settings(replace(spec, variable_errors=()))
         for source in spec.sources:
-            match source:
-                case Folder():
-                    inputs |= await self._find_folder_inputs(source, settings)
-                case Release():
-                    inputs |= await self._find_release_inputs(source, settings)
-                case ApplicationSet():
-                    inputs |= await self._find_generator_inputs(source)
+            inputs |= await self._find_source_inputs(source, settings)
         return inputs
+
+    async def _find_source_inputs(self, source: SourceSpec, settings: Inputs) -> Inputs:
+        match source:
+            case Folder():
+                return await self._find_folder_inputs(source, settings)
+            case Release():
+                return await self._find_release_inputs(source, settings)
+            case JsonnetSource():
+                return (await self.finder.run(self.renderer.root, _add_jsonnet, source))[0]
+            case ArgoSource():
+                return await self._find_argo_inputs(source, settings)
+            case ApplicationSet():
+                # After an error, the render has a gap, and then gets its possible inputs.
+                return (await self._record_step(record_generator_inputs, source))[0]
 
     async def find_possible_inputs(self, owner: RenderedObject) -> Inputs:
         """Return what the sources of an owner may read, if Foretell can't render all of them."""
@@ -69,7 +87,7 @@ class SourceInspector:
         else:
             inputs = Inputs(has_remote_files=True)
             inputs |= await self._find_possible_inputs([folder.location])
-            releases = [folder.release] if folder.release else []
+            releases = []
         settings |= inputs
         for release in releases:
             inputs |= await self._find_release_inputs(release, settings)
@@ -95,15 +113,41 @@ class SourceInspector:
             return inputs | Inputs(has_remote_charts=True)
         return inputs | await find_chart_inputs(self.finder, root, chart.path, settings | inputs)
 
-    async def _find_generator_inputs(self, source: ApplicationSet) -> Inputs:
-        inputs = Inputs()
-        with suppress(ForetellError):  # the render then has a gap, and gets its possible inputs
-            for generator in Fields(source.spec).get_maps("generators"):
-                for git, location in application_set.list_git_generators(generator):
-                    if self._is_local(location):
-                        step_args = (_add_git_generator, git, location)
-                        inputs |= (await self.finder.run(self.renderer.root, *step_args))[0]
+    async def _find_argo_inputs(self, source: ArgoSource, settings: Inputs) -> Inputs:
+        location, resolved = source.location, None
+        if isinstance(location, RemoteChart):
+            inputs = Inputs(has_remote_charts=True)
+        elif self._is_local(location):
+            inputs, resolved = await self._record_step(
+                find_parts, add_plugins(self.renderer, source)
+            )
+        else:
+            inputs = Inputs(has_remote_files=True)
+        if resolved is None:
+            paths = await self.finder.isolation.run(list_named_paths, source)
+            return inputs | await self._find_possible_inputs(paths)
+        settings |= inputs
+        for part in resolved.parts:
+            inputs |= await self._find_source_inputs(part, settings)
+        if resolved.uses_planned_commit:
+            inputs |= Inputs(watched=frozenset(source.watched_paths))
         return inputs
+
+    async def _record_step(
+        self, step: Callable[[StepContext, T], U], source: T
+    ) -> tuple[Inputs, U | None]:
+        """Return what a step reads in the planned revision, and its result unless it fails."""
+        inputs = Inputs()
+
+        async def call(function: Callable[..., Any], *args: object) -> Any:
+            nonlocal inputs
+            inputs, result = await self.finder.run(self.renderer.root, _keep_reads, function, *args)
+            return result
+
+        result = None
+        with suppress(AgentRejected):
+            result = await ArgoSteps(self.renderer, call).run(step, source)
+        return inputs, result
 
     def _is_local(self, location: Remote) -> bool:
         try:
@@ -134,8 +178,6 @@ def _add_folder(
                 return []
             case KustomizeBuild(charts=charts):
                 return list(charts.values())
-            case Release() as release:
-                return [release]
             case remote if len(remotes) < MAX_REMOTES:
                 return remote
     except (ForetellError, OSError):
@@ -144,9 +186,16 @@ def _add_folder(
     path, components = folder.location.path, folder.overrides.get("components")
     for name in (".", *(components if isinstance(components, list) else ())):
         reads.add_possible_inputs(f"{path}/{name}")
-    return [folder.release] if folder.release else []
+    return []
 
 
-def _add_git_generator(reads: Reads, generator: Fields, location: GitPath) -> None:
-    with suppress(ForetellError):
-        application_set.generate_parameters(Fields({}), generator, {location: reads.root}, reads)
+def _add_jsonnet(reads: Reads, source: JsonnetSource) -> None:
+    with suppress(ForetellError):  # the render reports it
+        prepare_program(reads, source)
+
+
+def _keep_reads(reads: Reads, step: Callable[..., T], *args: object) -> T | None:
+    """Run a step. If it fails, return None, so that its reads up to there are kept."""
+    with suppress(ForetellError, OSError):
+        return step(reads, *args)
+    return None

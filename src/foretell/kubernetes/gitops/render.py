@@ -1,4 +1,4 @@
-"""Render one source: a folder, a Helm release or an ApplicationSet."""
+"""Render one source: a folder, a Helm release or a Jsonnet file."""
 
 import asyncio
 import os
@@ -10,7 +10,6 @@ from typing import TypeVar
 from foretell.engine.agent.errors import RendererError
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentError, AgentRejected
-from foretell.kubernetes.argocd import application_set
 from foretell.kubernetes.helm.chart import Chart, ChartLoader, read_chart
 from foretell.kubernetes.helm.client import (
     MAX_OUTPUT_BYTES,
@@ -19,6 +18,8 @@ from foretell.kubernetes.helm.client import (
 )
 from foretell.kubernetes.helm.config import CONFIG, ChartReference, HelmConfig
 from foretell.kubernetes.helm.render import HelmInputs, HelmOutput, HelmRenderer
+from foretell.kubernetes.jsonnet.program import prepare_program
+from foretell.kubernetes.jsonnet.render import render_program
 from foretell.kubernetes.kustomize.cli import run_kustomize
 from foretell.kubernetes.kustomize.kustomization import (
     KustomizeBuild,
@@ -26,7 +27,6 @@ from foretell.kubernetes.kustomize.kustomization import (
     prepare_post_renderer,
 )
 from foretell.kubernetes.sources.config import FolderConfig
-from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.objects import RenderResult, YamlDocument, join_documents
 from foretell.kubernetes.sources.releases import read_inputs, read_release_output
 from foretell.kubernetes.sources.remotes import (
@@ -37,21 +37,24 @@ from foretell.kubernetes.sources.remotes import (
     to_chart_reference,
 )
 from foretell.kubernetes.sources.specs import (
-    ApplicationSet,
+    ArgoCluster,
     Folder,
     GitPath,
+    JsonnetSource,
     NotRenderable,
     Release,
     RemoteChart,
     RemoteFile,
     RenderGap,
-    SourceSpec,
+    ToolSpec,
 )
 from foretell.kubernetes.unrendered import describe_fetch_error
 from foretell.model.digest import digest
 from foretell.model.inventory import COMPARE_ALL, CompareSettings
+from foretell.secrets.names import get_name_patterns
 from foretell.system.memory_cache import MemoryCache
 from foretell.system.network import Network
+from foretell.system.reads import Reads
 from foretell.system.sources import Sources, SourceTree
 from foretell.text.urls import parse_url_or_path
 
@@ -76,7 +79,7 @@ class SharedRenderState:
 
     fetches: MemoryCache = field(default_factory=lambda: MemoryCache(_MAX_CACHED_FETCHES))
     helm: HelmRenderer = field(default_factory=HelmRenderer)
-    kustomize_semaphore: asyncio.Semaphore = field(
+    program_semaphore: asyncio.Semaphore = field(
         default_factory=lambda: asyncio.Semaphore(os.cpu_count() or 1)
     )
 
@@ -86,7 +89,8 @@ class SourceRenderer:
     """Renders the sources of one side. `root` is the checkout of the planned repository.
 
     `unresolved_variables` maps the title of a Flux Kustomization to the variables that must stay
-    `${NAME}` in its objects, because the other side can't resolve them.
+    `${NAME}` in its objects, because the other side can't resolve them. `clusters` are those of
+    Argo CD, or None if they're unknown.
     """
 
     tools: AgentTools
@@ -97,34 +101,40 @@ class SourceRenderer:
     plan_id: str = ""
     compare: CompareSettings = COMPARE_ALL
     unresolved_variables: Mapping[str, Sequence[str]] = field(default_factory=dict)
+    clusters: Sequence[ArgoCluster] | None = None
     _source_count: int = 0
 
-    async def render(self, source: SourceSpec) -> RenderResult:
+    async def render(self, source: ToolSpec) -> RenderResult:
         """Render a source. If it can't be fetched, return a result with only a gap.
 
         Raises NotRenderable if it's unsupported, or another ForetellError if it's invalid.
         """
-        self._source_count += 1
-        if self._source_count > _MAX_SOURCES:
-            raise AgentRejected(
-                f"cannot render more than {_MAX_SOURCES:,} folders and charts: "
-                "plan a smaller folder"
-            )
-        if isinstance(source, ApplicationSet):
-            return await self._render_application_set(Fields(source.spec, "spec."))
-        origin = source.location if isinstance(source, Folder) else source.chart
-        if isinstance(gap := await self._fetch_source(origin), RenderGap):
+        self.count_source()
+        origin = source.chart if isinstance(source, Release) else source.location
+        if isinstance(gap := await self.fetch_source(origin), RenderGap):
             return RenderResult(gaps=(gap,))
-        if isinstance(source, Folder):
-            output = await self._render_folder(source)
-        else:
-            output = await self._render_release(source)
+        match source:
+            case Folder():
+                output = await self._render_folder(source)
+            case Release():
+                output = await self._render_release(source)
+            case JsonnetSource():
+                output = await self._render_jsonnet(source)
         if self.is_in_planned_revision(origin):
             return output
         # Reports must not link to files of another repository or revision.
         return replace(
             output, documents=tuple(replace(document, file="") for document in output.documents)
         )
+
+    def count_source(self) -> None:
+        """Count one more source. Raises AgentRejected if there are too many."""
+        self._source_count += 1
+        if self._source_count > _MAX_SOURCES:
+            raise AgentRejected(
+                f"cannot render more than {_MAX_SOURCES:,} folders and charts: "
+                "plan a smaller folder"
+            )
 
     def is_in_planned_revision(self, origin: GitPath | RemoteChart) -> bool:
         """Return whether `origin` is in the repository and revision being planned.
@@ -136,7 +146,7 @@ class SourceRenderer:
     def _choose_repository(self, location: GitPath) -> str | None:
         return choose_repository(location, self.config, trusted=self.tools.settings.trusted)
 
-    async def _fetch_source(self, source: Remote | RemoteChart) -> Path | bytes | RenderGap:
+    async def fetch_source(self, source: Remote | RemoteChart) -> Path | bytes | RenderGap:
         """Return a checkout, a packed chart or a file's content, or a gap if the fetch fails."""
         try:
             match source:
@@ -158,10 +168,8 @@ class SourceRenderer:
                     return output
                 case KustomizeBuild() as build:
                     return await self.build(build)
-                case Release() as release:
-                    return await self._render_release(release)
                 case remote:  # a base or file that must be fetched first
-                    fetched[remote] = await self._fetch_source(remote)
+                    fetched[remote] = await self.fetch_source(remote)
         raise NotRenderable(f"it has more than {MAX_REMOTES} remote bases and files")
 
     async def build(self, build: KustomizeBuild) -> RenderResult:
@@ -216,7 +224,7 @@ class SourceRenderer:
         }
 
         async def run() -> tuple[YamlDocument, ...]:
-            async with self.shared_state.kustomize_semaphore:
+            async with self.shared_state.program_semaphore:
                 build_with_charts = replace(build, files=files)
                 return await run_kustomize(self.tools, build_with_charts, self.config.timeout)
 
@@ -234,7 +242,7 @@ class SourceRenderer:
         files = [layer for layer in release.values if isinstance(layer, GitPath)]
         checkouts = {file: await self._check_out(file) for file in files}
         inputs = await run_isolated(read_inputs, release, config, chart, checkouts)
-        rendered = await self._run_helm(inputs)
+        rendered = await self.run_helm(inputs)
         notes = list(chart.warnings)
         if chart.info.uses_lookup:
             notes.append("a chart calls `lookup`, which returns nothing in a plan")
@@ -265,56 +273,30 @@ class SourceRenderer:
     async def _find_chart(self, origin: GitPath | RemoteChart) -> Chart:
         if isinstance(origin, RemoteChart):
             reference = to_chart_reference(origin)
-            return await self._open_chart(reference.name, await self._pull(reference))
+            return await self.open_chart(reference.name, await self._pull(reference))
         cache = self.tools.settings.cache_dir / "charts"
         charts = ChartLoader(
             self.checkouts, cache, self._pull, self.tools.isolation, pulls_dependencies=True
         )
         return await charts.open(SourceTree(await self._check_out(origin), origin.path))
 
-    async def _open_chart(self, name: str, path: Path) -> Chart:
+    async def open_chart(self, name: str, path: Path) -> Chart:
+        """Return a chart that has all its dependencies."""
         info = await self.tools.cache.get_or_create(
             digest("chart-content", str(path)), lambda: self.tools.isolation.run(read_chart, path)
         )
         return Chart(name, path, None, info)
 
-    async def _run_helm(self, inputs: HelmInputs) -> HelmOutput:
+    async def run_helm(self, inputs: HelmInputs) -> HelmOutput:
+        """Run `helm template`. Raises RendererError."""
         return await self.shared_state.helm.render_cached(self.tools, inputs, self.compare)
 
-    async def _render_application_set(self, spec: Fields) -> RenderResult:
-        applications: list[YamlDocument] = []
-        gaps = []
-        for generator in spec.get_maps("generators"):
-            try:
-                applications += await self._run_generator(spec, generator)
-            except NotRenderable as error:
-                gaps.append(RenderGap(error.message))
-            check_render_size(sum(len(application.text) for application in applications))
-        return RenderResult(tuple(applications), gaps=tuple(gaps))
-
-    async def _run_generator(self, spec: Fields, generator: Fields) -> list[YamlDocument]:
-        run_isolated = self.tools.isolation.run
-        locations = [location for _, location in application_set.list_git_generators(generator)]
-        checkouts = {location: await self._check_out(location) for location in locations}
-        parameters = await run_isolated(
-            application_set.generate_parameters, spec, generator, checkouts
-        )
-        if not spec.get_bool("goTemplate"):
-            return await run_isolated(application_set.render_plain_templates, spec, parameters)
-        # Python can't evaluate Go templates, so Helm does it with a helper chart.
-        chart = await self._open_chart("goTemplate", application_set.GO_TEMPLATE_CHART)
-        values = await run_isolated(application_set.make_template_values, spec, parameters)
-        inputs = HelmInputs(
-            chart, "set", "default", kube_version=None, api_versions=(), values=values
-        )
-        try:
-            rendered = await self._run_helm(inputs)
-        except RendererError:
-            # Helm's message quotes the template, which may contain secrets.
-            raise NotRenderable(
-                "its template is invalid, or uses a function that only Argo CD has"
-            ) from None
-        return await run_isolated(application_set.parse_go_template_output, spec, rendered.text)
+    async def _render_jsonnet(self, source: JsonnetSource) -> RenderResult:
+        reads = Reads((await self._check_out(source.location)).resolve())
+        program = await self.tools.isolation.run(prepare_program, reads, source)
+        names = get_name_patterns(self.compare)
+        async with self.shared_state.program_semaphore:
+            return await render_program(self.tools, source, program, self.config.timeout, names)
 
     async def _check_out(self, location: GitPath) -> Path:
         url = self._choose_repository(location)

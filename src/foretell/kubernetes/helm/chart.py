@@ -297,6 +297,11 @@ def read_chart(path: Path, reader: "_ChartReader | None" = None) -> ChartInfo:
     )
 
 
+def read_packed_files(path: Path) -> dict[str, bytes]:
+    """Return the files of a packed chart by their path in it. Raises AgentRejected."""
+    return dict(_ChartReader().read_files(path))
+
+
 def _read_dependency_values(metadata: dict[str, bytes]) -> Iterator[dict[str, Any]]:
     for name in filter(_DEPENDENCY_VALUES.fullmatch, metadata):
         with suppress(AgentRejected):  # helm reports an invalid file when it renders the chart

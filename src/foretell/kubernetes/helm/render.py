@@ -62,6 +62,7 @@ class HelmInputs:
     api_versions: tuple[str, ...]
     values: dict[str, Any] = field(repr=False)
     timeout: timedelta = RENDER_TIMEOUT
+    skips_schema_validation: bool = False
 
     @property
     def computed_values(self) -> dict[str, Any]:
@@ -84,6 +85,7 @@ class HelmInputs:
             self.kube_version,
             self.api_versions,
             self.values,
+            self.skips_schema_validation,
         )
 
 
@@ -101,19 +103,19 @@ def make_helm_inputs(
     """Return the inputs, with the contents of the values files merged."""
     values: dict[str, Any] = {}
     for content in values_files:
-        values = _merge_values(values, content)
+        values = merge_values(values, content)
     return HelmInputs(
         chart=chart,
         release_name=release_name,
         namespace=config.namespace,
         kube_version=config.kube_version,
         api_versions=tuple(sorted(set(config.api_versions))),
-        values=_merge_values(values, config.values),
+        values=merge_values(values, config.values),
         timeout=config.timeout,
     )
 
 
-def _merge_values(base: dict[str, Any], override: dict[str, Any]) -> dict[str, Any]:
+def merge_values(base: dict[str, Any], override: dict[str, Any]) -> dict[str, Any]:
     """Merge maps at any depth.
 
     Unlike `merge_config`, keep null values: helm must receive them to remove a chart's defaults.
@@ -122,7 +124,7 @@ def _merge_values(base: dict[str, Any], override: dict[str, Any]) -> dict[str, A
     for key, value in override.items():
         existing = merged.get(key)
         if isinstance(existing, dict) and isinstance(value, dict):
-            merged[key] = _merge_values(existing, value)
+            merged[key] = merge_values(existing, value)
         else:
             merged[key] = value
     return merged
@@ -216,6 +218,7 @@ class HelmRenderer:
 
 async def _run_template(helm: HelmClient, inputs: HelmInputs) -> CompletedProcess:
     """Run `helm template`. Pass the values on standard input, to keep secrets off the disk."""
+    skips_schema = inputs.skips_schema_validation or inputs.chart.info.has_external_schema
     return await helm.run(
         "template",
         inputs.release_name,
@@ -223,7 +226,7 @@ async def _run_template(helm: HelmClient, inputs: HelmInputs) -> CompletedProces
         f"--namespace={inputs.namespace}",
         "--include-crds",
         "--values=-",
-        *(["--skip-schema-validation"] if inputs.chart.info.has_external_schema else []),
+        *(["--skip-schema-validation"] if skips_schema else []),
         *([f"--kube-version={inputs.kube_version}"] if inputs.kube_version else []),
         *(f"--api-versions={version}" for version in inputs.api_versions),
         stdin=json.dumps(inputs.values).encode(),

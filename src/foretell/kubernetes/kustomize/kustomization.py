@@ -18,9 +18,8 @@ from foretell.kubernetes.sources.folders import (
     RepositoryReader,
     find_kustomization,
     is_chart,
-    reject_parameter_overrides,
 )
-from foretell.kubernetes.sources.objects import RenderResult, YamlDocument
+from foretell.kubernetes.sources.objects import RenderResult
 from foretell.kubernetes.sources.remotes import Remote, parse_remote
 from foretell.kubernetes.sources.specs import (
     Folder,
@@ -81,28 +80,23 @@ class _NeedsFetch(Exception):
 
 def prepare_folder(
     root: Path, folder: Folder, fetched: FetchedRemotes, reads: Reads | None = None
-) -> KustomizeBuild | Release | RenderResult | Remote:
-    """Return the input for kustomize or helm, or the manifests if they need neither.
+) -> KustomizeBuild | RenderResult | Remote:
+    """Return the input for kustomize, or the manifests if they don't need it.
 
     If a remote base or file isn't in `fetched`, return it. The caller fetches it and calls again.
     """
     reader = RepositoryReader(root.resolve(), reads=reads)
     path = reader.resolve(reader.root, folder.location.path)
-    if folder.release:  # only Argo CD sources have it
-        reject_parameter_overrides(path)
-    auto_detect = not (folder.needs_chart or folder.has_directory_options)
-    if folder.needs_kustomization or (auto_detect and find_kustomization(path)):
-        kustomization = _read_kustomization(reader, path)
-    elif folder.needs_chart or is_chart(path):
-        if folder.release is None:
-            raise AgentRejected(
-                f"{reader.relative_path(path)} is a chart: use the agent helm, or set `helm`"
-            )
-        return folder.release
+    if folder.needs_kustomization or find_kustomization(path):
+        kustomization = read_kustomization(reader, path)
+    elif is_chart(path):
+        raise AgentRejected(
+            f"{reader.relative_path(path)} is a chart: use the agent helm, or set `helm`"
+        )
     else:
         resources = list(reader.list_resources(path, folder)) if path.is_dir() else [path]
         if not resources or (not folder.overrides and all(map(Path.is_file, resources))):
-            documents = tuple(_read_document(reader, file) for file in resources)
+            documents = tuple(map(reader.read_document, resources))
             return RenderResult(documents, gaps=tuple(reader.gaps))
         path = path if path.is_dir() else path.parent
         kustomization = Fields({"resources": [f"./{file.relative_to(path)}" for file in resources]})
@@ -113,6 +107,9 @@ def prepare_folder(
         _KustomizationCopier(build, reader, folder.location, (path,), fetched).copy(kustomization)
     except _NeedsFetch as error:
         return error.remote
+    for file, release in build.charts.items():
+        capabilities = {**release.capabilities, **folder.capabilities}
+        build.charts[file] = replace(release, capabilities=capabilities)
     return build
 
 
@@ -160,14 +157,8 @@ def parse_image(text: str) -> dict[str, str]:
     return {key: value for key, value in entry.items() if value}
 
 
-def _read_document(reader: RepositoryReader, file: Path) -> YamlDocument:
-    try:
-        return YamlDocument(reader.read(file).decode("utf-8-sig"), reader.relative_path(file))
-    except UnicodeDecodeError:
-        raise AgentRejected(f"cannot read {reader.relative_path(file)}: save it as UTF-8") from None
-
-
-def _read_kustomization(reader: RepositoryReader, folder: Path) -> Fields:
+def read_kustomization(reader: RepositoryReader, folder: Path) -> Fields:
+    """Parse the kustomization of a folder. Raises AgentRejected if it has none."""
     file = find_kustomization(folder)
     if file is None:
         raise AgentRejected(
@@ -307,7 +298,7 @@ class _KustomizationCopier:
         copier = _KustomizationCopier(
             self._build, reader, location, (*self._include_stack, path), self._fetched
         )
-        return copier.copy(_read_kustomization(reader, path))
+        return copier.copy(read_kustomization(reader, path))
 
     def copy_resource(self, reference: str) -> str:
         """Copy a file or a base, and return its new path.

@@ -46,6 +46,10 @@ class Fields:
         items = self._get_list_items(key)
         return [items.get_str(index) for index in items.value]
 
+    def get_str_map(self, key: str) -> dict[str, str]:
+        fields = self.get_map(key)
+        return {name: fields.get_str(name) for name in fields.value}
+
     def get_maps(self, key: str) -> list["Fields"]:
         items = self._get_list_items(key)
         return [items.get_map(index) for index in items.value]

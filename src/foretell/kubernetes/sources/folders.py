@@ -9,7 +9,8 @@ from pathlib import Path
 
 from foretell.errors import AgentRejected
 from foretell.kubernetes.helm.chart import MAX_CHART_BYTES
-from foretell.kubernetes.sources.specs import Folder, NotRenderable, RenderGap
+from foretell.kubernetes.sources.objects import YamlDocument
+from foretell.kubernetes.sources.specs import Folder, RenderGap
 from foretell.system.reads import Reads
 from foretell.system.tree import join_without_links, safe_join
 from foretell.text.yaml import load_documents
@@ -74,6 +75,14 @@ class RepositoryReader:
         self.consume_quota(path.stat().st_size)
         return path.read_bytes()
 
+    def read_document(self, path: Path) -> YamlDocument:
+        """Return a file with manifests."""
+        name = self.relative_path(path)
+        try:
+            return YamlDocument(self.read(path).decode("utf-8-sig"), name)
+        except UnicodeDecodeError:
+            raise AgentRejected(f"cannot read {name}: save it as UTF-8") from None
+
     def consume_quota(self, size_bytes: int) -> None:
         """Count one more file. Raises AgentRejected if that exceeds a limit."""
         self.usage.update(bytes=size_bytes, files=1)
@@ -99,22 +108,18 @@ class RepositoryReader:
             )
         for path in paths:
             name = subfolder / path.name
-            # Argo CD's patterns match only files, so skip a folder only if `FOLDER/*` is excluded.
-            match_path = name / "*" if folder.has_directory_options and path.is_dir() else name
-            if path.name.startswith(".git") or _matches_any(match_path, folder.exclude):
+            if path.name.startswith(".git") or _matches_any(name, folder.exclude):
                 continue
             if path.is_symlink():
                 self.resolve(path.parent, path.name)
-            if not path.is_dir():
-                is_included = _matches_any(name, folder.include or ("*",))
-                if is_included and self._has_manifests(path, folder):
-                    yield path
-            elif folder.recurse:
+            if path.is_dir():
                 yield from self._list_subfolder(base, folder, name)
+            elif self._has_manifests(path):
+                yield path
 
     def _list_subfolder(self, base: Path, folder: Folder, name: Path) -> Iterator[Path]:
         path = base / name
-        if not folder.has_directory_options and find_kustomization(path):
+        if find_kustomization(path):
             yield path
         elif path.is_symlink() or is_chart(path):
             reason = f"{self.relative_path(path)} is a chart or a link: plan it separately"
@@ -122,16 +127,13 @@ class RepositoryReader:
         else:
             yield from self.list_resources(base, folder, name)
 
-    def _has_manifests(self, path: Path, folder: Folder) -> bool:
+    def _has_manifests(self, path: Path) -> bool:
         """Return whether the file has Kubernetes objects to deploy. Records a gap for Jsonnet."""
         if path.suffix == ".jsonnet":
-            self.record_gap(f"{self.relative_path(path)} needs Jsonnet", path.parent)
+            self.record_gap(f"{self.relative_path(path)} needs the agent jsonnet", path.parent)
         if path.suffix not in (".yaml", ".yml", ".json"):
             return False
         content = replace(self, reads=None).read(path)  # it's an input only if it has manifests
-        # Only Argo CD sources have `release` set.
-        if folder.release and b"+argocd:skip-file-rendering" in content:
-            return False
         return any(
             isinstance(document.value, dict) and document.value.keys() & {"apiVersion", "kind"}
             for document in load_documents(content, source=self.relative_path(path))
@@ -153,12 +155,3 @@ def find_kustomization(folder: Path) -> Path | None:
 def is_chart(folder: Path) -> bool:
     """Return whether the folder has a Chart.yaml."""
     return os.path.lexists(folder / "Chart.yaml")
-
-
-def reject_parameter_overrides(folder: Path) -> None:
-    """Raise NotRenderable if the folder has an `.argocd-source*.yaml` file.
-
-    Argo CD uses such a file to override the parameters of an Application's source.
-    """
-    if file := next(folder.glob(".argocd-source*.yaml"), None):
-        raise NotRenderable(f"the overrides in {file.name} aren't supported")

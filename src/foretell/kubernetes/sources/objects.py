@@ -21,13 +21,15 @@ class YamlDocument:
     """The text of one or more YAML documents. `file` is their source file, or "" if unknown.
 
     `is_in_crds` means that they come from `crds/` of a chart that Helm itself installs. `value`
-    is set if `text` is the canonical YAML of one object, which then isn't parsed again.
+    is set if `text` is the canonical YAML of one object, which then isn't parsed again. `cluster`
+    is set if the source itself says where the objects go.
     """
 
     text: str = field(repr=False)
     file: str = ""
     is_in_crds: bool = False
     value: Mapping[str, Any] | None = field(default=None, repr=False, compare=False)
+    cluster: str = ""
 
     @classmethod
     def from_object(cls, value: Mapping[str, Any], file: str, is_in_crds: bool = False) -> Self:
@@ -123,11 +125,8 @@ def read_objects(
             )
             text = dump({**manifest.value, "metadata": metadata})
             is_hook = bool(read_hook_phases(manifest.value))
-            objects.append(
-                RenderedObject(
-                    group, kind, namespace, name, text, document.file, is_hook, document.is_in_crds
-                )
-            )
+            origin = document.file, is_hook, document.is_in_crds, document.cluster
+            objects.append(RenderedObject(group, kind, namespace, name, text, *origin))
     return objects
 
 
@@ -144,7 +143,7 @@ def _split_documents(documents: Iterable[YamlDocument]) -> Iterator[YamlDocument
             yield document
         else:
             for value in parse_objects(document.text, document.file or "the render"):
-                yield YamlDocument.from_object(value, document.file, document.is_in_crds)
+                yield replace(document, text=dump(value), value=value)
 
 
 def _substitute(document: YamlDocument, variables: Variables) -> YamlDocument:

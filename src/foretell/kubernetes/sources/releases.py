@@ -1,5 +1,6 @@
 """Prepare the values of a release, and read the objects that helm renders."""
 
+import copy
 import re
 from collections.abc import Mapping
 from dataclasses import replace
@@ -13,6 +14,7 @@ from foretell.kubernetes.helm.render import HelmInputs, make_helm_inputs, read_v
 from foretell.kubernetes.helm.template_files import find_template_files
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.objects import YamlDocument, parse_objects
+from foretell.kubernetes.sources.set_values import set_values
 from foretell.kubernetes.sources.specs import GitPath, NotRenderable, Release
 from foretell.system.tree import safe_join
 
@@ -46,8 +48,11 @@ def read_inputs(
         elif safe_join(checkouts[layer], layer.path).exists() or not release.ignores_missing_files:
             layers.append(read_values_file(replace(chart, root=checkouts[layer]), layer.path))
     inputs = make_helm_inputs(config, chart, release.name, layers)
-    check_value_count(inputs.values, f"release {release.name}")
-    return inputs
+    values = copy.deepcopy(inputs.values) if release.assignments else inputs.values
+    for item in release.assignments:
+        set_values(values, item.text, item.source, force_string=item.force_string)
+    check_value_count(values, f"release {release.name}")
+    return replace(inputs, values=values, skips_schema_validation=release.skips_schema_validation)
 
 
 def read_release_output(text: str, release: Release, chart: Chart) -> tuple[YamlDocument, ...]:

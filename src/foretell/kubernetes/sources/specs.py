@@ -59,8 +59,19 @@ class RemoteChart:
 
 
 @dataclass(frozen=True, slots=True)
+class Assignment:
+    """An argument of `helm --set` or `--set-string`. `source` names it in errors."""
+
+    text: str = field(repr=False)
+    source: str
+    force_string: bool = False
+
+
+@dataclass(frozen=True, slots=True)
 class Release:
     """A Helm release. `values` are files and maps: later ones override earlier ones.
+
+    `assignments` then edit the merged values.
 
     `post_renderers` has the Kustomize `patches` and `images` to apply to helm's output.
     `capabilities` has `kubeVersion` and `apiVersions`.
@@ -70,7 +81,9 @@ class Release:
     name: str
     namespace: str
     values: tuple[GitPath | Mapping[str, Any], ...] = field(default=(), repr=False)
+    assignments: tuple[Assignment, ...] = ()
     ignores_missing_files: bool = False
+    skips_schema_validation: bool = False
     includes_crds: bool = True
     skips_hooks: bool = False
     skips_tests: bool = True
@@ -83,31 +96,101 @@ class Release:
 class Folder:
     """A folder to render: with kustomize if it has a kustomization, otherwise as plain manifests.
 
-    `overrides` are fields to set in the kustomization. `include` and `exclude` are patterns for
-    plain manifests. `release` is rendered instead if the folder turns out to be a chart.
-    `has_directory_options` means that an Argo CD source sets options under `directory`. A
-    kustomization in the folder is then not built.
+    `overrides` are fields to set in the kustomization, and `capabilities` override those of its
+    charts. `exclude` has patterns for plain manifests.
     """
 
     location: GitPath
     overrides: Mapping[str, Any] = field(default_factory=dict, repr=False)
     needs_kustomization: bool = False
-    needs_chart: bool = False
-    has_directory_options: bool = False
-    recurse: bool = True
-    include: tuple[str, ...] = ()
     exclude: tuple[str, ...] = ()
-    release: Release | None = None
+    capabilities: Mapping[str, Any] = field(default_factory=dict)
+
+
+@dataclass(frozen=True, slots=True)
+class JsonnetVariable:
+    """An external variable, or an argument of the top-level function. Its value is text or code."""
+
+    name: str
+    value: str = field(repr=False)
+    is_code: bool = False
+    is_argument: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class JsonnetSource:
+    """A Jsonnet file. `libraries` are folders to import from, of which later ones win.
+
+    If Argo CD doesn't evaluate it, it `is_standalone` and follows the conventions of Tanka. Then
+    `location` can be a folder, and `environment` can name one of its inline environments.
+    """
+
+    location: GitPath
+    libraries: tuple[str, ...] = ()
+    variables: tuple[JsonnetVariable, ...] = ()
+    is_standalone: bool = False
+    environment: str = ""
+
+    @property
+    def values(self) -> dict[str, str]:
+        """The variables by name, for masking."""
+        return {variable.name: variable.value for variable in self.variables}
+
+
+@dataclass(frozen=True, slots=True)
+class ArgoSource:
+    """One source of an Argo CD Application. Its files decide which tool renders it.
+
+    `options` has its fields `helm`, `kustomize`, `directory` and `plugin`, and `prefix` their path
+    for messages. `refs` has the other sources by `$NAME`. `namespace` is that of the destination.
+    Argo CD renders it again if a commit changes one of `watched_paths`, where "" is every path.
+    `plugins` has the options that each plug-in is equivalent to.
+    """
+
+    location: GitPath | RemoteChart
+    options: Mapping[str, Any] = field(repr=False)
+    prefix: str
+    application: str
+    application_namespace: str
+    project: str
+    namespace: str
+    refs: Mapping[str, GitPath | RemoteChart] = field(default_factory=dict)
+    watched_paths: tuple[str, ...] = ("",)
+    plugins: Mapping[str, Mapping[str, Any]] = field(default_factory=dict, repr=False)
+    plugin_variables: Mapping[str, str] = field(default_factory=dict)
+
+
+@dataclass(frozen=True, slots=True)
+class ArgoCluster:
+    """A cluster that Argo CD deploys to. Without `server`, `name` is a Secret that can't be read.
+
+    Its Secret is in `namespace` of the cluster `host`. `host` is None if the inventory lists it.
+    """
+
+    name: str
+    server: str
+    project: str = ""
+    labels: Mapping[str, str] = field(default_factory=dict)
+    annotations: Mapping[str, str] = field(default_factory=dict, repr=False)
+    namespace: str = "default"
+    host: str | None = None
 
 
 @dataclass(frozen=True, slots=True)
 class ApplicationSet:
-    """The `spec` of an ApplicationSet, which renders Applications."""
+    """The `spec` of an ApplicationSet, which renders Applications.
+
+    `clusters` is None if it's unknown which clusters its Argo CD has, or if it doesn't use them.
+    """
 
     spec: Mapping[str, Any] = field(repr=False)
+    uses_clusters: bool = False
+    clusters: tuple[ArgoCluster, ...] | None = None
 
 
-SourceSpec = Folder | Release | ApplicationSet
+ToolSpec = Folder | Release | JsonnetSource
+"""A source that one tool renders."""
+SourceSpec = ToolSpec | ArgoSource | ApplicationSet
 
 
 @dataclass(frozen=True, slots=True)
@@ -128,7 +211,7 @@ class DeploySpec:
 
     `namespace` is the default namespace. `cluster` is "" for the object's own cluster. `metadata`
     has labels and annotations for all objects. `variable_errors` has a message for each Flux
-    `substituteFrom` entry that couldn't be read.
+    `substituteFrom` entry that couldn't be read. `gaps` are about fields of the object itself.
     """
 
     sources: tuple[SourceSpec, ...]
@@ -137,3 +220,4 @@ class DeploySpec:
     variables: Variables | None = None
     metadata: Mapping[str, Any] = field(default_factory=dict)
     variable_errors: tuple[str, ...] = ()
+    gaps: tuple[RenderGap, ...] = ()

@@ -1,10 +1,1 @@
-{{- $input := fromJson .Values.input }}
-{{- $applications := list }}
-{{- range $parameters := $input.parameters }}
-  {{- $rendered := dict }}
-  {{- range $template := $input.templates }}
-    {{- $_ := set $rendered $template (tpl $template $parameters) }}
-  {{- end }}
-  {{- $applications = append $applications $rendered }}
-{{- end }}
-applications: {{ toJson $applications }}
+texts: {{ tpl .Values.program (dict "jobs" (mustFromJson .Values.jobs)) | b64enc | quote }}

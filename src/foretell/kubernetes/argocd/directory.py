@@ -1,0 +1,100 @@
+"""Read a source of plain manifests and Jsonnet (Argo CD's docs, "Directory" and "Jsonnet")."""
+
+import posixpath
+from collections.abc import Iterator
+from dataclasses import replace
+from fnmatch import fnmatchcase
+from pathlib import Path
+
+from foretell.errors import AgentRejected, InvalidRequest
+from foretell.kubernetes.argocd.environment import BuildEnvironment
+from foretell.kubernetes.argocd.patterns import expand_braces
+from foretell.kubernetes.sources.fields import Fields
+from foretell.kubernetes.sources.folders import RepositoryReader
+from foretell.kubernetes.sources.objects import YamlDocument
+from foretell.kubernetes.sources.specs import GitPath, JsonnetSource, JsonnetVariable
+from foretell.text.yaml import load_documents
+
+_EXTENSIONS = (".yaml", ".yml", ".json", ".jsonnet")
+_SKIP_MARKER = b"+argocd:skip-file-rendering"
+_MANIFEST_KEYS = (b"apiVersion:", b"kind:", b"metadata:")
+
+
+def read_directory(
+    reader: RepositoryReader, location: GitPath, options: Fields, environment: BuildEnvironment
+) -> tuple[list[YamlDocument], list[JsonnetSource]]:
+    """Return the manifests, and the Jsonnet files that render more. `options` is `directory`."""
+    folder = reader.find(location.path)
+    include = expand_braces(options.get_str("include") or "*")
+    exclude = expand_braces(options.get_str("exclude"))
+    documents, programs = [], []
+    for path in _list_files(reader, folder, recurse=options.get_bool("recurse")):
+        name, file = path.relative_to(folder).as_posix(), reader.relative_path(path)
+        if _matches_any(name, exclude) or not _matches_any(name, include):
+            continue
+        content = replace(reader, reads=None).read(path)  # it's an input only if Argo CD uses it
+        if _SKIP_MARKER in content:
+            continue
+        if name.endswith(".jsonnet"):
+            programs.append(_read_jsonnet(location, file, options.get_map("jsonnet"), environment))
+        elif _has_manifests(content, file):
+            documents.append(reader.read_document(path))
+    return documents, programs
+
+
+def _list_files(reader: RepositoryReader, folder: Path, *, recurse: bool) -> Iterator[Path]:
+    """Yield the files with a manifest's extension. Records a gap for each submodule."""
+    paths = sorted(folder.iterdir())
+    if not paths:
+        reader.record_gap(
+            f"{reader.relative_path(folder)} is empty: submodules aren't read", folder
+        )
+    for path in paths:
+        if path.is_dir() and not path.is_symlink():
+            if recurse and path.name != ".git":
+                yield from _list_files(reader, path, recurse=True)
+        elif path.name.endswith(_EXTENSIONS) and (
+            not path.is_symlink() or reader.find(reader.relative_path(path)).is_file()
+        ):
+            yield path
+
+
+def _matches_any(name: str, patterns: list[str]) -> bool:
+    return any(fnmatchcase(name, pattern) for pattern in patterns)
+
+
+def _has_manifests(content: bytes, file: str) -> bool:
+    """Return False for YAML that Argo CD skips. Raises AgentRejected for a file that it refuses."""
+    looks_like_manifest = file.endswith(".json") or all(key in content for key in _MANIFEST_KEYS)
+    try:
+        values = [document.value for document in load_documents(content, source=file)]
+    except InvalidRequest:
+        if looks_like_manifest:
+            raise
+        return False
+    has_kind = [isinstance(value, dict) and bool(value.get("kind")) for value in values]
+    if not all(has_kind) and (has_kind[0] or looks_like_manifest):
+        raise AgentRejected(
+            f"failed to unmarshal {file}: Object 'Kind' is missing. If the file isn't a manifest, "
+            "add it to directory.exclude"
+        )
+    return bool(values) and all(has_kind)
+
+
+def _read_jsonnet(
+    location: GitPath, file: str, options: Fields, environment: BuildEnvironment
+) -> JsonnetSource:
+    variables = (
+        JsonnetVariable(
+            entry.get_str("name"),
+            environment.substitute(entry.get_str("value")),
+            is_code=entry.get_bool("code"),
+            is_argument=key == "tlas",
+        )
+        for key in ("extVars", "tlas")
+        for entry in options.get_maps(key)
+    )
+    libraries = (posixpath.normpath(f"./{path}") for path in options.get_strs("libs"))
+    return JsonnetSource(
+        replace(location, path=file), (location.path, *libraries), tuple(variables)
+    )

@@ -1,0 +1,97 @@
+"""Generate parameters from folders or files in git (Argo CD's docs, "Git Generator")."""
+
+import posixpath
+from collections.abc import Callable, Iterator
+from fnmatch import fnmatchcase
+from typing import Any
+
+from foretell.errors import AgentRejected
+from foretell.kubernetes.argocd.parameters import Parameters, SetTemplates, to_dns_name
+from foretell.kubernetes.argocd.patterns import list_candidates
+from foretell.kubernetes.sources.fields import Fields
+from foretell.kubernetes.sources.folders import RepositoryReader
+from foretell.kubernetes.sources.specs import GitPath
+from foretell.text.paths import list_parents
+from foretell.text.yaml import load_documents
+
+
+def generate_from_git(git: Fields, templates: SetTemplates) -> Iterator[Parameters]:
+    """Yield the parameters of each folder or file, without the generator's `values`."""
+    location = GitPath("", git.get_str("repoURL"), git.get_str("revision"))
+    reader = templates.context.open_repository(location)
+    if git.get_maps("directories"):
+        for folder in _select_paths(reader, git.get_maps("directories"), _find_folders):
+            reader.find(folder)  # its existence is an input
+            yield _make_path_parameters(git, templates, folder)
+    elif git.get_maps("files"):
+        for file in _select_paths(reader, git.get_maps("files"), _find_files):
+            folder, name = posixpath.split(file)
+            path_parameters = _make_path_parameters(git, templates, folder or ".", name)
+            for content in _read_parameter_file(reader, file):
+                yield {**templates.arrange(content), **path_parameters}
+    else:
+        raise AgentRejected(f"{git.prefix}directories: expected directories or files")
+
+
+def _select_paths(
+    reader: RepositoryReader,
+    rules: list[Fields],
+    find: Callable[[RepositoryReader, str], set[str]],
+) -> list[str]:
+    """Return the paths that some rule includes, and no rule excludes."""
+    included, excluded = set[str](), set[str]()
+    for rule in rules:
+        paths = excluded if rule.get_bool("exclude") else included
+        paths |= find(reader, rule.get_str("path").replace("[^", "[!"))
+    return sorted(included - excluded)
+
+
+def _find_folders(reader: RepositoryReader, pattern: str) -> set[str]:
+    """Match as Go's `path.Match` does, where `*` doesn't match a slash. Skip hidden folders."""
+    patterns = pattern.split("/")
+    candidates = {
+        "/".join(path.split("/")[: len(patterns)]) for path in list_candidates(reader, pattern)
+    }
+    return {
+        path
+        for path in candidates
+        if len(names := path.split("/")) == len(patterns)
+        and all(map(fnmatchcase, names, patterns))
+        and "/." not in f"/{path}"
+        and (reader.root / path).is_dir()
+        and not (reader.root / path).is_symlink()
+    }
+
+
+def _find_files(reader: RepositoryReader, pattern: str) -> set[str]:
+    """Match as `git ls-files` does: `*` matches slashes too, and a folder matches its files."""
+    pattern = posixpath.normpath(pattern)
+    return {
+        path
+        for path in list_candidates(reader, pattern)
+        if (fnmatchcase(path, pattern) or pattern in list_parents(path))
+        and not (reader.root / path).is_dir()
+    }
+
+
+def _make_path_parameters(
+    git: Fields, templates: SetTemplates, folder: str, file: str = ""
+) -> Parameters:
+    names = {"basename": posixpath.basename(folder)} | ({"filename": file} if file else {})
+    names |= {f"{key}Normalized": to_dns_name(name) for key, name in names.items()}
+    segments = folder.split("/")
+    parameters: dict[str, Any]
+    if templates.uses_go:
+        parameters = {"path": {**names, "path": folder, "segments": segments}}
+    else:
+        parameters = {"path": folder} | {f"path.{key}": name for key, name in names.items()}
+        parameters |= {f"path[{index}]": name for index, name in enumerate(segments)}
+    prefix = git.get_str("pathParamPrefix")
+    return templates.arrange({prefix: parameters} if prefix else parameters)
+
+
+def _read_parameter_file(reader: RepositoryReader, name: str) -> list[Parameters]:
+    documents = load_documents(reader.read(reader.root / name), source=name)
+    content = documents[0].value if documents else {}
+    entries = (content if isinstance(content, list) else [content]) or [{}]
+    return [entry.value for entry in Fields({name: entries}).get_maps(name)]

@@ -1,0 +1,98 @@
+"""Translate the `kustomize` options of a source, which Argo CD applies with `kustomize edit`."""
+
+import re
+from typing import Any
+
+from foretell.errors import AgentRejected
+from foretell.kubernetes.argocd.environment import BuildEnvironment
+from foretell.kubernetes.kustomize.kustomization import parse_image, read_kustomization
+from foretell.kubernetes.sources.fields import Fields
+from foretell.kubernetes.sources.folders import RepositoryReader
+from foretell.kubernetes.sources.specs import Folder, GitPath
+
+_KEEP = "*"
+"""In an image, this stands for the value that the kustomization has."""
+
+
+def read_kustomize_source(
+    reader: RepositoryReader, location: GitPath, options: Fields, environment: BuildEnvironment
+) -> Folder:
+    """Return the kustomization to build. Raises AgentRejected if kustomize refuses an option."""
+    existing = read_kustomization(reader, reader.find(location.path)) if options.value else options
+    annotations = options.get_str_map("commonAnnotations")
+    if options.get_bool("commonAnnotationsEnvsubst"):
+        annotations = environment.substitute_values(annotations)
+    _reject_existing(options, "commonAnnotations", existing.get_map("commonAnnotations"))
+    components = [
+        name
+        for name in options.get_strs("components")
+        if name not in existing.get_strs("components")
+        and not (
+            options.get_bool("ignoreMissingComponents")
+            and not reader.find(f"{location.path}/{name}").exists()
+        )
+    ]
+    overrides = {
+        **options.pick("namePrefix", "nameSuffix", "namespace", "patches"),
+        **_read_labels(options, existing, environment),
+        "commonAnnotations": annotations,
+        "components": components,
+        "images": _read_images(options, existing, environment),
+        "replicas": list(map(_read_replica, options.get_maps("replicas"))),
+    }
+    return Folder(
+        location,
+        {key: value for key, value in overrides.items() if value},
+        needs_kustomization=True,
+        capabilities=options.pick("kubeVersion", "apiVersions"),
+    )
+
+
+def _read_labels(
+    options: Fields, existing: Fields, environment: BuildEnvironment
+) -> dict[str, Any]:
+    labels = environment.substitute_values(options.get_str_map("commonLabels"))
+    in_templates = options.get_bool("labelIncludeTemplates")
+    if labels and options.get_bool("labelWithoutSelector"):
+        for entry in existing.get_maps("labels"):
+            _reject_existing(options, "commonLabels", entry.get_map("pairs"))
+        return {"labels": [{"pairs": labels, "includeTemplates": in_templates}]}
+    if labels and in_templates:
+        raise AgentRejected(f"{options.prefix}labelIncludeTemplates needs labelWithoutSelector")
+    _reject_existing(options, "commonLabels", existing.get_map("commonLabels"))
+    return {"commonLabels": labels}
+
+
+def _reject_existing(options: Fields, key: str, existing: Fields) -> None:
+    force = f"forceC{key[1:]}"
+    for name in options.get_map(key).value:
+        if name in existing and not options.get_bool(force):
+            raise AgentRejected(
+                f"{options.prefix}{key}: {name} is already in the kustomization file. Remove it, "
+                f"or set {force}"
+            )
+
+
+def _read_images(
+    options: Fields, existing: Fields, environment: BuildEnvironment
+) -> list[dict[str, Any]]:
+    current = {entry.get_str("name"): entry.value for entry in existing.get_maps("images")}
+    images = {}
+    for text in options.get_strs("images"):
+        image = parse_image(environment.substitute(text))
+        if len(image) < 2 or "name" not in image:
+            raise AgentRejected(
+                f"{options.prefix}images: invalid format of image. Write NAME:TAG or NAME=IMAGE"
+            )
+        kept = current.get(image["name"], {})
+        images[image["name"]] = {
+            key: kept.get(key, "") if value == _KEEP else value for key, value in image.items()
+        }
+    return list(images.values())
+
+
+def _read_replica(entry: Fields) -> dict[str, Any]:
+    count = str(entry.value.get("count"))
+    if not re.fullmatch(r"[0-9]{1,9}", count):
+        raise AgentRejected(f"{entry.prefix}count: expected integer value for count")
+    return {"name": entry.get_str("name"), "count": int(count)}

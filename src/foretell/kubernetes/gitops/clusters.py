@@ -1,0 +1,89 @@
+"""Give ApplicationSets the clusters that the same tree defines.
+
+Any source can deploy a cluster Secret, even one that an ApplicationSet generates. So the tree is
+rendered again until its clusters stay the same. The renders of its sources are cached.
+"""
+
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import replace
+
+from foretell.kubernetes.argocd.clusters import (
+    LOCAL_CLUSTER,
+    may_define_cluster,
+    may_use_clusters,
+    read_clusters,
+)
+from foretell.kubernetes.gitops.follow import ObjectTree
+from foretell.kubernetes.gitops.gaps import find_incomparable_objects
+from foretell.kubernetes.gitops.render import SourceRenderer
+from foretell.kubernetes.sources.objects import RenderedObject, read_objects
+from foretell.kubernetes.sources.specs import ArgoCluster, DeploySpec, Folder, GitPath, RenderGap
+from foretell.system.tree import safe_join
+
+_MAX_ROUNDS = 4
+_UNSETTLED = RenderGap("its ApplicationSets keep adding and removing clusters")
+
+
+async def render_with_clusters(
+    renderers: Sequence[SourceRenderer],
+    render: Callable[[Sequence[SourceRenderer]], Awaitable[list[ObjectTree]]],
+) -> list[ObjectTree]:
+    """Return the tree of each side. `render` returns the trees for renderers that have clusters."""
+    clusters = _combine([_list_configured(renderer) for renderer in renderers])
+    for _ in range(_MAX_ROUNDS):
+        pairs = zip(renderers, clusters, strict=True)
+        trees = await render([replace(renderer, clusters=known) for renderer, known in pairs])
+        if not any(may_use_clusters(item) for tree in trees for item in tree.objects):
+            return trees
+        sides = zip(renderers, trees, reversed(trees), strict=True)
+        found = _combine([await _find_clusters(*side) for side in sides])
+        if found == clusters:
+            return trees if found[0] is not None else list(map(_doubt_local_cluster, trees))
+        clusters = found
+    return [replace(tree, gaps=[*tree.gaps, _UNSETTLED]) for tree in trees]
+
+
+def _combine(sides: Sequence[list[ArgoCluster]]) -> Sequence[list[ArgoCluster] | None]:
+    """Return None for unknown clusters. A side has none only if the other side has some."""
+    return sides if any(sides) else [None] * len(sides)
+
+
+def _list_configured(renderer: SourceRenderer) -> list[ArgoCluster]:
+    return [ArgoCluster(**cluster.model_dump()) for cluster in renderer.config.clusters]
+
+
+async def _find_clusters(
+    renderer: SourceRenderer, tree: ObjectTree, other: ObjectTree
+) -> list[ArgoCluster]:
+    """Return the clusters of one side. If several have the same name, the last one counts."""
+    # A Secret isn't removed only because this side can't render its source.
+    missing = sorted(find_incomparable_objects(other, tree), key=lambda item: item.key)
+    objects = (*await _render_secrets(renderer), *missing, *tree.objects)
+    secrets = list(filter(may_define_cluster, objects))
+    clusters = await renderer.tools.isolation.run(read_clusters, secrets)
+    configured = _list_configured(renderer)
+    return configured + [cluster for cluster in clusters if cluster.server or not configured]
+
+
+async def _render_secrets(renderer: SourceRenderer) -> list[RenderedObject]:
+    """Return the objects at the paths in `clusterSecrets` that this side has."""
+    objects = []
+    for path in renderer.config.cluster_secrets:
+        if safe_join(renderer.root, path).exists():
+            output = await renderer.render(Folder(GitPath(path)))
+            objects += await renderer.tools.isolation.run(
+                read_objects, output.documents, DeploySpec((), "default")
+            )
+    return objects
+
+
+def _doubt_local_cluster(tree: ObjectTree) -> ObjectTree:
+    """Make an error unknown if it's about the local cluster's name, which a Secret can change."""
+    generated = {item.title for item in tree.objects if "ApplicationSet/" in item.owners[-1]}
+    gaps = [
+        replace(gap, is_error=False)
+        if gap.owner in generated and LOCAL_CLUSTER.name in gap.reason
+        else gap
+        for gap in tree.gaps
+    ]
+    return replace(tree, gaps=gaps)

@@ -1,0 +1,1 @@
+"""Jsonnet: evaluate a file of an Argo CD source, or a Tanka environment."""

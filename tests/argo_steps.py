@@ -1,0 +1,32 @@
+"""Run the steps of `foretell.kubernetes.argocd` on a folder, without helm or a network."""
+
+from collections.abc import Callable, Mapping
+from pathlib import Path
+from typing import Any, TypeVar
+
+from foretell.kubernetes.argocd.steps import (
+    OpenRequests,
+    StepAnswers,
+    StepContext,
+    StepRequest,
+    try_step,
+)
+from foretell.system.reads import Reads
+
+T = TypeVar("T")
+U = TypeVar("U")
+
+
+def run_step(
+    root: Path,
+    step: Callable[[StepContext, T], U],
+    source: T,
+    remotes: Mapping[StepRequest, Any] | None = None,
+) -> U:
+    """Return the result of a step. Every repository that isn't in `remotes` is `root`."""
+    answers: StepAnswers = tuple((remotes or {}).items())
+    while True:
+        result = try_step(Reads(root.resolve()), step, source, answers)
+        if not isinstance(result, OpenRequests):
+            return result
+        answers = (*answers, *((request, None) for request in result.requests))

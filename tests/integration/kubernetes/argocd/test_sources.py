@@ -1,0 +1,262 @@
+"""Which tool renders the source of an Application, and with which options."""
+
+import io
+import tarfile
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from foretell.errors import AgentRejected, ForetellError
+from foretell.kubernetes.argocd.source import ResolvedSource, resolve_source
+from foretell.kubernetes.argocd.translate import read_application
+from foretell.kubernetes.sources.objects import RenderedObject
+from foretell.kubernetes.sources.specs import (
+    ArgoSource,
+    DeploySpec,
+    Folder,
+    GitPath,
+    JsonnetSource,
+    NotRenderable,
+    Release,
+    RemoteChart,
+    RemoteFile,
+)
+from foretell.text.yaml import dump
+from tests.argo_steps import run_step
+from tests.real.gitops import DEPLOYMENT, URL, Files, write_files
+
+CHART = {"app/Chart.yaml": ""}
+OVERLAY = {
+    "app/kustomization.yaml": dump(
+        {
+            "images": [{"name": "web", "newName": "mirror/web", "newTag": "1"}],
+            "commonLabels": {"team": "red"},
+            "components": ["own"],
+        }
+    ),
+    "app/extra/kustomization.yaml": "",
+}
+
+
+def read_spec(annotations: Any = None, **spec: Any) -> DeploySpec:
+    spec = {"project": "retail", "destination": {"namespace": "shop"}, **spec}
+    text = dump({"metadata": {"annotations": annotations}, "spec": spec})
+    return read_application(RenderedObject("argoproj.io", "Application", "ops", "web", text), [])
+
+
+def read_source(*others: Any, **fields: Any) -> ArgoSource:
+    fields = {"repoURL": URL, "path": "app", **fields}
+    source = read_spec(**{"sources": [fields, *others]} if others else {"source": fields}).sources[
+        0
+    ]
+    assert isinstance(source, ArgoSource)
+    return source
+
+
+def resolve(root: Path, files: Files, source: ArgoSource, remotes: Any = None) -> ResolvedSource:
+    write_files(root, files)
+    return run_step(root, resolve_source, source, remotes)
+
+
+def resolve_release(root: Path, files: Files, source: ArgoSource, remotes: Any = None) -> Release:
+    (release,) = resolve(root, {**CHART, **files}, source, remotes).parts
+    assert isinstance(release, Release)
+    return release
+
+
+def set_parameter(value: str, **fields: Any) -> dict[str, Any]:
+    return {"parameters": [{"name": "a", "value": value, **fields}]}
+
+
+@pytest.mark.parametrize(
+    ("files", "source", "tools"),
+    [
+        (CHART, read_source(), [Release]),
+        (CHART | OVERLAY, read_source(helm={"skipCrds": False}), [Folder]),
+        (CHART | OVERLAY, read_source(helm={"skipTests": True}), [Release]),
+        (CHART, read_source(directory={"jsonnet": {}}), [Release]),
+        (CHART, read_source(directory={"recurse": True}), []),
+        (CHART, read_source({"repoURL": URL, "ref": "a"}, directory={}), []),
+        ({"app/a.jsonnet": "", "app/b.libsonnet": ""}, read_source(), [JsonnetSource]),
+    ],
+)
+def test_the_tool_is_detected(tmp_path: Path, files: Files, source: Any, tools: Any) -> None:
+    assert list(map(type, resolve(tmp_path, files, source).parts)) == tools
+
+
+def test_override_files_are_merge_patches(tmp_path: Path) -> None:
+    files = {
+        "app/.argocd-source.yaml": "{path: other, helm: {releaseName: all, namespace: all}}",
+        "app/.argocd-source-web.yaml": dump({"helm": set_parameter("2") | {"namespace": None}}),
+        "app/.argocd-source-other.yaml": "helm: {releaseName: other}",
+    }
+    helm = set_parameter("1") | {"valuesObject": {"b": None}}
+    release = resolve_release(tmp_path, files, read_source(helm=helm))
+    assert (release.chart, release.name, release.namespace) == (GitPath("app", URL), "all", "shop")
+    assert ([item.text for item in release.assignments], release.values) == (
+        ["a=2"],
+        ({"b": None},),
+    )
+
+
+@pytest.mark.parametrize(
+    ("value", "text"),
+    [
+        ("$ARGOCD_APP_NAME-${ARGOCD_APP_NAMESPACE}.$ARGOCD_APP_PROJECT_NAME", "web-shop.retail"),
+        ("$ARGOCD_APP_SOURCE_PATH@$ARGOCD_APP_SOURCE_TARGET_REVISION", "app@main"),
+        ("$$HOME $HOME$1a $ $KUBE_VERSION", "$HOME a $ "),
+        (r"a,b\,c", r"a\,b\,c"),
+        ("{a,b}", "{a,b}"),
+    ],
+)
+def test_the_value_of_a_parameter(tmp_path: Path, value: str, text: str) -> None:
+    source = read_source(helm=set_parameter(value), targetRevision="main")
+    assert resolve_release(tmp_path, {}, source).assignments[0].text == f"a={text}"
+
+
+def test_only_the_planned_commit_is_unknown(tmp_path: Path) -> None:
+    source = read_source(helm=set_parameter("$ARGOCD_APP_REVISION_SHORT"))
+    planned = resolve(tmp_path, CHART, source)
+    assert planned.uses_planned_commit
+    assert [gap.lacks_objects for gap in planned.gaps] == [False]
+    checkout = tmp_path / "0123456789abcdef"
+    pinned = resolve(checkout, CHART, source, {GitPath("", URL): checkout})
+    assert (pinned.uses_planned_commit, pinned.gaps) == (False, ())
+    assert "0123456" in repr(pinned.parts[0].assignments[0].text)  # type: ignore[union-attr]
+
+
+def test_values_files_come_from_patterns_refs_and_urls(tmp_path: Path) -> None:
+    files = {f"env/{name}.yaml": "" for name in ("z", "a", "m/b", "shop")}
+    url = "https://example.test/v1.0.0/values.yaml"
+    names = ["$git/env/**/*.yaml", "/env/$ARGOCD_APP_NAMESPACE.yaml", url, "none-*.yaml"]
+    helm = {"valueFiles": names, "ignoreMissingValueFiles": True, "values": "a: $HOME"}
+    source = read_source({"repoURL": URL, "ref": "git"}, helm=helm)
+    release = resolve_release(tmp_path, files, source, {RemoteFile(url): b"from: url"})
+    paths = [GitPath(f"env/{name}.yaml", URL) for name in ("a", "z", "m/b", "shop")]
+    assert release.values == (*paths, {"from": "url"}, {"a": "$HOME"})
+
+
+def test_files_are_read_from_a_packed_chart(tmp_path: Path) -> None:
+    with tarfile.open(tmp_path / "web.tgz", "w:gz") as archive:
+        member = tarfile.TarInfo("web/values-ha.yaml")
+        member.size = 9
+        archive.addfile(member, io.BytesIO(b"a: [1, 2]"))
+    helm = {
+        "valueFiles": ["./values-ha.yaml"],
+        "fileParameters": [{"name": "file", "path": "values-ha.yaml"}],
+        "parameters": [{"name": "b", "forceString": True}, {"name": "c"}],
+    }
+    source = read_source(repoURL="ghcr.io/acme", chart="web", targetRevision="1.0.0", helm=helm)
+    remotes = {RemoteChart("oci://ghcr.io/acme", "web", "1.0.0"): tmp_path / "web.tgz"}
+    release = resolve_release(tmp_path, {}, source, remotes)
+    assert release.values == ({"a": [1, 2]}, {})
+    assert [item.text for item in release.assignments] == ["c=", "b=", r"file=a: [1\, 2]"]
+
+
+def test_kustomize_options_become_overrides(tmp_path: Path) -> None:
+    options = {
+        "images": ["web=*:$ARGOCD_APP_NAME"],
+        "commonLabels": {"team": "$ARGOCD_APP_NAME"},
+        "forceCommonLabels": True,
+        "commonAnnotations": {"a": "$HOME"},
+        "components": ["own", "extra", "missing"],
+        "ignoreMissingComponents": True,
+        "replicas": [{"name": "web", "count": "0"}],
+        "kubeVersion": "1.30",
+    }
+    overrides = {
+        "images": [{"name": "web", "newName": "mirror/web", "newTag": "web"}],
+        "commonLabels": {"team": "web"},
+        "commonAnnotations": {"a": "$HOME"},
+        "components": ["extra"],
+        "replicas": [{"name": "web", "count": 0}],
+    }
+    expected = Folder(GitPath("app", URL), overrides, True, capabilities={"kubeVersion": "1.30"})
+    assert resolve(tmp_path, OVERLAY, read_source(kustomize=options)).parts == (expected,)
+
+
+def test_a_directory_has_the_files_that_argo_cd_reads(tmp_path: Path) -> None:
+    files: Files = {
+        **{f"app/{name}.yaml": DEPLOYMENT for name in (".hidden", "a/b", "a/c-test", "z")},
+        "app/link.yml": Path("z.yaml"),
+        "app/dangling.yaml": Path("missing"),
+        "app/skipped.yaml": f"# +argocd:skip-file-rendering\n{DEPLOYMENT}",
+        "app/values.yaml": "a: 1",
+        "app/template.yaml": "{{ if }}\n: :",
+        "app/Chart.yaml": "apiVersion: v2",
+    }
+    options = {"recurse": True, "include": "*.{yaml,yml}", "exclude": "{z.*,*-{test,dev}.yaml}"}
+    documents = resolve(tmp_path, files, read_source(directory=options)).documents
+    assert [item.file for item in documents] == ["app/.hidden.yaml", "app/a/b.yaml", "app/link.yml"]
+
+
+REF = {"repoURL": URL, "ref": "git"}
+FROM_REF = {"valueFiles": ["$git/a.yaml"]}
+
+
+@pytest.mark.parametrize(
+    ("files", "source", "reason"),
+    [
+        ({"app": ""}, read_source(), "not a directory"),
+        ({"app/a.json": "{}"}, read_source(), "app/a.json: Object 'Kind' is missing"),
+        ({"app/a.yaml": f"{DEPLOYMENT}---\na: 1"}, read_source(), "'Kind' is missing"),
+        ({"app/a.yaml": f"{DEPLOYMENT}: :"}, read_source(), "app/a.yaml"),
+        (CHART, read_source(kustomize={"namePrefix": "a"}), "no kustomization.yaml"),
+        (
+            {"app/.argocd-source.yaml": "kustomize: {}"},
+            read_source(helm={"skipCrds": True}),
+            "multiple application sources defined: kustomize, helm",
+        ),
+        (CHART, read_source(helm={"valueFiles": ["*.yml"]}), r"no file matches \*.yml"),
+        (CHART, read_source(REF | {"targetRevision": "v1.0.0"}, helm=FROM_REF), "different rev"),
+        (OVERLAY, read_source(kustomize={"commonLabels": {"team": "a"}}), "forceCommonLabels"),
+        (OVERLAY, read_source(kustomize={"images": ["web"]}), "invalid format of image"),
+        (OVERLAY, read_source(kustomize={"replicas": [{"count": "x"}]}), "expected integer"),
+    ],
+)
+def test_the_repo_server_refuses(tmp_path: Path, files: Files, source: Any, reason: str) -> None:
+    with pytest.raises(ForetellError, match=reason) as raised:
+        resolve(tmp_path, files, source)
+    assert not isinstance(raised.value, NotRenderable)
+
+
+@pytest.mark.parametrize(
+    ("spec", "reason"),
+    [
+        ({"source": {"repoURL": URL}}, "spec.source.path: expected"),
+        ({"source": {"repoURL": URL, "path": "/app"}}, "relative path"),
+        ({"source": {"repoURL": URL, "chart": "web"}}, "targetRevision is required"),
+        ({"sources": [REF, REF]}, r"sources\[1\].ref: expected a unique name"),
+        ({"sources": [REF], "destination": {"name": "a", "server": "b"}}, "both name and server"),
+    ],
+)
+def test_the_controller_refuses(spec: Any, reason: str) -> None:
+    with pytest.raises(AgentRejected, match=reason):
+        read_spec(**spec)
+
+
+def test_the_dry_source_of_the_hydrator_is_rendered() -> None:
+    dry_source = {"repoURL": URL, "path": "app", "helm": {"releaseName": "a"}}
+    spec = read_spec(sourceHydrator={"drySource": dry_source, "syncSource": {"path": "out"}})
+    (source,) = spec.sources
+    assert isinstance(source, ArgoSource)
+    assert (source.location, list(source.options), spec.gaps) == (GitPath("app", URL), ["helm"], ())
+
+
+def test_a_field_of_a_newer_version_is_named() -> None:
+    (gap,) = read_spec(source={"repoURL": URL, "path": "app", "tagPrefix": "a/"}).gaps
+    assert gap.reason.startswith("spec.source.tagPrefix isn't")
+
+
+def test_a_plugin_is_rendered_by_its_equivalent(tmp_path: Path) -> None:
+    env = [{"name": "A", "value": "$ARGOCD_APP_NAME"}, {"name": "B", "value": ""}]
+    source = read_source(plugin={"name": "secrets-v2", "env": env})
+    with pytest.raises(NotRenderable, match=r"plug-in secrets-v2\. If"):
+        resolve(tmp_path, CHART, source)
+    plugins = {"secrets-*": {"helm": set_parameter("$ARGOCD_ENV_A-$KUBE_VERSION")}}
+    source = replace(source, plugins=plugins, plugin_variables={"KUBE_VERSION": "1.33"})
+    assert resolve_release(tmp_path, {}, source).assignments[0].text == "a=web-1.33"
+    (gap,) = resolve(tmp_path, {}, source).gaps
+    assert "spec.source.plugin.env B" in gap.reason

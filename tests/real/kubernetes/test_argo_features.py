@@ -1,0 +1,241 @@
+"""Plan commits that use the features of Applications and ApplicationSets, with the real helm."""
+
+import json
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from foretell.kubernetes.argocd import go_templates
+from foretell.kubernetes.argocd.go_templates import GoTemplateJob
+from foretell.kubernetes.helm.client import HelmBinary, HelmClient, format_helm_error
+from foretell.model.inventory import CLUSTER_LABEL
+from tests.canary import assert_absent
+from tests.real.gitops import CANARY, CHART, DEPLOYMENT, URL, Planner, list_changes, manifest
+from tests.real.kubernetes.test_affected import README, assert_unaffected
+from tests.real.kubernetes.test_flux_and_argo_files import ROOT, application
+
+PARAMETERS = {"name": "Feature/My_Big.Branch", "size": 2000000, "metadata": {"labels": {"a": ""}}}
+TEMPLATES = {
+    "{{ .name | normalize }}": "feature-my-big.branch",
+    '{{normalize (upper "a_")|quote}}': '"a"',
+    "{{ slugify .name }} {{ .name | slugify 12 }}": "feature-my-big-branch feature-my",
+    "{{ slugify 12 false .name }} {{ slugify 3 .name }}": "feature-my-b fea",
+    "{{ slugify 10 true .name }}": "feature-my",
+    '{{ (fromYaml "a: {b: 1}").a | toYaml }} {{ "[x]" | fromYamlArray | first }}': "b: 1 x",
+    '{{ "[1]" | fromJson | len }} {{ fromJson "{" | default "none" }}': "1 none",
+    'a {{- /* }} */ -}} b {{- "}} normalize" -}} c {{ `.a` }}': "ab}} normalizec .a",
+    "{{ range $i, $x := list 1.5 -2 }}{{ $i = add1 $i }}{{ $i }}{{ $x }}{{ end }}": "11.52-2",
+    "{{ with $m := .metadata }}{{ $m.labels.a }}{{ len .labels }} {{ $.size }}{{ end }}": "1 2e+06",
+    '{{ if not .size }}a{{ else if eq (index .metadata.labels "b") "" }}b{{ end }}': "b",
+    '{{ (semver "1.2.3").Minor }} {{ (toDate "2006" "2020").Format "06" }}': "2 20",
+}
+MISSING_KEYS = {
+    "default": {
+        '{{ .a.b }} {{ .a.b | default "x" }} {{ hasKey .a "b" }}': "<no value> x false",
+    },
+    "zero": {"{{ .a }}-{{ .metadata.labels.b }}": "<no value>-"},
+    "error": {'{{ dig "a" "x" . }} {{ index . "a" | default "y" }}': "x y"},
+}
+
+
+@pytest.fixture(params=["helm3", "helm4"])
+def render(request: Any, real_program: Callable[[str], Path], tmp_path: Path) -> Any:
+    helm = HelmClient(HelmBinary(real_program(request.param), ""), tmp_path)
+
+    async def run(templates: Any, missing_key: str) -> Any:
+        job = GoTemplateJob(tuple(templates), json.dumps(PARAMETERS), missing_key)
+        values = json.dumps(go_templates.make_chart_values([job])).encode()
+        chart = str(go_templates.GO_TEMPLATE_CHART)
+        completed = await helm.run("template", chart, "--values=-", stdin=values)
+        if completed.returncode:
+            return go_templates.describe_template_error(format_helm_error(completed))
+        return go_templates.read_chart_output(completed.stdout.decode())[0]
+
+    return run
+
+
+@pytest.mark.parametrize("missing_key", MISSING_KEYS)
+async def test_go_templates_render_as_in_argo_cd(render: Any, missing_key: str) -> None:
+    expected = TEMPLATES | MISSING_KEYS[missing_key]
+    assert await render(expected, missing_key) == list(expected.values())
+
+
+@pytest.mark.parametrize(
+    ("template", "reason"),
+    [
+        ("{{ .metadata.labels.b }}", 'map has no entry for key "b"'),
+        ("{{ unknown .name }}", 'function "unknown" not defined'),
+        ('{{ fromYaml "[" }}', "error calling fromYaml"),
+    ],
+)
+async def test_a_template_fails_with_its_reason(render: Any, template: str, reason: str) -> None:
+    message = await render([CANARY + template], "error")
+    assert reason in message
+    assert_absent(CANARY, message)
+
+
+def cluster_secret(name: str, stage: str = "prod") -> str:
+    data = {"name": name, "server": f"https://{name}.k8s.example.test:6443", "config": CANARY}
+    labels = json.dumps({CLUSTER_LABEL: "cluster", "stage": stage})
+    return manifest("Secret", f"cluster-{name[:2]}, labels: {labels}", stringData=data)
+
+
+def cluster_set(generator: Any, path: str = "apps/{{ .values.app }}", **spec: Any) -> str:
+    destination = {"server": "{{ .server }}", "namespace": "shop"}
+    template = {
+        "metadata": {"name": "web-{{ .name }}"},
+        "spec": {"source": {"repoURL": URL, "path": path}, "destination": destination},
+    }
+    generators = [{"clusters": {"values": {"app": "{{ `web` }}"}, **generator}}]
+    spec = {"generators": generators, "template": template, "goTemplate": True, **spec}
+    return manifest("ApplicationSet", "web", **spec)
+
+
+PROD = {"selector": {"matchLabels": {"stage": "prod"}}}
+APP = {"apps/web/web.yaml": DEPLOYMENT}
+SCALED = {"apps/web/web.yaml": DEPLOYMENT.replace("replicas: 1", "replicas: 2")}
+
+
+async def test_a_cluster_secret_of_another_source_selects_applications(planner: Planner) -> None:
+    files = APP | {
+        ROOT: cluster_set(PROD) + application("clusters", path="secrets"),
+        "secrets/eu.yaml": cluster_secret("production-europe"),
+        "secrets/us.yaml": cluster_secret("us", "dev"),
+    }
+    assert_unaffected(await planner.commit(files, README))
+    done = await planner.commit(files, SCALED, applicationRows=True)
+    (change,) = done.parts["web-production-europe"].results[0].resources
+    assert "cluster https://production-europe.k8s.example.test:6443" in change.tags
+    done = await planner.commit(files, {"secrets/us.yaml": cluster_secret("us")})
+    assert list_changes(done) == [
+        "add Application/default/web-us",
+        "add Deployment/shop/web",
+        "modify Secret/shop/cluster-us",
+    ]
+    assert_absent(CANARY, repr(done))
+
+
+async def test_the_last_cluster_secret_takes_its_application_along(planner: Planner) -> None:
+    files = APP | {ROOT: cluster_set(PROD), "cluster/eu.yaml": cluster_secret("eu")}
+    done = await planner.commit(files, {"cluster/eu.yaml": None})
+    assert "delete Application/default/web-eu" in list_changes(done)
+
+
+async def test_a_secret_that_cannot_be_rendered_is_not_removed(planner: Planner) -> None:
+    files = APP | {
+        ROOT: cluster_set(PROD) + application("clusters", path="secrets"),
+        "secrets/eu.yaml": cluster_secret("eu"),
+    }
+    root = cluster_set(PROD) + application("clusters", path="secrets", plugin={})
+    done = await planner.commit(files, {ROOT: root})
+    assert list_changes(done) == ["modify Application/default/clusters"]
+
+
+@pytest.mark.parametrize(
+    "config",
+    [
+        {"clusters": [{"name": "eu", "server": "https://eu", "labels": {"stage": "prod"}}]},
+        {"clusterSecrets": ["elsewhere", "missing"]},
+    ],
+)
+async def test_the_config_can_name_the_clusters(planner: Planner, config: Any) -> None:
+    files = APP | {ROOT: cluster_set(PROD), "elsewhere/eu.yaml": cluster_secret("eu")}
+    done = await planner.commit(files, SCALED, **config)
+    assert (list_changes(done), done.message) == (["modify Deployment/shop/web"], "")
+
+
+async def test_unknown_clusters_leave_the_local_one(planner: Planner) -> None:
+    done = await planner.commit(APP | {ROOT: cluster_set({})}, SCALED)
+    assert list_changes(done) == ["modify Deployment/shop/web"]
+    assert "only Argo CD knows which clusters it has" in done.message
+    done = await planner.commit({ROOT: ""}, {ROOT: cluster_set({}, "apps/{{ .name }}")})
+    assert done.failure == ""
+
+
+async def test_a_file_that_a_templated_generator_reads_is_an_input(planner: Planner) -> None:
+    git = {"repoURL": URL, "files": [{"path": "{{ .folder }}/*.yaml"}]}
+    generators = [{"list": {"elements": [{"folder": "teams"}]}}, {"git": git}]
+    last = {"list": {"elements": [], "elementsYaml": "{{ .sites | toJson }}"}}
+    outer = [{"matrix": {"generators": generators}}, last]
+    root = cluster_set({}, "apps/web", generators=[{"matrix": {"generators": outer}}])
+    files = APP | {ROOT: root, "teams/red.yaml": "sites: []"}
+    assert_unaffected(await planner.commit(files, README))
+    done = await planner.commit(files, {"teams/red.yaml": "sites: [{name: eu, server: eu}]"})
+    assert list_changes(done) == ["add Application/default/web-eu", "add Deployment/shop/web"]
+    assert done.changed_files == ("teams/red.yaml",)
+
+
+@pytest.mark.parametrize(
+    ("path", "reason", "is_error"),
+    [
+        ("{{ required `a` .name }}", 'function "required" not defined', True),
+        ("{{ uuidv4 }}", "a random value", False),
+    ],
+)
+async def test_a_template_that_cannot_be_planned(
+    planner: Planner, path: str, reason: str, is_error: bool
+) -> None:
+    done = await planner.commit({ROOT: ""}, {ROOT: cluster_set({}, path)})
+    assert reason in (done.failure if is_error else done.message)
+
+
+@pytest.mark.parametrize(
+    ("helm", "file", "content"),
+    [
+        ({}, "charts/web/.argocd-source.yaml", "helm: {values: 'a: new'}"),
+        (
+            {"valuesObject": {"list": [{"a": "old", "b": "kept"}]}},
+            "charts/web/.argocd-source-web.yaml",
+            "helm: {parameters: [{name: 'list[0].a', value: new}]}",
+        ),
+        ({"valueFiles": ["/env/*.yaml"]}, "env/b.yaml", "a: new"),
+        ({"fileParameters": [{"name": "a", "path": "/env/a.yaml"}]}, "env/a.yaml", "new"),
+    ],
+)
+async def test_each_file_of_the_helm_options_is_an_input(
+    planner: Planner, helm: Any, file: str, content: str
+) -> None:
+    files = CHART | {ROOT: application(path="charts/web", helm=helm), "env/a.yaml": ""}
+    assert_unaffected(await planner.commit(files, {"env/README.md": ""}))
+    done = await planner.commit(files, {file: content})
+    assert "a: new" in done.results[0].proposed
+    assert done.changed_files == (file,)
+
+
+async def test_schema_validation_can_be_skipped(planner: Planner) -> None:
+    files = CHART | {"charts/web/values.schema.json": '{"required": ["missing"]}', ROOT: ""}
+    root = application(path="charts/web", helm={"skipSchemaValidation": True})
+    assert (await planner.commit(files, {ROOT: root})).failure == ""
+
+
+async def test_the_revision_of_the_merge_is_unknown(planner: Planner) -> None:
+    helm = {"parameters": [{"name": "a", "value": "$ARGOCD_APP_REVISION"}]}
+    root = application(path="charts/web", helm=helm)
+    done = await planner.commit(CHART | {ROOT: root}, README)
+    assert (done.results[0].has_changes, list_changes(done), done.changed_files) == (None, [], ())
+    assert "$ARGOCD_APP_REVISION" in done.message
+    annotations = "annotations: {argocd.argoproj.io/manifest-generate-paths: '.;/src/*.go'}"
+    files = CHART | {ROOT: root.replace("{name: web}", f"{{name: web, {annotations}}}")}
+    assert_unaffected(await planner.commit(files, README))
+    assert (await planner.commit(files, {"src/main.go": ""})).results[0].has_changes is None
+
+
+async def test_a_plugin_is_rendered_as_its_equivalent(planner: Planner) -> None:
+    files = CHART | {
+        ROOT: application(path=".", plugin={"name": "kustomize-with-helm"}),
+        "kustomization.yaml": "helmCharts: [{name: web, releaseName: web}]",
+    }
+    edits = {"charts/web/values.yaml": "a: new"}
+    done = await planner.commit(files, edits, plugins={"kustomize-*": "kustomize"})
+    assert (list_changes(done), done.message) == (["modify ConfigMap/shop/web"], "")
+
+
+async def test_the_last_source_of_an_object_wins(planner: Planner) -> None:
+    sources = [{"repoURL": URL, "path": path} for path in ("apps/web", "override")]
+    files = APP | {
+        ROOT: manifest("Application", "web", sources=sources),
+        "override/a.yml": DEPLOYMENT,
+    }
+    assert (await planner.commit(files, SCALED)).results[0].has_changes is False
