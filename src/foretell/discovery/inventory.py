@@ -23,6 +23,7 @@ _AGENT_CONFIGS: dict[Tool, dict[str, Any]] = {
     Tool.APP_OF_APPS: {"path": _PATH, "helm": _RELEASE},
     Tool.KUSTOMIZE: {"path": _PATH},
     Tool.MANIFESTS: {"path": _PATH, "exclude": "{{ resource.config.exclude }}"},
+    Tool.JSONNET: {"path": _PATH},
     Tool.TERRAFORM: {"repository": {"url": ".", "path": _PATH}, "varFiles": _FILES},
 }
 
@@ -36,7 +37,8 @@ def describe_targets(
         targets_by_slug[target.deployment].append(target)
     return {
         "jobAgents": [
-            _describe_agent(tool, settings) for tool in sorted({target.tool for target in targets})
+            _describe_agent(tool, targets, settings)
+            for tool in sorted({target.tool for target in targets})
         ],
         "environments": [
             {"name": name, "resourceSelector": _select("resource.metadata.environment", name)}
@@ -75,12 +77,16 @@ def _select(field: str, value: str) -> str:
     return f"{field} == {json.dumps(value, ensure_ascii=False)}"
 
 
-def _describe_agent(tool: Tool, settings: DiscoveryModel) -> dict[str, Any]:
+def _describe_agent(
+    tool: Tool, targets: Sequence[DiscoveredTarget], settings: DiscoveryModel
+) -> dict[str, Any]:
     config = dict(_AGENT_CONFIGS[tool])
     if tool not in (Tool.HELM, Tool.TERRAFORM):
         config["applicationRows"] = True
-        keys = {"repo_aliases", "branch", "allowed_sources"}
+        keys = {"repo_aliases", "branch", "allowed_sources", "clusters", "plugins"}
         config |= settings.model_dump(include=keys, by_alias=True, exclude_defaults=True)
+        if any(target.cluster_secrets for target in targets):
+            config["clusterSecrets"] = "{{ resource.config.clusterSecrets | default([]) }}"
     agent_type = Tool.MANIFESTS if tool is Tool.APP_OF_APPS else tool
     return {"name": tool.value, "type": agent_type.value, "config": config}
 
@@ -94,8 +100,10 @@ def _describe_resource(target: DiscoveredTarget) -> dict[str, Any]:
             config["files"] = [file.removeprefix(f"{target.path}/") for file in target.files]
         case Tool.MANIFESTS:
             config["exclude"] = list(target.exclude)
-        case Tool.KUSTOMIZE:
+        case Tool.KUSTOMIZE | Tool.JSONNET:
             pass
+    if target.cluster_secrets:
+        config["clusterSecrets"] = list(target.cluster_secrets)
     return {
         "identifier": f"{target.deployment}/{target.environment}/{target.resource}",
         "name": target.resource,

@@ -5,6 +5,7 @@ import re
 from collections.abc import Iterator, Sequence
 
 from foretell.discovery.files import RepositoryFiles, join
+from foretell.discovery.jsonnet import JSONNET_EXTENSIONS, JsonnetFiles
 from foretell.discovery.references import (
     GitOpsObject,
     find_gitops_objects,
@@ -15,6 +16,7 @@ from foretell.discovery.references import (
     has_field,
 )
 from foretell.kubernetes.sources.folders import KUSTOMIZATION_FILES
+from foretell.model.inventory import CLUSTER_LABEL
 from foretell.text.paths import list_parents
 
 _YAML = (".yaml", ".yml")
@@ -52,6 +54,7 @@ class RepositoryLayout:
         self.helmfiles: dict[str, list[str]] = {}
         self.root_modules: set[str] = set()
         self.components: set[str] = set()
+        self.cluster_secrets: set[str] = set()
         self._included: dict[str, dict[str, set[int]]] = {}
         self._mentioned_folders: dict[str, set[str]] = {}
         paths = sorted(files.files)
@@ -61,11 +64,26 @@ class RepositoryLayout:
                 self.charts[folder] = files.read(path)
             elif name in KUSTOMIZATION_FILES:
                 self._add_kustomization(folder, path)
+        self.jsonnet = self._find_jsonnet(paths)
         for path in paths:
             if path.endswith((*_YAML, ".yaml.gotmpl", ".yml.gotmpl")):
                 self._add_yaml_file(path)
             elif path.endswith(".tf") and _ROOT_MODULE.search(files.read(path)):
                 self.root_modules.add(posixpath.dirname(path))
+
+    def _find_jsonnet(self, paths: Sequence[str]) -> JsonnetFiles:
+        paths = [
+            path
+            for path in paths
+            if path.endswith(JSONNET_EXTENSIONS)
+            and not is_skipped(path)
+            and self.find_chart(path) is None
+        ]
+        jsonnet = JsonnetFiles(self.files, paths)
+        for path in jsonnet.programs:
+            if objects := list(find_gitops_objects(self.files.read(path))):
+                self.gitops_objects[path] = objects
+        return jsonnet
 
     def _add_kustomization(self, folder: str, file: str) -> None:
         self.kustomizations[folder] = file
@@ -88,6 +106,8 @@ class RepositoryLayout:
         text = self.files.read(path)
         if objects := list(find_gitops_objects(text)):
             self.gitops_objects[path] = objects
+        if CLUSTER_LABEL in text and "cluster" in find_values(re.escape(CLUSTER_LABEL), text):
+            self.cluster_secrets.add(path)
         if _HELMFILE.search(path) and _HELMFILE_KEY.search(text):
             folder = posixpath.dirname(path)
             self.helmfiles[path] = [join(folder, other) for other in find_helmfile_paths(text)]
@@ -152,13 +172,18 @@ class RepositoryLayout:
             if url.startswith("file://"):
                 yield from self.files.find(join(chart, url.removeprefix("file://")))
 
+    def _is_tanka_chart(self, chart: str) -> bool:
+        files = self.files.files
+        return any(join(folder, "chartfile.yaml") in files for folder in list_parents(chart))
+
     def find_included_paths(self) -> set[str]:
-        """Return the bases, patches and chart dependencies.
+        """Return the bases, patches, chart dependencies and files that Jsonnet imports.
 
         A kustomization that stands on its own in one revision isn't among them. Otherwise, a new
         overlay on top of it would hide its changes.
         """
         paths = {path for chart in self.charts for path in self._list_local_dependencies(chart)}
+        paths |= self.jsonnet.imported | set(filter(self._is_tanka_chart, self.charts))
         revisions_by_path: dict[str, set[int]] = {}
         for folder, included in self._included.items():
             if not is_skipped(self.kustomizations[folder]):

@@ -149,6 +149,7 @@ class Roots:
             **{chart: posixpath.join(chart, "Chart.yaml") for chart in self._values_files},
             **overlays,
             **{file: file for file in (*layout.manifests, *layout.helmfiles)},
+            **{file: file for file in layout.jsonnet.programs},
         }
         for path, file in sorted(files_by_path.items()):
             is_in_cluster = "" in clusters or is_within(path, clusters)

@@ -12,7 +12,8 @@ from dataclasses import dataclass, replace
 from enum import StrEnum
 
 from foretell.discovery.aliases import RepositoryAliases
-from foretell.discovery.files import RepositoryFiles, is_within, matches_any
+from foretell.discovery.files import RepositoryFiles, is_within, join, matches_any
+from foretell.discovery.jsonnet import get_target_path
 from foretell.discovery.layout import RepositoryLayout, is_skipped
 from foretell.discovery.names import (
     is_generic,
@@ -27,6 +28,7 @@ from foretell.discovery.references import find_values
 from foretell.discovery.roots import ReferenceGraph, Roots, ValuesFiles, list_installable_charts
 from foretell.discovery.values import EnvironmentFiles, find_values_files
 from foretell.inventory.load.schema import DiscoveryModel
+from foretell.kubernetes.jsonnet.tanka import MAIN_FILE
 from foretell.text.paths import list_parents
 
 
@@ -37,6 +39,7 @@ class Tool(StrEnum):
     APP_OF_APPS = "app-of-apps"
     KUSTOMIZE = "kustomize"
     MANIFESTS = "manifests"
+    JSONNET = "jsonnet"
     TERRAFORM = "terraform"
 
 
@@ -45,6 +48,7 @@ class DiscoveredTarget:
     """A chart, folder or file to plan in one environment, in the revision at position `revision`.
 
     `files` are its values or variables files, and `exclude` has globs relative to `path`.
+    `cluster_secrets` are the paths of other targets that register clusters with its Argo CD.
     """
 
     revision: int
@@ -56,6 +60,7 @@ class DiscoveredTarget:
     files: tuple[str, ...] = ()
     exclude: tuple[str, ...] = ()
     release_name: str = ""
+    cluster_secrets: tuple[str, ...] = ()
 
     @property
     def names(self) -> tuple[str, str, str]:
@@ -82,7 +87,7 @@ def discover(files: RepositoryFiles, name: str, url: str, settings: DiscoveryMod
     roots = Roots(layout, graph, values_files)
     builder = _TargetBuilder(layout, graph, roots, settings)
     targets = _keep_names_of_moved_targets(builder.build_all(values_files), files, graph)
-    targets = _name_targets(targets, name)
+    targets = _name_targets(_share_cluster_secrets(targets, layout, graph), name)
     answered = [*settings.include, *settings.exclude]
     questions = [
         question
@@ -113,12 +118,14 @@ class _TargetBuilder:
         """Return the targets of the roots, of the included paths and of Terraform folders."""
         layout, files, settings = self._layout, self._files, self._settings
         roots = {path for path in self._roots.paths if not matches_any(path, settings.exclude)}
-        manifests = roots & files.files
+        manifests = (roots & files.files).difference(layout.jsonnet.programs)
         included = {path for pattern in settings.include for path in files.find(pattern)}
         targets = list(self._build_manifests(sorted(manifests - included)))
         for path in sorted((roots - manifests) | included):
             if path in layout.charts and path not in layout.kustomizations:
                 targets += self._build_chart(path, values_files.get(path, ()))
+            elif path.endswith(".jsonnet") or join(path, MAIN_FILE) in files.files:
+                targets += self._build_jsonnet(path)
             else:
                 targets += self._build_folder(path)
         for folder in sorted(layout.root_modules):
@@ -141,6 +148,14 @@ class _TargetBuilder:
             revisions = files.list_revisions(marker).union(*map(files.list_revisions, yaml_files))
         return _make_targets(Tool.MANIFESTS, path, revisions)
 
+    def _build_jsonnet(self, path: str) -> Iterator[DiscoveredTarget]:
+        """Yield the targets of a Jsonnet file, or of a folder with a `main.jsonnet`."""
+        file = path if path in self._files.files else join(path, MAIN_FILE)
+        path = get_target_path(file)
+        revisions = self._files.list_revisions(file)
+        for target in _make_targets(Tool.JSONNET, path.removesuffix(".jsonnet"), revisions):
+            yield replace(target, path=path)
+
     def _build_manifests(self, manifests: Sequence[str]) -> Iterator[DiscoveredTarget]:
         """Yield a target for each outermost folder of plain manifests."""
         layout, roots = self._layout, self._roots
@@ -156,6 +171,8 @@ class _TargetBuilder:
             *layout.kustomizations,
             *roots.deployed,
             *roots.included,
+            *layout.jsonnet.programs,
+            *map(get_target_path, layout.jsonnet.programs),
         }
         for path, group in groups.items():
             others = self._list_other_paths(path, separate, set(group))
@@ -282,6 +299,39 @@ def _keep_names_of_moved_targets(
         return replace(target, deployment=new.deployment, release_name=new.release_name)
 
     return [rename(target) if target in removed else target for target in targets]
+
+
+def _share_cluster_secrets(
+    targets: Sequence[DiscoveredTarget], layout: RepositoryLayout, graph: ReferenceGraph
+) -> list[DiscoveredTarget]:
+    """Give each target with a `clusters` generator the cluster Secrets of the targets without one.
+
+    If there are several such targets, each gets only the Secrets that may be for its environment.
+    """
+    if not layout.cluster_secrets:
+        return list(targets)
+    generators = {file for file in layout.gitops_objects if " clusters:" in layout.files.read(file)}
+    hubs, secrets = set(), set()
+    for target in targets:
+        excluded = [f"{target.path}/{pattern}" for pattern in target.exclude]
+        reach = graph.find_reach(target.path).paths & (generators | layout.cluster_secrets)
+        files = {file for file in reach if not matches_any(file, excluded)}
+        if files & generators:
+            hubs.add((target.path, target.environment))
+        elif target.tool is Tool.KUSTOMIZE and files & graph.list_parts(target.path):
+            secrets.add((target.path, target.environment))
+        else:
+            secrets |= {(file, target.environment) for file in files.intersection(layout.manifests)}
+    environments = {environment for _, environment in hubs} - {""}
+
+    def add_secrets(target: DiscoveredTarget) -> DiscoveredTarget:
+        others = environments - {target.environment}
+        paths = {path for path, environment in secrets if environment not in others}
+        return replace(target, cluster_secrets=tuple(sorted(paths)))
+
+    return [
+        add_secrets(item) if (item.path, item.environment) in hubs else item for item in targets
+    ]
 
 
 def _ask_about_removed(

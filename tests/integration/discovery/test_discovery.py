@@ -415,3 +415,39 @@ def test_only_its_own_kind_or_type_makes_a_component_or_a_library(discover: Disc
         "dapr/kustomization.yaml": "patches:\n  - target:\n      kind: Component",
     }
     assert list_paths(discover(files)) == ["dapr", "web"]
+
+
+def test_jsonnet_programs_with_kubernetes_objects_are_targets(discover: Discover) -> None:
+    files = {
+        **CHART,
+        "chartfile.yaml": "",
+        "jsonnetfile.json": "{}",
+        "environments/prod/main.jsonnet": "import 'web.libsonnet'",
+        "lib/web.libsonnet": "std.parseYaml(importstr 'web.yaml')",
+        "lib/web.yaml": DEPLOYMENT,
+        "vendor/a/environments/prod/main.jsonnet": "{apiVersion: 'v1'}",
+        "jobs/backup.jsonnet": "import 'job.jsonnet'",
+        "jobs/job.jsonnet": "{apiVersion: 'batch/v1'}",
+        "dashboards/main.jsonnet": "{title: 'Web'}",
+        "argocd/web.yaml": application("web", "web"),
+        "web/main.jsonnet": "{apiVersion: 'v1'}",
+    }
+    assert list_targets(discover(files).head) == {
+        "argocd/fleet/argocd": "argocd",
+        "fleet/prod/fleet": "environments/prod",
+        "jobs-backup/fleet/jobs-backup": "jobs/backup.jsonnet",
+    }
+
+
+def test_a_clusters_generator_gets_the_secrets_of_other_targets(discover: Discover) -> None:
+    secret = manifest("Secret", "a, labels: {argocd.argoproj.io/secret-type: cluster}")
+    generator = manifest("ApplicationSet", "all") + "generators:\n- clusters: {}"
+    files = {f"argocd/{name}/set.yaml": generator for name in ("dev", "prod")}
+    files |= {f"secrets/{name}/a.yaml": secret for name in ("dev", "prod")}
+    resources = discover(files).head.inventory.resources
+    assert {item.config["path"]: item.config.get("clusterSecrets") for item in resources} == {
+        "argocd/dev": ["secrets/dev/a.yaml"],
+        "argocd/prod": ["secrets/prod/a.yaml"],
+        "secrets/dev": None,
+        "secrets/prod": None,
+    }

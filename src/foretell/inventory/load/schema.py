@@ -190,6 +190,8 @@ class DiscoveryModel(StrictModel):
     branch: Name | None = None
     repo_aliases: list[Name] = []
     allowed_sources: list[Name] = []
+    clusters: list[dict[str, Any]] = []
+    plugins: dict[str, Any] = {}
     include: list[Name] = []
     exclude: list[Name] = []
     shared_values: dict[Name, bool] = {}
