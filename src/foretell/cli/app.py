@@ -20,7 +20,7 @@ COMMANDS: Final = {
     "diff": ("diff.command", "Compare Kubernetes manifests and show what changes."),
     "plan": ("plan.command", "Show what a version would change on every target."),
     "show": ("show", "Show a plan that is stored on a server."),
-    "apply": ("apply", "Apply exactly the Terraform or OpenTofu plan that was approved."),
+    "apply": ("apply.command", "Apply exactly the Terraform or OpenTofu plan that was approved."),
     "serve": ("service", "Run the API, the web UI and a worker in one process."),
     "worker": ("service", "Run an additional worker for a server."),
     "migrate": ("service", "Migrate the database schema."),

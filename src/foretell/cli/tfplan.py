@@ -25,6 +25,7 @@ from foretell.terraform.driver import CommandFailed, Terraform, make_read_only_l
 from foretell.terraform.fingerprints import save_fingerprint
 from foretell.terraform.plan.compare import compare
 from foretell.terraform.plan.fingerprint import make_fingerprint
+from foretell.terraform.plan.hash import hash_plan
 from foretell.terraform.plan.parse import BINARY_PLAN, parse
 from foretell.terraform.plan.plan import ParsedPlan
 from foretell.terraform.plan.plan_text import format_plan_text
@@ -309,10 +310,11 @@ def print_hash(
     """
     from foretell.system.settings import read_settings  # slow to import
 
-    fingerprint = make_fingerprint(read_plan(plan, executable), read_key(key_file, key_env))
+    parsed_plan, key = read_plan(plan, executable), read_key(key_file, key_env)
+    plan_hash = hash_plan(parsed_plan, key)
     # `foretell apply` reads the saved fingerprint to show how a later plan differs.
-    save_fingerprint(read_settings().cache_dir, fingerprint)
-    _write(fingerprint.hash + "\n")
+    save_fingerprint(read_settings().cache_dir, plan_hash, make_fingerprint(parsed_plan, key), key)
+    _write(plan_hash + "\n")
 
 
 @app.command("compare")

@@ -19,6 +19,7 @@ Kind = NewType("Kind", str)
 """The type of a diff, such as `manifest` or `values`. It's empty in old database rows."""
 _CHECKSUM_PATH = re.compile(r'\.template\.metadata\.annotations\["checksum/[\w.-]+"\]\Z')
 _CHECKSUMS = re.compile(r"[0-9a-f]{32,64} [0-9a-f]{32,64}")
+_PLAN_HASH = re.compile(r"(?i)(p2:\u200b?+[0-9a-f]{8})[0-9a-f]{8,}+")
 
 
 class Status(StrEnum):
@@ -212,10 +213,12 @@ class KindChanges:
     `plan_key_id` identifies the secret key that `content_hash` was computed with. `diff` is None if
     the agent can't show a diff. `suppressed` counts the objects whose changes all match ignore
     rules. `fields` are the changes of a document that has no `resources`, such as Helm values.
+    `approval` is the hash that `foretell apply` accepts for this result, if there is one.
     """
 
     content_hash: str = ""
     plan_key_id: str = ""
+    approval: str = ""
     diff: str | None = None
     additions: int = 0
     deletions: int = 0
@@ -352,6 +355,11 @@ def find_kind_problem(results: Sequence[KindResult], reserved_names: frozenset[s
         if kinds.count(kind) > 1:
             return f"the agent returned two results of the kind {kind!r}"
     return None
+
+
+def abbreviate_plan_hashes(text: str) -> str:
+    """Cut each plan hash in untrusted text short, so that nobody takes it for an approval."""
+    return _PLAN_HASH.sub(r"\1…", text)
 
 
 def join_notes(notes: Iterable[str]) -> str:

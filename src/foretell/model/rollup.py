@@ -66,6 +66,7 @@ class ResultState(KindChanges):
             has_changes=result.has_changes,
             content_hash=result.content_hash,
             plan_key_id=result.plan_key_id,
+            approval=result.approval,
             diff=result.diff,
             additions=result.additions,
             deletions=result.deletions,
@@ -200,6 +201,7 @@ def aggregate_agent(invocation: InvocationState) -> AgentRollup:
 
 def aggregate_target(target: TargetState) -> TargetRollup:
     """Aggregate a target's agents. Use the reason and message of the one with the worst status."""
+    target = _withhold_approvals(target)
     agents = tuple(aggregate_agent(invocation) for invocation in target.invocations)
     status = find_worst_status(agent.status for agent in agents)
     has_changes = aggregate_has_changes(agent.has_changes for agent in agents)
@@ -214,6 +216,22 @@ def aggregate_target(target: TargetState) -> TargetRollup:
         message=worst_invocation.message if worst_invocation else "",
         deployment=target.deployment,
     )
+
+
+def _withhold_approvals(target: TargetState) -> TargetState:
+    """Remove the hashes that could apply a result, if a rule blocks the target."""
+    verdicts = (verdict for invocation in target.invocations for verdict in invocation.verdicts)
+    if not any(verdict.blocks for verdict in verdicts):
+        return target
+
+    def withhold(result: ResultState) -> ResultState:
+        return replace(result, approval="", content_hash="") if result.approval else result
+
+    invocations = tuple(
+        replace(invocation, results=tuple(map(withhold, invocation.results)))
+        for invocation in target.invocations
+    )
+    return replace(target, invocations=invocations)
 
 
 def add_overrides(

@@ -144,7 +144,11 @@ class DiffDocument(Document, kw_only=True):
 
 
 class ResultDocument(Document, kw_only=True):
-    """The result of one kind, without the current and proposed text."""
+    """The result of one kind, without the current and proposed text.
+
+    `approval` is the hash for `foretell apply`. While a rule blocks the target, it's left out, and
+    `contentHash` is empty.
+    """
 
     id: Id
     kind: str
@@ -152,6 +156,7 @@ class ResultDocument(Document, kw_only=True):
     has_changes: bool | None
     content_hash: str = ""
     plan_key_id: str | None = None
+    approval: str | msgspec.UnsetType = msgspec.UNSET
     additions: int = 0
     deletions: int = 0
     suppressed: int = 0
@@ -582,6 +587,7 @@ def _make_result_document(result: ResultState, mode: DiffMode) -> ResultDocument
         has_changes=result.has_changes,
         content_hash=result.content_hash,
         plan_key_id=result.plan_key_id or None,
+        approval=result.approval or msgspec.UNSET,
         additions=result.additions,
         deletions=result.deletions,
         suppressed=result.suppressed,
@@ -599,7 +605,7 @@ def make_full_result_document(
         kind=result.kind,
         status=status,
         has_changes=result.has_changes,
-        content_hash=result.content_hash,
+        content_hash="" if result.approval else result.content_hash,  # a rule may block it
         current=result.current,
         proposed=result.proposed,
         diff=result.diff,
@@ -741,6 +747,7 @@ def _read_result(document: ResultDocument, changes: tuple[ResourceChange, ...]) 
         has_changes=document.has_changes,
         content_hash=document.content_hash,
         plan_key_id=document.plan_key_id or "",
+        approval=document.approval or "",
         diff=document.diff,
         additions=document.additions,
         deletions=document.deletions,

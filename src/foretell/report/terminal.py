@@ -12,6 +12,7 @@ from foretell.model.commit import ChangedFile, CommitReport
 from foretell.model.plan import PlanStatus
 from foretell.model.rollup import select_affected
 from foretell.model.summary import describe_unaffected
+from foretell.report.approvals import APPROVALS, list_approvals
 from foretell.report.diff_groups import DiffGroup, abbreviate_groups, group_diffs
 from foretell.report.diff_lines import DiffLine, format_diff_lines
 from foretell.report.edits import MANY_TARGETS, Edit, count_charts, describe_edits, group_edits
@@ -102,8 +103,16 @@ def print_report(console: Console, report: CommitReport) -> None:
     if any(plan.summary for plan in report.plans):
         line = escape_invisible(report.format_summary_line())
         console.print(Text(f"\nSummary: {line}", style="bold"))
+    _print_approvals(console, list_approvals(targets))
     for url in filter(None, (plan.url for plan in report.plans)):
         console.print(Text(f"In a browser: {url}"))
+
+
+def _print_approvals(console: Console, approvals: Sequence[tuple[str, str]]) -> None:
+    if approvals:
+        console.print(Text(f"\n{APPROVALS}", style="bold"))
+    for name, approval in approvals:
+        console.print(Text(f"  {escape_invisible(name)}: {approval}"))
 
 
 def print_highlights(

@@ -18,7 +18,8 @@ class AgentSettings:
 
     `chart_roots` are the folders in which a server may read files by path. `private_hosts` are the
     names and networks that it may connect to besides public servers. `declared` holds an instance
-    of each settings class that an agent declares.
+    of each settings class that an agent declares. `private_paths` are the files and folders with
+    Foretell's own secrets, which an agent must hide from any code that it runs.
     """
 
     trusted: bool
@@ -26,6 +27,7 @@ class AgentSettings:
     max_cache_bytes: int | None = None
     chart_roots: tuple[Path, ...] = ()
     private_hosts: tuple[str, ...] = ()
+    private_paths: tuple[Path, ...] = ()
     declared: Mapping[type[Any], Any] = field(default_factory=dict)
 
     def get(self, model: type[T]) -> T:

@@ -25,6 +25,7 @@ from typing import Any, Final
 
 from foretell.errors import ForetellError
 from foretell.system import process_tree
+from foretell.system.confinement import Confinement
 from foretell.system.scratch import OWNER_ENV_VAR, get_scratch_folder
 
 EMPTY_ENV: Final[Mapping[str, str]] = MappingProxyType({})
@@ -102,6 +103,7 @@ class Limits:
     grace_period: timedelta = timedelta(seconds=5)
     file_bytes: int | None = None
     allowed_port: int | None = None
+    confinement: Confinement | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -177,6 +179,7 @@ def _find_executable(name: str, environ: Mapping[str, str]) -> str:
 
 def _add_limits(argv: list[str], limits: Limits) -> list[str]:
     """Wrap `argv` in the commands that set its resource limits and restrict its network."""
+    argv = limits.confinement.wrap(argv) if limits.confinement else argv
     limit_args = []
     if not process_tree.can_measure_memory():
         limit_args.append(f"AS={max(limits.memory_bytes, _MIN_ADDRESS_SPACE_BYTES)}")

@@ -16,6 +16,7 @@ from pathlib import Path
 from time import monotonic
 from typing import Final
 
+from foretell.system.confinement import Confinement
 from foretell.system.process import CompletedProcess, Limits, ProcessError, Supervisor, run
 
 AUTOMATION_ENV: Final[Mapping[str, str]] = {
@@ -52,13 +53,18 @@ def make_read_only_limits(timeout: timedelta) -> Limits:
     )
 
 
-def make_apply_limits(stop_timeout: timedelta) -> Limits:
+def make_apply_limits(stop_timeout: timedelta, confinement: Confinement | None = None) -> Limits:
     """Return the limits for a run that may write the state.
 
     Killing an apply loses state, so time and memory are limited only by the pod or CI job.
     """
     return Limits(
-        timedelta.max, sys.maxsize, _MAX_PLAN_JSON_BYTES, network=True, grace_period=stop_timeout
+        timedelta.max,
+        sys.maxsize,
+        _MAX_PLAN_JSON_BYTES,
+        network=True,
+        grace_period=stop_timeout,
+        confinement=confinement,
     )
 
 

@@ -1,40 +1,63 @@
 """Keep the fingerprints of plans in the cache folder, one file per plan hash.
 
 `foretell apply` only uses them to explain why two plan hashes differ, so errors in reading or
-writing them are ignored.
+writing them are ignored. The files travel between CI jobs. So they're signed, and they don't
+reveal the hash, which would approve even a denied plan.
 """
 
+import hmac
 import time
 from contextlib import suppress
+from dataclasses import dataclass
 from datetime import timedelta
 from pathlib import Path
 from typing import Final
 
 import msgspec
 
+from foretell.errors import InvalidRequest
+from foretell.model.digest import digest, digest_with_key
 from foretell.terraform.plan.fingerprint import Fingerprint
 
 _RETENTION: Final = timedelta(days=30)
 
 
-def save_fingerprint(cache_dir: Path, fingerprint: Fingerprint) -> None:
+@dataclass(frozen=True, slots=True)
+class _SignedFingerprint(Fingerprint):
+    signature: str = ""
+
+
+def save_fingerprint(cache_dir: Path, plan_hash: str, fingerprint: Fingerprint, key: bytes) -> None:
     """Write the fingerprint, and remove those that are older than 30 days."""
-    file = _get_path(cache_dir, fingerprint.hash)
+    file, signature = _get_path(cache_dir, plan_hash), _sign(plan_hash, fingerprint, key)
+    signed = _SignedFingerprint(fingerprint.changes, fingerprint.scope, signature)
     with suppress(OSError):
         file.parent.mkdir(parents=True, exist_ok=True)
-        file.write_bytes(msgspec.json.encode(fingerprint))
+        file.write_bytes(msgspec.json.encode(signed))
         for other in file.parent.glob("*.json"):
             if time.time() - other.stat().st_mtime > _RETENTION.total_seconds():
                 other.unlink()
 
 
-def load_fingerprint(cache_dir: Path, plan_hash: str) -> Fingerprint | None:
-    """Return the fingerprint of the plan with this hash, or None."""
+def load_fingerprint(cache_dir: Path, plan_hash: str, key: bytes) -> Fingerprint:
+    """Return the fingerprint of the plan with this hash. Raises InvalidRequest with the reason."""
     try:
-        return msgspec.json.decode(_get_path(cache_dir, plan_hash).read_bytes(), type=Fingerprint)
+        content = _get_path(cache_dir, plan_hash).read_bytes()
+        signed = msgspec.json.decode(content, type=_SignedFingerprint)
     except (OSError, msgspec.DecodeError):
-        return None
+        raise InvalidRequest("the cache has no fingerprint of the approved plan") from None
+    fingerprint = Fingerprint(signed.changes, signed.scope)
+    expected = _sign(plan_hash, fingerprint, key)
+    if not hmac.compare_digest(signed.signature.encode(), expected.encode()):
+        raise InvalidRequest(
+            "the fingerprint of the approved plan was modified, or made with a different plan key"
+        )
+    return fingerprint
+
+
+def _sign(plan_hash: str, fingerprint: Fingerprint, key: bytes) -> str:
+    return digest_with_key("signature1", key, plan_hash, msgspec.json.encode(fingerprint))
 
 
 def _get_path(cache_dir: Path, plan_hash: str) -> Path:
-    return cache_dir / "fingerprints" / f"{plan_hash.replace(':', '-')}.json"
+    return cache_dir / "fingerprints" / f"{digest('plan', plan_hash).replace(':', '-')}.json"

@@ -15,8 +15,6 @@ from foretell.system.sources import AllowList, is_planned_repository
 from foretell.terraform.settings import TerraformRepositorySettings
 from foretell.text.urls import Url, UrlOrPath, parse_url_or_path
 
-CONFIGURATION_SUFFIXES: Final = (".tf", ".tf.json", ".tofu", ".tofu.json")
-"""The suffixes of Terraform's configuration files."""
 LOCAL_REPOSITORY: Final = "."
 """The value of `repository.url` that refers to the repository of a local plan."""
 SHA_KEY: Final = "git/sha"

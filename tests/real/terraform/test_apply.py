@@ -99,7 +99,8 @@ def test_the_hash_on_the_pull_request_approves_exactly_its_plan(foretell: Forete
     run_shell("git update-ref refs/remotes/origin/main HEAD")
     comment = asyncio.run(plan_pull_request(run_shell("git rev-parse HEAD").strip()))
     MODULE.write_text(MAIN.replace("small", "large"))
-    assert DIFFERENCE in foretell(f"apply infra --expect-plan {find_hash(comment)}", 1)
+    refusal = foretell(f"apply infra --expect-plan {find_hash(comment)}", 1)
+    assert "  file infra/main.tf: changed\n" in refusal
     assert not STATE.exists()
     MODULE.write_text(MAIN)
     shutil.rmtree("cache/fingerprints")
@@ -113,10 +114,12 @@ def test_another_secret_is_refused_until_the_new_hash_is_approved(foretell: Fore
     refusal = foretell(f"{command} {hash_plan(foretell)}", 1)
     assert DIFFERENCE in refusal
     assert "rotated" not in refusal
+    assert "p2:" not in refusal
     assert not STATE.exists()
-    foretell(f"{command} {find_hash(refusal)}")
+    approved = hash_plan(foretell, "-var-file=new.tfvars")
+    foretell(f"{command} {approved}")
     assert "rotated" in STATE.read_text()
-    assert "create is no longer planned" in foretell(f"{command} {find_hash(refusal)}", 1)
+    assert "create is no longer planned" in foretell(f"{command} {approved}", 1)
     assert "1 destroyed" in foretell(f"{command} {hash_plan(foretell, '-destroy')} --destroy")
 
 
@@ -148,10 +151,12 @@ def test_the_program_does_not_get_the_key(foretell: Foretell) -> None:
 
 
 def test_closing_the_terminal_keeps_the_state(foretell: Foretell) -> None:
-    hang_up = 'provisioner local-exec { command = "kill -HUP $APPLY_PID; exec sleep 600" }'
-    last = f"resource terraform_data last {{\ndepends_on = [terraform_data.database]\n{hang_up}\n}}"
+    os.mkfifo("started")
+    wait = 'provisioner local-exec { command = "echo > ../started; exec sleep 600" }'
+    last = f"resource terraform_data last {{\ndepends_on = [terraform_data.database]\n{wait}\n}}"
     MODULE.write_text(MAIN + last)
-    script = f"export APPLY_PID=$$; {find_command(APPLY_WORKFLOW)} --allow-provisioners 2>&1"
+    hang_up = "(cat started; kill -HUP $$) > /dev/null 2>&1 &"
+    script = f"{hang_up} {find_command(APPLY_WORKFLOW)} --allow-provisioners 2>&1"
     previous = signal.signal(signal.SIGHUP, signal.SIG_DFL)  # the tests may run under nohup
     try:
         assert "Interrupted at step apply" in run_shell(script, 1, HASH=hash_plan(foretell))
@@ -195,8 +200,8 @@ def test_a_wrapper_that_hides_exit_code_2_does_not_hide_changes(foretell: Forete
     wrapper.write_text(f'#!/bin/sh\n"{os.environ["FORETELL_TERRAFORM"]}" "$@" || [ $? = 2 ]')
     wrapper.chmod(0o700)
     command = "apply infra --bin ./wrapper --expect-plan"
-    refusal = foretell(f"{command} {EMPTY_HASH}", 1)
-    assert "1 added" in foretell(f"{command} {find_hash(refusal)}")
+    assert "Nothing was applied" in foretell(f"{command} {EMPTY_HASH}", 1)
+    assert "1 added" in foretell(f"{command} {hash_plan(foretell)}")
     assert "Running apply" not in foretell(f"{command} {EMPTY_HASH}")
 
 

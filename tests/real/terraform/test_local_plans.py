@@ -135,7 +135,8 @@ def test_applied_resources_are_no_changes(
         ("terraform_data.web", "modify")
     ]
     (result,) = target["agents"][0]["results"]
-    assert target["message"] == f"plan hash: {result['contentHash']}"
+    assert target["message"] is None
+    assert result["approval"] == result["contentHash"]
 
 
 def test_a_failed_plan_is_an_errored_target(

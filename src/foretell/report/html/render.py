@@ -10,6 +10,7 @@ from markupsafe import Markup
 
 from foretell.model.plan import make_page_path
 from foretell.model.summary import describe_unaffected, format_denial_note
+from foretell.report.approvals import list_approvals
 from foretell.report.html.columns import list_edit_columns, list_object_columns, list_target_columns
 from foretell.report.html.diff import render_diff
 from foretell.report.rows import describe_action
@@ -61,6 +62,7 @@ def make_environment(*packages: str) -> Environment:
         describe_action=describe_action,
         describe_unaffected=describe_unaffected,
         is_file=False,
+        list_approvals=list_approvals,
         line_limit=None,
         get_asset_url=_get_asset_url,
         list_edit_columns=list_edit_columns,

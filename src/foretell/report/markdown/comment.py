@@ -8,7 +8,7 @@ from collections.abc import Iterable, Iterator, Sequence
 
 from foretell.model.commit import ChangedFile, CommitReport, describe_failure
 from foretell.model.plan import PlanStatus
-from foretell.model.result import Status
+from foretell.model.result import Status, abbreviate_plan_hashes
 from foretell.model.rollup import TargetRollup, select_affected
 from foretell.model.summary import (
     PlanReport,
@@ -19,6 +19,7 @@ from foretell.model.summary import (
     format_target_name,
 )
 from foretell.model.verdict import VerdictStatus
+from foretell.report.approvals import APPROVALS, list_approvals
 from foretell.report.comparison import TargetReport
 from foretell.report.diff_groups import DiffGroup, abbreviate_groups, group_diffs
 from foretell.report.edits import count_charts, group_edits
@@ -43,6 +44,7 @@ from foretell.report.markdown.truncation import (
     CollapsibleDiff,
     append_diffs_within_limit,
     describe_omitted_diffs,
+    join_lines_within_limit,
 )
 from foretell.report.rows import CellPart, Section, Style, abbreviate_findings, collect_findings
 from foretell.text.wording import format_count
@@ -117,6 +119,8 @@ def _format_comment(
     Without `files`, the comment has the layout for one deployment, which lists no charts and always
     names targets.
     """
+    approvals = _format_approvals(targets, limit // 3)
+    limit -= len(approvals)
     longest_footer = describe_omitted_diffs(estimate_diff_count(targets)) + footer
     sections = collect_findings(targets)
     alert = _format_alert(targets, sections)
@@ -140,7 +144,25 @@ def _format_comment(
     reserved = min(sum(diff.measure() for diff in diffs[:RESERVED_DIFF_COUNT]), budget // 4)
     table = format_target_table(targets, edits, budget - len("\n\n"), reserved) if edits else ""
     overview = "\n\n".join(part for part in [*above_table, table, *below_table, *findings] if part)
-    return append_diffs_within_limit(overview, diffs, limit, footer)
+    text = abbreviate_plan_hashes(append_diffs_within_limit(overview, diffs, limit, footer))
+    return text + approvals
+
+
+def _format_approvals(targets: Sequence[TargetRollup], budget: int) -> str:
+    """Return the last section of the comment, or "". Escaped text can't add a heading."""
+    lines = {
+        index: f"- {abbreviate_plan_hashes(escape_inline(name))}: {approval}"
+        for index, (name, approval) in enumerate(list_approvals(targets))
+    }
+    if not lines:
+        return ""
+    return join_lines_within_limit(
+        f"\n#### {APPROVALS}\n",
+        lines,
+        budget,
+        len(lines),
+        lambda count: f"- … and {count} more, which `--output json` lists",
+    )
 
 
 def _format_show_command(report: PlanReport) -> str:

@@ -206,6 +206,7 @@ def _make_result_params(result: KindResult) -> dict[str, Any]:
         "has_changes": result.has_changes,
         "content_hash": result.content_hash,
         "plan_key_id": result.plan_key_id,
+        "approval": result.approval,
         "current": result.current,
         "proposed": result.proposed,
         "diff": result.diff,

@@ -96,7 +96,7 @@ def decode_invocation_with_results(rows: Sequence[Row]) -> Invocation | None:
 def decode_result(row: Row) -> KindResult:
     """Decode a result, including its current and proposed content."""
     kind, current, proposed, has_changes, digest, key_id, diff, additions, deletions = row[:9]
-    resources, before_after, suppressed, policy, fields = row[9:]
+    resources, before_after, suppressed, policy, fields, approval = row[9:]
     return KindResult(
         kind=Kind(kind),
         current=current,
@@ -110,6 +110,7 @@ def decode_result(row: Row) -> KindResult:
         resources=_decode_resource_changes(resources, before_after),
         suppressed=suppressed,
         fields=decode_all(FieldChange, fields),
+        approval=approval,
         policy=None if policy is None else decode(PolicySides, policy),
     )
 
@@ -191,9 +192,9 @@ def _decode_invocation_state(rows: Sequence[Row]) -> InvocationState:
 
 
 def _decode_result_state(row: Row) -> ResultState:
-    # The last column has the verdicts. The eleven columns before it have the result.
-    id, kind, has_changes, digest, key_id, diff, added, deleted = row[-12:-4]
-    resources, suppressed, fields = row[-4:-1]
+    # The last column has the verdicts. The twelve columns before it have the result.
+    id, kind, has_changes, digest, key_id, diff, added, deleted = row[-13:-5]
+    resources, suppressed, fields, approval = row[-5:-1]
     return ResultState(
         id=id,
         kind=Kind(kind),
@@ -207,6 +208,7 @@ def _decode_result_state(row: Row) -> ResultState:
         resources=decode_all(ResourceChange, resources),
         suppressed=suppressed,
         fields=decode_all(FieldChange, fields),
+        approval=approval,
     )
 
 

@@ -6,8 +6,10 @@ An agent declares its settings as a pydantic model, and registers the model in t
 small: every command imports it.
 """
 
+import os
 from functools import cache
 from importlib.metadata import EntryPoint, entry_points
+from pathlib import Path
 from types import new_class
 from typing import Any, Final
 
@@ -59,12 +61,14 @@ def make_settings(**values: Any) -> Settings:
 def make_agent_settings(settings: Settings, *, trusted: bool) -> AgentSettings:
     """Return the settings that agents can read."""
     values = dict(settings)
+    files = (settings.github_private_key_file, os.environ.get("FORETELL_CONFIG"))
     return AgentSettings(
         trusted=trusted,
         cache_dir=settings.cache_dir,
         max_cache_bytes=settings.max_cache_size,
         chart_roots=settings.chart_roots,
         private_hosts=settings.private_hosts,
+        private_paths=(settings.data_dir, settings.cache_dir, *map(Path, filter(None, files))),
         declared={
             model: model(**{name: values[name] for name in model.model_fields if name in values})
             for model in load_agent_settings_models()

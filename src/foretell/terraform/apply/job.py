@@ -22,11 +22,11 @@ from foretell.terraform.apply.operations import (
     Runner,
     RunRequest,
 )
-from foretell.terraform.apply.provisioners import MODULE_SUFFIXES
 from foretell.terraform.apply.result import ErrorKind, Image, RunResult, make_result
 from foretell.terraform.driver import AUTOMATION_ENV
 from foretell.terraform.plan.redaction import MaskingRules, list_child_objects
 from foretell.terraform.plan_key import read_key_file
+from foretell.terraform.stack import CONFIGURATION_SUFFIXES
 from foretell.text.nested import get_map
 
 _ROOT_MODULE_FILE: Final = "main.tf.json"
@@ -88,7 +88,7 @@ def _make_runner(
 
 
 def _check_module(module: Path) -> None:
-    if not any(file.name.endswith(MODULE_SUFFIXES) for file in module.glob("*")):
+    if not any(file.name.endswith(CONFIGURATION_SUFFIXES) for file in module.glob("*")):
         message = f"{module} has no Terraform files: add the module, or set --module"
         raise RunFailed(ErrorKind.IMAGE_LAYOUT, message)
 
@@ -104,7 +104,7 @@ def _find_runtime(name: str) -> str:
 def _copy_config(config: Path, root: Path) -> None:
     """Copy the files of `config`, the root module, to `root`. Subfolders are skipped."""
     files = [file for file in config.iterdir() if file.is_file()]
-    if not any(file.name.endswith(MODULE_SUFFIXES) for file in files):
+    if not any(file.name.endswith(CONFIGURATION_SUFFIXES) for file in files):
         raise InvalidRequest(
             f"{config} has no root module: add {_ROOT_MODULE_FILE}, or set --config"
         )

@@ -8,15 +8,15 @@ from dataclasses import dataclass, field
 from datetime import timedelta
 from enum import StrEnum
 from pathlib import Path
-from typing import Final
+from typing import Final, Protocol
 
 from msgspec import to_builtins
 from msgspec.structs import replace
 
 from foretell.errors import InvalidRequest
+from foretell.system.confinement import Confinement
 from foretell.system.process import Supervisor
 from foretell.terraform.apply.masking import Masker
-from foretell.terraform.apply.provisioners import find_resources_with_provisioners
 from foretell.terraform.apply.result import (
     Changes,
     ErrorKind,
@@ -81,6 +81,17 @@ class RootModule:
     command: tuple[str, ...]
     folder: Path
     environment: Mapping[str, str]
+    confinement: Confinement | None = None
+
+
+class Reviewer(Protocol):
+    """Decides whether a plan is applied, in place of the comparison with `expect_plan`."""
+
+    async def prepare(self, terraform: Terraform) -> None:
+        """Finish the setup after `init`. No code of the configuration has run yet."""
+
+    async def check(self, plan: ParsedPlan, plan_file: Path) -> None:
+        """Raise RunFailed unless the plan may be applied."""
 
 
 class Operation(StrEnum):
@@ -111,7 +122,7 @@ class RunRequest:
     guard_deletes: bool = False
     inputs_hash: str = ""
     allow_deletes_hash: str = ""
-    rejects_provisioners: bool = False
+    reviewer: Reviewer | None = None
     verify_empty_plan: bool = False
     """Whether to read the plan file even if `plan` exits with 0, which normally means no changes.
 
@@ -121,7 +132,8 @@ class RunRequest:
     @property
     def checks_plan_before_apply(self) -> bool:
         """Return whether the plan is checked before it's applied."""
-        return self.operation is Operation.APPLY and bool(self.expect_plan or self.guard_deletes)
+        has_check = bool(self.expect_plan or self.reviewer or self.guard_deletes)
+        return self.operation is Operation.APPLY and has_check
 
     @property
     def allows_deletes(self) -> bool:
@@ -138,8 +150,7 @@ class Runner:
     """Runs one operation. The plan file is written to `plan_folder`, and deleted at the end.
 
     `plan_key` is the key for the plan hash. It's only used for `Operation.PLAN`, or if
-    `RunRequest.checks_plan_before_apply` is true. After such a run, the attribute `plan` holds the
-    unmasked plan, or None if planning failed.
+    `RunRequest.checks_plan_before_apply` is true.
     """
 
     def __init__(
@@ -152,7 +163,6 @@ class Runner:
         plan_key: bytes,
         plan_folder: Path,
     ) -> None:
-        self.plan: ParsedPlan | None = None
         self._request, self._masker, self._plan_key = request, masker, plan_key
         self._log, self._stopping = control.log, control.stopping
         self._mask_address = masker.mask_address
@@ -160,7 +170,7 @@ class Runner:
             root.command,
             root.folder,
             root.environment,
-            make_apply_limits(control.stop_timeout),
+            make_apply_limits(control.stop_timeout, root.confinement),
             request.lock_timeout,
             Supervisor(control.stopping, self._log_progress),
             control.log,
@@ -186,6 +196,8 @@ class Runner:
     async def _initialize(self) -> None:
         """Run `init`, then `force-unlock` if requested. To plan or apply, also run `validate`."""
         await self._terraform.init(self._request.backend_config)
+        if self._request.reviewer:
+            await self._request.reviewer.prepare(self._terraform)
         if lock_id := self._request.force_unlock:
             await self._terraform.force_unlock(lock_id)
         if self._request.operation in (Operation.PLAN, Operation.APPLY):
@@ -212,8 +224,8 @@ class Runner:
         """Plan, check the plan, and apply that plan file. Terraform refuses a stale plan file."""
         plan = await self._make_plan()
         actual_hash = self._record_plan(plan)
-        if self._request.expect_plan:
-            self._check_approval(plan, actual_hash)
+        if self._request.expect_plan or self._request.reviewer:
+            await self._check_approval(plan, actual_hash)
             self._log("Applying approved plan")
         elif not self._request.allows_deletes:
             self._reject_deletions(plan)
@@ -225,13 +237,11 @@ class Runner:
             options = self._request.apply_options
             await self._apply_or_destroy("apply", *options, str(self._plan_file))
 
-    def _check_approval(self, plan: ParsedPlan, actual_hash: str) -> None:
-        """Raise RunFailed if the plan's hash isn't the approved one.
-
-        Also raise it if the plan runs code that the hash doesn't cover: provider actions and, if
-        `rejects_provisioners` is set, provisioners.
-        """
-        if actual_hash != self._request.expect_plan:
+    async def _check_approval(self, plan: ParsedPlan, actual_hash: str) -> None:
+        """Raise RunFailed if the plan isn't the approved one, or if it invokes provider actions."""
+        if self._request.reviewer:
+            await self._request.reviewer.check(plan, self._plan_file)
+        elif actual_hash != self._request.expect_plan:
             message = f"approved {self._request.expect_plan}, but the plan is now {actual_hash}"
             raise RunFailed(ErrorKind.PLAN_CHANGED, message)
         if plan.action_invocations:
@@ -240,19 +250,6 @@ class Runner:
                 "applied. Remove the action_trigger blocks, or run terraform apply yourself"
             )
             raise RunFailed(ErrorKind.STEP, message, "plan")
-        if self._request.rejects_provisioners:
-            self._check_provisioners(plan)
-
-    def _check_provisioners(self, plan: ParsedPlan) -> None:
-        root = self._terraform.folder
-        data_dir = root / (self._terraform.environment.get("TF_DATA_DIR") or ".terraform")
-        if addresses := find_resources_with_provisioners(plan, root, data_dir):
-            lines = (
-                "these resources may run provisioners, which the plan hash doesn't cover:",
-                *(f"  {self._mask_address(address)}" for address in addresses),
-                "Nothing was applied. Review their current code, then add --allow-provisioners.",
-            )
-            raise RunFailed(ErrorKind.BLOCKED, "\n".join(lines))
 
     def _reject_deletions(self, plan: ParsedPlan) -> None:
         if deletions := [change for change in plan.changes if "delete" in change.actions]:
@@ -261,9 +258,10 @@ class Runner:
     def _record_plan(self, plan: ParsedPlan) -> str:
         """Add the plan to the result and the log, and return its hash."""
         summary = summarize_plan(plan, self._plan_key, self._mask_address)
-        self.plan = plan
         self._result = replace(self._result, plan=summary)
-        self._log(f"Plan computed: {summary.hash}\n  {describe_counts(to_builtins(summary))}")
+        # Nobody has reviewed this plan, and `foretell apply` would accept its hash.
+        label = "Plan computed:" if self._request.reviewer else f"Plan computed: {summary.hash}"
+        self._log(f"{label}\n  {describe_counts(to_builtins(summary))}")
         return summary.hash
 
     async def _make_plan(self, *options: str) -> ParsedPlan:

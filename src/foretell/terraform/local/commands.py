@@ -1,6 +1,5 @@
 """Run the steps of the agent's plan, check the backend, and explain failures."""
 
-import json
 import re
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
@@ -11,6 +10,7 @@ from typing import Any, Final
 
 from foretell.errors import AgentError, AgentRejected, InvalidRequest
 from foretell.secrets.names import SecretNames
+from foretell.system.confinement import Confinement
 from foretell.system.process import TimedOut
 from foretell.terraform.cli import TerraformCli
 from foretell.terraform.diagnostics import make_error
@@ -21,13 +21,20 @@ from foretell.terraform.driver import (
     make_read_only_limits,
 )
 from foretell.terraform.hcl import format_backend_config
-from foretell.terraform.local.running_plans import DATA_DIR_VARIABLE, WorkingDirectory
+from foretell.terraform.installation import read_backend, read_lineage
+from foretell.terraform.local.running_plans import WorkingDirectory
+from foretell.terraform.plan.approval import Backend, Installation
 from foretell.terraform.plan.parse import parse
 from foretell.terraform.plan.redaction import MaskingRules, collect_secrets
+from foretell.terraform.plan.stack_result import StackRun
+from foretell.terraform.stack import DATA_DIR
 
 _NO_WORKSPACE: Final = "doesn't exist"
 _REMOTE_BACKENDS: Final = frozenset({"remote", "cloud"})
 _REMOTE_BLOCK: Final = re.compile(r'(?m)^[ \t]*(?:cloud\s*\{|backend\s*"(?:remote|cloud)"\s*\{)')
+_BACKEND_BLOCK: Final = re.compile(
+    r'(?m)^[^#/\n]{0,80}\b(?:backend[ \t]++"?\w++"?|backend"[ \t]*+:|cloud)[ \t]*+\{'
+)
 _REMOTE_PLAN_ERROR: Final = (
     "the configuration plans remotely, because it has a cloud block or uses the `remote` backend: "
     "use an agent of type terraform-cloud"
@@ -48,64 +55,75 @@ def is_reserved_variable(variable: str) -> bool:
 
 
 @dataclass(frozen=True, slots=True)
-class PlanOutput:
-    """The output of `show -json` with unmasked secrets, and the exit code of `plan` (0 or 2)."""
+class PlanEnvironment:
+    """How the commands of a plan run.
 
-    exit_code: int
-    document: bytes = field(repr=False)
+    `variables` are those that the config's `env` passes to Terraform. `timeout` limits all commands
+    together. `mask` masks secrets in messages. `confine` returns the confinement for a folder, and
+    is None if this machine has no isolation.
+    """
+
+    cli: TerraformCli
+    timeout: timedelta
+    variables: Mapping[str, str] = field(repr=False)
+    mask: Callable[[str], str]
+    secret_names: SecretNames
+    confine: Callable[[Path], Confinement] | None
 
 
 class PlanCommands:
     """Run the commands of one plan in its folder, without locking or writing the state.
 
-    `environment` has the variables that the config's `env` passes to Terraform. `timeout` limits
-    all commands together. `mask` masks secrets in messages.
-
     Each command raises AgentRejected or AgentUnavailable with Terraform's error.
     """
 
-    def __init__(
-        self,
-        cli: TerraformCli,
-        folder: WorkingDirectory,
-        timeout: timedelta,
-        environment: Mapping[str, str],
-        mask: Callable[[str], str],
-        secret_names: SecretNames,
-    ) -> None:
-        self.cli, self.folder = cli, folder
-        self._mask, self._secret_names = mask, secret_names
-        environment = {
+    def __init__(self, folder: WorkingDirectory, environment: PlanEnvironment) -> None:
+        self.cli, self.folder = environment.cli, folder
+        self._mask, self._secret_names = environment.mask, environment.secret_names
+        variables = {
             "HOME": str(folder.home),  # unless the config's `env` passes it
-            **environment,
+            **environment.variables,
             "GIT_SSH_COMMAND": "ssh -o BatchMode=yes",
-            "TMPDIR": str(folder.root / "tmp"),
-            DATA_DIR_VARIABLE: str(folder.data_dir),
+            "TMPDIR": str(folder.tmp),
+            # Relative, because it's part of `path.module`, which must be the same in each plan.
+            "TF_DATA_DIR": DATA_DIR,
         }
-        limits = make_read_only_limits(timeout)
-        self._terraform = Terraform((str(cli.path),), folder.module, environment, limits)
+        limits = make_read_only_limits(environment.timeout)
+        if environment.confine:
+            limits = replace(limits, confinement=environment.confine(folder.root))
+        self._terraform = Terraform((str(self.cli.path),), folder.module, variables, limits)
 
     async def init(self, backend: Mapping[str, Any], providers: Path | None) -> None:
-        """Run `init`. Pass the backend's config in a file, because `ps` shows arguments.
+        """Run `init`. `providers` is a shared plugin cache, or None for a private one.
 
-        `providers` is a shared plugin cache, or None for a private one. Raises AgentRejected if
-        `backend` is set but the configuration has no backend block, or if it plans remotely.
+        Raises AgentRejected if `backend` is set but the configuration has no backend block, or if
+        it plans remotely.
         """
-        files = []
-        if backend:
-            file = self.folder.root / "backendConfig"
-            file.write_text(format_backend_config(backend), encoding="utf-8")
-            files.append(str(file))
         # Always set a cache. Otherwise, all plans would write to the one in the user's CLI config.
         cache = providers or self.folder.plugin_cache
         environment = {**self._terraform.environment, "TF_PLUGIN_CACHE_DIR": str(cache)}
+        terraform = replace(self._terraform, environment=environment)
         try:
-            await replace(self._terraform, environment=environment).init(files, "-reconfigure")
+            await terraform.init(self._write_backend_config(backend), "-reconfigure")
         except CommandFailed as failure:
             if any(map(_REMOTE_BLOCK.search, self.folder.read_configuration())):
                 raise AgentRejected(_REMOTE_PLAN_ERROR) from failure
             raise self._explain(failure) from failure
         self._check_backend(has_backend_config=bool(backend))
+
+    async def find_backend(
+        self, config: Mapping[str, Any], workspace: str | None
+    ) -> Backend | None:
+        """Return the backend, or None if `init` can't set it up. Downloads nothing."""
+        options = "-get=false", f"-plugin-dir={self.folder.plugin_cache}"
+        try:
+            await self._terraform.init(self._write_backend_config(config), *options)
+        except CommandFailed:  # modules and providers are missing, but the backend comes first
+            may_have_backend = any(map(_BACKEND_BLOCK.search, self.folder.read_configuration()))
+        else:
+            may_have_backend = False
+        backend = read_backend(self.folder.data_dir, workspace)
+        return None if may_have_backend and not backend.type else backend
 
     async def select_workspace(self, workspace: str) -> None:
         """Select an existing workspace, or raise AgentRejected. Creating one would write state."""
@@ -119,25 +137,33 @@ class PlanCommands:
                 ) from failure
             raise self._explain(failure) from failure
 
-    async def plan(self, var_files: Sequence[str], *, destroy: bool = False) -> PlanOutput:
+    async def plan(
+        self, var_files: Sequence[str], installation: Installation, *, destroy: bool = False
+    ) -> StackRun:
         """Run `plan` and `show`. A failed plan is an error even if it wrote a plan file."""
         options = [f"-var-file={name}" for name in var_files] + (["-destroy"] if destroy else [])
+        file = self.folder.plan_file
         try:
-            exit_code = await self._terraform.plan(self.folder.plan_file, *options)
-            return PlanOutput(exit_code, await self._terraform.show(self.folder.plan_file))
+            exit_code = await self._terraform.plan(file, *options)
+            document = await self._terraform.show(file)
         except CommandFailed as failure:
             raise self._explain(failure) from failure
+        return StackRun(exit_code, document, installation, read_lineage(file))
 
-    def has_no_state(self) -> bool:
-        """Return whether there is neither a backend nor a state file in the folder."""
-        return not self._read_backend() and not (self.folder.module / "terraform.tfstate").exists()
+    def _write_backend_config(self, config: Mapping[str, Any]) -> list[str]:
+        """Return the files for `-backend-config`. In an argument, `ps` would show the values."""
+        if not config:
+            return []
+        file = self.folder.root / "backendConfig"
+        file.write_text(format_backend_config(config), encoding="utf-8")
+        return [str(file)]
 
     def _check_backend(self, *, has_backend_config: bool) -> None:
         """Raise AgentRejected if the backend plans remotely.
 
         Also raise it if `backendConfig` is set, but the configuration has no backend block.
         """
-        backend = self._read_backend()
+        backend = read_backend(self.folder.data_dir, None).type
         if has_backend_config and not backend:
             raise AgentRejected(
                 "backendConfig is set, but the configuration has no backend block: add "
@@ -145,14 +171,6 @@ class PlanCommands:
             )
         if backend in _REMOTE_BACKENDS:
             raise AgentRejected(_REMOTE_PLAN_ERROR)
-
-    def _read_backend(self) -> str:
-        """Return the type of the backend, or "" if there is none."""
-        try:
-            state = json.loads((self.folder.data_dir / "terraform.tfstate").read_bytes())
-            return str(state["backend"]["type"])
-        except (OSError, ValueError, LookupError, TypeError):
-            return ""
 
     def _explain(self, failure: CommandFailed) -> AgentError:
         """Return the error of a failed command, without secrets and temporary paths."""

@@ -17,14 +17,15 @@ from foretell.model.digest import digest
 from foretell.system import tree
 from foretell.system.scratch import make_staging_dir
 from foretell.terraform.cli import TerraformCli
-from foretell.terraform.local.running_plans import LOCK_FILE, WorkingDirectory
+from foretell.terraform.installation import LOCK_FILE
+from foretell.terraform.local.running_plans import WorkingDirectory
 
 
 class ProviderCache:
-    """Downloaded providers below `cache`, in a folder for each lock file."""
+    """Downloaded providers below `folder`, in a folder for each lock file."""
 
-    def __init__(self, cache: Path) -> None:
-        self._cache = cache
+    def __init__(self, folder: Path) -> None:
+        self.folder = folder
         self._download_locks: dict[str, asyncio.Lock] = {}
         self._uncacheable_lock_digests: set[str] = set()
 
@@ -43,7 +44,7 @@ class ProviderCache:
             yield None
             return
         key = digest("terraform-providers", cli.name, cli.version, lock_text)
-        cache_entry = self._cache / key.replace(":", "-")
+        cache_entry = self.folder / key.replace(":", "-")
         async with self._download_locks.setdefault(key, asyncio.Lock()):
             is_cached = await asyncio.to_thread(_touch_if_exists, cache_entry)
             if not is_cached and key not in self._uncacheable_lock_digests:
@@ -62,7 +63,7 @@ class ProviderCache:
         """Remove cache entries unused for `older_than_s` seconds, and return their number."""
         now = time.time()
         expired = [
-            path for path in self._cache.glob("*") if now - path.stat().st_mtime > older_than_s
+            path for path in self.folder.glob("*") if now - path.stat().st_mtime > older_than_s
         ]
         for path in expired:
             tree.remove_read_only(path)

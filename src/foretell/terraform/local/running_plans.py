@@ -3,7 +3,6 @@
 import asyncio
 import fcntl
 import os
-import shutil
 import time
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
 from contextlib import AbstractContextManager, asynccontextmanager, contextmanager
@@ -17,19 +16,14 @@ from foretell.errors import AgentRejected
 from foretell.model.plan import InvocationId
 from foretell.system import process_tree
 from foretell.system.scratch import OWNER_LOCK_FILE, make_staging_dir
-from foretell.system.tree import link_or_copy, safe_join
-from foretell.terraform.repositories import CONFIGURATION_SUFFIXES
+from foretell.terraform.stack import CONFIGURATION_SUFFIXES, DATA_DIR, Stack
 
 MEMORY_PER_PLAN_BYTES: Final = 1024**3
 """Memory that a plan may need: Terraform and one large provider."""
 _PLANS_PER_CORE: Final = 2  # plans wait for APIs half of the time
 _MEMINFO: Final = Path("/proc/meminfo")
 _CGROUP: Final = Path("/sys/fs/cgroup")
-
-
-LOCK_FILE: Final = ".terraform.lock.hcl"
-DATA_DIR_VARIABLE: Final = "TF_DATA_DIR"
-_DATA_DIR: Final = "data"
+_TMP_DIR: Final = "tmp"
 _STOP_FILE: Final = "stop"
 T = TypeVar("T")
 STOP_POLL_INTERVAL: Final = timedelta(seconds=1)
@@ -109,7 +103,12 @@ class WorkingDirectory:
     @property
     def data_dir(self) -> Path:
         """`TF_DATA_DIR`: providers, modules and the backend's configuration, with its secrets."""
-        return self.root / _DATA_DIR
+        return self.module / DATA_DIR
+
+    @property
+    def tmp(self) -> Path:
+        """`TMPDIR`. The variable also identifies the processes of this plan."""
+        return self.root / _TMP_DIR
 
     @property
     def home(self) -> Path:
@@ -138,58 +137,17 @@ class WorkingDirectory:
 
 
 @contextmanager
-def create_working_directory(
-    base_dir: Path, name: str, tree: Path, module_path: str
-) -> Iterator[WorkingDirectory]:
-    """Create the folder of one plan below `base_dir`, and delete it at the end.
+def create_working_directory(base_dir: Path, name: str, stack: Stack) -> Iterator[WorkingDirectory]:
+    """Create the folder of one plan below `base_dir` with a copy of `stack`. Delete it at the end.
 
-    The root module (`module_path` below `tree`) is copied, and the rest of the repository is
-    hard-linked. That way, Terraform finds sibling modules, and no plan can change the files of
-    another. This process holds a file lock in the folder, so that other processes can tell that
-    the folder is in use. Raises AgentRejected if the module is missing.
+    This process holds a file lock in the folder, so that other processes can tell that the folder
+    is in use.
     """
-    source = safe_join(tree, module_path)
-    if not source.is_dir():
-        raise AgentRejected(
-            f"folder {module_path} not found in the repository: check repository.path"
-        )
     with make_staging_dir(base_dir, prefix=f"{name}-") as root:
-        yield _prepare_directory(root, tree.resolve(), source)
-
-
-def _prepare_directory(root: Path, tree: Path, source: Path) -> WorkingDirectory:
-    """Fill `root` with the checkout `tree` and empty work folders. `source` is the root module."""
-    copy = root / "tree"
-    _link_tree(str(tree), str(copy), module=str(source))
-    directory = WorkingDirectory(root, copy / source.relative_to(tree))
-    directory.data_dir.mkdir()
-    directory.home.mkdir()
-    directory.plugin_cache.mkdir()
-    (root / "tmp").mkdir()
-    return directory
-
-
-def _link_tree(folder: str, destination: str, *, module: str) -> None:
-    """Recreate `folder` at `destination`: copy the files in `module`, and hard-link the others.
-
-    Folders are created, not symlinked: Terraform's `archive_file` may write next to a module, and
-    its `fileset` function doesn't follow symlinks. Paths are strings for speed, because
-    repositories may have thousands of files.
-    """
-    os.mkdir(destination)
-    is_in_module = folder == module or folder.startswith(f"{module}{os.sep}")
-    with os.scandir(folder) as entries:
-        for entry in entries:
-            target = f"{destination}{os.sep}{entry.name}"
-            if entry.is_symlink():
-                os.symlink(os.readlink(entry.path), target)
-            elif entry.is_dir():
-                _link_tree(entry.path, target, module=module)
-            elif is_in_module:
-                shutil.copyfile(entry.path, target)
-                os.chmod(target, 0o600 | (entry.stat().st_mode & 0o111))
-            else:
-                link_or_copy(entry.path, target)
+        directory = WorkingDirectory(root, stack.copy_to(root / "tree"))
+        for folder in (directory.data_dir, directory.home, directory.plugin_cache, directory.tmp):
+            folder.mkdir()
+        yield directory
 
 
 def remove_if_orphaned(root: Path, *, request_stop: bool = True) -> bool:
@@ -207,7 +165,7 @@ def remove_if_orphaned(root: Path, *, request_stop: bool = True) -> bool:
         return False
     except FileNotFoundError:
         return False
-    process_tree.kill_by_env_var(DATA_DIR_VARIABLE, str(root / _DATA_DIR))
+    process_tree.kill_by_env_var("TMPDIR", str(root / _TMP_DIR))
     process_tree.remove_folder(root)
     return not root.exists()
 
@@ -283,12 +241,10 @@ class RunningPlans:
 
     @asynccontextmanager
     async def create_folder(
-        self, invocation_id: InvocationId, tree: Path, module_path: str
+        self, invocation_id: InvocationId, stack: Stack
     ) -> AsyncIterator[WorkingDirectory]:
         """Create a working directory, and stop its plan if another process requests a stop."""
-        context_manager = create_working_directory(
-            self._base_dir, _quote_id(invocation_id), tree, module_path
-        )
+        context_manager = create_working_directory(self._base_dir, _quote_id(invocation_id), stack)
         creation = asyncio.ensure_future(asyncio.to_thread(context_manager.__enter__))
         watcher: asyncio.Task[None] | None = None
         try:

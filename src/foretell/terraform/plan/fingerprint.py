@@ -1,19 +1,19 @@
 """Describe a plan without its values, to explain later why another plan has a different hash."""
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from typing import Final
 
-from foretell.model.digest import digest_with_key, make_key_with_id
+from foretell.model.digest import digest_with_key
 from foretell.secrets.sensitivity import (
     merge_flags,
     normalize_flags,
     truncate_sensitive_path,
 )
+from foretell.terraform.plan.approval import Scope
 from foretell.terraform.plan.compare import VALUES_DIFFER, Difference, format_path
 from foretell.terraform.plan.hash import (
     find_changed_leaves,
-    hash_plan,
     select_hashed_changes,
     serialize_change,
 )
@@ -37,36 +37,62 @@ class ChangeFingerprint:
 
 @dataclass(frozen=True, slots=True)
 class Fingerprint:
-    """A plan's hash and its changes, with digests in place of values.
+    """A plan's changes and the scope of its approval, with digests in place of values.
 
     The keys of `changes` are digests of the addresses, because masked addresses may be equal.
+    `scope` is empty if the hash covers only the changes.
     """
 
-    hash: str
-    key_id: str
     changes: dict[str, ChangeFingerprint]
+    scope: dict[str, str]
 
 
 def make_fingerprint(
-    plan: ParsedPlan, hmac_key: bytes, rules: MaskingRules = DEFAULT_RULES
+    plan: ParsedPlan,
+    hmac_key: bytes,
+    rules: MaskingRules = DEFAULT_RULES,
+    scope: Scope | None = None,
 ) -> Fingerprint:
     """Return digests of each change, to compare plans later without storing their values.
 
-    Raises InvalidRequest for a short key and for a redacted plan.
+    Raises InvalidRequest for a short key.
     """
-    plan_hash = hash_plan(plan, hmac_key)
     mask = collect_secrets(plan, rules=rules).mask_text
     changes = {}
     for change in select_hashed_changes(plan):
         address_digest = _digest(hmac_key, change.address, change.deposed)
         changes[address_digest] = _make_change_fingerprint(change, hmac_key, mask)
-    return Fingerprint(plan_hash, make_key_with_id(hmac_key).id, changes)
+    return Fingerprint(changes, digest_scope(scope or {}, hmac_key))
+
+
+def digest_scope(scope: Scope, hmac_key: bytes) -> dict[str, str]:
+    """Return a digest of each part of a scope. A file's name can be invalid UTF-8."""
+    return {
+        name.encode(errors="backslashreplace").decode(): _digest(hmac_key, name, value)
+        for name, value in scope.items()
+    }
 
 
 def compare_fingerprints(approved: Fingerprint, current: Fingerprint) -> list[Difference]:
-    """Return the differences, sorted by address. Both fingerprints must use the same HMAC key."""
+    """Return the differences of the scopes, then those of the changes, sorted by address.
+
+    Both fingerprints must use the same HMAC key.
+    """
     differences = _find_differences(approved.changes, current.changes)
-    return sorted(differences, key=lambda difference: make_natural_sort_key(difference.address))
+    return [
+        *(compare_scopes(approved.scope, current.scope) if approved.scope else ()),
+        *sorted(differences, key=lambda difference: make_natural_sort_key(difference.address)),
+    ]
+
+
+def compare_scopes(approved: Mapping[str, str], current: Mapping[str, str]) -> list[Difference]:
+    """Return the parts that differ between two results of `digest_scope`, sorted by name."""
+    return [
+        Difference(
+            name, "added" if name not in approved else "changed" if name in current else "removed"
+        )
+        for name in sorted({name for name, _ in approved.items() ^ current.items()})
+    ]
 
 
 def _find_differences(

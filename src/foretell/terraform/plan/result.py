@@ -16,6 +16,7 @@ from foretell.model.result import (
     PolicySides,
     ResourceChange,
     Unmasked,
+    abbreviate_plan_hashes,
 )
 from foretell.terraform.plan.hash import hash_plan
 from foretell.terraform.plan.plan import ActionInvocation, Change, Check, Deferred, ParsedPlan
@@ -122,7 +123,7 @@ def _describe_failed_checks(checks: Sequence[Check]) -> Iterator[str]:
     """Yield the address and first message of the first few failed checks."""
     for check in checks[:_MAX_CHECKS_IN_NOTES]:
         message = next(iter(check.messages), check.status)
-        yield f"{check.address}: {' '.join(message.split())}"
+        yield abbreviate_plan_hashes(f"{check.address}: {' '.join(message.split())}")
 
 
 def _make_unmasked(plan: ParsedPlan, redacted: ParsedPlan, secrets: frozenset[str]) -> Unmasked:

@@ -48,13 +48,11 @@ def handle_interrupt(*_: object) -> None:
 def hang() -> None:
     """Start a child that ignores interrupts too, as a provider does, and wait forever."""
     signal.signal(signal.SIGINT, signal.SIG_IGN)
-    child = subprocess.Popen(["sleep", "600"])
+    subprocess.Popen(["sleep", "600"])
     if FAULT == "endless":
         signal.signal(signal.SIGINT, handle_interrupt)
-    (HERE / "child").write_text(str(child.pid))
     os.mkfifo(HERE / "never")
-    (HERE / "started.part").write_text(str(os.getpid()))
-    (HERE / "started.part").rename(HERE / "started")
+    (HERE / "started").touch()
     with open(HERE / "never"):
         pass
 

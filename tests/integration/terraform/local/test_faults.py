@@ -8,6 +8,7 @@ import signal
 import subprocess
 import sys
 from collections.abc import AsyncIterator
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from datetime import timedelta
 from pathlib import Path
@@ -87,13 +88,24 @@ class TerraformHarness:
     def list_plan_folders(self) -> list[Path]:
         return list((self.cache / "terraform" / "plans").glob("*"))
 
-    async def wait_until_started(self) -> int:
-        """Return the process id of a plan that never ends, once it runs."""
-        file = self.program_dir / "started"
+    async def wait_until_started(self) -> None:
+        """Wait until a plan that never ends runs."""
         async with asyncio.timeout(30):
-            while not file.exists():
+            while not (self.program_dir / "started").exists():
                 await asyncio.sleep(0.01)
-        return int(file.read_text())
+        assert self._list_processes()
+
+    def have_processes_ended(self) -> bool:
+        return all(map(has_ended, self._list_processes()))
+
+    def _list_processes(self) -> list[int]:
+        """Find the plan's processes by their variables. They don't know their ids out here."""
+        processes = []
+        for file in Path("/proc").glob("[0-9]*/environ"):
+            with suppress(OSError):
+                if f"TMPDIR={self.cache}".encode() in file.read_bytes():
+                    processes.append(int(file.parent.name))
+        return processes
 
 
 @pytest.fixture
@@ -159,10 +171,11 @@ async def test_each_command_runs_without_input_locks_or_shared_data(
         assert call["stdin"] == ""
         assert call["env"]["TF_INPUT"] == "0"
         assert call["env"]["VALUE"] == SECRET
-        folder_names = {"HOME", "TF_DATA_DIR", "TMPDIR"}
+        folder_names = {"HOME", "TMPDIR"}
         folder_names |= {"TF_PLUGIN_CACHE_DIR"} if command == "init" else set()
         other_names = {OWNER_ENV_VAR, "PATH", "LANG", "LC_CTYPE", "VALUE", "TF_IN_AUTOMATION"}
         other_names |= {"TF_INPUT", "CHECKPOINT_DISABLE", "GIT_TERMINAL_PROMPT", "GIT_SSH_COMMAND"}
+        assert call["env"].pop("TF_DATA_DIR") == ".terraform"
         assert set(call["env"]) <= folder_names | other_names
         assert all(call["env"][name].startswith(str(harness.cache)) for name in folder_names)
 
@@ -170,7 +183,7 @@ async def test_each_command_runs_without_input_locks_or_shared_data(
 async def test_targets_have_separate_folders(harness: TerraformHarness) -> None:
     await asyncio.gather(harness.plan(), harness.plan())
     plans = [call for call in read_calls(harness.program_dir) if call["command"] == "plan"]
-    assert len({plan["env"]["TF_DATA_DIR"] for plan in plans}) == 2
+    assert len({plan["env"]["TMPDIR"] for plan in plans}) == 2
     assert len({plan["cwd"] for plan in plans}) == 2
 
 
@@ -236,7 +249,7 @@ async def test_a_timeout_kills_the_program_and_its_children(harness: TerraformHa
     assert error.reason == "timeout"
     assert "2 s" in error.message
     assert (harness.program_dir / "interrupted").read_text() == "yes"
-    assert has_ended(int((harness.program_dir / "child").read_text()))
+    assert harness.have_processes_ended()
 
 
 async def test_a_program_that_ignores_the_interrupt_is_killed(
@@ -244,8 +257,7 @@ async def test_a_program_that_ignores_the_interrupt_is_killed(
 ) -> None:
     monkeypatch.setattr(driver, "GRACE_PERIOD", timedelta(seconds=0.2))
     await harness.get_plan_error("stubborn", timeout="2s")
-    assert has_ended(int((harness.program_dir / "started").read_text()))
-    assert has_ended(int((harness.program_dir / "child").read_text()))
+    assert harness.have_processes_ended()
 
 
 async def test_a_canceled_plan_is_interrupted_and_leaves_no_files(
@@ -253,12 +265,12 @@ async def test_a_canceled_plan_is_interrupted_and_leaves_no_files(
 ) -> None:
     harness.set_fault("endless")
     task = asyncio.create_task(harness.plan())
-    process = await harness.wait_until_started()
+    await harness.wait_until_started()
     task.cancel()
     with pytest.raises(asyncio.CancelledError):
         await task
     assert (harness.program_dir / "interrupted").exists()
-    assert has_ended(process)
+    assert harness.have_processes_ended()
     assert harness.list_plan_folders() == []
 
 
@@ -266,27 +278,27 @@ async def test_a_canceled_plan_is_interrupted_and_leaves_no_files(
 async def test_abandoning_stops_a_running_plan(harness: TerraformHarness, caller: str) -> None:
     harness.set_fault("endless")
     task = asyncio.create_task(harness.plan())
-    process = await harness.wait_until_started()
+    await harness.wait_until_started()
     agent = harness.agent if caller == "the same process" else TerraformAgent(harness.tools)
     await agent.abandon(make_context("terraform", current=None, proposed=make_side({})), None)
     with pytest.raises(AgentRejected, match="was canceled"):
         await task
     assert (harness.program_dir / "interrupted").exists()
-    assert has_ended(process)
+    assert harness.have_processes_ended()
     assert harness.list_plan_folders() == []
 
 
 async def test_a_sweep_stops_plans_that_are_not_live(harness: TerraformHarness) -> None:
     harness.set_fault("endless")
     task = asyncio.create_task(harness.plan())
-    process = await harness.wait_until_started()
+    await harness.wait_until_started()
     live = frozenset({InvocationId("i-1")})
     assert (await harness.agent.sweep({}, timedelta(0), live)).removed == 0
     assert not task.done()
     await harness.agent.sweep({}, timedelta(0), frozenset())
     with pytest.raises(AgentRejected, match="was canceled"):
         await task
-    assert has_ended(process)
+    assert harness.have_processes_ended()
 
 
 async def test_an_absolute_variables_file_is_rejected(harness: TerraformHarness) -> None:
@@ -318,9 +330,9 @@ async def test_a_sweep_deletes_the_new_folder_of_a_killed_worker(harness: Terraf
 
 async def test_abandoning_kills_the_program_of_a_killed_worker(harness: TerraformHarness) -> None:
     folder = harness.cache / "terraform" / "plans" / "i-1-abc"
-    (folder / "data").mkdir(parents=True)
+    (folder / "tmp").mkdir(parents=True)
     (folder / "lock").touch()
-    plan_env = {"TF_DATA_DIR": str(folder / "data")}
+    plan_env = {"TMPDIR": str(folder / "tmp")}
     orphan, unrelated = (subprocess.Popen(["sleep", "600"], env=env) for env in (plan_env, {}))
     try:
         await harness.agent.abandon(

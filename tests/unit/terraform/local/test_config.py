@@ -6,8 +6,8 @@ import pytest
 
 from foretell.errors import AgentRejected, InvalidRequest
 from foretell.inventory.secrets import SecretResolver
-from foretell.terraform.local.agent import select_env_variables
 from foretell.terraform.local.config import CONFIG
+from foretell.terraform.local.side import select_env_variables
 from foretell.terraform.plan.hash import choose_plan_key
 from foretell.testing.agents import make_context, make_side
 

@@ -9,13 +9,14 @@ import pytest
 from foretell.errors import AgentRejected
 from foretell.system.tree import remove_read_only
 from foretell.terraform.cli import TerraformCli
+from foretell.terraform.installation import LOCK_FILE
 from foretell.terraform.local.providers import ProviderCache
 from foretell.terraform.local.running_plans import (
-    LOCK_FILE,
     WorkingDirectory,
     create_working_directory,
     list_plan_folders,
 )
+from foretell.terraform.stack import read_stack
 
 TOFU = TerraformCli(Path("/usr/bin/tofu"), "tofu", "1.12.6")
 
@@ -38,20 +39,20 @@ def tree(tmp_path: Path) -> Path:
     return folder
 
 
-def test_only_the_root_module_is_copied(tmp_path: Path, tree: Path) -> None:
-    with create_working_directory(tmp_path / "work", "i-1", tree, "infra") as folder:
+def test_the_stack_is_copied(tmp_path: Path, tree: Path) -> None:
+    with create_working_directory(tmp_path / "work", "i-1", read_stack(tree, "infra")) as folder:
         assert (folder.module / "link.tf").read_text() == "two"
         (folder.module / "main.tf").write_text("changed")
         assert os.access(folder.module / "run.sh", os.X_OK)
         shared = folder.root / "tree" / "modules" / "m.tf"
-        assert shared.samefile(tree / "modules" / "m.tf")
+        assert not shared.samefile(tree / "modules" / "m.tf")
         assert folder.root.stat().st_mode & 0o077 == 0
     assert (tree / "infra" / "main.tf").read_text() == "one"
     assert list((tmp_path / "work").iterdir()) == []
 
 
 def test_the_root_module_can_be_the_whole_repository(tmp_path: Path, tree: Path) -> None:
-    with create_working_directory(tmp_path / "work", "i-1", tree, ".") as folder:
+    with create_working_directory(tmp_path / "work", "i-1", read_stack(tree, ".")) as folder:
         (folder.module / "modules" / "m.tf").write_text("changed")
     assert (tree / "modules" / "m.tf").read_text() == "two"
 
@@ -60,7 +61,7 @@ def test_the_root_module_can_be_the_whole_repository(tmp_path: Path, tree: Path)
 def test_a_missing_folder_is_refused(tmp_path: Path, tree: Path, path: str) -> None:
     with (
         pytest.raises(AgentRejected),
-        create_working_directory(tmp_path / "work", "i-1", tree, path),
+        create_working_directory(tmp_path / "work", "i-1", read_stack(tree, path)),
     ):
         pass
 
@@ -68,8 +69,8 @@ def test_a_missing_folder_is_refused(tmp_path: Path, tree: Path, path: str) -> N
 def test_each_plan_has_its_own_folder(tmp_path: Path, tree: Path) -> None:
     work = tmp_path / "work"
     with (
-        create_working_directory(work, "i-1", tree, ".") as first,
-        create_working_directory(work, "i-1", tree, ".") as second,
+        create_working_directory(work, "i-1", read_stack(tree, ".")) as first,
+        create_working_directory(work, "i-1", read_stack(tree, ".")) as second,
     ):
         assert first.root != second.root
         assert {name for name, _ in list_plan_folders(work, 0, 2**40)} == {"i-1"}
@@ -105,8 +106,8 @@ async def test_providers_are_downloaded_once_and_shared_read_only(
 ) -> None:
     providers, log, work = ProviderCache(tmp_path / "providers"), list[str](), tmp_path / "work"
     with (
-        create_working_directory(work, "1", tree, "infra") as first,
-        create_working_directory(work, "2", tree, "infra") as second,
+        create_working_directory(work, "1", read_stack(tree, "infra")) as first,
+        create_working_directory(work, "2", read_stack(tree, "infra")) as second,
     ):
         await asyncio.gather(_init(providers, first, log), _init(providers, second, log))
         assert log == ["own", "shared"]
@@ -126,8 +127,8 @@ async def test_providers_without_a_lock_file_are_not_shared(
     if reason == "no lock file":
         (tree / "infra" / LOCK_FILE).unlink()
     with (
-        create_working_directory(work, "1", tree, "infra") as first,
-        create_working_directory(work, "2", tree, "infra") as second,
+        create_working_directory(work, "1", read_stack(tree, "infra")) as first,
+        create_working_directory(work, "2", read_stack(tree, "infra")) as second,
     ):
         await _init(providers, first, log, lock="more")
         await _init(providers, second, log, lock="more")
@@ -136,7 +137,7 @@ async def test_providers_without_a_lock_file_are_not_shared(
 
 async def test_a_failed_init_leaves_no_providers(tmp_path: Path, tree: Path) -> None:
     providers = ProviderCache(tmp_path / "providers")
-    with create_working_directory(tmp_path / "work", "1", tree, "infra") as folder:
+    with create_working_directory(tmp_path / "work", "1", read_stack(tree, "infra")) as folder:
         with pytest.raises(AgentRejected, match="init failed"):
             await _init(providers, folder, [], fails=True)
         async with providers.use_cache(TOFU, folder) as shared:
@@ -147,7 +148,7 @@ async def test_a_failed_init_leaves_no_providers(tmp_path: Path, tree: Path) -> 
 
 async def test_unused_providers_are_deleted(tmp_path: Path, tree: Path) -> None:
     providers = ProviderCache(tmp_path / "providers")
-    with create_working_directory(tmp_path / "work", "1", tree, "infra") as folder:
+    with create_working_directory(tmp_path / "work", "1", read_stack(tree, "infra")) as folder:
         await _init(providers, folder, [])
     assert providers.prune(60) == 0
     assert providers.prune(-1) == 1

@@ -14,7 +14,7 @@ plan.workspace_id)
 -- columns: kind_columns
 part.kind, part.current, part.proposed, part.has_changes, part.content_hash, part.plan_key_id,
 part.diff, part.additions, part.deletions, part.resources, part.resource_texts, part.suppressed,
-part.policy_sides, part.fields
+part.policy_sides, part.fields, part.approval
 
 -- name: copy_targets
 COPY deployment_plan_target (
@@ -83,7 +83,7 @@ SET status = %(status)s, completed_at = %(at)s,
     diff = %(diff)s, additions = %(additions)s, deletions = %(deletions)s,
     suppressed = %(suppressed)s, resources = %(resources)s, resource_texts = %(resource_texts)s,
     policy_sides = %(policy_sides)s, fields = %(fields)s, is_affected = %(is_affected)s,
-    changed_files = %(changed_files)s
+    changed_files = %(changed_files)s, approval = %(approval)s
 WHERE id = %(invocation_id)s AND status = 'computing'
 RETURNING pg_notify('foretell_plan', plan_id::text)::text,
     set_config('synchronous_commit', 'off', TRUE)
@@ -98,7 +98,7 @@ WITH anchor AS (
         diff = %(diff)s, additions = %(additions)s, deletions = %(deletions)s,
         suppressed = %(suppressed)s, resources = %(resources)s,
         resource_texts = %(resource_texts)s, policy_sides = %(policy_sides)s, fields = %(fields)s,
-        is_affected = %(is_affected)s, changed_files = %(changed_files)s
+        is_affected = %(is_affected)s, changed_files = %(changed_files)s, approval = %(approval)s
     WHERE id = %(invocation_id)s AND status = 'computing'
     RETURNING id, target_id, plan_id, place
 ),
@@ -106,21 +106,21 @@ more AS (
     INSERT INTO deployment_plan_target_result (
         invocation_id, target_id, plan_id, place, position, status, completed_at,
         kind, has_changes, content_hash, plan_key_id, current, proposed, diff, additions,
-        deletions, suppressed, resources, resource_texts, policy_sides, fields
+        deletions, suppressed, resources, resource_texts, policy_sides, fields, approval
     )
     SELECT anchor.id, anchor.target_id, anchor.plan_id, anchor.place, part.position, 'completed',
         %(at)s, part.kind, part.has_changes, part.content_hash, part.plan_key_id,
         part.current, part.proposed, part.diff, part.additions, part.deletions, part.suppressed,
-        part.resources, part.resource_texts, part.policy_sides, part.fields
+        part.resources, part.resource_texts, part.policy_sides, part.fields, part.approval
     FROM anchor, unnest(
         %(other_kind)s::text[], %(other_has_changes)s::boolean[], %(other_content_hash)s::text[],
         %(other_plan_key_id)s::text[], %(other_current)s::text[], %(other_proposed)s::text[], %(other_diff)s::text[],
         %(other_additions)s::bigint[], %(other_deletions)s::bigint[], %(other_suppressed)s::bigint[],
         %(other_resources)s::json[], %(other_resource_texts)s::json[],
-        %(other_policy_sides)s::json[], %(other_fields)s::json[]
+        %(other_policy_sides)s::json[], %(other_fields)s::json[], %(other_approval)s::text[]
     ) WITH ORDINALITY AS part (
         kind, has_changes, content_hash, plan_key_id, current, proposed, diff, additions,
-        deletions, suppressed, resources, resource_texts, policy_sides, fields, position
+        deletions, suppressed, resources, resource_texts, policy_sides, fields, approval, position
     )
 )
 SELECT pg_notify('foretell_plan', plan_id::text)::text,
@@ -195,7 +195,7 @@ SELECT target.id, target.environment_id, target.environment_name, target.resourc
     part.status, part.reason, part.message, part.phases, part.current IS NOT NULL,
     date_part('epoch', part.completed_at - part.started_at), part.is_affected, part.changed_files,
     part.id, part.kind, part.has_changes, part.content_hash, part.plan_key_id, part.diff,
-    part.additions, part.deletions, part.resources, part.suppressed, part.fields,
+    part.additions, part.deletions, part.resources, part.suppressed, part.fields, part.approval,
     CASE WHEN part.position = 0 THEN (
         SELECT json_agg(verdict.body ORDER BY verdict.position)
         FROM deployment_plan_target_result_validation AS verdict

@@ -185,6 +185,7 @@ CREATE TABLE deployment_plan_target_result (
     has_changes BOOLEAN,
     content_hash TEXT NOT NULL DEFAULT '',
     plan_key_id TEXT NOT NULL DEFAULT '',
+    approval TEXT NOT NULL DEFAULT '',
     current TEXT,
     proposed TEXT,
     diff TEXT,

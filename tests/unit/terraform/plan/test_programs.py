@@ -4,11 +4,12 @@ from pathlib import Path
 
 import pytest
 
-from foretell.terraform.apply.provisioners import find_resources_with_provisioners
+from foretell.terraform.installation import read_installation
+from foretell.terraform.plan.programs import find_provisioned_changes
 from tests.unit.terraform.plan.plan_samples import change, plan
 
 
-def test_only_creations_and_deletions_run_provisioners(tmp_path: Path) -> None:
+def test_only_creations_and_deletions_run_provisioners() -> None:
     resources = [{"address": "a.b", "provisioners": [{"type": "file"}]}, {"address": "a.plain"}]
     actions = "create", "delete", "update", "no-op", "forget"
     terraform_plan = plan(
@@ -16,7 +17,7 @@ def test_only_creations_and_deletions_run_provisioners(tmp_path: Path) -> None:
         change("a.plain", "create"),
         configuration={"root_module": {"resources": resources}},
     )
-    assert find_resources_with_provisioners(terraform_plan, tmp_path, tmp_path) == [
+    assert find_provisioned_changes(terraform_plan, has_removed_provisioner=True) == [
         'a.b["create"]',
         'a.b["delete"]',
     ]
@@ -37,7 +38,6 @@ def test_finds_provisioners_in_removed_blocks(
 ) -> None:
     (tmp_path / "modules").mkdir()
     (tmp_path / file).write_text(text)
-    assert (
-        find_resources_with_provisioners(plan(change("a.b", "delete")), tmp_path, tmp_path)
-        == expected
-    )
+    is_found = read_installation(tmp_path, tmp_path, None).has_removed_provisioner
+    deletion = plan(change("a.b", "delete"))
+    assert find_provisioned_changes(deletion, has_removed_provisioner=is_found) == expected

@@ -1,0 +1,270 @@
+"""`foretell apply`: plan again, and apply only if the plan has the approved hash."""
+
+import asyncio
+import os
+import re
+from collections.abc import AsyncIterator, Iterator, Sequence
+from contextlib import asynccontextmanager, suppress
+from dataclasses import dataclass, replace
+from functools import partial
+from pathlib import Path
+from typing import Annotated, Final
+
+import typer
+
+from foretell.cli.apply.rules import StackRules, list_inventory_paths, open_stack_rules
+from foretell.cli.options import EXIT_ERROR, CommandExit
+from foretell.cli.runner import BackendConfig, LockTimeout, StopTimeout, describe_error, log
+from foretell.cli.signals import make_stop_event
+from foretell.cli.tfplan import (
+    KeyEnv,
+    KeyFile,
+    MaskEnvOption,
+    MaskPathOption,
+    MaskRegexOption,
+    Schemas,
+    ShowOutput,
+    format_plan,
+    make_masking_rules,
+    read_key,
+)
+from foretell.errors import InvalidRequest
+from foretell.model.result import abbreviate_plan_hashes
+from foretell.secrets.names import SecretNames
+from foretell.system.git import Checkouts
+from foretell.system.settings import PREFIX, Settings, make_agent_settings, read_settings
+from foretell.system.tree import find_work_tree, is_inside_any, make_private_folder
+from foretell.terraform.apply.approved import ApplyOutcome, ApprovedApply, apply_approved
+from foretell.terraform.apply.masking import Masker
+from foretell.terraform.apply.operations import Operation, RunControl, RunRequest
+from foretell.terraform.apply.result import Changes, ErrorKind
+from foretell.terraform.cli import find_terraform
+from foretell.terraform.driver import ERRORED_STATE
+from foretell.terraform.fingerprints import load_fingerprint
+from foretell.terraform.isolation import FORGE_TOKEN_VARIABLES
+from foretell.terraform.plan.redaction import MaskingRules, redact
+from foretell.terraform.plan.verdict import classify_plan
+from foretell.terraform.stack import DATA_DIR, Stack, is_generated, read_stack
+from foretell.text.invisible import escape_invisible
+from foretell.text.wording import join_names
+
+_PLAN_HASH: Final = re.compile(r"p2:[0-9a-f]{64}")
+
+
+def apply(  # noqa: PLR0913 - a command's options are its parameters
+    folder: Annotated[
+        Path, typer.Argument(exists=True, file_okay=False, help="The root module.")
+    ] = Path(),
+    *,
+    expect_plan: Annotated[str, typer.Option(metavar="HASH", help="The approved plan hash.")],
+    key_file: KeyFile = None,
+    key_env: KeyEnv = "",
+    file: Annotated[
+        Path | None,
+        typer.Option(
+            "--file",
+            "-f",
+            show_default="inventory.yaml, if it exists",
+            help="The inventory with the rules: a file or a folder.",
+        ),
+    ] = None,
+    var_file: Annotated[
+        list[str] | None, typer.Option(help="A variables file, relative to FOLDER. Repeatable.")
+    ] = None,
+    backend_config: BackendConfig = None,
+    destroy: Annotated[bool, typer.Option("--destroy", help="Plan with -destroy.")] = False,
+    allow_provisioners: Annotated[
+        bool,
+        typer.Option("--allow-provisioners", help="Run provisioners. A plan doesn't show them."),
+    ] = False,
+    executable: Annotated[
+        str,
+        typer.Option(
+            "--bin",
+            envvar="FORETELL_TERRAFORM",
+            help="Name or path of terraform or tofu. Default: the one on PATH.",
+        ),
+    ] = "",
+    mask_names: Annotated[
+        list[str] | None,
+        typer.Option("--mask-name", metavar="GLOB", help="Also mask values with this name."),
+    ] = None,
+    mask_env: MaskEnvOption = [],  # noqa: B006 - typer copies the list
+    mask_regex: MaskRegexOption = [],  # noqa: B006
+    mask_path: MaskPathOption = [],  # noqa: B006
+    schemas: Schemas = None,
+    lock_timeout: LockTimeout,
+    stop_timeout: StopTimeout,
+) -> None:
+    """Apply exactly the Terraform or OpenTofu plan that was approved.
+
+    Plans again, and applies the new plan only if it has the approved hash and no rule denies it.
+    Otherwise it changes nothing, and shows what differs.
+
+    Exit codes: 0 if the plan was applied, otherwise 1.
+
+    Example:  foretell apply infra --expect-plan p2:… --key-env PLAN_KEY
+    """
+    _check_arguments(folder, expect_plan)
+    plan_key, settings, folder = read_key(key_file, key_env), read_settings(), folder.resolve()
+    make_private_folder(settings.cache_dir)
+    runtime = asyncio.run(find_terraform(executable))
+    var_files = [folder / name for name in var_file or ()]
+    backend = [entry if "=" in entry else str(folder / entry) for entry in backend_config or ()]
+    request = RunRequest(Operation.APPLY, lock_timeout, backend_config=tuple(backend))
+    environment = _select_environment(plan_key)
+    rules = replace(
+        make_masking_rules(mask_env, mask_regex, mask_path, schemas),
+        names=SecretNames(tuple(mask_names or ())),
+    )
+    masker = Masker(environment | request.backend_values, rules)
+    for text in _read_input_files(folder, [*(var_file or ()), *backend]):
+        masker.add_input_file(text)
+    is_approval = False
+    with suppress(InvalidRequest):
+        is_approval = bool(load_fingerprint(settings.cache_dir, expect_plan, plan_key).scope)
+
+    async def plan_and_apply() -> ApplyOutcome:
+        async with _open_source(settings, folder, var_files, file, is_approval) as source:
+            options = tuple(f"-var-file={name}" for name in source.var_files)
+            approved = ApprovedApply(
+                expect_plan,
+                plan_key,
+                runtime.path,
+                folder,
+                source.stack,
+                environment,
+                replace(
+                    request,
+                    plan_options=(*options, "-destroy") if destroy else options,
+                    apply_options=options if runtime.needs_var_files_on_apply else (),
+                ),
+                partial(source.rules.evaluate, source.stack),
+                private_files=(key_file,) if key_file else (),
+                allows_provisioners=allow_provisioners,
+            )
+            control = RunControl(log, stop_timeout, make_stop_event(on_hangup=True))
+            agent_settings = make_agent_settings(settings, trusted=True)
+            return await apply_approved(approved, agent_settings, masker, control)
+
+    outcome = asyncio.run(plan_and_apply())
+    if (error := outcome.result.error) is None:
+        typer.echo(_describe_success(outcome.result.changes))
+        return
+    if error.kind is ErrorKind.PLAN_CHANGED:
+        _print_mismatch(outcome, masker.rules)
+    else:
+        log(abbreviate_plan_hashes(describe_error(error)))
+    raise CommandExit(EXIT_ERROR)
+
+
+@dataclass(frozen=True, slots=True)
+class _Source:
+    """What to apply. Without `stack`, it's the folder itself. `var_files` are for `-var-file`."""
+
+    stack: Stack | None
+    var_files: Sequence[str]
+    rules: StackRules
+
+
+@asynccontextmanager
+async def _open_source(
+    settings: Settings,
+    folder: Path,
+    var_files: Sequence[Path],
+    file: Path | None,
+    is_approval: bool,
+) -> AsyncIterator[_Source]:
+    """Yield the stack of `folder` without the files that git ignores, and the rules for it.
+
+    A hash of `foretell tfplan hash` is for a plan of the folder as it is. So the folder is used
+    directly if it has ignored files, unless the inventory or the hash says that Foretell plans it.
+    """
+    in_place = _Source(None, list(map(str, var_files)), StackRules())
+    try:
+        root = find_work_tree(folder)
+    except InvalidRequest:
+        if file:
+            raise
+        yield in_place
+        return
+    if file and not (file.exists() and file.resolve().is_relative_to(root)):
+        raise InvalidRequest(f"--file: {file} is not an inventory in the repository {root}")
+    tree = await Checkouts(settings.cache_dir / "checkouts").copy_worktree(root)
+    module = folder.relative_to(root)
+    paths = [file.resolve().relative_to(root)] if file else list_inventory_paths(root)
+    async with open_stack_rules(settings, root, tree, folder, paths) as rules:
+        ignored = sorted(
+            name
+            for name in os.listdir(folder)
+            if not os.path.lexists(tree / module / name) and name != ".git"
+            if name == DATA_DIR or not is_generated(name)
+        )
+        if ignored and not rules.targets and not is_approval:
+            log(f"Running in the folder itself, because git ignores {join_names(ignored)}")
+            yield replace(in_place, rules=rules)
+            return
+        if inputs := [name for name in ignored if name != DATA_DIR]:
+            log(f"Leaving out what git ignores: {join_names(inputs)}")
+        # A variables file that isn't in git, such as one with secrets, is read where it is.
+        names = [
+            name if (tree / module / name).is_file() and is_inside_any(path, [root]) else str(path)
+            for path in var_files
+            for name in [os.path.relpath(path, folder)]
+        ]
+        stack = read_stack(tree, str(module), [name for name in names if not os.path.isabs(name)])
+        yield _Source(stack, names, rules)
+
+
+def _select_environment(plan_key: bytes) -> dict[str, str]:
+    """Return the variables for Terraform. Its debug log would have unmasked values."""
+    return {
+        name: value
+        for name, value in os.environ.items()
+        if name not in FORGE_TOKEN_VARIABLES and not name.startswith((PREFIX, "TF_LOG"))
+        if plan_key not in os.fsencode(value)
+    }
+
+
+def _check_arguments(folder: Path, expect_plan: str) -> None:
+    if not _PLAN_HASH.fullmatch(expect_plan):
+        raise InvalidRequest(
+            "--expect-plan: expected p2: and 64 hex digits. Copy the hash from the plan of the "
+            "pull request, or from `foretell tfplan hash`"
+        )
+    if (folder / ERRORED_STATE).exists():
+        raise InvalidRequest(
+            f"{folder / ERRORED_STATE} is a state that an earlier apply couldn't save. Save it "
+            "with `terraform state push`, then delete the file"
+        )
+
+
+def _read_input_files(folder: Path, names: list[str]) -> Iterator[str]:
+    """Yield the text of the named files, and of the variables files that load automatically."""
+    auto_loaded = *folder.glob("terraform.tfvars*"), *folder.glob("*.auto.tfvars*")
+    for file in (*auto_loaded, *(folder / name for name in names)):
+        with suppress(OSError):  # Terraform reports unreadable files itself
+            if file.is_file():  # skip pipes: only Terraform may consume their content
+                yield file.read_text("utf-8", "replace")
+
+
+def _describe_success(changes: Changes | None) -> str:
+    if changes is None:
+        return "Applied the approved plan."
+    counts = f"{changes.add} added, {changes.change} changed, {changes.destroy} destroyed"
+    imported = f", {changes.import_} imported" if changes.import_ else ""
+    return f"Applied the approved plan: {counts}{imported}."
+
+
+def _print_mismatch(outcome: ApplyOutcome, rules: MaskingRules) -> None:
+    """Print the new plan, if there is one, and how it differs from the approved one."""
+    reason = "the stack's files changed since the approved plan"
+    if plan := outcome.plan:
+        reason = "this plan differs from the approved one"
+        masked = redact(plan, rules, for_policies=False)
+        text = format_plan(masked, classify_plan(plan), ShowOutput.TEXT)
+        typer.echo(f"\n{abbreviate_plan_hashes(text)}")
+    typer.echo(f"Nothing was applied, because {reason}:")
+    for line in outcome.differences:
+        typer.echo(f"  {escape_invisible(abbreviate_plan_hashes(line))}")
+    typer.echo("To apply the current configuration, plan and review it again.")

@@ -1,0 +1,141 @@
+"""Find the targets of a stack in the repository's inventory, to evaluate their rules again."""
+
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager
+from dataclasses import dataclass
+from pathlib import Path
+from posixpath import join, normpath
+
+from foretell.cli.repository import read_origin
+from foretell.discovery.revisions import (
+    DEFAULT_FILE,
+    RepositoryRevision,
+    RevisionInventories,
+    find_inventory,
+    read_inventories,
+)
+from foretell.engine.fan_out import build_targets
+from foretell.engine.in_memory import PlanRunner
+from foretell.engine.local import open_runner
+from foretell.engine.submit import Submission, make_plan
+from foretell.engine.validate import PolicyGate
+from foretell.errors import AgentError
+from foretell.inventory.identity import make_workspace_id
+from foretell.model.context import AgentRef, DispatchContext, Side, Source, Version
+from foretell.model.inventory import Policy
+from foretell.model.plan import AgentId, InvocationId, PlanId, PlanRequest, WorkspaceId
+from foretell.model.result import KindResult
+from foretell.model.verdict import Verdict
+from foretell.system.ids import new_id
+from foretell.system.settings import Settings
+from foretell.system.tree import WORKTREE, safe_join
+from foretell.terraform.local.agent import TerraformAgent
+from foretell.terraform.local.config import TerraformConfig
+from foretell.terraform.plan.approval import DEFAULT_WORKSPACE, Backend
+from foretell.terraform.stack import Stack
+
+
+@dataclass(frozen=True, slots=True)
+class StackTarget:
+    """A target that plans the stack. `config` has no secrets, and is None if it's invalid."""
+
+    context: DispatchContext
+    config: TerraformConfig | None
+
+    def may_use(self, backend: Backend, stack: Stack | None) -> bool:
+        """Return whether the target's config agrees with the inputs of an apply."""
+        if self.config is None or stack is None:
+            return True
+        config, location = self.config, backend.location
+        var_files = tuple(normpath(join(stack.module, name)) for name in config.var_files)
+        names = location.keys() & config.backend_config.keys()
+        return (
+            (config.workspace or DEFAULT_WORKSPACE) == backend.workspace
+            and var_files == stack.var_files
+            and all(config.backend_config[name] == location[name] for name in names)
+        )
+
+
+@dataclass(frozen=True, slots=True)
+class StackRules:
+    """The targets of one stack, and the inventory's policies. `gate` is None if there are none."""
+
+    targets: Sequence[StackTarget] = ()
+    policies: Sequence[Policy] = ()
+    gate: PolicyGate | None = None
+
+    async def evaluate(
+        self, stack: Stack | None, result: KindResult, backend: Backend
+    ) -> list[Verdict]:
+        """Return the verdicts for the targets that agree with the apply, or else for all targets.
+
+        A stack without a target, such as a removed one, gets the policies without a selector.
+        """
+        if self.gate is None:
+            return []
+        if not self.targets:
+            policies = [policy for policy in self.policies if not policy.selector]
+            return list(await self.gate.evaluate(policies, _make_unlisted_context(), [result]))
+        matching = [target for target in self.targets if target.may_use(backend, stack)]
+        has_match = any(target.config for target in matching)
+        return [
+            verdict
+            for target in (matching if has_match else self.targets)
+            for verdict in await self.gate.evaluate(self.policies, target.context, [result])
+        ]
+
+
+def list_inventory_paths(root: Path) -> list[Path]:
+    """Return where to look for the default inventory: at the top, or else in the current folder."""
+    folders = [root, *([Path.cwd()] if Path.cwd().is_relative_to(root) else [])]
+    return [folder.relative_to(root) / DEFAULT_FILE for folder in folders]
+
+
+@asynccontextmanager
+async def open_stack_rules(
+    settings: Settings, root: Path, tree: Path, folder: Path, inventory_paths: Sequence[Path]
+) -> AsyncIterator[StackRules]:
+    """Yield the rules for the root module `folder`. `tree` is a copy of the work tree `root`.
+
+    The first of `inventory_paths` that exists is read. Raises ForetellError if it's invalid.
+    """
+    files = (find_inventory(top, path) for path in inventory_paths for top in (tree, root))
+    if (file := next(filter(None, files), None)) is None:
+        yield StackRules()
+        return
+    revision = RepositoryRevision(WORKTREE, tree, file)
+    inventories = read_inventories(revision, revision, await read_origin(root))
+    policies = inventories.merge_policies()
+    async with open_runner(settings, has_rules=bool(policies)) as runner:
+        module = (tree / folder.relative_to(root)).resolve()
+        targets = [
+            target
+            async for target in _list_terraform_targets(runner, inventories, tree)
+            if not target.config or safe_join(tree, target.config.repository.path) == module
+        ]
+        gate = PolicyGate(runner.validator, runner.selectors) if runner.validator else None
+        yield StackRules(targets, policies, gate)
+
+
+async def _list_terraform_targets(
+    runner: PlanRunner, inventories: RevisionInventories, tree: Path
+) -> AsyncIterator[StackTarget]:
+    agent, source = runner.agents.find(TerraformAgent.type), Source(str(tree), "")
+    assert isinstance(agent, TerraformAgent), "it's a built-in agent"
+    workspace_id = make_workspace_id(inventories.head.workspace)
+    for inputs in inventories.make_plan_inputs(source, source):
+        submission = Submission(workspace_id, inputs.deployment.id, PlanRequest(WORKTREE))
+        plan = make_plan(submission, PlanId(new_id()), runner.clock.now(), runner.limits)
+        for target in await build_targets(plan, inputs, runner.agents, runner.selectors):
+            for context in (invocation.context for invocation in target.invocations):
+                if context and context.agent.type == agent.type:
+                    try:
+                        yield StackTarget(context, await agent.read_public_config(context))
+                    except AgentError:
+                        yield StackTarget(context, None)
+
+
+def _make_unlisted_context() -> DispatchContext:
+    agent = AgentRef(AgentId(""), "", TerraformAgent.type)
+    side = Side(Version(WORKTREE), {}, {}, {}, {}, {})
+    return DispatchContext(InvocationId(""), PlanId(""), WorkspaceId(""), agent, side, None)

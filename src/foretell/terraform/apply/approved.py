@@ -1,0 +1,253 @@
+"""Apply a stack only if its plan is the approved one, and no rule denies it."""
+
+import hmac
+import os
+import shutil
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from contextlib import ExitStack
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from typing import Final
+
+from foretell.errors import InvalidRequest
+from foretell.model.result import KindResult
+from foretell.model.verdict import Verdict
+from foretell.system.agent_settings import AgentSettings
+from foretell.system.scratch import make_staging_dir
+from foretell.terraform.apply.masking import Masker
+from foretell.terraform.apply.operations import (
+    RootModule,
+    RunControl,
+    RunFailed,
+    Runner,
+    RunRequest,
+)
+from foretell.terraform.apply.result import ErrorKind, RunError, RunResult, make_result
+from foretell.terraform.driver import ERRORED_STATE, Terraform
+from foretell.terraform.fingerprints import load_fingerprint
+from foretell.terraform.installation import read_backend, read_installation, read_lineage
+from foretell.terraform.isolation import NOT_ISOLATED, can_isolate, confine_apply, list_git_secrets
+from foretell.terraform.plan.approval import (
+    LOCAL_BACKEND,
+    Backend,
+    Installation,
+    Scope,
+    compute_approval,
+    make_scope,
+    select_file_scope,
+)
+from foretell.terraform.plan.fingerprint import (
+    Fingerprint,
+    compare_fingerprints,
+    compare_scopes,
+    digest_scope,
+    make_fingerprint,
+)
+from foretell.terraform.plan.hash import EMPTY_HASH, hash_plan
+from foretell.terraform.plan.plan import ParsedPlan
+from foretell.terraform.plan.programs import find_provisioned_changes
+from foretell.terraform.plan.result import make_plan_result
+from foretell.terraform.stack import DATA_DIR, Stack
+
+Judge = Callable[[KindResult, Backend], Awaitable[Sequence[Verdict]]]
+"""Evaluates the rules on a plan's result. The backend tells the targets of one stack apart."""
+_BACKEND_OVERRIDE: Final = "foretell_override.tf"
+_WORKSPACES: Final = "terraform.tfstate.d"
+
+
+@dataclass(frozen=True, slots=True, repr=False)
+class ApprovedApply:
+    """One apply. `plan_hash` is an approval, or a hash that covers only the plan's changes.
+
+    `folder` is the root module in the work tree. Terraform runs in a clean copy of `stack`, or
+    without one in `folder`, where no approval matches. `environment` has none of Foretell's
+    secrets, and `private_files` are hidden from Terraform.
+    """
+
+    plan_hash: str
+    plan_key: bytes
+    executable: Path
+    folder: Path
+    stack: Stack | None
+    environment: Mapping[str, str]
+    request: RunRequest
+    judge: Judge
+    private_files: tuple[Path, ...] = ()
+    allows_provisioners: bool = False
+
+
+@dataclass(frozen=True, slots=True, repr=False)
+class ApplyOutcome:
+    """If the plan differs from the approved one, `differences` says how. `plan` is unmasked."""
+
+    result: RunResult
+    differences: Sequence[str] = ()
+    plan: ParsedPlan | None = None
+
+
+async def apply_approved(
+    apply: ApprovedApply, settings: AgentSettings, masker: Masker, control: RunControl
+) -> ApplyOutcome:
+    """Plan, check the plan, and apply it. A refusal doesn't reveal the new plan's hash."""
+    reviewer = _ApprovalReviewer(apply, masker, control.log, settings.cache_dir)
+    if differences := reviewer.compare_files():
+        # Don't even plan: that would run the changed code with the credentials of an apply.
+        error = RunError(ErrorKind.PLAN_CHANGED, None, "the stack's files changed")
+        return ApplyOutcome(make_result(apply.request.operation, error), differences)
+    with ExitStack() as cleanup:
+        work = cleanup.enter_context(make_staging_dir(settings.cache_dir / "terraform" / "applies"))
+        root = _prepare_root_module(apply, work)
+        cleanup.callback(_keep_errored_state, root.folder, apply.folder)
+        if await can_isolate():
+            private = *settings.private_paths, *apply.private_files, *list_git_secrets(apply.folder)
+            confinement = confine_apply(
+                (work, apply.folder), apply.environment, private, [apply.executable]
+            )
+            root = replace(root, confinement=confinement)
+        else:
+            control.log(f"warning: {NOT_ISOLATED}")
+        request = replace(apply.request, reviewer=reviewer, verify_empty_plan=True)
+        runner = Runner(request, root, masker, control, plan_key=apply.plan_key, plan_folder=work)
+        return ApplyOutcome(await runner.execute(), reviewer.differences, reviewer.refused_plan)
+
+
+def _prepare_root_module(apply: ApprovedApply, work: Path) -> RootModule:
+    (work / "tmp").mkdir()
+    folder, environment = apply.folder, {**apply.environment, "TMPDIR": str(work / "tmp")}
+    if apply.stack:
+        folder, environment["TF_DATA_DIR"] = apply.stack.copy_to(work / "tree"), DATA_DIR
+        workspace = Path(_WORKSPACES, environment.get("TF_WORKSPACE", ""))
+        if (apply.folder / workspace).is_dir():  # `init` checks that the workspace exists
+            (folder / workspace).mkdir(parents=True, exist_ok=True)
+    return RootModule((str(apply.executable),), folder, environment)
+
+
+def _keep_errored_state(copy: Path, folder: Path) -> None:
+    """Move a state that Terraform couldn't save out of the copy, which is about to be deleted."""
+    if copy != folder and (copy / ERRORED_STATE).is_file():
+        shutil.move(copy / ERRORED_STATE, folder / ERRORED_STATE)
+
+
+@dataclass(slots=True, repr=False)
+class _ApprovalReviewer:
+    """Implements `Reviewer`. After a mismatch, it has the `refused_plan` and the `differences`."""
+
+    apply: ApprovedApply
+    masker: Masker
+    log: Callable[[str], None]
+    cache_dir: Path
+    installation: Installation = field(default_factory=Installation)
+    refused_plan: ParsedPlan | None = None
+    differences: Sequence[str] = ()
+
+    def compare_files(self) -> list[str]:
+        """Return the files that differ from the approved ones, if a fingerprint has those."""
+        try:
+            approved = self._load_fingerprint().scope
+        except InvalidRequest:
+            return []
+        if not approved or self.apply.stack is None:
+            return []
+        current = digest_scope(self.apply.stack.scope, self.apply.plan_key)
+        return list(map(str, compare_scopes(select_file_scope(approved), current)))
+
+    async def prepare(self, terraform: Terraform) -> None:
+        environment = terraform.environment
+        data_dir = terraform.folder / (environment.get("TF_DATA_DIR") or DATA_DIR)
+        workspace = _find_workspace(data_dir, environment)
+        self.installation = read_installation(terraform.folder, data_dir, workspace)
+        if self.apply.stack and self.installation.backend.relative_state_path:
+            await self._use_state_of_work_tree(terraform)
+
+    async def check(self, plan: ParsedPlan, plan_file: Path) -> None:
+        self._check_hash(plan, plan_file)
+        await self._check_rules(plan)
+        if not self.apply.allows_provisioners:
+            self._check_provisioners(plan)
+
+    async def _use_state_of_work_tree(self, terraform: Terraform) -> None:
+        """Point a local backend at the real folder. In the copy, the new state would be lost."""
+        backend = self.installation.backend
+        if not backend.type:
+            block = f'terraform {{\n  backend "{LOCAL_BACKEND}" {{}}\n}}\n'
+            (terraform.folder / _BACKEND_OVERRIDE).unlink(missing_ok=True)
+            (terraform.folder / _BACKEND_OVERRIDE).write_text(block)
+        paths = {"path": "terraform.tfstate", "workspace_dir": _WORKSPACES, **backend.settings}
+        config = (f"{name}={self.apply.folder / path}" for name, path in paths.items())
+        await replace(terraform, log=lambda _: None).init(config, "-reconfigure")
+
+    def _check_hash(self, plan: ParsedPlan, plan_file: Path) -> None:
+        apply, key = self.apply, self.apply.plan_key
+        scope: Scope = {}
+        if apply.stack:
+            scope = make_scope(plan, apply.stack.scope, self.installation, read_lineage(plan_file))
+            if hmac.compare_digest(apply.plan_hash, compute_approval(plan, key, scope)):
+                return
+        if not hmac.compare_digest(apply.plan_hash, hash_plan(plan, key)):
+            current = make_fingerprint(plan, key, self.masker.rules, scope)
+            self.refused_plan, self.differences = plan, list(self._list_differences(current))
+            raise RunFailed(ErrorKind.PLAN_CHANGED, "the plan differs from the approved one")
+        if apply.plan_hash != EMPTY_HASH:
+            self._check_selected_backend()
+            self.log("This hash covers only the changes, and not the stack's files or its backend.")
+
+    def _check_selected_backend(self) -> None:
+        """Refuse a hash that was probably made for another state than the clean copy has."""
+        environment, backend = self.apply.environment, self.installation.backend
+        data_dir = self.apply.folder / (environment.get("TF_DATA_DIR") or DATA_DIR)
+        selected = read_backend(data_dir, _find_workspace(data_dir, environment))
+        expected = selected if selected.type else replace(backend, workspace=selected.workspace)
+        if expected.location != backend.location:
+            message = (
+                f"{data_dir} selects another backend or workspace, but the apply runs in a clean "
+                "copy. Nothing was applied. Pass --backend-config, or set TF_WORKSPACE"
+            )
+            raise RunFailed(ErrorKind.BLOCKED, message)
+
+    async def _check_rules(self, plan: ParsedPlan) -> None:
+        # Don't let the job's many variables mask values: rules would no longer see those.
+        rules = replace(self.masker.rules, secrets=frozenset())
+        result = make_plan_result(plan, rules=rules).result
+        verdicts = await self.apply.judge(result, self.installation.backend)
+        if lines := [line for verdict in verdicts for line in _describe_blocking(verdict)]:
+            listing = (f"  {self.masker.mask_address(line)}" for line in dict.fromkeys(lines))
+            message = "\n".join(["rules block this plan:", *listing, "Nothing was applied."])
+            raise RunFailed(ErrorKind.BLOCKED, message)
+
+    def _check_provisioners(self, plan: ParsedPlan) -> None:
+        is_removed = self.installation.has_removed_provisioner
+        if addresses := find_provisioned_changes(plan, has_removed_provisioner=is_removed):
+            lines = (
+                "these resources may run provisioners, whose effects the plan hash doesn't cover:",
+                *(f"  {self.masker.mask_address(address)}" for address in addresses),
+                "Nothing was applied. Review their current code, then add --allow-provisioners.",
+            )
+            raise RunFailed(ErrorKind.BLOCKED, "\n".join(lines))
+
+    def _load_fingerprint(self) -> Fingerprint:
+        return load_fingerprint(self.cache_dir, self.apply.plan_hash, self.apply.plan_key)
+
+    def _list_differences(self, current: Fingerprint) -> Iterator[str]:
+        try:
+            yield from map(str, compare_fingerprints(self._load_fingerprint(), current))
+        except InvalidRequest as error:
+            yield f"Cannot list the differences: {error.message}."
+            yield (
+                "Compare the plans yourself. If they look the same, then the stack's files, its "
+                "backend, workspace or providers, a secret or the plan key changed."
+            )
+
+
+def _find_workspace(data_dir: Path, environment: Mapping[str, str]) -> str | None:
+    file = data_dir / "environment"
+    selected = file.read_text("utf-8", "replace").strip() if os.path.isfile(file) else None
+    return environment.get("TF_WORKSPACE") or selected
+
+
+def _describe_blocking(verdict: Verdict) -> list[str]:
+    if not verdict.blocks:
+        return []
+    if verdict.message:
+        return [f"{verdict.rule} failed to evaluate: {verdict.message}"]
+    reasons = [denial.message for denial in verdict.denials] or ["no reason given"]
+    return [f"denied by {verdict.rule}: {reason}" for reason in reasons]

@@ -1,0 +1,166 @@
+"""Run Terraform for one target: in isolation, and in a clean copy of its stack."""
+
+import asyncio
+import filecmp
+import posixpath
+import shutil
+from collections.abc import Callable
+from dataclasses import dataclass, replace
+from functools import partial
+from pathlib import Path
+
+from foretell.engine.agent.interface import AgentTools
+from foretell.errors import AgentRejected
+from foretell.model.context import DispatchContext
+from foretell.secrets.names import get_name_patterns
+from foretell.system.confinement import Confinement
+from foretell.system.programs import TOFU
+from foretell.system.tree import safe_join
+from foretell.terraform.cli import EXECUTABLE_NAMES, TerraformCli, find_terraform
+from foretell.terraform.installation import read_installation
+from foretell.terraform.isolation import can_isolate, confine_plan, list_git_secrets
+from foretell.terraform.local.commands import PlanCommands, PlanEnvironment
+from foretell.terraform.local.providers import ProviderCache
+from foretell.terraform.local.running_plans import RunningPlans, WorkingDirectory
+from foretell.terraform.local.settings import TerraformSettings
+from foretell.terraform.local.side import PreparedSide, prepare_side
+from foretell.terraform.plan.approval import Backend
+from foretell.terraform.plan.stack_result import BaseComparison, StackRun
+from foretell.terraform.repositories import Repositories, RepositoryLocation
+from foretell.terraform.stack import Stack, read_stack
+
+
+@dataclass(frozen=True, slots=True)
+class StackRunner:
+    """Runs the commands of plans. All methods raise ForetellError with Terraform's message."""
+
+    tools: AgentTools
+    repositories: Repositories
+    plans: RunningPlans
+    providers: ProviderCache
+
+    async def can_isolate(self) -> bool:
+        """Return whether this machine can keep Foretell's secrets from Terraform."""
+        return await self.tools.cache.get_or_create("terraform-isolation", can_isolate)
+
+    async def check_out(self, context: DispatchContext, prepared: PreparedSide) -> Stack:
+        """Return the stack to plan: the proposed one, or the current one of a removed target."""
+        repository = prepared.config.repository
+        location = RepositoryLocation(repository.url, repository.token or "")
+        head = context.head if context.proposed else None
+        commit = await self.repositories.find_commit(location, context.plan_id, context.side, head)
+        tree, var_files = await self.repositories.check_out(commit), prepared.config.var_files
+        return await self.tools.isolation.run(read_stack, tree, repository.path, var_files)
+
+    async def run(self, context: DispatchContext, prepared: PreparedSide, stack: Stack) -> StackRun:
+        """Plan the stack, and compare its backend with that of the current side."""
+        config, environment = prepared.config, await self._make_environment(context, prepared)
+        async with self.plans.create_folder(context.invocation_id, stack) as folder:
+            terraform = PlanCommands(folder, environment)
+            async with self.providers.use_cache(environment.cli, folder) as providers:
+                await terraform.init(config.backend_config, providers)
+            installation = await self.tools.isolation.run(
+                read_installation, folder.module, folder.data_dir, config.workspace
+            )
+            await asyncio.to_thread(_copy_state, stack, installation.backend, folder)
+            if config.workspace is not None:
+                await terraform.select_workspace(config.workspace)
+            run = await terraform.plan(config.var_files, installation, destroy=not context.proposed)
+        base, secrets = await self._compare_with_base(
+            context, prepared, stack, environment, installation.backend
+        )
+        return replace(run, base=base, secrets=prepared.secrets | secrets)
+
+    async def _compare_with_base(
+        self,
+        context: DispatchContext,
+        head: PreparedSide,
+        stack: Stack,
+        environment: PlanEnvironment,
+        backend: Backend,
+    ) -> tuple[BaseComparison, frozenset[str]]:
+        """Return where the current side has its state, and the secrets of that side's config."""
+        if context.current is None or context.proposed is None:
+            return BaseComparison(), frozenset()
+        try:
+            base = await prepare_side(context, context.current, self.tools, ("planKey", "env"))
+            config, repository = base.config, base.config.repository
+            location = RepositoryLocation(repository.url, repository.token or "")
+            commit = await self.repositories.find_commit(
+                location, context.plan_id, context.current, None
+            )
+            tree = await self.repositories.check_out(commit)
+        except AgentRejected:  # on a server, the deployed version doesn't have to name a commit
+            return BaseComparison(is_unreadable=context.revisions is not None), frozenset()
+        if not safe_join(tree, repository.path).is_dir():
+            return BaseComparison(), frozenset()
+        base_stack = await self.tools.isolation.run(read_stack, tree, repository.path)
+        # An uncommitted state differs after each apply.
+        is_committed = context.revisions is None or bool(context.revisions[1].revision)
+        is_edited = is_committed and _differs_in_state(base_stack, stack, backend)
+        settings = config.backend_config, config.workspace, base_stack.files
+        if settings == (head.config.backend_config, head.config.workspace, stack.files):
+            return BaseComparison(is_state_edited=is_edited), frozenset()
+        async with self.plans.create_folder(context.invocation_id, base_stack) as folder:
+            terraform = PlanCommands(folder, environment)
+            base_backend = await terraform.find_backend(config.backend_config, config.workspace)
+        return BaseComparison(base_backend, base_backend is None, is_edited), base.secrets
+
+    async def _make_environment(
+        self, context: DispatchContext, prepared: PreparedSide
+    ) -> PlanEnvironment:
+        cli, variables = await self._find_cli(prepared.config.bin), prepared.variables
+        settings, names = self.tools.settings, get_name_patterns(context.compare)
+        confine: Callable[[Path], Confinement] | None = None
+        if await self.can_isolate():
+            # A writable home folder has files that this user's other programs run.
+            named = variables if settings.trusted else {**variables, "HOME": ""}
+            private = *settings.private_paths, *prepared.secret_files
+            source = context.side.source
+            private += list_git_secrets(Path.cwd(), *([Path(source.repository)] if source else ()))
+            needed = cli.path, self.providers.folder
+            confine = partial(confine_plan, environment=named, private=private, needed=needed)
+        timeout = prepared.config.timeout
+        return PlanEnvironment(cli, timeout, variables, prepared.mask, names, confine)
+
+    async def _find_cli(self, requested: str | None) -> TerraformCli:
+        """Find the executable: the config's `bin`, else FORETELL_TERRAFORM, else search PATH.
+
+        On a Foretell server, `bin` must be `terraform`, `tofu` or equal to FORETELL_TERRAFORM.
+        """
+        settings = self.tools.settings
+        configured = str(settings.get(TerraformSettings).terraform or "")
+        executable = requested or configured
+        if not settings.trusted and executable not in ("", configured, *EXECUTABLE_NAMES):
+            raise AgentRejected(
+                f"bin: {executable} is not allowed: a server runs only the executable in "
+                f"FORETELL_TERRAFORM, or {' or '.join(EXECUTABLE_NAMES)} on its PATH"
+            )
+        if executable == TOFU.name:  # download OpenTofu only if it was asked for by name
+            executable = str(await self.tools.programs.find(TOFU))
+        return await self.tools.cache.get_or_create(
+            f"terraform-cli:{executable}", lambda: find_terraform(executable)
+        )
+
+
+def _find_state(stack: Stack, backend: Backend) -> Path | None:
+    """Return the state's file, if the backend keeps it in the repository."""
+    name = backend.relative_state_path
+    file = safe_join(stack.tree, posixpath.join(stack.module, name)) if name else None
+    return file if file and file.is_file() else None
+
+
+def _copy_state(stack: Stack, backend: Backend, folder: WorkingDirectory) -> None:
+    """Copy a state from the repository. Earlier, `init` would move it to any other backend."""
+    if file := _find_state(stack, backend):
+        name = posixpath.join(stack.module, backend.relative_state_path)
+        copy = safe_join(folder.root / "tree", name)
+        copy.parent.mkdir(parents=True, exist_ok=True)
+        shutil.copyfile(file, copy)
+
+
+def _differs_in_state(base: Stack, head: Stack, backend: Backend) -> bool:
+    before, after = _find_state(base, backend), _find_state(head, backend)
+    if before is None or after is None:
+        return before != after
+    return not filecmp.cmp(before, after, shallow=False)

@@ -1,0 +1,112 @@
+"""Resolve the config of one side of a plan: its templates, secrets and environment variables."""
+
+from collections.abc import Collection, Iterator, Sequence
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+
+from foretell.engine.agent.errors import mask_errors
+from foretell.engine.agent.interface import AgentTools
+from foretell.errors import AgentRejected
+from foretell.inventory.secrets import SecretResolver
+from foretell.model.context import DispatchContext, Side
+from foretell.model.secret_reference import read_secret_reference
+from foretell.secrets.masking import Secrets
+from foretell.secrets.names import DEFAULT_NAMES, SecretNames, get_name_patterns
+from foretell.secrets.readable import looks_non_secret
+from foretell.terraform.isolation import FORGE_TOKEN_VARIABLES
+from foretell.terraform.local.config import CONFIG, TerraformConfig
+from foretell.terraform.local.settings import TerraformSettings
+from foretell.text.nested import find_maps
+
+
+@dataclass(frozen=True, slots=True)
+class SelectedVariables:
+    """The environment variables to pass to Terraform. `secrets` has the values to mask."""
+
+    variables: dict[str, str] = field(repr=False)
+    secrets: frozenset[str] = field(repr=False)
+
+
+def select_env_variables(
+    names: Sequence[str],
+    secrets: SecretResolver,
+    allowed: Sequence[str] | None,
+    secret_names: SecretNames = DEFAULT_NAMES,
+) -> SelectedVariables:
+    """Read the environment variables `names` for Terraform, and note which values are secret.
+
+    Raises AgentRejected if a variable is unset or isn't in `allowed`. `allowed=None` allows all.
+    """
+    forbidden = [] if allowed is None else [name for name in names if name not in allowed]
+    if forbidden:
+        raise AgentRejected(
+            f"env: {', '.join(forbidden)} not allowed: a server passes only the variables in "
+            "FORETELL_TERRAFORM_ENV"
+        )
+    variables = {name: secrets.resolve({"env": name}).value for name in names}
+    secret_values = frozenset(
+        value for name, value in variables.items() if _may_hold_secret(name, value, secret_names)
+    )
+    return SelectedVariables(variables, secret_values)
+
+
+def _may_hold_secret(name: str, value: str, secret_names: SecretNames) -> bool:
+    """Return whether an environment variable may hold a secret, judging by its name and value."""
+    return secret_names.is_secret(name, is_variable=True) or not looks_non_secret(value)
+
+
+@dataclass(frozen=True, slots=True)
+class PreparedSide:
+    """The config of one side, with its environment variables and secrets.
+
+    `config_secrets` are the secrets that the config refers to. `secrets` has the same values, plus
+    the secret values of the environment variables. `secret_files` are the files of references.
+    """
+
+    config: TerraformConfig
+    variables: dict[str, str] = field(repr=False)
+    config_secrets: frozenset[str] = field(repr=False)
+    secrets: frozenset[str] = field(repr=False)
+    secret_files: tuple[Path, ...] = ()
+
+    def mask(self, text: str) -> str:
+        """Return `text` with the secrets masked."""
+        return Secrets(values=self.secrets).mask_text(text)
+
+
+async def prepare_side(
+    context: DispatchContext, side: Side, tools: AgentTools, omitted_keys: Collection[str] = ()
+) -> PreparedSide:
+    """Resolve the config without `omitted_keys`, and read its variables. Raises AgentError."""
+    secret_files = tuple(_list_secret_files(side))
+    kept = {key: value for key, value in side.agent_config.items() if key not in omitted_keys}
+    with mask_errors():
+        side = replace(side, agent_config=kept)
+        resolved = await CONFIG.resolve(side, tools, context.workspace_id)
+    with mask_errors(resolved.secrets):
+        config = CONFIG.read(resolved.value)
+        settings, names = tools.settings, get_name_patterns(context.compare)
+        allowed = None if settings.trusted else settings.get(TerraformSettings).terraform_env
+        env = select_env_variables(config.env, tools.secrets, allowed, names)
+    for name, value in env.variables.items():
+        if config.plan_key and config.plan_key in value:
+            raise AgentRejected(f"env: {name} has the plan key, which Terraform must not get")
+    secrets = resolved.secrets | env.secrets
+    return PreparedSide(config, env.variables, resolved.secrets, secrets, secret_files)
+
+
+def reject_forge_tokens(config: TerraformConfig) -> None:
+    """Raise AgentRejected if the config passes a token of the forge to Terraform."""
+    if names := sorted(FORGE_TOKEN_VARIABLES.intersection(config.env)):
+        raise AgentRejected(
+            f"env: {', '.join(names)} not allowed in a job that comments, because Terraform could "
+            "then write the comment and the check. Pass another token as TF_VAR_…"
+        )
+
+
+def _list_secret_files(side: Side) -> Iterator[Path]:
+    """Yield the files of secret references, except those whose content Terraform gets anyway."""
+    for value in find_maps([side.agent_config, side.variables, side.resource], ["backendConfig"]):
+        kind, name = read_secret_reference(value) or ("", "")
+        if kind == "file":
+            yield Path(name).expanduser()

@@ -1,0 +1,54 @@
+"""Find the programs that a configuration runs. A plan doesn't show what they do."""
+
+import re
+from collections.abc import Iterator, Mapping
+from typing import Any, Final
+
+from foretell.terraform.plan.plan import ParsedPlan
+from foretell.terraform.plan.redaction import list_child_objects
+from foretell.text.nested import get_map
+
+_INSTANCE_KEY: Final = re.compile(r'\[(?:\d+|"(?:[^"\\]|\\.)*")\]')
+
+
+def find_provisioned_changes(plan: ParsedPlan, *, has_removed_provisioner: bool) -> list[str]:
+    """Return the addresses of the created and deleted objects that may have a provisioner.
+
+    The list can have false positives: a plan doesn't say whether a provisioner runs on creation or
+    on deletion. A resource that isn't in the configuration can only have one in a `removed` block.
+    """
+    has_provisioner = {name: bool(block.get("provisioners")) for name, block in _list_blocks(plan)}
+    return [
+        change.address
+        for change in plan.changes
+        if "create" in change.actions or change.is_destructive
+        if has_provisioner.get(remove_instance_keys(change.address), has_removed_provisioner)
+    ]
+
+
+def find_provisioners(plan: ParsedPlan) -> list[str]:
+    """Return the addresses of all resource blocks that have a provisioner."""
+    return [address for address, block in _list_blocks(plan) if block.get("provisioners")]
+
+
+def find_external_programs(plan: ParsedPlan) -> list[str]:
+    """Return the addresses of the data sources that run a program in each plan."""
+    return [address for address, block in _list_blocks(plan) if block.get("type") == "external"]
+
+
+def remove_instance_keys(address: str) -> str:
+    """Return the address of an object's block: `module.a.b.c` for `module.a["x"].b.c[0]`."""
+    return _INSTANCE_KEY.sub("", address)
+
+
+def _list_blocks(plan: ParsedPlan) -> Iterator[tuple[str, Mapping[str, Any]]]:
+    return _list_module_blocks(get_map(plan.document, "configuration", "root_module"), "")
+
+
+def _list_module_blocks(
+    module: Mapping[str, Any], prefix: str
+) -> Iterator[tuple[str, Mapping[str, Any]]]:
+    for resource in module.get("resources") or ():
+        yield prefix + resource["address"], resource
+    for name, call in list_child_objects(module.get("module_calls")):
+        yield from _list_module_blocks(get_map(call, "module"), f"{prefix}module.{name}.")

@@ -1,0 +1,158 @@
+"""Add to a plan's result what Terraform doesn't show: programs, another backend, an empty state."""
+
+from collections.abc import Iterator
+from dataclasses import dataclass, field, replace
+from typing import Final
+
+from foretell.model.impact import assess_change
+from foretell.model.result import PLAN_KIND, Action, ChangeValues, KindResult, ResourceChange
+from foretell.secrets.masking import Secrets
+from foretell.terraform.plan.approval import Backend, Installation, is_state_empty
+from foretell.terraform.plan.plan import ParsedPlan
+from foretell.terraform.plan.programs import (
+    find_external_programs,
+    find_provisioned_changes,
+    find_provisioners,
+    remove_instance_keys,
+)
+from foretell.terraform.plan.redaction import MaskingRules
+from foretell.terraform.plan.result import PlanResult
+from foretell.text.diff.unified import diff_texts
+from foretell.text.exact_json import dump_canonical
+from foretell.text.wording import join_names
+
+_MAX_NAMES: Final = 5
+_NO_BACKEND_NOTE: Final = (
+    "the configuration has no backend, and the repository has no state, so everything looks "
+    "new. Add a backend block, and set backendConfig"
+)
+
+
+@dataclass(frozen=True, slots=True)
+class BaseComparison:
+    """How the state of a plan relates to that of the base revision.
+
+    `backend` is the base's backend, or None if that wasn't read. `is_state_edited` means that the
+    state is a file in git, which differs between the revisions.
+    """
+
+    backend: Backend | None = None
+    is_unreadable: bool = False
+    is_state_edited: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class StackRun:
+    """Everything that Terraform's commands found out about a stack. It has unmasked secrets.
+
+    `document` is the output of `show -json`, and `exit_code` that of `plan`. `secrets` are the
+    values of variables and secret references that Terraform got.
+    """
+
+    exit_code: int
+    document: bytes = field(repr=False)
+    installation: Installation
+    lineage: str
+    base: BaseComparison = field(default_factory=BaseComparison)
+    secrets: frozenset[str] = field(default=frozenset(), repr=False)
+
+
+def add_stack_facts(
+    plan_result: PlanResult, plan: ParsedPlan, run: StackRun, rules: MaskingRules
+) -> PlanResult:
+    """Return the result with notes and changes for what the plan itself doesn't show."""
+    result, backend = plan_result.result, run.installation.backend
+    known_secrets = result.unmasked.secrets if result.unmasked else frozenset()
+    mask = Secrets(rules.names, rules.secrets | known_secrets).mask_text
+    notes = [*_describe_state(plan, run), *_describe_programs(plan, run.installation)]
+    if run.base.backend is not None and (names := _compare_backends(run.base.backend, backend)):
+        before, after = (mask(_format_backend(side, names)) for side in (run.base.backend, backend))
+        result = _add_change(result, "backend", before, after)
+        notes.insert(
+            0,
+            f"the backend changes ({join_names(names, _MAX_NAMES)}). This plan uses the new "
+            "backend, and nothing moves the state there",
+        )
+    if run.base.is_state_edited:
+        result = _add_change(result, "state", "", "# the state file is edited\n")
+    if run.base.is_unreadable:
+        result = replace(result, has_changes=result.has_changes or None)
+    return replace(plan_result, result=result, notes=(*map(mask, notes), *plan_result.notes))
+
+
+def _describe_state(plan: ParsedPlan, run: StackRun) -> Iterator[str]:
+    backend = run.installation.backend
+    if run.base.is_unreadable:
+        yield "cannot tell whether the backend changes, because `init` fails for the base's backend"
+    if run.base.is_state_edited:
+        yield f"the commit changes the state {backend.relative_state_path}, which this plan uses"
+    if is_state_empty(plan) and any("create" in change.actions for change in plan.changes):
+        empty_state_note = (
+            f"the state of workspace {backend.workspace} is empty, so everything looks new. If "
+            "these resources exist, check `workspace` and backendConfig"
+        )
+        yield empty_state_note if backend.type else _NO_BACKEND_NOTE
+
+
+def _describe_programs(plan: ParsedPlan, installation: Installation) -> Iterator[str]:
+    changes = find_provisioned_changes(
+        plan, has_removed_provisioner=installation.has_removed_provisioner
+    )
+    running = dict.fromkeys(map(remove_instance_keys, changes))
+    lists = {
+        "provisioners may run during the apply": list(running),
+        "provisioners run when a later plan creates or destroys": [
+            address for address in find_provisioners(plan) if address not in running
+        ],
+        "programs run during each plan": find_external_programs(plan),
+    }
+    for label, addresses in lists.items():
+        if addresses:
+            yield f"{label}: {join_names(addresses, _MAX_NAMES)}"
+
+
+def _compare_backends(base: Backend, head: Backend) -> list[str]:
+    """Return the names of the settings that differ."""
+    old, new = ({**side.settings, **side.location} for side in (base, head))
+    return sorted(name for name in old.keys() | new.keys() if old.get(name) != new.get(name))
+
+
+def _format_backend(backend: Backend, changed_names: list[str]) -> str:
+    """Return the location, and the names of the changed credentials without their values."""
+    location = backend.location
+    lines = [f"{name} = {dump_canonical(value)}\n" for name, value in sorted(location.items())]
+    return "".join(lines) + "".join(
+        f"# {name} is set\n"
+        for name in changed_names
+        if name in backend.settings and name not in location
+    )
+
+
+def _add_change(result: KindResult, name: str, before: str, after: str) -> KindResult:
+    """Return the result with one more change, of the kind `terraform`, at the top."""
+    if before == after:
+        after += "# with another value\n"
+    diff = diff_texts(before, after, names=("before", "after"))
+    change = ResourceChange(
+        kind="terraform",
+        name=name,
+        action=Action.MODIFY,
+        before=before,
+        after=after,
+        diff=diff.text,
+        additions=diff.additions,
+        deletions=diff.deletions,
+        result_kind=PLAN_KIND,
+    )
+    unmasked = result.unmasked
+    values = ChangeValues(name, "", before or [], after)
+    return replace(
+        result,
+        has_changes=True,
+        # Without other changes, the plan's own text says "No changes".
+        diff=diff.text + (result.diff or "" if result.has_changes is not False else ""),
+        additions=result.additions + diff.additions,
+        deletions=result.deletions + diff.deletions,
+        resources=(assess_change(change), *result.resources),
+        unmasked=unmasked and replace(unmasked, changes=(values, *unmasked.changes)),
+    )

@@ -1,0 +1,189 @@
+"""Find the files of a stack, and copy them. A stack is a root module with everything that it reads.
+
+Terraform runs in a copy that has only these files. So an approval covers each file of the
+repository that Terraform can read, even if the search here misses one.
+"""
+
+import hashlib
+import os
+import posixpath
+import re
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+from foretell.errors import AgentRejected
+from foretell.system.reads import Reads
+from foretell.system.tree import copy_entries, safe_join
+from foretell.terraform.plan.approval import Scope, make_file_scope
+
+CONFIGURATION_SUFFIXES: Final = (".tf", ".tf.json", ".tofu", ".tofu.json")
+"""The suffixes of Terraform's configuration files."""
+DATA_DIR: Final = ".terraform"
+_GENERATED: Final = re.compile(
+    r"terraform\.tfstate(?:\.backup|\.d)?|errored\.tfstate|\.terraform\.tfstate\.lock\.info"
+)
+_MAX_SEARCHED_BYTES: Final = 16 * 1024**2
+_PATH: Final = re.compile(
+    rb'(\bsource"?[ \t]*+[=:][ \t]*+"|path\.module\})?+([\w.@+/\x80-\xff-]++)([ $%*?{\[])?+'
+)
+"""A word that may be a path. Before it: what makes it relative to the file. After it: a sign that
+the path goes on."""
+_PARENT_BY_FUNCTION: Final = re.compile(rb"\bdirname\(\s*+(?:abspath\(|dirname\(|path\.)")
+
+
+@dataclass(frozen=True, slots=True)
+class Stack:
+    """A stack in the checkout `tree`. All other paths are relative to that.
+
+    `module` is the root module. `files` has a digest for each file, link and empty folder.
+    """
+
+    tree: Path
+    module: str
+    var_files: tuple[str, ...]
+    files: Mapping[str, str]
+
+    @property
+    def scope(self) -> Scope:
+        """The part of an approval's scope that is known before Terraform runs."""
+        return make_file_scope(self.module, self.var_files, self.files)
+
+    def copy_to(self, destination: Path) -> Path:
+        """Copy the files to a new folder, make them writable, and return the root module."""
+        (destination / self.module).mkdir(parents=True)
+        copy_entries(self.tree, self.files, destination)
+        for path in (destination / name for name in self.files):
+            if path.is_file() and not path.is_symlink():
+                path.chmod(0o600 | (path.stat().st_mode & 0o100))
+        return destination / self.module
+
+
+def is_generated(name: str) -> bool:
+    """Return whether an entry of a root module is Terraform's own: its data folder or a state."""
+    return name == DATA_DIR or bool(_GENERATED.fullmatch(name))
+
+
+def read_stack(tree: Path, module_path: str, var_files: Sequence[str] = ()) -> Stack:
+    """Return the stack of a root module. `var_files` are relative to that module.
+
+    It has the module's folder, the variables files, and each path that one of its files links to or
+    names with `..`. Raises AgentRejected if the module or a variables file isn't in `tree`.
+    """
+    tree = tree.resolve()
+    folder = safe_join(tree, module_path)
+    if not folder.is_dir():
+        raise AgentRejected(
+            f"folder {module_path} not found in the repository: check repository.path"
+        )
+    module = "/".join(folder.relative_to(tree).parts)
+    var_paths = tuple(_find_var_file(tree, module, name) for name in var_files)
+    reads = Reads(tree)
+    _StackSearch(reads, module).visit([module, *var_paths])
+    files = {
+        path: _digest_entry(tree / path)
+        for path in sorted(reads.paths)
+        if not _is_left_out(path, module) and _is_copied(tree / path)
+    }
+    return Stack(tree, module, tuple(map(posixpath.normpath, var_paths)), files)
+
+
+def digest_folder(folder: Path) -> dict[str, str]:
+    """Return a digest for each file and link below `folder`, except for git's own."""
+    digests = {}
+    for parent, folders, files in os.walk(folder):
+        folders[:] = (name for name in folders if name != ".git")
+        for path in (Path(parent, name) for name in (*folders, *files) if name != ".git"):
+            if path.is_symlink() or path.is_file():
+                digests[str(path.relative_to(folder))] = _digest_entry(path)
+    return digests
+
+
+def _find_var_file(tree: Path, module: str, name: str) -> str:
+    if posixpath.isabs(name):
+        raise AgentRejected(f"variables file {name}: use a path relative to repository.path")
+    path = posixpath.join(module, name)
+    if not safe_join(tree, path).is_file():
+        raise AgentRejected(f"variables file {name} not found below repository.path")
+    return path
+
+
+def _is_left_out(path: str, module: str) -> bool:
+    """Return whether a path is in a data folder, or is the root module's default state."""
+    prefix = posixpath.join(module, "")
+    is_own = path.startswith(prefix) and is_generated(path.removeprefix(prefix).partition("/")[0])
+    return is_own or DATA_DIR in path.split("/")
+
+
+def _is_copied(path: Path) -> bool:
+    is_empty_folder = os.path.isdir(path) and not os.listdir(path)
+    return os.path.islink(path) or os.path.isfile(path) or is_empty_folder
+
+
+def _digest_entry(path: Path) -> str:
+    if path.is_symlink():
+        return f"link to {os.readlink(path)}"
+    if path.is_dir():
+        return "folder"
+    with path.open("rb") as file:
+        content = hashlib.file_digest(file, "sha256").hexdigest()
+    return f"program {content}" if path.stat().st_mode & 0o100 else f"file {content}"
+
+
+@dataclass(frozen=True, slots=True)
+class _StackSearch:
+    """Records in `reads` the paths that the root module `module` may read."""
+
+    reads: Reads
+    module: str
+
+    def visit(self, paths: Iterable[str]) -> None:
+        pending, seen = list(paths), set[tuple[str, str]]()
+        while pending:
+            path = pending.pop()
+            real_path = None if _is_left_out(path, self.module) else self.reads.add(path)
+            if real_path is None:
+                continue
+            is_folder = os.path.isdir(self.reads.root / real_path)
+            # A linked file names paths relative to the link's folder.
+            folder = "" if is_folder else self.reads.add(posixpath.dirname(path)) or ""
+            if (folder, real_path) not in seen:
+                seen.add((folder, real_path))
+                if is_folder:
+                    pending += self.reads.list_files(real_path)
+                else:
+                    pending += set(self._find_named_paths(folder, self._read_text(real_path)))
+
+    def _read_text(self, path: str) -> bytes:
+        """Return the start of a file, or nothing for documentation and binary files."""
+        if path.endswith(".md") or not os.path.isfile(self.reads.root / path):
+            return b""
+        with open(self.reads.root / path, "rb") as file:
+            text = file.read(_MAX_SEARCHED_BYTES)
+        return b"" if b"\0" in text else text
+
+    def _find_named_paths(self, folder: str, text: bytes) -> Iterator[str]:
+        if _PARENT_BY_FUNCTION.search(text):
+            yield ""
+        lines = (line for line in text.split(b"\n") if b".." in line)
+        for anchor, word, goes_on in {match for line in lines for match in _PATH.findall(line)}:
+            segments = os.fsdecode(word).lstrip("/").split("/")
+            if ".." not in segments:
+                continue
+            # The first segments may be the end of an expression, as in `format("%s/..", …)`.
+            for name in {"/".join(segments), "/".join(segments[segments.index("..") :])}:
+                paths = [posixpath.join(folder, name)]
+                if not (anchor and os.path.isdir(self.reads.root / paths[0])):
+                    paths.append(posixpath.join(self.module, name))  # Terraform's own folder
+                yield from paths
+                if goes_on:
+                    yield from (entry for path in paths for entry in self._complete(path))
+
+    def _complete(self, start: str) -> Iterator[str]:
+        """Yield the paths whose last segment starts like that of `start`."""
+        parent, prefix = posixpath.split(start)
+        folder = self.reads.add(parent)
+        if folder is not None and os.path.isdir(self.reads.root / folder):
+            names = os.listdir(self.reads.root / folder)
+            yield from (posixpath.join(folder, name) for name in names if name.startswith(prefix))

@@ -1,0 +1,112 @@
+"""Which files belong to a stack, and what an approval covers besides them."""
+
+from pathlib import Path
+
+import pytest
+
+from foretell.terraform.installation import LOCK_FILE, read_installation
+from foretell.terraform.plan.approval import Backend, Installation, compute_approval, make_scope
+from foretell.terraform.stack import read_stack
+from tests.unit.terraform.plan.plan_samples import KEY, change, plan
+
+OTHERS = (
+    "README.md",
+    "data/a.json",
+    "data/b.json",
+    "live/other/main.tf",
+    "live/shared.txt",
+    "modules/m/main.tf",
+    "vars/a b.tfvars",
+    "vars/prod.tfvars",
+)
+MODULE = 'module "m" { source = "../../modules/m" }'
+
+
+def write(tree: Path, files: dict[str, str]) -> None:
+    for name, text in {**dict.fromkeys(OTHERS, ""), **files}.items():
+        (tree / name).parent.mkdir(parents=True, exist_ok=True)
+        (tree / name).write_text(text)
+
+
+@pytest.mark.parametrize(
+    ("code", "module_code", "expected"),
+    [
+        ('a = "1..5 ... ../gone ../../../../outside"', "", []),
+        (MODULE, "", ["modules/m/main.tf"]),
+        ('file("../shared.txt")', "", ["live/shared.txt"]),
+        ('file("${path.module}/../../data/a.json")', "", ["data/a.json"]),
+        ('file("./x/../../shared.txt")', "", ["live/shared.txt"]),
+        ('file("../../data/${a.b.id}")', "", ["data/a.json", "data/b.json"]),
+        ('file("../../data/a${var.suffix}")', "", ["data/a.json"]),
+        ('file("../../vars/a b.tfvars")', "", ["vars/a b.tfvars"]),
+        ('format("%s/../shared.txt", path.module)', "", ["live/shared.txt"]),
+        ('file("../${var.name}")', "", ["live/other/main.tf", "live/shared.txt"]),
+        ("dirname(abspath(path.root))", "", list(OTHERS)),
+        (MODULE, 'file("../shared.txt")', ["live/shared.txt", "modules/m/main.tf"]),
+        (MODULE, 'file("${path.module}/../../data/b.json")', ["data/b.json", "modules/m/main.tf"]),
+        (MODULE, 'source = "../"', ["modules/m/main.tf"]),
+    ],
+)
+def test_a_stack_has_the_paths_that_its_files_name(
+    tmp_path: Path, code: str, module_code: str, expected: list[str]
+) -> None:
+    write(tmp_path, {"live/web/main.tf": code, "modules/m/main.tf": module_code})
+    assert set(read_stack(tmp_path, "live/web").files) == {"live/web/main.tf", *expected}
+
+
+def test_a_stack_has_its_variables_files_and_what_its_links_lead_to(tmp_path: Path) -> None:
+    write(tmp_path, {"common/deep/er/main.tf": MODULE, "live/web/README.md": "../.."})
+    (tmp_path / "live/web/main.tf").symlink_to("../../common/deep/er/main.tf")
+    (tmp_path / "live/web/loop").symlink_to(".")
+    (tmp_path / "live/web/outside").symlink_to("/etc")
+    stack = read_stack(tmp_path, "live/web/", ["../../vars/prod.tfvars"])
+    own = {f"live/web/{name}" for name in ("README.md", "main.tf", "loop", "outside")}
+    others = {"common/deep/er/main.tf", "modules/m/main.tf", "vars/prod.tfvars"}
+    assert set(stack.files) == own | others
+    assert (stack.module, stack.var_files) == ("live/web", ("vars/prod.tfvars",))
+
+
+def test_data_folders_and_the_default_state_are_left_out(tmp_path: Path) -> None:
+    names = ".terraform/environment", "terraform.tfstate", "terraform.tfstate.d/a/terraform.tfstate"
+    write(tmp_path, {f"web/{name}": "" for name in (*names, "m/.terraform/x")})
+    (tmp_path / "web/main.tf").write_text('file("../web/terraform.tfstate")')
+    assert list(read_stack(tmp_path, "web").files) == ["web/main.tf"]
+
+
+def test_an_approval_covers_the_installation_but_no_credentials() -> None:
+    resources = [{"mode": "managed"}]
+    deletion = plan(
+        change("a.b", "delete"), prior_state={"values": {"root_module": {"resources": resources}}}
+    )
+
+    def approve(installation: Installation, lineage: str = "") -> str:
+        return compute_approval(deletion, KEY, make_scope(deletion, {}, installation, lineage))
+
+    installations = [
+        Installation(),
+        Installation(Backend(workspace="production")),
+        Installation(Backend("s3", {"key": "a"})),
+        Installation(Backend("s3", {"key": "b"})),
+        Installation(providers={"aws": ["1.0"]}),
+        Installation(modules={"vpc": "digest"}),
+    ]
+    assert len({*map(approve, installations), approve(Installation(), "other")}) == 7
+    writer = Installation(Backend("s3", {"key": "a", "role_arn": "writer"}))
+    assert approve(writer) == approve(installations[2])
+
+
+def test_reads_provider_locks_and_downloaded_modules(tmp_path: Path) -> None:
+    def read(version: str, *checksums: str) -> Installation:
+        hashes = "".join(f'    "{checksum}",\n' for checksum in checksums)
+        lock = f'provider "a/b/c" {{\n  version     = "{version}"\n  hashes = [\n{hashes}  ]\n}}'
+        (tmp_path / LOCK_FILE).write_text(lock)
+        return read_installation(tmp_path, tmp_path, None)
+
+    write(tmp_path, {})
+    first = read("1.0", "h1:linux=", "zh:a")
+    assert first.providers == {"a/b/c": ["1.0", "zh:a"]}
+    assert read("1.0", "h1:mac=").providers == {"a/b/c": ["1.0", "h1:mac="]}
+    write(tmp_path, {"modules/m/.git/index": "differs in each clone"})
+    assert read("1.0", "h1:mac=", "zh:a") == first
+    write(tmp_path, {"modules/m/main.tf": "a branch has moved"})
+    assert read("1.0", "zh:a").modules != first.modules
