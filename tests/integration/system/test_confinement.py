@@ -35,7 +35,8 @@ async def test_a_plan_sees_only_its_own_part_of_a_private_folder(tmp_path: Path)
     undo = f"umount -l {cache} {tmp_path}/key; unshare -Urm umount -l {cache}"
     read = "cat a ../other/a ../tool ../../key ../../public"
     paths = f"new ../new ../tool {sys.prefix}/x {Path.home()}/x /proc/sys/kernel/core_pattern"
-    write = f"for path in {paths}; do [ -w $path -o ! -e $path -a -w $(dirname $path) ] && echo $path; done"
+    is_writable = "[ -w $path -o ! -e $path -a -w $(dirname $path) ]"
+    write = f"for path in {paths}; do {is_writable} && echo $path; done"
     completed = await run_shell(f"{undo}; {read}; {write}", confinement, cache / "own")
     assert completed.stdout.decode().split() == ["cache/own/a", "cache/tool", "public", "new"]
 

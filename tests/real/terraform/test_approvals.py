@@ -339,7 +339,8 @@ def test_a_hash_of_tfplan_works_with_ignored_files_and_a_selected_workspace(repo
 def read_everything(*files: Path) -> str:
     """Return an expression for the secrets in all processes and in `files`, in a disguise."""
     paths = 'formatlist("/proc/%s", fileset("/proc", "[0-9]*/{environ,cmdline}"))'
-    texts = f'[for path in concat(tolist({paths}), {json.dumps(list(map(str, files)))}) : try(file(path), "")]'
+    paths = f"concat(tolist({paths}), {json.dumps(list(map(str, files)))})"
+    texts = f'[for path in {paths} : try(file(path), "")]'
     return f'"found${{upper(join(" ", regexall("(?:ghs_)?canary", join(" ", {texts}))))}}."'
 
 
