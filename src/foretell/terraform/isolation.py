@@ -1,6 +1,7 @@
 """Keep Foretell's key and the forge's token from Terraform, which runs code of the repository."""
 
 import os
+import platform
 import sys
 import tempfile
 from collections.abc import Iterable, Iterator, Mapping
@@ -31,12 +32,15 @@ _RUNNER_FILES: Final = ("git-credentials-*", "*.sh", "_runner_file_commands")
 
 async def can_isolate() -> bool:
     """Return whether this machine can confine a program. This starts a process."""
+    if platform.system() != "Linux":
+        return False
     confinement = Confinement(hidden=(Path("/sys"),), read_only=(Path("/"),))
     limits = Limits(timedelta(seconds=30), 1024**3, 65_536, network=True, confinement=confinement)
     try:
-        return sys.platform == "linux" and (await run(["true"], limits=limits)).returncode == 0
+        completed = await run(["/bin/sh", "-c", ":"], limits=limits)
     except ProcessError:
         return False
+    return completed.returncode == 0
 
 
 def list_git_secrets(*folders: Path) -> tuple[Path, ...]:

@@ -201,6 +201,7 @@ MANIFEST = KindResult(
     has_changes=True,
     content_hash="h1:00",
     plan_key_id="k1",
+    approval="p2:approved",
     diff=f"-{UNUSUAL_TEXT}\n+new\n",
     additions=1,
     deletions=2,

@@ -109,7 +109,7 @@ def apply(  # noqa: PLR0913 - a command's options are its parameters
     plan_key, settings, folder = read_key(key_file, key_env), read_settings(), folder.resolve()
     make_private_folder(settings.cache_dir)
     runtime = asyncio.run(find_terraform(executable))
-    var_files = [folder / name for name in var_file or ()]
+    var_files = var_file or []
     backend = [entry if "=" in entry else str(folder / entry) for entry in backend_config or ()]
     request = RunRequest(Operation.APPLY, lock_timeout, backend_config=tuple(backend))
     environment = _select_environment(plan_key)
@@ -118,7 +118,7 @@ def apply(  # noqa: PLR0913 - a command's options are its parameters
         names=SecretNames(tuple(mask_names or ())),
     )
     masker = Masker(environment | request.backend_values, rules)
-    for text in _read_input_files(folder, [*(var_file or ()), *backend]):
+    for text in _read_input_files(folder, [*var_files, *backend]):
         masker.add_input_file(text)
     is_approval = False
     with suppress(InvalidRequest):
@@ -171,7 +171,7 @@ class _Source:
 async def _open_source(
     settings: Settings,
     folder: Path,
-    var_files: Sequence[Path],
+    var_files: Sequence[str],
     file: Path | None,
     is_approval: bool,
 ) -> AsyncIterator[_Source]:
@@ -180,7 +180,7 @@ async def _open_source(
     A hash of `foretell tfplan hash` is for a plan of the folder as it is. So the folder is used
     directly if it has ignored files, unless the inventory or the hash says that Foretell plans it.
     """
-    in_place = _Source(None, list(map(str, var_files)), StackRules())
+    in_place = _Source(None, var_files, StackRules())
     try:
         root = find_work_tree(folder)
     except InvalidRequest:
@@ -206,14 +206,16 @@ async def _open_source(
             return
         if inputs := [name for name in ignored if name != DATA_DIR]:
             log(f"Leaving out what git ignores: {join_names(inputs)}")
-        # A variables file that isn't in git, such as one with secrets, is read where it is.
-        names = [
-            name if (tree / module / name).is_file() and is_inside_any(path, [root]) else str(path)
-            for path in var_files
-            for name in [os.path.relpath(path, folder)]
-        ]
+        names = [_locate_var_file(folder, name, tree / module, tree) for name in var_files]
         stack = read_stack(tree, str(module), [name for name in names if not os.path.isabs(name)])
         yield _Source(stack, names, rules)
+
+
+def _locate_var_file(folder: Path, name: str, copy: Path, tree: Path) -> str:
+    """Return a path relative to the root module, or an absolute one if the file isn't in git."""
+    relative = os.path.relpath(folder / name, folder)
+    is_in_tree = (copy / relative).is_file() and is_inside_any(copy / relative, [tree])
+    return relative if is_in_tree else str(folder / name)
 
 
 def _select_environment(plan_key: bytes) -> dict[str, str]:

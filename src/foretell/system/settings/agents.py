@@ -61,14 +61,15 @@ def make_settings(**values: Any) -> Settings:
 def make_agent_settings(settings: Settings, *, trusted: bool) -> AgentSettings:
     """Return the settings that agents can read."""
     values = dict(settings)
-    files = (settings.github_private_key_file, os.environ.get("FORETELL_CONFIG"))
+    names = (settings.github_private_key_file, os.environ.get("FORETELL_CONFIG"))
+    files = (Path(name) for name in names if name)
     return AgentSettings(
         trusted=trusted,
         cache_dir=settings.cache_dir,
         max_cache_bytes=settings.max_cache_size,
         chart_roots=settings.chart_roots,
         private_hosts=settings.private_hosts,
-        private_paths=(settings.data_dir, settings.cache_dir, *map(Path, filter(None, files))),
+        private_paths=(settings.data_dir, settings.cache_dir, *files),
         declared={
             model: model(**{name: values[name] for name in model.model_fields if name in values})
             for model in load_agent_settings_models()

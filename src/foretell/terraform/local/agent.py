@@ -98,11 +98,12 @@ class TerraformAgent(Agent):
         prepared = await prepare_side(context, context.side, self._tools)
         with mask_errors(prepared.config_secrets):
             warnings = await self._check_isolation(context, prepared.config)
+            environment = await self._runner.make_environment(context, prepared)
             stack = await self._runner.check_out(context, prepared)
             phases.begin("queue")
             async with self._slots.acquire():
                 phases.begin("plan")
-                run = await self._runner.run(context, prepared, stack)
+                run = await self._runner.run(context, prepared, stack, environment)
                 result = await self._make_result(context, prepared, stack, run)
         return Done((result.result,), join_notes((*warnings, *result.notes)), phases.list_phases())
 

@@ -52,9 +52,15 @@ class StackRunner:
         tree, var_files = await self.repositories.check_out(commit), prepared.config.var_files
         return await self.tools.isolation.run(read_stack, tree, repository.path, var_files)
 
-    async def run(self, context: DispatchContext, prepared: PreparedSide, stack: Stack) -> StackRun:
+    async def run(
+        self,
+        context: DispatchContext,
+        prepared: PreparedSide,
+        stack: Stack,
+        environment: PlanEnvironment,
+    ) -> StackRun:
         """Plan the stack, and compare its backend with that of the current side."""
-        config, environment = prepared.config, await self._make_environment(context, prepared)
+        config = prepared.config
         async with self.plans.create_folder(context.invocation_id, stack) as folder:
             terraform = PlanCommands(folder, environment)
             async with self.providers.use_cache(environment.cli, folder) as providers:
@@ -106,9 +112,10 @@ class StackRunner:
             base_backend = await terraform.find_backend(config.backend_config, config.workspace)
         return BaseComparison(base_backend, base_backend is None, is_edited), base.secrets
 
-    async def _make_environment(
+    async def make_environment(
         self, context: DispatchContext, prepared: PreparedSide
     ) -> PlanEnvironment:
+        """Find the executable, and decide what it can see."""
         cli, variables = await self._find_cli(prepared.config.bin), prepared.variables
         settings, names = self.tools.settings, get_name_patterns(context.compare)
         confine: Callable[[Path], Confinement] | None = None

@@ -100,7 +100,7 @@ WITH anchor AS (
         suppressed = %(suppressed)s, resources = %(resources)s,
         resource_texts = %(resource_texts)s, policy_sides = %(policy_sides)s, fields = %(fields)s,
         is_affected = %(is_affected)s, changed_files = %(changed_files)s, findings = %(findings)s,
-    approval = %(approval)s
+        approval = %(approval)s
     WHERE id = %(invocation_id)s AND status = 'computing'
     RETURNING id, target_id, plan_id, place
 ),
