@@ -107,6 +107,7 @@ class ListingTests(StoreTests):
             3,
         )
         assert (manifest.additions, manifest.deletions) == (1, 2)
+        assert manifest.approval == "p2:approved"
         assert manifest.resources == (replace(CHANGE, before="", after=""),)
 
     async def test_a_single_result_has_all_its_texts(self, harness: StoreHarness) -> None:
