@@ -67,22 +67,22 @@ def test_rules_get_the_values_of_an_agent_instead_of_its_texts() -> None:
 
 def test_rules_get_real_field_changes_and_facts() -> None:
     text = (
-        "{apiVersion: v1, kind: Secret, metadata: {name: a}, stringData: {a: ROLE-of-the-mine}}\n"
-        "---\n{apiVersion: rbac.authorization.k8s.io/v1, kind: RoleBinding, metadata: {name: b},"
-        " roleRef: {name: ROLE-of-the-mine}}"
+        "{apiVersion: v1, kind: Secret, metadata: {name: a}, stringData: {a: CLASS-of-the-mine}}\n"
+        "---\n{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: b},"
+        " spec: {storageClassName: CLASS-of-the-mine}}"
     )
-    comparison = compare(text.replace("ROLE", "Canary-1"), text.replace("ROLE", "Canary-2"))
+    comparison = compare(text.replace("CLASS", "Canary-1"), text.replace("CLASS", "Canary-2"))
     result = make_kind_result(Kind("manifest"), comparison, Key(bytes(32)))
     changes = make_policy_input(CONTEXT, [result])["manifest"]["changes"]
-    (binding,) = (change for change in changes if change["kind"] == "RoleBinding")
-    assert binding["fields"] == [
+    (claim,) = (change for change in changes if change["kind"] == "PersistentVolumeClaim")
+    assert claim["fields"] == [
         {
-            "path": "roleRef.name",
+            "path": "spec.storageClassName",
             "action": "modify",
             "old": "Canary-1-of-the-mine",
             "new": "Canary-2-of-the-mine",
             "immutable": True,
         }
     ]
-    assert (binding["immutable_fields"], binding["kept"]) == (["roleRef"], False)
+    assert (claim["immutable_fields"], claim["kept"]) == (["spec.storageClassName"], False)
     assert "Canary" not in repr(result.resources)
