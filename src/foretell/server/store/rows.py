@@ -97,7 +97,7 @@ def decode_invocation_with_results(rows: Sequence[Row]) -> Invocation | None:
 def decode_result(row: Row) -> KindResult:
     """Decode a result, including its current and proposed content."""
     kind, current, proposed, has_changes, digest, key_id, diff, additions, deletions = row[:9]
-    resources, before_after, suppressed, policy, fields, findings = row[9:]
+    resources, before_after, suppressed, policy, fields, findings, approval = row[9:]
     return KindResult(
         kind=Kind(kind),
         current=current,
@@ -112,6 +112,7 @@ def decode_result(row: Row) -> KindResult:
         suppressed=suppressed,
         fields=decode_all(FieldChange, fields),
         findings=decode_all(Finding, findings),
+        approval=approval,
         policy=None if policy is None else decode(PolicySides, policy),
     )
 
@@ -193,9 +194,9 @@ def _decode_invocation_state(rows: Sequence[Row]) -> InvocationState:
 
 
 def _decode_result_state(row: Row) -> ResultState:
-    # The last column has the verdicts. The twelve columns before it have the result.
-    id, kind, has_changes, digest, key_id, diff, added, deleted = row[-13:-5]
-    resources, suppressed, fields, findings = row[-5:-1]
+    # The last column has the verdicts. The thirteen columns before it have the result.
+    id, kind, has_changes, digest, key_id, diff, added, deleted = row[-14:-6]
+    resources, suppressed, fields, findings, approval = row[-6:-1]
     return ResultState(
         id=id,
         kind=Kind(kind),
@@ -210,6 +211,7 @@ def _decode_result_state(row: Row) -> ResultState:
         suppressed=suppressed,
         fields=decode_all(FieldChange, fields),
         findings=decode_all(Finding, findings),
+        approval=approval,
     )
 
 
