@@ -27,14 +27,19 @@ from foretell.kubernetes.diff import (
     make_kind_result,
 )
 from foretell.kubernetes.diff.comparison import deletes_from_cluster
-from foretell.kubernetes.diff.releases import ObjectKey, ReleaseObjects, Upgrades, remove_objects
-from foretell.kubernetes.ignore_rules import open_compare_options
+from foretell.kubernetes.diff.effects import DeletedScope
+from foretell.kubernetes.diff.object_rules import JqFilters
+from foretell.kubernetes.diff.owners import Owners
+from foretell.kubernetes.diff.releases import ReleaseObjects
+from foretell.kubernetes.diff.upgrades import ObjectKey, remove_objects
+from foretell.kubernetes.ignore_rules import IgnoreRules, open_compare_options
 from foretell.kubernetes.inputs import InputFinder, encode
 from foretell.model.context import DispatchContext, Side
 from foretell.model.digest import Key, derive_key_with_id, digest
+from foretell.model.impact import is_destructive
 from foretell.model.inventory import CompareSettings
 from foretell.model.plan import JsonObject
-from foretell.model.result import Done, Kind, KindResult, Outcome, join_notes
+from foretell.model.result import Action, Done, Kind, KindResult, Outcome, join_notes
 from foretell.secrets.masking import Secrets
 from foretell.secrets.names import get_name_patterns
 from foretell.system.clock import PhaseTimer
@@ -49,6 +54,10 @@ TARGET_ADDED_NOTE = "the base revision doesn't have this target, so all objects 
 UNKNOWN_CURRENT_NOTE = "the deployed version is unknown, so all objects show as added"
 CURRENT_ERROR_PREFIX = "the current side: "
 _MAX_CACHED_INPUTS = 20_000
+_CONTENTS = {
+    "CustomResourceDefinition": "all its custom resources",
+    "Namespace": "all objects in that namespace",
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,7 +72,8 @@ class Manifests:
     `cache_key`, the content is hashed. `values` are the renderer's input, and `related` has other
     objects of the same target. Secrets found in `values` or `related` are also masked in `text`.
 
-    `releases` say who deploys the objects of `text`. That decides what happens to hooks and CRDs.
+    `releases` say who deploys the objects of `text`. That decides what happens to each of them.
+    `deleted_scopes` are the Namespaces and CRDs that the change deletes outside of this render.
     """
 
     text: str = field(repr=False)
@@ -74,13 +84,15 @@ class Manifests:
     values: Any = field(default=None, repr=False)
     related: str = field(default="", repr=False)
     releases: tuple[ReleaseObjects, ...] = ()
+    deleted_scopes: tuple[DeletedScope, ...] = ()
 
     def digest(self) -> str:
         """Return a cache key for the render, valid in this process."""
         if self.cache_key:
             return digest("manifests", self.cache_key, repr(self.releases))
         content = self.text, self.second_render, self.values, self.related
-        return digest("manifests", *content, list(map(astuple, self.releases)))
+        owners = list(map(astuple, self.releases)), list(map(astuple, self.deleted_scopes))
+        return digest("manifests", *content, *owners)
 
     def without(self, keys: Collection[ObjectKey]) -> "Manifests":
         """Return the render without these objects. Their secrets are still masked."""
@@ -170,20 +182,34 @@ def compare_renders(
     changes", even if redacted values of Secrets would otherwise make it "unknown".
     """
 
+    expressions = {
+        expression: release.owner
+        for release in (proposed.releases if proposed else ())
+        for entry in release.deployer.ignored
+        for expression in entry.jq
+    }
+
     async def compare_with_ignore_rules() -> ManifestDiff:
-        async with open_compare_options(diff_config.settings) as (options, rules):
+        async with (
+            open_compare_options(diff_config.settings) as (options, rules),
+            IgnoreRules() as owner_rules,  # like Argo CD, don't warn if an expression fails
+        ):
+            jq_filters = {
+                expression: owner_rules.make_jq_filter(f"an ignore rule of {owner}", expression)
+                for expression, owner in expressions.items()
+            }
             # Use a thread: a jq `ignore` rule blocks while it waits for this event loop to run jq.
             diff = await asyncio.to_thread(
-                _diff_manifests, current, proposed, diff_config, options, hmac_key
+                _diff_manifests, current, proposed, diff_config, options, hmac_key, jq_filters
             )
             rule_warnings = map(Secrets(values=diff_config.placeholders).mask_text, rules.warnings)
             return replace(diff, warnings=(*diff.warnings, *rule_warnings))
 
-    if diff_config.settings.ignore:
+    if diff_config.settings.ignore or expressions:
         diff = asyncio.run(compare_with_ignore_rules())
     else:
         options = CompareOptions(names=get_name_patterns(diff_config.settings))
-        diff = _diff_manifests(current, proposed, diff_config, options, hmac_key)
+        diff = _diff_manifests(current, proposed, diff_config, options, hmac_key, {})
     return replace(diff, result=replace(diff.result, has_changes=False)) if is_same_render else diff
 
 
@@ -193,12 +219,13 @@ def _diff_manifests(
     diff_config: DiffConfig,
     options: CompareOptions,
     hmac_key: Key,
+    jq_filters: JqFilters,
 ) -> ManifestDiff:
     """Return the masked diff and its warnings. A side that is None counts as having no objects."""
     namespace = (proposed or current or Manifests("")).namespace
     before, after = (side or Manifests("", namespace=namespace) for side in (current, proposed))
-    upgrades = Upgrades(before.releases, after.releases)
-    before, after = before.without(upgrades.entering), after.without(upgrades.leaving)
+    owners = Owners(before.releases, after.releases, after.deleted_scopes, jq_filters)
+    before, after = before.without(owners.entering), after.without(owners.leaving)
     has_random_values = any(side.second_render not in (None, side.text) for side in (before, after))
     options = replace(
         options,
@@ -215,7 +242,7 @@ def _diff_manifests(
     for text in filter(None, (*diff_config.related, before.related, after.related)):
         collect_secrets(text, secrets)
     try:
-        comparison = upgrades.correct(compare(before.text, after.text, options, secrets))
+        comparison = compare(before.text, after.text, options, secrets, owners)
     except InvalidRequest as error:
         message = secrets.mask_text(f"cannot read what {diff_config.subject} renders: {error}")
         raise AgentRejected(message) from error
@@ -226,22 +253,21 @@ def _diff_manifests(
     if comparison.incomparable:
         # Omit the hash: different Secrets would get the same hash if their values are redacted.
         result = replace(result, content_hash="", plan_key_id="")
-    if renames := upgrades.describe_renames():
+    if any(owner.new_identity for owner in owners.changes):
         result = replace(result, has_changes=True)
-    warnings = (
-        *collect_warnings(comparison, diff_config.subject),
-        *_describe_deleted_crds(result),
-        *upgrades.describe_moves(),
-        *renames,
-    )
+    elif any(owner.is_resumed for owner in owners.changes):
+        result = replace(result, has_changes=result.has_changes or None)
+    warnings = (*collect_warnings(comparison, diff_config.subject), *_describe_lost_objects(result))
     return ManifestDiff(result, tuple(map(secrets.mask_text, warnings)))
 
 
-def _describe_deleted_crds(result: KindResult) -> list[str]:
+def _describe_lost_objects(result: KindResult) -> list[str]:
+    """Warn about the objects that go with a CRD or a Namespace, even if no file defines them."""
     return [
-        f"deleting {change.name} also deletes all its custom resources"
+        f"{'deleting' if change.action is Action.DELETE else 'replacing'} {change.name} also "
+        f"deletes {_CONTENTS[change.kind]}"
         for change in result.resources
-        if change.kind == "CustomResourceDefinition" and deletes_from_cluster(change)
+        if change.kind in _CONTENTS and is_destructive(change)
     ]
 
 

@@ -125,11 +125,11 @@ class IgnoreRules:
         if entry.pointers or entry.names:
             rules.append(replace(base_rule, pointers=entry.pointers, names=entry.names))
         for jq_index, expression in enumerate(entry.jq):
-            jq_filter = self._make_jq_filter(describe_location(rule_index, jq_index), expression)
+            jq_filter = self.make_jq_filter(describe_location(rule_index, jq_index), expression)
             rules.append(replace(base_rule, transform=jq_filter))
         return rules
 
-    def _make_jq_filter(
+    def make_jq_filter(
         self, location: str, expression: str
     ) -> Callable[[dict[str, Any]], dict[str, Any]]:
         """Return a function for a worker thread that deletes the fields `expression` selects."""

@@ -11,7 +11,7 @@ from dataclasses import replace
 from functools import lru_cache
 from typing import Any
 
-from foretell.model.result import PLAN_KIND, Action, Impact, ResourceChange
+from foretell.model.result import PLAN_KIND, Action, Effect, Impact, ResourceChange
 from foretell.text.diff.fields import FieldAction, FieldChange, split_path
 from foretell.text.wording import join_names, shorten
 
@@ -130,6 +130,8 @@ def rank_by_risk(change: ResourceChange) -> float:
 def describe_change(change: ResourceChange) -> str:
     """Summarize a change in one line: `web: image web:1 → web:2` or `Deployment/web deleted`."""
     hook = f" ({', '.join(change.hook_phases)} hook)" if change.hook_phases else ""
+    if not change.is_applied:
+        return f"{change.short_title}{hook}: not applied"
     if change.summary:
         return f"{change.name}{hook}: {change.summary}"
     is_no_op = change.action is Action.NO_OP
@@ -145,13 +147,12 @@ def is_destructive(change: ResourceChange) -> bool:
 
     An object that is kept, or that kustomize regenerates under a new name, doesn't count.
     """
-    is_removed = change.action in (Action.DELETE, Action.REPLACE)
-    return is_removed and not change.is_kept and not change.is_regenerated
+    return change.effect in (Effect.DELETED, Effect.RECREATED) and not change.is_regenerated
 
 
 def scales_to_zero(change: ResourceChange) -> bool:
     """Return whether an update sets the replicas of a workload to 0."""
-    return change.action is Action.MODIFY and any(map(_sets_zero_replicas, change.fields))
+    return change.effect is Effect.UPDATED and any(map(_sets_zero_replicas, change.fields))
 
 
 def _sets_zero_replicas(field: FieldChange) -> bool:
@@ -212,7 +213,7 @@ def describe_outliers(group_paths: Set[str], paths_by_object: Mapping[str, Set[s
 
 def list_new_images(change: ResourceChange) -> Iterator[str]:
     """Describe each image that an update replaces, such as `prometheus v3.8.0 → v3.14.0`."""
-    if change.action is not Action.MODIFY:
+    if change.effect is not Effect.UPDATED:
         return
     for field in filter(changes_image, change.fields):
         yield _describe_image_change(field.old, field.new)
@@ -282,7 +283,8 @@ def determine_impact(change: ResourceChange, fields: Iterable[FieldChange] = ())
 
 def _classify_content(change: ResourceChange, fields: Iterable[FieldChange]) -> Impact:
     """Return the most dangerous impact that the change's facts, kind and fields imply."""
-    if change.is_kept or change.immutable_fields:
+    is_left_behind = change.action is Action.DELETE and not change.is_regenerated
+    if is_left_behind or change.immutable_fields:
         return Impact.RECREATION
     kind_impact = _classify_kind(change.kind)
     impacts = [_classify_field(field, kind_impact) for field in fields]

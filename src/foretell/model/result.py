@@ -40,6 +40,27 @@ class Action(StrEnum):
     NO_OP = "no-op"
 
 
+class Effect(StrEnum):
+    """What happens to the deployed object, once its owner's rules are taken into account."""
+
+    CREATED = "created"
+    UPDATED = "updated"
+    DELETED = "deleted"
+    KEPT = "kept"
+    RECREATED = "recreated"
+    NOT_APPLIED = "not-applied"
+    NONE = "none"
+
+
+_EFFECTS = {
+    Action.ADD: Effect.CREATED,
+    Action.MODIFY: Effect.UPDATED,
+    Action.DELETE: Effect.DELETED,
+    Action.REPLACE: Effect.RECREATED,
+    Action.NO_OP: Effect.NONE,
+}
+
+
 class Impact(StrEnum):
     """The possible effect of a change, the most dangerous first."""
 
@@ -117,6 +138,25 @@ class ResourceChange:
     """Kustomize replaces this ConfigMap or Secret with one that has a new hash in its name."""
     is_suppressed: bool = False
     """An ignore rule hides a difference."""
+    is_applied: bool = True
+    """False if the owner doesn't make this change, for example because it's suspended."""
+    owner: str = ""
+    """The Flux or Argo CD object that deploys it, such as `Kustomization/flux-system/web`."""
+    reason: str = ""
+    """Why or when the change has its `effect`, in a few words. "" if that's obvious."""
+
+    @property
+    def effect(self) -> Effect:
+        """What the action and the facts mean for the deployed object."""
+        if not self.is_applied:
+            return Effect.NOT_APPLIED
+        is_kept = self.is_kept or (self.is_forgotten and self.action is Action.NO_OP)
+        return Effect.KEPT if is_kept else _EFFECTS[self.action]
+
+    @property
+    def is_refused(self) -> bool:
+        """Whether Kubernetes refuses the update, because it changes an immutable field."""
+        return bool(self.immutable_fields) and self.effect is Effect.UPDATED
 
     @property
     def title(self) -> str:
@@ -140,13 +180,19 @@ class ResourceChange:
 
     @property
     def tags(self) -> tuple[str, ...]:
-        """The facts and the notes, as the labels that reports show next to the object."""
+        """The facts and the notes, as the labels that reports show next to the object.
+
+        When an ordinary change is applied isn't a tag: the target has one note about that.
+        """
+        has_reason = self.reason and self.effect in (Effect.DELETED, Effect.KEPT, Effect.RECREATED)
         return (
             *(["forget"] if self.is_forgotten else ()),
             *self.notes,
             *(f"recreate: {path}" for path in self.immutable_fields),
             *(f"hook: {phase}" for phase in self.hook_phases),
             *(["kept"] if self.is_kept else ()),
+            *([self.reason] if has_reason else ()),
+            *([f"not applied: {self.reason}"] if not self.is_applied else ()),
             *(["suppressed"] if self.is_suppressed else ()),
         )
 

@@ -49,12 +49,14 @@ class ResourceCounts:
     """Counts of changed objects. A replacement counts as one `add` and one `delete`.
 
     An object that is removed from the deployment but stays in the cluster counts only as `kept`.
+    A change that the object's owner doesn't make counts only as `unapplied`.
     """
 
     add: int = 0
     modify: int = 0
     delete: int = 0
     kept: int = 0
+    unapplied: int = 0
 
     def __add__(self, other: "ResourceCounts") -> "ResourceCounts":
         return ResourceCounts(
@@ -62,6 +64,7 @@ class ResourceCounts:
             self.modify + other.modify,
             self.delete + other.delete,
             self.kept + other.kept,
+            self.unapplied + other.unapplied,
         )
 
 
@@ -244,7 +247,10 @@ def count_changes(changes: Iterable[ResourceChange]) -> ResourceCounts:
     """Count the objects that are added, modified, deleted, or removed but kept in the cluster."""
     total = ResourceCounts()
     for change in changes:
-        total += ResourceCounts(kept=1) if change.is_kept else _COUNTS_BY_ACTION[change.action]
+        if not change.is_applied:
+            total += ResourceCounts(unapplied=1)
+        else:
+            total += ResourceCounts(kept=1) if change.is_kept else _COUNTS_BY_ACTION[change.action]
     return total
 
 
@@ -464,6 +470,7 @@ def describe_counts(counts: ResourceCounts) -> str:
         (counts.modify, "modified"),
         (counts.delete, "deleted"),
         (counts.kept, "kept"),
+        (counts.unapplied, "not applied"),
     )
     return ", ".join(f"{count} {label}" for count, label in parts if count)
 

@@ -182,10 +182,11 @@ def _format_title(original: SharedChange, ambiguous_titles: set[str]) -> str:
     """Return the heading of a diff. An ambiguous title also gets its API version."""
     change = original.change
     has_one_namespace = all(variant.namespace == change.namespace for variant in original.variants)
+    is_made = change.is_applied and not change.is_kept
     parts = (
         change.title if has_one_namespace else change.short_title,
         f"({change.api_version})" if change.title in ambiguous_titles else "",
-        PAST_TENSE.get(change.action) if change.is_object and not change.is_kept else "",
+        PAST_TENSE.get(change.action) if change.is_object and is_made else "",
         f"({', '.join(change.tags)})" if change.tags else "",
         "(context lines from one target)"
         if any(v.diff != change.diff for v in original.variants)

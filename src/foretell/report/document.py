@@ -30,6 +30,7 @@ from foretell.model.plan import (
 )
 from foretell.model.result import (
     Action,
+    Effect,
     Impact,
     Kind,
     KindResult,
@@ -98,6 +99,7 @@ class ChangeDocument(Document, kw_only=True):
 
     `impact` is the change's risk category, and `summary` describes its most important field.
     `tags` are the labels that reports show: the facts, such as `isKept`, in words, and the `notes`.
+    `effect` is what happens to the deployed object, and `reason` says why or when.
     """
 
     kind: str
@@ -121,6 +123,10 @@ class ChangeDocument(Document, kw_only=True):
     is_forgotten: bool = False
     is_regenerated: bool = False
     is_suppressed: bool = False
+    is_applied: bool = True
+    effect: Effect | None = None
+    reason: str = ""
+    owner: str = ""
 
 
 class TargetChangeDocument(ChangeDocument, kw_only=True):

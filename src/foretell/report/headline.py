@@ -110,7 +110,7 @@ def format_headline(clauses: Sequence[Clause]) -> str:
 
 def changes_immutable_field(target: TargetRollup) -> bool:
     """Return whether the target gets an update that its API server rejects."""
-    return any(change.immutable_fields for change in target.resources)
+    return any(change.is_refused for change in target.resources)
 
 
 def _list_problems(

@@ -228,7 +228,7 @@ CHANGE_COLUMNS: tuple[Column[ChangeRow], ...] = (
         "Change",
         lambda item: Cell(
             [CellPart(item.action or describe_action(item.change))],
-            "kept" if item.change.is_kept else item.change.action,
+            "kept" if item.change.is_kept or not item.change.is_applied else item.change.action,
         ),
     ),
     Column(
@@ -252,6 +252,8 @@ def describe_action(change: ResourceChange) -> str:
     """Return the action as a phrase, such as `deleted`."""
     if change.action is Action.DELETE and change.is_kept:
         return "removed, kept in the cluster"
+    if change.action is Action.DELETE and not change.is_applied:
+        return "removed"
     if change.action is Action.NO_OP and change.result_kind == PLAN_KIND:
         return "removed from state, object is kept" if change.is_forgotten else "other change"
     if change.action is Action.NO_OP:
@@ -315,7 +317,7 @@ def list_table_rows(changes: Iterable[ResourceChange]) -> list[ChangeRow]:
         change, impact = row.change, get_impact(row.change)
         key: Hashable = row.name
         if change.action is Action.MODIFY and impact in _MINOR_SUMMARIES:
-            key = (impact,)
+            key = (impact, change.is_applied)
         elif change.action is Action.MODIFY:
             key = (change.kind, change.tags, change.content_key)
         groups.setdefault(key, []).append(row)
@@ -510,8 +512,9 @@ def _find_stopped_workloads(rollup: TargetRollup) -> Iterator[Finding]:
 def _find_immutable_updates(rollup: TargetRollup) -> Iterator[Finding]:
     """Yield updates that an API server rejects. The objects must be deleted first."""
     for change in rollup.resources:
-        if fields := change.immutable_fields:
-            yield Finding(change.title, "", "denied", ", ".join(fields), is_object=True)
+        if change.is_refused:
+            fields = ", ".join(change.immutable_fields)
+            yield Finding(change.title, "", "denied", fields, is_object=True)
 
 
 def _find_notes(rollup: TargetRollup) -> Iterator[Finding]:

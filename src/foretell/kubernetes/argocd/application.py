@@ -16,7 +16,7 @@ APPLICATION, APPLICATION_SET = "Application", "ApplicationSet"
 PLAN_LABEL = "ctrlplane.dev/plan"
 """Label of temporary Applications, which are never planned."""
 GENERATE_PATHS = "argocd.argoproj.io/manifest-generate-paths"
-_RESOURCES_FINALIZER = "resources-finalizer.argocd.argoproj.io"
+RESOURCES_FINALIZER = "resources-finalizer.argocd.argoproj.io"
 _SERVER_ANNOTATIONS = (
     "kubectl.kubernetes.io/last-applied-configuration",
     "argocd.argoproj.io/refresh",
@@ -130,7 +130,8 @@ def _to_string_map(value: Any) -> dict[str, str]:
 
 def has_cascade_finalizer(finalizers: Iterable[str]) -> bool:
     """Return whether deleting an Application with these finalizers also deletes its objects."""
-    return any(finalizer.startswith(_RESOURCES_FINALIZER) for finalizer in finalizers)
+    variants = {RESOURCES_FINALIZER + suffix for suffix in ("", "/foreground", "/background")}
+    return not variants.isdisjoint(finalizers)
 
 
 def parse_argo_objects(manifests: Iterable[str], kind: str) -> list[JsonObject]:

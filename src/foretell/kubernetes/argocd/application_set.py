@@ -11,6 +11,7 @@ from pathlib import Path, PurePosixPath
 from typing import Any
 
 from foretell.errors import AgentRejected
+from foretell.kubernetes.argocd.owner import add_default_finalizer
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.folders import RepositoryReader
 from foretell.kubernetes.sources.objects import YamlDocument
@@ -178,7 +179,7 @@ def render_plain_templates(spec: Fields, parameters: Sequence[Parameters]) -> li
 
 def _make_application(spec: Fields, render: Callable[[str], str]) -> YamlDocument:
     rendered = Fields(_map_templates(spec.pick("template", "templatePatch"), render), "spec.")
-    application = rendered.get_map("template").value
+    application = add_default_finalizer(rendered.get_map("template").value, spec.value)
     if patch := Fields.parse(rendered.get_str("templatePatch"), "templatePatch").value:
         application = merge_config(application, patch)
     header = {"apiVersion": "argoproj.io/v1alpha1", "kind": "Application"}

@@ -7,7 +7,6 @@ from foretell.kubernetes.diff.identity import (
     KUSTOMIZE_HASH,
     Identity,
     KubeObject,
-    disables_pruning,
     read_hook_phases,
 )
 from foretell.kubernetes.diff.ignore import apply_ignore_rules
@@ -109,6 +108,12 @@ class Differ:
             is_approximate=is_approximate,
         )
 
+    def describe_unchanged(self, diff: ObjectDiff) -> ResourceChange:
+        """Return a change for an object whose manifest stays the same."""
+        pair = diff.unmasked
+        masked = self._mask(pair.before, pair.after)
+        return self._describe(pair, pair, masked, (diff.before, diff.after), is_masked_change=False)
+
     def _mask(self, before: KubeObject | None, after: KubeObject | None) -> _MaskedPair:
         """Mask both versions of an object. In the new version, mark each secret that changed.
 
@@ -154,7 +159,6 @@ class Differ:
             result_kind=_RESULT_KIND,
             immutable_fields=_find_immutable(unmasked) if action is Action.MODIFY else (),
             hook_phases=tuple(map(mask, read_hook_phases(manifest))),
-            is_kept=pair.after is None and _has_keep_annotation(manifest),
             is_regenerated=_is_regenerated(pair),
         )
 
@@ -285,10 +289,3 @@ def _describe_rename(direction: str, other: Identity, identity: Identity) -> str
         return f"renamed {direction} {other.name}"
     namespace = f"namespace {other.namespace}" if other.namespace else "no namespace"
     return f"moved {direction} {namespace}"
-
-
-def _has_keep_annotation(value: KubeObject) -> bool:
-    """Return whether an annotation for Helm, Argo CD or Flux keeps the object after its removal."""
-    annotations = get_map(value, "metadata", "annotations")
-    helm_policy = str(annotations.get("helm.sh/resource-policy", ""))
-    return helm_policy.strip().lower() == "keep" or disables_pruning(annotations)

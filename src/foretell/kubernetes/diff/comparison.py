@@ -7,6 +7,7 @@ from typing import Any
 from foretell.kubernetes.diff.changes import Differ, ObjectDiff
 from foretell.kubernetes.diff.identity import summarize_titles
 from foretell.kubernetes.diff.options import CompareOptions, ManifestInput
+from foretell.kubernetes.diff.owners import Owners
 from foretell.kubernetes.diff.pairing import Pair, pair_objects
 from foretell.kubernetes.diff.secret_values import is_redacted_by_server
 from foretell.kubernetes.diff.sides import Sides, read_sides
@@ -15,6 +16,7 @@ from foretell.model.impact import raise_impact
 from foretell.model.result import (
     Action,
     ChangeValues,
+    Effect,
     Kind,
     KindResult,
     ResourceChange,
@@ -86,10 +88,12 @@ def compare(
     proposed: ManifestInput,
     options: CompareOptions | None = None,
     secrets: Secrets | None = None,
+    owners: Owners | None = None,
 ) -> Comparison:
     """Compare two renders. Each is a YAML stream, or a list of named streams.
 
-    The secrets in both renders are added to `secrets`, and all of them are masked.
+    The secrets in both renders are added to `secrets`, and all of them are masked. `owners` decide
+    what happens to each object. Without them, the annotations of any tool can keep an object.
     Raises InvalidRequest with the document, source and line if one can't be parsed.
     """
     options = options or CompareOptions()
@@ -97,7 +101,8 @@ def compare(
     sides = read_sides(current, proposed, options, secrets)
     pairs = pair_objects(sides.old, sides.new, sides.uncertain.keys())
     differ = Differ(options, sides)
-    diffs = [differ.diff(pair) for pair in pairs]
+    owners = owners or Owners()
+    diffs, owner_warnings = owners.predict([differ.diff(pair) for pair in pairs], differ, sides)
     unmasked = _collect_unmasked(diffs, secrets)
     masked_changes = (diff.change for diff in diffs if diff.change is not None)
     changes = tuple(
@@ -107,6 +112,7 @@ def compare(
     redacted_secrets = _find_redacted_secrets(sides)
     warnings = (
         *sides.warnings,
+        *owner_warnings,
         *_describe_redacted_secrets(redacted_secrets),
         *_describe_unknown_changes(sides),
         *_describe_missing_namespaces(pairs),
@@ -127,7 +133,9 @@ def compare(
             change.action is Action.NO_OP and change.is_suppressed for change in changes
         ),
         incomparable=len(redacted_secrets) + len(sides.uncertain),
-        deletes_everything=not sides.new and any(map(deletes_from_cluster, changes)),
+        # The chart still renders the objects that leave its release.
+        deletes_everything=not (sides.new or owners.leaving)
+        and any(map(deletes_from_cluster, changes)),
         empty=not sides.old and not sides.new,
         objects=tuple(sides.new[identity] for identity in sorted(sides.new)),
         unmasked=unmasked,
@@ -169,7 +177,7 @@ def deletes_from_cluster(change: ResourceChange) -> bool:
 
     False if the object is kept, for example because of `helm.sh/resource-policy: keep`.
     """
-    return change.action is Action.DELETE and not change.is_kept
+    return change.effect is Effect.DELETED
 
 
 def _find_redacted_secrets(sides: Sides) -> list[str]:

@@ -15,6 +15,8 @@ from foretell.text.wording import pluralize
 KubeObject = dict[str, Any]
 """A parsed Kubernetes object."""
 GroupKind = tuple[str, str]
+NAMESPACE: GroupKind = ("", "Namespace")
+CRD: GroupKind = ("apiextensions.k8s.io", "CustomResourceDefinition")
 
 KUSTOMIZE_HASH = re.compile(r"-[2456789bcdfghkmt]{10}$")
 """The content hash that kustomize appends to the name of a generated ConfigMap or Secret."""
@@ -123,12 +125,3 @@ def read_hook_phases(manifest: Mapping[str, Any]) -> list[str]:
     """Return the raw values of the Helm and Argo CD hook annotations, such as `pre-upgrade`."""
     annotations = get_map(manifest, "metadata", "annotations")
     return [str(annotations[key]) for key in _HOOK_ANNOTATIONS if annotations.get(key)]
-
-
-def disables_pruning(annotations: Mapping[str, Any]) -> bool:
-    """Return whether Argo CD or Flux is told to keep the object after its removal."""
-    sync_options = str(annotations.get("argocd.argoproj.io/sync-options", "")).split(",")
-    return (
-        "Prune=false" in [option.strip() for option in sync_options]
-        or str(annotations.get("kustomize.toolkit.fluxcd.io/prune", "")).strip() == "disabled"
-    )

@@ -28,6 +28,8 @@ class Sides:
     """The objects of both sides. `old` and `new` can share the dict of an unchanged manifest.
 
     `uncertain` has the objects for which it is unknown whether they change, each with the reason.
+    `old_identities` and `new_identities` map an identity to the one in the first render, which may
+    have a random name.
     """
 
     old: Objects
@@ -36,6 +38,8 @@ class Sides:
     secrets: Secrets
     warnings: tuple[str, ...]
     uncertain: dict[Identity, str]
+    old_identities: dict[Identity, Identity]
+    new_identities: dict[Identity, Identity]
 
 
 def read_sides(
@@ -78,7 +82,13 @@ def read_sides(
     for identity in _find_changed_overridden_definitions((before, after), (old, new), normalizer):
         uncertain[identity] = "is defined several times, and an overridden definition changes"
     uncertain |= find_hidden_changes(unstable, (old_renders, new_renders), (old, new))
-    return Sides(old, new, unstable, secrets, tuple(warnings), uncertain)
+    identities = _map_identities(sides[0][0], before), _map_identities(sides[1][0], after)
+    return Sides(old, new, unstable, secrets, tuple(warnings), uncertain, *identities)
+
+
+def _map_identities(renamed: Render, original: Render) -> dict[Identity, Identity]:
+    pairs = zip(renamed.manifests, original.manifests, strict=True)
+    return {manifest.identity: other.identity for manifest, other in pairs}
 
 
 def _list_raw_renders(

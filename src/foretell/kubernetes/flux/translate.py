@@ -3,11 +3,10 @@
 import posixpath
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
-from hashlib import sha256
 from typing import Any, Self
 
-from foretell.errors import AgentRejected
-from foretell.kubernetes.diff.releases import CrdPolicy, Deployer
+from foretell.kubernetes.diff.releases import CrdPolicy
+from foretell.kubernetes.flux.owner import read_crd_policies, read_release_name
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.releases import parse_set_value
@@ -24,7 +23,6 @@ from foretell.text.nested import find_maps, find_strings, get_field, get_map
 
 _BOOTSTRAP_REPOSITORY = "flux-system"
 """The name of the GitRepository that `flux bootstrap` creates for the repository itself."""
-_MAX_RELEASE_NAME = 53
 _REFERENCED_KINDS = ("ConfigMap", "Secret", "Repository", "HelmChart")
 _FIELDS_WITHOUT_REFERENCES = ("values", "patches", "postRenderers", "healthChecks", "dependsOn")
 
@@ -214,16 +212,11 @@ def read_helm_release(owner: RenderedObject, objects: Sequence[RenderedObject]) 
     for post_renderer in post_renderers:
         post_renderer.reject_unsupported("patchesStrategicMerge", "patchesJson6902")
     target_namespace = spec.get_str("targetNamespace")
-    default_name = f"{target_namespace}-{owner.name}" if target_namespace else owner.name
-    name = spec.get_str("releaseName") or default_name
-    if len(name) > _MAX_RELEASE_NAME:
-        # Shorten the name as Flux's helm-controller does.
-        name = f"{name[:40]}-{sha256(name.encode()).hexdigest()[:12]}"
     chart_spec = spec.get_map("chart").get_map("spec")
-    deployer = _read_deployer(spec)
+    deployer = read_crd_policies(spec.value)
     release = Release(
         chart=chart,
-        name=name,
+        name=read_release_name(owner, spec.value),
         namespace=target_namespace or owner.namespace,
         values=(*files, *values),
         ignores_missing_files=chart_spec.get_bool("ignoreMissingValuesFiles"),
@@ -232,28 +225,6 @@ def read_helm_release(owner: RenderedObject, objects: Sequence[RenderedObject]) 
         post_renderers=tuple(post_renderer.value for post_renderer in post_renderers),
     )
     return _make_deploy_spec(release, spec, release.namespace)
-
-
-def _read_deployer(spec: Fields) -> Deployer:
-    """Return how helm-controller installs and upgrades a HelmRelease."""
-    upgrade = spec.get_map("upgrade")
-    return Deployer(
-        install_crds=_read_crd_policy(spec.get_map("install")),
-        upgrade_crds=_read_crd_policy(upgrade),
-        takes_ownership=not upgrade.get_bool("disableTakeOwnership"),
-        ownership_hint="remove spec.upgrade.disableTakeOwnership",
-        rename_effect="Flux uninstalls the old release, which deletes all its objects",
-    )
-
-
-def _read_crd_policy(action: Fields) -> CrdPolicy:
-    # Flux's docs say that upgrades default to Skip, but its `crdPolicyOrDefault` uses Create.
-    try:
-        return CrdPolicy(action.get_str("crds") or CrdPolicy.CREATE)
-    except ValueError:
-        raise AgentRejected(
-            f"{action.prefix}crds: expected one of {', '.join(CrdPolicy)}"
-        ) from None
 
 
 def _read_chart(

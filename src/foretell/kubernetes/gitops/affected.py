@@ -12,8 +12,10 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 from foretell.errors import AgentRejected, InvalidRequest
+from foretell.kubernetes.diff.effects import DeletedScope
 from foretell.kubernetes.diff.identity import KUSTOMIZE_HASH
 from foretell.kubernetes.flux.translate import Reference, list_references
+from foretell.kubernetes.gitops.cascade import follow_cascade
 from foretell.kubernetes.gitops.follow import Node, ObjectTree, TreeWalk, render_node, run_batches
 from foretell.kubernetes.gitops.inputs import SourceInspector
 from foretell.kubernetes.gitops.render import SourceRenderer
@@ -138,6 +140,7 @@ class _JointWalk:
             self._find_changed_specs,
             self._visit_incomplete_owners,
             self._find_neighbors,
+            self._find_cascades,
         )
         # Each step returns whether it made progress. An earlier step goes first.
         while True:
@@ -271,6 +274,21 @@ class _JointWalk:
                 by_name[name].append((reference, is_added_or_removed))
         return bool(by_name) and await self._search_skipped(_is_neighbor, by_name)
 
+    async def _find_cascades(self) -> bool:
+        """Select the unchanged sources whose objects go with an owner, a Namespace or a CRD."""
+        if self._plans_all or not (self._affected or self._find_unpaired_keys()):
+            return False
+        trees = [walk.build_tree() for walk in self._walks]
+        cascade = await self._finder.isolation.run(
+            follow_cascade, *trees, self._list_changed_files()
+        )
+        nodes = ((entry.key, entry.node) for entry in self._entries)
+        keys = (key for key, node in nodes if (node.cluster, node.title) in cascade.disturbed)
+        if self._mark_affected(keys):
+            return True
+        scopes = cascade.deleted_scopes
+        return bool(scopes) and await self._search_skipped(_may_be_in_scope, scopes)
+
     async def _search_skipped(
         self, is_needed: Callable[[_SkippedSource, T], bool], objects: T
     ) -> bool:
@@ -297,17 +315,23 @@ class _JointWalk:
         self._affected |= keys
         return self._mark_needed(keys)
 
+    def _list_changed_files(self) -> dict[str, frozenset[str]]:
+        """Return the changed files that each affected owner reads."""
+        changed_files = defaultdict[str, frozenset[str]](frozenset)
+        for entry in self._entries:
+            if entry.key in self._affected:
+                changed_files[entry.node.title] |= entry.inputs.paths & self._changes.files
+        return dict(changed_files)
+
     async def _build_trees(self) -> list[ObjectTree]:
         self._affected |= self._find_unpaired_keys()
         affected = [entry for entry in self._entries if entry.key in self._affected]
-        changed_files = defaultdict[str, frozenset[str]](frozenset)
-        for entry in affected:
-            changed_files[entry.node.title] |= entry.inputs.paths & self._changes.files
+        changed_files = self._list_changed_files()
         titles = {entry.node.title for entry in self._entries}
         trees = [self._build_tree(walk) for walk in self._walks]
         for tree in trees:
             tree.unchanged_owners = frozenset(titles - changed_files.keys())
-            tree.changed_files = dict(changed_files)
+            tree.changed_files = changed_files
             tree.generates_secrets = any(
                 entry.inputs.mentions(_GENERATORS["Secret"]) for entry in affected
             )
@@ -399,6 +423,13 @@ def _is_neighbor(
         for name in filter(source.inputs.mentions, changes)
         for item, is_added_or_removed in changes[name]
         if item.cluster == source.cluster
+    )
+
+
+def _may_be_in_scope(source: _SkippedSource, scopes: Mapping[str, Sequence[DeletedScope]]) -> bool:
+    return any(
+        source.inputs.mentions(*(scope.kind or [scope.namespace]))
+        for scope in scopes.get(source.cluster, ())
     )
 
 

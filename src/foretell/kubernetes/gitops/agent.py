@@ -23,12 +23,14 @@ from foretell.kubernetes.agent import (
 )
 from foretell.kubernetes.diff.releases import HELM
 from foretell.kubernetes.gitops.affected import render_affected
+from foretell.kubernetes.gitops.cascade import follow_cascade
 from foretell.kubernetes.gitops.compare import RowComparer, TreeRender
 from foretell.kubernetes.gitops.follow import ObjectTree, render_tree
 from foretell.kubernetes.gitops.gaps import (
     align_references,
     find_incomparable_objects,
 )
+from foretell.kubernetes.gitops.installs import render_installs
 from foretell.kubernetes.gitops.render import SharedRenderState, SourceRenderer
 from foretell.kubernetes.inputs import InputFinder
 from foretell.kubernetes.kustomize.kustomization import parse_image
@@ -204,6 +206,7 @@ class ManifestsAgent(ManifestAgent[FolderConfig]):
                 _hash_source_ignore, checkout.root, gitops_deployed_files
             ),
             notes=tuple(sorted(notes)),
+            renderer=self._make_renderer(side, checkout),
         )
 
     def _make_deploy_spec(self, config: FolderConfig, path: str) -> DeploySpec:
@@ -242,8 +245,26 @@ class ManifestsAgent(ManifestAgent[FolderConfig]):
         assert isinstance(proposed, TreeRender | None)
         if current and proposed:
             current, proposed = await self._align_sides(current, proposed)
+        current, proposed = await self._follow_owners(current, proposed)
         comparer = RowComparer(self.tools.isolation, super().compare_sides, self.subject, context)
         return await comparer.compare(current, proposed, placeholders)
+
+    async def _follow_owners(
+        self, current: TreeRender | None, proposed: TreeRender | None
+    ) -> tuple[TreeRender | None, TreeRender | None]:
+        """Add what the change does to the owners themselves, and render new releases as such."""
+        before, after = (side.tree if side else ObjectTree() for side in (current, proposed))
+        if after.changed_files == {}:  # no source is affected
+            return current, proposed
+        cascade = await self.tools.isolation.run(follow_cascade, before, after, after.changed_files)
+        before, after = cascade.apply(before, after)
+        if proposed and proposed.renderer and cascade.installs:
+            after, notes = await render_installs(proposed.renderer, after, cascade.installs)
+            proposed = replace(proposed, notes=tuple(sorted({*proposed.notes, *notes})))
+        return (
+            current and replace(current, tree=before),
+            proposed and replace(proposed, tree=after),
+        )
 
     async def _align_sides(
         self, current: TreeRender, proposed: TreeRender

@@ -62,7 +62,10 @@ class Row:
         if self.gaps or len(self.sides) < 2:
             return False
         before, after = (
-            {(item.key, item.text) for item in (*side.objects, *side.second_render)}
+            {
+                (item.key, item.text, item.owners[-1])
+                for item in (*side.objects, *side.second_render)
+            }
             for side in self.sides
         )
         owners = [
@@ -130,9 +133,9 @@ def divide_trees(
             row_by_key[item.key].sides[index].objects.append(item)
         for item in tree.second_render:
             row_by_key[item.key].sides[index].second_render.append(item)
-        for (cluster, owner), release in tree.releases.items():
+        for (cluster, owner), node in tree.nodes.items():
             for row in rows_by_title[owner]:
-                row.sides[index].releases.append((cluster, release))
+                row.sides[index].releases.append((cluster, node.release))
         _add_nested(tree, {name: row.sides[index] for name, row in rows.items()}, row_names)
     return rows
 

@@ -23,6 +23,7 @@ from foretell.kubernetes.agent import (
     TargetDiff,
 )
 from foretell.kubernetes.diff.comparison import SCHEME
+from foretell.kubernetes.diff.effects import find_scope
 from foretell.kubernetes.diff.releases import ReleaseObjects
 from foretell.kubernetes.gitops.affected import ROOT_KEYS
 from foretell.kubernetes.gitops.applications import (
@@ -38,9 +39,11 @@ from foretell.kubernetes.gitops.follow import ObjectTree
 from foretell.kubernetes.gitops.gaps import (
     describe_gaps,
     find_incomparable_objects,
+    find_overwritten_objects,
     list_comparison_gaps,
     list_gaps_for_duplicate_objects,
 )
+from foretell.kubernetes.gitops.render import SourceRenderer
 from foretell.kubernetes.gitops.shared_secrets import find_shared_secrets
 from foretell.kubernetes.sources.config import FolderConfig
 from foretell.kubernetes.sources.objects import RenderedObject, join_documents
@@ -62,7 +65,7 @@ class TreeRender(Manifests):
     """The objects of one side. `text` is empty, because each cluster is compared separately.
 
     `render_without_variables` renders again, and leaves the given Flux variables unresolved.
-    `changes` is set if the tree knows its changed files.
+    `changes` is set if the tree knows its changed files. `renderer` renders its sources.
     """
 
     config: FolderConfig = field(kw_only=True, repr=False)
@@ -71,6 +74,7 @@ class TreeRender(Manifests):
     source_ignore_digest: str = ""
     notes: tuple[str, ...] = ()
     changes: Changes | None = None
+    renderer: SourceRenderer | None = field(default=None, repr=False)
     render_without_variables: (
         Callable[[Mapping[str, Sequence[str]]], Awaitable["TreeRender"]] | None
     ) = field(default=None, repr=False)
@@ -109,7 +113,10 @@ class _Trees:
     def affect(self, row: Row) -> bool:
         """Return False if it's proven that the row can't change."""
         side = self.sides[-1]
-        unchanged_owners = side.tree.unchanged_owners
+        unchanged_owners, scopes = side.tree.unchanged_owners, side.tree.deleted_scopes
+        objects = row.sides[-1].objects if scopes else ()
+        if any(find_scope(scopes.get(item.cluster, ()), item.identity) for item in objects):
+            return True
         return not (
             unchanged_owners and row.is_unaffected(unchanged_owners, follows=side.config.follow)
         )
@@ -191,10 +198,9 @@ class RowComparer:
         # "" is the target's own cluster.
         clusters = {item.cluster for side in row.sides for item in side.objects} or {""}
         for cluster in sorted(clusters):
-            before = current and _select_objects(current, row.sides[0], trees.left_out[0], cluster)
-            after = proposed and _select_objects(
-                proposed, row.sides[-1], trees.left_out[-1], cluster
-            )
+            old, new = row.sides[0], row.sides[-1]
+            before = current and _select_objects(current, old, new, trees.left_out[0], cluster)
+            after = proposed and _select_objects(proposed, new, old, trees.left_out[-1], cluster)
             diff = await self.compare_objects(before, after, self.context, secrets)
             result = diff.results[0]
             if proposed and proposed.is_in_pull_request_repository:
@@ -287,7 +293,11 @@ def _join_unique(objects: Iterable[RenderedObject]) -> str:
 
 
 def _select_objects(
-    render: TreeRender, side: RowSide, left_out: Collection[RenderedObject], cluster: str
+    render: TreeRender,
+    side: RowSide,
+    other_side: RowSide,
+    left_out: Collection[RenderedObject],
+    cluster: str,
 ) -> Manifests:
     """Return a row's objects in one cluster that can be compared with the other side.
 
@@ -299,9 +309,15 @@ def _select_objects(
         return item.cluster == cluster and item not in left_out
 
     objects = list(filter(is_compared, side.objects))
+    overwritten = find_overwritten_objects(objects, other_side.objects)
+    definitions = {(item.key, item.owners) for item in overwritten}
     text, second_render = (
-        _join_unique(objects),
-        _join_unique(filter(is_compared, side.second_render)),
+        _join_unique(
+            item
+            for item in items
+            if is_compared(item) and (item.key, item.owners) not in definitions
+        )
+        for items in (objects, side.second_render)
     )
     return Manifests(
         text,
@@ -309,8 +325,11 @@ def _select_objects(
         text if second_render == text else second_render,
         name=render.name,
         values=side.values,
-        related=join_documents((*filterfalse(is_compared, side.objects), *side.related)),
+        related=join_documents(
+            (*filterfalse(is_compared, side.objects), *overwritten, *side.related)
+        ),
         releases=tuple(_list_releases(side, objects, cluster)),
+        deleted_scopes=render.tree.deleted_scopes.get(cluster, ()),
     )
 
 
@@ -324,7 +343,12 @@ def _list_releases(
     for release_cluster, release in side.releases:
         if release_cluster == cluster:
             templates, crds = groups[release.owner, False], groups[release.owner, True]
-            yield replace(release, text=join_documents(templates), crds_folder=join_documents(crds))
+            yield replace(
+                release,
+                text=join_documents(templates) if release.deployer.runs_helm else "",
+                crds_folder=join_documents(crds),
+                members=tuple(item.identity for item in (*templates, *crds)),
+            )
 
 
 def _list_gaps(trees: Sequence[ObjectTree]) -> Iterator[RenderGap]:

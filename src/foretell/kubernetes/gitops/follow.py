@@ -7,8 +7,11 @@ from functools import partial
 from typing import Any, TypeVar
 
 from foretell.errors import AgentRejected, AgentUnavailable, ForetellError
+from foretell.kubernetes.argocd import owner as argo_rules
 from foretell.kubernetes.argocd import translate as argo
-from foretell.kubernetes.diff.releases import APPLY, ReleaseObjects
+from foretell.kubernetes.diff.effects import DeletedScope
+from foretell.kubernetes.diff.releases import APPLY, ChartVersion, ReleaseObjects
+from foretell.kubernetes.flux import owner as flux_rules
 from foretell.kubernetes.flux import translate as flux
 from foretell.kubernetes.gitops.render import SourceRenderer, check_render_size
 from foretell.kubernetes.sources.objects import (
@@ -22,6 +25,7 @@ from foretell.kubernetes.sources.specs import (
     DeploySpec,
     NotRenderable,
     Release,
+    RemoteChart,
     RenderGap,
     Variables,
 )
@@ -33,10 +37,18 @@ SPEC_READERS = {
     ("argoproj.io", "Application"): argo.read_application,
     ("argoproj.io", "ApplicationSet"): argo.read_application_set,
 }
+_RULE_READERS = {
+    "Kustomization": flux_rules.read_kustomization_rules,
+    "HelmRelease": flux_rules.read_helm_release_rules,
+    "ResourceSet": flux_rules.read_resource_set_rules,
+    "Application": argo_rules.read_application_rules,
+    "ApplicationSet": argo_rules.read_application_set_rules,
+}
 _BATCH_SIZE = 8
 """How many Flux or Argo CD objects have their sources rendered at the same time."""
 _MAX_DEPTH = 20
 T = TypeVar("T")
+_Reading = tuple[DeploySpec | RenderGap, ReleaseObjects]
 
 
 @dataclass(slots=True)
@@ -49,7 +61,8 @@ class ObjectTree:
     `values` has pairs of an owner's title and its Helm values or Flux variables. `generators` has
     pairs of an owner's title and the name of a ConfigMap or Secret generator.
     `unresolved_variables` maps the title of a Flux Kustomization to the variables whose values only
-    the cluster knows. `releases` has each owner's release, without objects, by cluster and title.
+    the cluster knows. `nodes` has each owner by its title and the cluster of its objects.
+    `deleted_scopes` has the Namespaces and CRDs that the change deletes, by cluster.
 
     If the plan compares two revisions, both trees have the same `unchanged_owners` and
     `changed_files`. The sources of an unchanged owner are proven to be the same on both sides. They
@@ -65,7 +78,10 @@ class ObjectTree:
     values: list[tuple[str, Mapping[str, Any]]] = field(default_factory=list, repr=False)
     generators: list[tuple[str, str]] = field(default_factory=list)
     unresolved_variables: dict[str, list[str]] = field(default_factory=dict)
-    releases: dict[tuple[str, str], ReleaseObjects] = field(default_factory=dict)
+    nodes: dict[tuple[str, str], "Node"] = field(default_factory=dict, repr=False)
+    chart: ChartVersion | None = None
+    """The chart of one node's Helm release."""
+    deleted_scopes: Mapping[str, tuple[DeletedScope, ...]] = field(default_factory=dict)
     notes: set[str] = field(default_factory=set)
     unchanged_owners: frozenset[str] = frozenset()
     changed_files: Mapping[str, frozenset[str]] | None = None
@@ -79,7 +95,6 @@ class ObjectTree:
         self.values += other.values
         self.generators += other.generators
         self.unresolved_variables |= other.unresolved_variables
-        self.releases |= other.releases
         self.notes |= other.notes
 
     def measure_bytes(self) -> int:
@@ -92,11 +107,13 @@ class ObjectTree:
 class Node:
     """What one owner deploys. `owner` is None for the configured path.
 
-    `spec` is a gap if the owner can't be read. `tree` is None until the sources are rendered.
+    `spec` is a gap if the owner can't be read. `release` has its rules, without objects. `tree` is
+    None until the sources are rendered.
     """
 
     owner: RenderedObject | None
     spec: DeploySpec | RenderGap
+    release: ReleaseObjects
     tree: ObjectTree | None = None
 
     @property
@@ -119,6 +136,20 @@ class Node:
         return destination or (self.owner.cluster if self.owner else "")
 
     @property
+    def helm_release(self) -> Release | None:
+        """Its release, if Helm itself installs it."""
+        return _find_helm_release(self.spec) if isinstance(self.spec, DeploySpec) else None
+
+    def without_tree(self) -> "Node":
+        """Return the node with the chart that its tree or else its spec names."""
+        chart = self.tree.chart if self.tree else None
+        source = self.helm_release
+        if source and not chart and isinstance(source.chart, RemoteChart):
+            chart = ChartVersion(source.chart.name.rpartition("/")[2])
+        release = replace(self.release, chart=chart) if source and chart else self.release
+        return Node(self.owner, self.spec, release)
+
+    @property
     def rank(self) -> int:
         """0 for a complete spec, 1 for one that lacks variables, and 2 for an unreadable one."""
         if isinstance(self.spec, RenderGap):
@@ -136,7 +167,7 @@ class TreeWalk:
 
     def __init__(self, renderer: SourceRenderer, deploy_spec: DeploySpec) -> None:
         self.renderer = renderer
-        self.nodes = [Node(None, deploy_spec)]
+        self.nodes = [Node(None, deploy_spec, _make_root_release(deploy_spec))]
         self.candidates: list[RenderedObject] = []
         self._unvisited: dict[tuple[str, str], RenderedObject] = {}
         self._visited: set[tuple[str, str]] = set()
@@ -171,7 +202,8 @@ class TreeWalk:
             self._waiting = list(map(self._make_node, owners, specs))
         return self._waiting or []
 
-    def _make_node(self, owner: RenderedObject, spec: DeploySpec | RenderGap) -> Node:
+    def _make_node(self, owner: RenderedObject, reading: _Reading) -> Node:
+        spec, release = reading
         unresolved_names = self.renderer.unresolved_variables.get(owner.title)
         if isinstance(spec, DeploySpec) and spec.variables and unresolved_names is not None:
             values = {
@@ -180,7 +212,7 @@ class TreeWalk:
                 if key not in unresolved_names
             }
             spec = replace(spec, variables=Variables(values))
-        return Node(owner, spec)
+        return Node(owner, spec, release)
 
     async def visit(self, max_rank: int) -> list[Node]:
         """Move the waiting nodes up to this rank to `nodes`, and return them."""
@@ -202,6 +234,7 @@ class TreeWalk:
         tree = ObjectTree()
         # The last definition of an object wins, so the order must not depend on the walk.
         for node in sorted(self.nodes, key=lambda node: (len(node.owners), node.owners)):
+            tree.nodes[node.cluster, node.title] = node.without_tree()
             if (part := node.tree) and node in silent:
                 tree.extend(replace(part, second_render=part.objects, gaps=[], notes=set()))
             elif part:
@@ -241,15 +274,30 @@ async def run_batches(
 
 def _read_deploy_specs(
     owners: Sequence[RenderedObject], objects: Sequence[RenderedObject]
-) -> list[DeploySpec | RenderGap]:
-    deploy_specs: list[DeploySpec | RenderGap] = []
+) -> list[_Reading]:
+    readings: list[_Reading] = []
     for owner in owners:
         cluster_objects = [item for item in objects if item.cluster == owner.cluster]
+        release = ReleaseObjects(APPLY, owner=owner.title)
         try:
-            deploy_specs.append(SPEC_READERS[owner.group, owner.kind](owner, cluster_objects))
+            release = _RULE_READERS[owner.kind](owner, cluster_objects)
+            readings.append(
+                (SPEC_READERS[owner.group, owner.kind](owner, cluster_objects), release)
+            )
         except ForetellError as error:
-            deploy_specs.append(_make_gap(owner, error))
-    return deploy_specs
+            readings.append((_make_gap(owner, error), release))
+    return readings
+
+
+def _find_helm_release(deploy_spec: DeploySpec) -> Release | None:
+    releases = (source for source in deploy_spec.sources if isinstance(source, Release))
+    return next((release for release in releases if release.deployer.runs_helm), None)
+
+
+def _make_root_release(deploy_spec: DeploySpec) -> ReleaseObjects:
+    if release := _find_helm_release(deploy_spec):
+        return ReleaseObjects(release.deployer, name=f"{release.namespace}/{release.name}")
+    return ReleaseObjects(APPLY)
 
 
 def _make_gap(owner: RenderedObject | None, error: ForetellError) -> RenderGap:
@@ -271,14 +319,6 @@ async def render_node(renderer: SourceRenderer, node: Node) -> ObjectTree:
         return ObjectTree(gaps=[_make_gap(node.owner, error)])
 
 
-def _make_release(deploy_spec: DeploySpec, owner: str) -> ReleaseObjects:
-    match deploy_spec.sources:
-        case (Release(deployer=deployer, namespace=namespace, name=name),):
-            return ReleaseObjects(deployer, name=f"{namespace}/{name}", owner=owner)
-        case _:
-            return ReleaseObjects(APPLY, owner=owner)
-
-
 async def _render_spec(renderer: SourceRenderer, deploy_spec: DeploySpec, node: Node) -> ObjectTree:
     owners, title, cluster, file = node.owners, node.title, node.cluster, node.file
     if len(owners) > _MAX_DEPTH:
@@ -295,7 +335,7 @@ async def _render_spec(renderer: SourceRenderer, deploy_spec: DeploySpec, node: 
         ]
 
     gaps = [RenderGap(reason, title, lacks_objects=False) for reason in deploy_spec.variable_errors]
-    tree = ObjectTree(gaps=gaps, releases={(cluster, title): _make_release(deploy_spec, title)})
+    tree = ObjectTree(gaps=gaps)
     if deploy_spec.variables:
         tree.values.append((title, deploy_spec.variables.values))
     for source in deploy_spec.sources:
@@ -311,6 +351,7 @@ async def _render_spec(renderer: SourceRenderer, deploy_spec: DeploySpec, node: 
         generators = [(title, name) for name in output.generators]
         notes = set(output.notes)
         tree.extend(ObjectTree(objects, second_render, gaps, values, generators, notes=notes))
+        tree.chart = output.chart
         check_render_size(tree.measure_bytes())
     if deploy_spec.variable_errors:
         tree.unresolved_variables[title] = find_unresolved_variables(tree.objects)

@@ -131,25 +131,53 @@ def list_comparison_gaps(current: ObjectTree, proposed: ObjectTree) -> Iterator[
             yield RenderGap(f"may be {change}, but one side isn't fully rendered", item.title)
 
 
+def find_overwritten_objects(
+    objects: Iterable[RenderedObject], other_side: Iterable[RenderedObject]
+) -> list[RenderedObject]:
+    """Return the definitions to skip for objects whose owners overwrite each other.
+
+    The one to compare is the last that the other side doesn't have, or else the last one.
+    """
+    other_texts = {item.text for item in other_side}
+    overwritten = []
+    for definitions in filter(_have_separate_owners, _group_definitions(objects).values()):
+        changed = [item for item in definitions if item.text not in other_texts]
+        compared = (changed or definitions)[-1]
+        overwritten += [item for item in definitions if item.text != compared.text]
+    return overwritten
+
+
 def list_gaps_for_duplicate_objects(trees: Sequence[ObjectTree]) -> Iterator[RenderGap]:
-    """Yield a gap for each changed object with several definitions. Only the last is compared."""
-    definitions = list(map(_group_definitions, trees))
-    for side in definitions:
-        for (key, title), manifests in side.items():
-            has_changed = any(other.get((key, title)) != manifests for other in definitions)
-            if len(manifests) > 1 and has_changed:
-                yield RenderGap(
-                    "it has several definitions. Plan each cluster as its own target", title
-                )
+    """Yield a gap for each object with several definitions, if one that isn't compared changes."""
+    sides = [_group_definitions(tree.objects) for tree in trees]
+    for side, other in zip(sides, reversed(sides), strict=True):
+        for key, definitions in side.items():
+            texts = {item.text for item in definitions}
+            if len(texts) == 1:
+                continue
+            other_texts, title = {item.text for item in other.get(key, ())}, definitions[0].title
+            if not _have_separate_owners(definitions):
+                if texts != other_texts:
+                    reason = "it has several definitions. Plan each cluster as its own target"
+                    yield RenderGap(reason, title)
+            elif len(texts - other_texts) > 1:
+                yield RenderGap("only the change of one of its owners is shown", title)
 
 
-def _group_definitions(tree: ObjectTree) -> Mapping[tuple[tuple[str, ...], str], set[str]]:
-    """Return the distinct manifests of each object, by its key and title."""
-    manifests = defaultdict(set)
-    for item in tree.objects:
+def _have_separate_owners(definitions: Sequence[RenderedObject]) -> bool:
+    """Return whether several Flux or Argo CD objects define the object, each of them once."""
+    return len({item.owners[-1] for item in definitions} - {""}) == len(definitions) > 1
+
+
+def _group_definitions(
+    objects: Iterable[RenderedObject],
+) -> Mapping[tuple[str, ...], list[RenderedObject]]:
+    """Return the definitions of each object, by its key."""
+    definitions = defaultdict(list)
+    for item in objects:
         if not item.is_hook:  # hooks can share a name
-            manifests[item.key, item.title].add(item.text)
-    return manifests
+            definitions[item.key].append(item)
+    return definitions
 
 
 def describe_gaps(gaps: Iterable[RenderGap], prefix: str) -> Iterator[str]:

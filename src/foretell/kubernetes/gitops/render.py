@@ -11,6 +11,7 @@ from foretell.engine.agent.errors import RendererError
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentError, AgentRejected
 from foretell.kubernetes.argocd import application_set
+from foretell.kubernetes.diff.releases import ChartVersion
 from foretell.kubernetes.helm.chart import Chart, ChartLoader, read_chart
 from foretell.kubernetes.helm.client import (
     MAX_OUTPUT_BYTES,
@@ -203,6 +204,7 @@ class SourceRenderer:
             tuple(build.generators),
             tuple(build.name_affixes),
             tuple(note for chart in charts.values() for note in chart.notes),
+            next((chart.chart for chart in charts.values()), None),
         )
 
     async def _run_kustomize(
@@ -234,8 +236,12 @@ class SourceRenderer:
         files = [layer for layer in release.values if isinstance(layer, GitPath)]
         checkouts = {file: await self._check_out(file) for file in files}
         inputs = await run_isolated(read_inputs, release, config, chart, checkouts)
+        runs_helm = release.deployer.runs_helm
+        inputs = replace(inputs, is_upgrade=runs_helm and not release.is_install)
         rendered = await self._run_helm(inputs)
-        notes = list(chart.warnings)
+        notes = [*chart.warnings, *rendered.notes]
+        if release.is_install:
+            notes += inputs.list_install_notes()
         if chart.info.uses_lookup:
             notes.append("a chart calls `lookup`, which returns nothing in a plan")
         if chart.info.uses_capabilities and not inputs.api_versions:
@@ -248,7 +254,10 @@ class SourceRenderer:
             )
         gaps = (_OUTDATED_DEPENDENCY,) if chart.may_deploy_other_dependencies else ()
         values = tuple(inputs.values_to_mask)
-        return RenderResult(documents, second_render, gaps, values, notes=tuple(notes))
+        version = ChartVersion(chart.info.name, chart.info.version, chart.info.content_digest)
+        return RenderResult(
+            documents, second_render, gaps, values, notes=tuple(notes), chart=version
+        )
 
     def _make_helm_config(self, release: Release) -> HelmConfig:
         """Return the release's config for helm, after validating its command-line arguments."""

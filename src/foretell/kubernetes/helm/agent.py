@@ -87,8 +87,8 @@ class ChartRender(Manifests):
     """The chart's folder in the pull request's repository, "" if it is elsewhere."""
     uses_latest_chart: bool = False
     """Whether the config has no revision, so that all versions use the same chart."""
-    note: str = ""
-    """A warning about the live release, such as a failed last upgrade."""
+    notes: tuple[str, ...] = ()
+    """Warnings, for example that the last upgrade of the live release failed."""
     placeholders: Mapping[str, MaskedSecret] = field(default_factory=dict, repr=False)
     """The secret for each placeholder in the render."""
 
@@ -136,9 +136,24 @@ class HelmAgent(ManifestAgent[HelmConfig]):
     ) -> tuple[Manifests | None, Manifests | None]:
         """Render both sides, unless they are two revisions with the same inputs."""
         sides = [side for side in (current, proposed) if side]
+        with mask_errors(prefix=CURRENT_ERROR_PREFIX):
+            live = None if current else await self.read_deployed(sides[0])
+        # Both sides of an upgrade are rendered as one, so that only their inputs differ.
+        releases = {(side.config.namespace, _choose_release_name(side)) for side in sides}
+        is_upgrade = len(releases) == 1 and (current or live) is not None
+
+        async def render_side(
+            side: ConfiguredSide[HelmConfig] | None, error_prefix: str = ""
+        ) -> Manifests | None:
+            with mask_errors(prefix=error_prefix):
+                as_upgrade = is_upgrade or side is current
+                return await self.render(side, is_upgrade=as_upgrade) if side else live
+
         finder = await self.make_input_finder(sides[0].context)
         if finder is None:
-            return await super().render_sides(current, proposed)
+            return await await_both_sides(
+                render_side(current, CURRENT_ERROR_PREFIX), render_side(proposed)
+            )
         inputs = [await self._find_inputs(finder, side) for side in sides]
         changed = finder.changes.paths & {path for item in inputs for path in item.paths}
         files: tuple[str, ...] | None = tuple(sorted(changed & finder.changes.files))
@@ -148,11 +163,11 @@ class HelmAgent(ManifestAgent[HelmConfig]):
 
         async def render(side: ConfiguredSide[HelmConfig] | None) -> Manifests | None:
             if side is None:
-                return await self.read_deployed(proposed) if proposed else None  # a new target
+                return live
             result = _SideOfRevision("", side=side, changes=finder.changes, changed_files=files)
             try:
                 with mask_errors(side.secrets):
-                    return replace(result, render=await self.render(side) if is_affected else None)
+                    return replace(result, render=await render_side(side) if is_affected else None)
             except AgentRejected as error:
                 return replace(result, error=error)
 
@@ -171,7 +186,9 @@ class HelmAgent(ManifestAgent[HelmConfig]):
             return values
         return values | await find_chart_inputs(finder, root, config.chart, values)
 
-    async def render(self, side: ConfiguredSide[HelmConfig]) -> Manifests:
+    async def render(
+        self, side: ConfiguredSide[HelmConfig], *, is_upgrade: bool = False
+    ) -> Manifests:
         """Render the chart, once for all targets with equal inputs."""
         config, source = side.config, side.raw.source
         # `source` is the repository being planned. It has the chart if there is no `repoURL`, and
@@ -206,6 +223,7 @@ class HelmAgent(ManifestAgent[HelmConfig]):
             for name in config.values_files
         ]
         inputs = make_helm_inputs(config, chart, _choose_release_name(side), values_files)
+        inputs = replace(inputs, is_upgrade=is_upgrade)
         try:
             rendered = await self.helm_renderer.render_cached(
                 self.tools, inputs, side.context.compare
@@ -224,6 +242,7 @@ class HelmAgent(ManifestAgent[HelmConfig]):
             inputs=inputs,
             folder=find_chart_folder(config, chart, side.context),
             uses_latest_chart=config.revision is None and source is None,
+            notes=rendered.notes if is_upgrade else tuple(inputs.list_install_notes()),
             placeholders=side.placeholders,
             values=inputs.computed_values,
         )
@@ -246,7 +265,7 @@ class HelmAgent(ManifestAgent[HelmConfig]):
             text=release.text,
             namespace=side.config.namespace,
             name=f"the live release {name}",
-            note=release.note,
+            notes=(release.note,) if release.note else (),
             values=release.values,
         )
 
@@ -336,8 +355,8 @@ class HelmAgent(ManifestAgent[HelmConfig]):
         if not is_live:
             values_result = await self._compare_values(current, proposed, context, placeholders)
             results = (*results, values_result)
-        if current is not None and current.note:
-            warnings.append(Secrets(values=placeholders).mask_text(current.note))
+        notes = dict.fromkeys(note for side in (current, proposed) if side for note in side.notes)
+        warnings += map(Secrets(values=placeholders).mask_text, notes)
         return TargetDiff(results, (*warnings, *_list_chart_warnings(current, proposed, context)))
 
     async def _render_with_alternate_placeholders(

@@ -70,8 +70,11 @@ _CAPABILITIES = re.compile(
     rb"\.Capabilities\.APIVersions\b(?!\.Has\s+[\"`](?:" + _KUBERNETES_APIS + rb"))"
 )
 _LOOKUP_FUNCTION = re.compile(_ACTION_START + rb"\blookup\b")
+RELEASE_REVISION = re.compile(rb"[.\"`]Revision\b")
+_RELEASE_ACTION = re.compile(rb"Is(?:Upgrade|Install)\b")
 _TEMPLATE_PATTERNS = frozenset(
     {RANDOM_FUNCTION, LOW_ENTROPY_FUNCTION, CLOCK_FUNCTION, _CAPABILITIES, _LOOKUP_FUNCTION}
+    | {RELEASE_REVISION, _RELEASE_ACTION}
 )
 _TEMPLATE_COMMENT = re.compile(rb"\{\{(?:- )?/\*(?:[^*{]|\*(?!/)|\{(?!\{))*+\*/(?: -)?\}\}")
 """A comment may have words such as `now` and `values`, which would look like functions."""
@@ -137,6 +140,10 @@ class ChartInfo:
     may_repeat_random_values: bool = False
     has_external_schema: bool = False
     dependency_values: tuple[dict[str, Any], ...] = ()
+    name: str = ""
+    version: str = ""
+    reads_revision: bool = False
+    reads_is_upgrade: bool = False
 
     @property
     def missing_dependencies(self) -> tuple[Dependency, ...]:
@@ -282,6 +289,7 @@ def read_chart(path: Path, reader: "_ChartReader | None" = None) -> ChartInfo:
             vendored_names.update(_list_vendored_names(name, data))
     if "Chart.yaml" not in metadata:
         raise AgentRejected(f"there is no chart at {path.name}: it has no Chart.yaml")
+    definition = _parse_yaml_map(metadata["Chart.yaml"], "Chart.yaml")
     return ChartInfo(
         content_digest=digest.hexdigest(),
         values=_parse_yaml_map(metadata.get("values.yaml", b""), "values.yaml"),
@@ -294,6 +302,10 @@ def read_chart(path: Path, reader: "_ChartReader | None" = None) -> ChartInfo:
         may_repeat_random_values=LOW_ENTROPY_FUNCTION in matched,
         has_external_schema=_EXTERNAL_REFERENCE in matched,
         dependency_values=tuple(_read_dependency_values(metadata)),
+        name=str(definition.get("name") or ""),
+        version=str(definition.get("version") or ""),
+        reads_revision=RELEASE_REVISION in matched,
+        reads_is_upgrade=_RELEASE_ACTION in matched,
     )
 
 

@@ -20,6 +20,7 @@ from foretell.kubernetes.helm.chart import (
     LOW_ENTROPY_FUNCTION,
     MAX_VALUES_BYTES,
     RANDOM_FUNCTION,
+    RELEASE_REVISION,
     Chart,
     check_value_count,
 )
@@ -31,6 +32,7 @@ from foretell.kubernetes.helm.client import (
     get_helm,
 )
 from foretell.kubernetes.helm.config import HelmConfig
+from foretell.kubernetes.helm.revision import copy_with_revision
 from foretell.model.context import merge_config
 from foretell.model.digest import digest
 from foretell.model.inventory import CompareSettings
@@ -44,6 +46,14 @@ from foretell.text.yaml import load_documents
 
 _LOW_ENTROPY_RENDERS = 6
 """How many times to render a chart whose random values are often equal by chance."""
+_UPGRADE_REVISIONS = (2, 1001)
+"""Only the cluster knows an upgrade's revision. What differs between these counts as random."""
+_FIRST_UPGRADE_NOTE = (
+    "the chart tells an install from an upgrade, so its first upgrade may deploy other objects"
+)
+_RENDERED_AS_INSTALL_NOTE = (
+    "the chart is rendered as an install, because it fails as an upgrade if `lookup` finds nothing"
+)
 _KUBECONFIG = "kubeconfig"
 _EXEC_KEYS = ("exec", "auth-provider")
 _FILE_KEYS = ("tokenFile", "client-certificate", "client-key", "certificate-authority")
@@ -62,6 +72,7 @@ class HelmInputs:
     api_versions: tuple[str, ...]
     values: dict[str, Any] = field(repr=False)
     timeout: timedelta = RENDER_TIMEOUT
+    is_upgrade: bool = False
 
     @property
     def computed_values(self) -> dict[str, Any]:
@@ -84,7 +95,13 @@ class HelmInputs:
             self.kube_version,
             self.api_versions,
             self.values,
+            self.is_upgrade,
         )
+
+    def list_install_notes(self) -> list[str]:
+        """Return the notes for a new Helm release."""
+        info = self.chart.info
+        return [_FIRST_UPGRADE_NOTE] if info.reads_is_upgrade or info.reads_revision else []
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,6 +110,7 @@ class HelmOutput:
 
     text: str = field(repr=False)
     second_render: str | None = field(default=None, repr=False)
+    notes: tuple[str, ...] = ()
 
 
 def make_helm_inputs(
@@ -177,12 +195,25 @@ class HelmRenderer:
 
         If the chart may generate random values, render it again to find out which values vary.
         """
-        text = await self._run_template(binary, inputs)
         # With `tpl`, a chart can also render templates in its values.
         values = re.sub(rb"\\[nrt]", b" ", json.dumps(inputs.values).encode())
         info = inputs.chart.info
+        has_revision = inputs.is_upgrade and (
+            info.reads_revision or RELEASE_REVISION.search(values)
+        )
+        revision, other_revision = _UPGRADE_REVISIONS if has_revision else (1, 1)
+        try:
+            text = await self._run_template(binary, inputs, revision)
+        except AgentRejected as error:
+            # Many charts refuse an upgrade unless they can look up their generated passwords.
+            may_need_cluster = inputs.is_upgrade and info.uses_lookup and info.reads_is_upgrade
+            if not may_need_cluster or error.reason == "timeout":
+                raise
+            output = await self.render(binary, replace(inputs, is_upgrade=False))
+            return replace(output, notes=(_RENDERED_AS_INSTALL_NOTE,))
         may_repeat = info.may_repeat_random_values or LOW_ENTROPY_FUNCTION.search(values)
-        if not (info.uses_random_functions or may_repeat or RANDOM_FUNCTION.search(values)):
+        is_random = info.uses_random_functions or may_repeat or RANDOM_FUNCTION.search(values)
+        if not (is_random or has_revision):
             return HelmOutput(text)
         if info.reads_clock or CLOCK_FUNCTION.search(values):
             # Wait, so that timestamps in whole seconds differ between the renders.
@@ -190,20 +221,23 @@ class HelmRenderer:
         # A function such as `randInt` can repeat a result by chance, so it needs more renders.
         render_count = _LOW_ENTROPY_RENDERS if may_repeat else 2
         other_renders = await asyncio.gather(
-            *(self._run_template(binary, inputs) for _ in range(render_count - 1))
+            *(self._run_template(binary, inputs, other_revision) for _ in range(render_count - 1))
         )
         lines = set(text.splitlines())
         most_different = max(other_renders, key=lambda other: len(lines ^ set(other.splitlines())))
         return HelmOutput(text, second_render=most_different)
 
-    async def _run_template(self, binary: HelmBinary, inputs: HelmInputs) -> str:
+    async def _run_template(self, binary: HelmBinary, inputs: HelmInputs, revision: int) -> str:
         async with self._semaphore:
             with tempfile.TemporaryDirectory(dir=get_scratch_folder()) as folder:
                 self.run_count += 1
                 helm = HelmClient(binary, Path(folder), inputs.timeout)
-                completed = await _run_template(helm, inputs)
+                path = inputs.chart.path
+                if revision > 1:
+                    path = await asyncio.to_thread(copy_with_revision, path, helm.folder, revision)
+                completed = await _run_template(helm, inputs, path)
             if completed.returncode != 0:
-                paths = {inputs.chart.path: inputs.chart.path.name, helm.folder: ""}
+                paths = {path: path.name, helm.folder: ""}
                 if inputs.chart.root:  # helm names the target of a link
                     paths = {inputs.chart.root.resolve(): "", **paths}
                 reason = format_helm_error(completed, paths)
@@ -214,15 +248,16 @@ class HelmRenderer:
             return completed.stdout.decode("utf-8", "replace")
 
 
-async def _run_template(helm: HelmClient, inputs: HelmInputs) -> CompletedProcess:
+async def _run_template(helm: HelmClient, inputs: HelmInputs, chart: Path) -> CompletedProcess:
     """Run `helm template`. Pass the values on standard input, to keep secrets off the disk."""
     return await helm.run(
         "template",
         inputs.release_name,
-        str(inputs.chart.path),
+        str(chart),
         f"--namespace={inputs.namespace}",
         "--include-crds",
         "--values=-",
+        *(["--is-upgrade"] if inputs.is_upgrade else []),
         *(["--skip-schema-validation"] if inputs.chart.info.has_external_schema else []),
         *([f"--kube-version={inputs.kube_version}"] if inputs.kube_version else []),
         *(f"--api-versions={version}" for version in inputs.api_versions),

@@ -5,8 +5,9 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any, Self
 
-from foretell.kubernetes.diff.identity import read_hook_phases
+from foretell.kubernetes.diff.identity import Identity, read_hook_phases
 from foretell.kubernetes.diff.manifests import RawRender, parse_renders
+from foretell.kubernetes.diff.releases import ChartVersion
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.specs import DeploySpec, NotRenderable, RenderGap, Variables
 from foretell.model.context import merge_config
@@ -51,6 +52,7 @@ class RenderResult:
     generators: tuple[str, ...] = ()
     name_affixes: tuple[str, ...] = ()
     notes: tuple[str, ...] = ()
+    chart: ChartVersion | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,6 +81,11 @@ class RenderedObject:
     def key(self) -> tuple[str, ...]:
         """Return a key that is unique across clusters."""
         return self.cluster, self.group, self.kind, self.namespace, self.name
+
+    @property
+    def identity(self) -> Identity:
+        """Return the identity within its cluster."""
+        return Identity(self.group, self.kind, self.namespace, self.name)
 
     @property
     def title(self) -> str:

@@ -77,6 +77,8 @@ class Release:
     post_renderers: tuple[Mapping[str, Any], ...] = ()
     capabilities: Mapping[str, Any] = field(default_factory=dict)
     deployer: Deployer = APPLY
+    is_install: bool = False
+    """Whether a deployer that runs Helm installs it. Other deployers always render an install."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,6 +10,7 @@ from foretell.engine.agent.interface import AgentTools
 from foretell.errors import InvalidRequest
 from foretell.kubernetes.agent import DiffConfig, ManifestDiff, compare_manifests
 from foretell.kubernetes.argocd.application import has_cascade_finalizer
+from foretell.kubernetes.argocd.owner import make_application_deployer
 from foretell.kubernetes.argocd.server.application_diff import diff_applications
 from foretell.kubernetes.argocd.server.client import ArgoCdServer
 from foretell.kubernetes.argocd.server.config import ApplicationSide, JsonMap
@@ -32,13 +33,14 @@ from foretell.kubernetes.argocd.server.render import (
 from foretell.kubernetes.argocd.server.sources import prefix_with_source
 from foretell.kubernetes.argocd.spec import ApplicationSource
 from foretell.kubernetes.diff.identity import KUSTOMIZE_HASH
+from foretell.kubernetes.diff.releases import ReleaseObjects
 from foretell.model.context import DispatchContext
-from foretell.model.impact import assess_change
 from foretell.model.result import Action, Done, KindResult, ResourceChange, Unsupported, join_notes
 from foretell.secrets.masking import Secrets
 from foretell.secrets.names import get_name_patterns
 from foretell.system.clock import PhaseTimer
 from foretell.system.memory_cache import await_both_sides
+from foretell.text.nested import find_strings, get_field
 
 NOT_HYDRATED = (
     "an Application with a sourceHydrator can only be planned for commits to its hydrated branch: "
@@ -97,6 +99,7 @@ class Planner:
         if before is not None and before.error and target.live_app is not None:
             before = replace(before, text=make_deleted_object_stubs(target.live_app, after))
         phases.begin("compare")
+        before, after = _add_owners(target, before, after)
         results, notes = await self._compare(target, before, after, proposed)
         revision = after.revision if after else ""
         proposed_notes = describe_proposed_side(target, proposed, revision)
@@ -190,7 +193,6 @@ class Planner:
             and not has_cascade_finalizer(live_app.metadata.finalizers)
         ):
             notes.append("deleting this Application leaves its objects in the cluster")
-            result = _mark_kept(result)
         return (result, application_diff.result), notes
 
     async def _compare_manifests(
@@ -285,10 +287,22 @@ def _describe_side_effects(
         )
 
 
-def _mark_kept(result: KindResult) -> KindResult:
-    """Tag every object as staying in the cluster after its Application is deleted."""
-    resources = (assess_change(replace(change, is_kept=True)) for change in result.resources)
-    return replace(result, resources=tuple(resources))
+def _add_owners(
+    target: ApplicationTarget, before: RenderedApplication | None, after: RenderedApplication | None
+) -> tuple[RenderedApplication | None, RenderedApplication | None]:
+    """Return both renders with the rules of their Application."""
+    live_app, desired = target.live_app, target.desired
+    if before and live_app:
+        deployer = make_application_deployer(live_app.spec.fields, live_app.metadata.finalizers)
+        release = ReleaseObjects(deployer, owner=f"Application/{live_app.name}")
+        before = replace(before, releases=(release,))
+    if after:
+        finalizers = find_strings(get_field(desired.document, "metadata", "finalizers"))
+        deployer = make_application_deployer(desired.spec.fields, finalizers)
+        owner = f"Application/{desired.name}"
+        release = ReleaseObjects(deployer, owner=owner, is_empty=not after.text)
+        after = replace(after, releases=(release,))
+    return before, after
 
 
 def _has_random_change(result: KindResult, revisions: Sequence[str]) -> bool:

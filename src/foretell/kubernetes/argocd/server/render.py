@@ -33,7 +33,6 @@ from foretell.kubernetes.argocd.server.temporary_application import (
     make_temporary_name,
     restore_tracking,
 )
-from foretell.kubernetes.diff.releases import APPLY, ReleaseObjects
 from foretell.model.digest import digest
 from foretell.model.plan import InvocationId
 from foretell.system.memory_cache import MemoryCache
@@ -204,7 +203,6 @@ def _make_rendered_application(
     return RenderedApplication(
         _SEPARATOR.join(manifests),
         namespace=query.namespace,
-        releases=(ReleaseObjects(APPLY),),
         revision=revision,
         objects_with_temporary_name=tuple(objects_with_temporary_name),
     )

@@ -1,0 +1,93 @@
+"""Read the rules by which Argo CD applies and deletes the objects of an owner.
+
+Source: Argo CD's docs, "Automated Sync Policy", "App Deletion", "Diffing Customization" and
+"Controlling Resource Modification". A field of the wrong type counts as unset here.
+"""
+
+import re
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Any
+
+from foretell.kubernetes.argocd.application import RESOURCES_FINALIZER, has_cascade_finalizer
+from foretell.kubernetes.diff.releases import Deployer, DeployTool, IgnoredFields, ReleaseObjects
+from foretell.kubernetes.sources.objects import RenderedObject
+from foretell.text.nested import find_strings, get_field, get_map, get_maps
+
+JsonMap = Mapping[str, Any]
+
+
+def _list_finalizers(manifest: JsonMap) -> list[str]:
+    return list(find_strings(get_field(manifest, "metadata", "finalizers")))
+
+
+def read_application_rules(
+    owner: RenderedObject, objects: Sequence[RenderedObject]
+) -> ReleaseObjects:
+    """Return the rules of an Application."""
+    manifest = owner.parse().value
+    deployer = make_application_deployer(get_map(manifest, "spec"), _list_finalizers(manifest))
+    return ReleaseObjects(deployer, owner=owner.title)
+
+
+def make_application_deployer(spec: JsonMap, finalizers: Iterable[str]) -> Deployer:
+    """Return the rules of an Application with this spec and these finalizers."""
+    automated = get_field(spec, "syncPolicy", "automated")
+    is_automated = isinstance(automated, dict) and automated.get("enabled") is not False
+    prunes = is_automated and automated.get("prune") is True
+    refuses_emptying = prunes and automated.get("allowEmpty") is not True
+    options = tuple(find_strings(get_field(spec, "syncPolicy", "syncOptions")))
+    return Deployer(
+        DeployTool.ARGO_CD,
+        delay="" if is_automated else "at the next manual sync",
+        no_prune="" if prunes else "until a manual sync prunes it",
+        no_cascade="" if has_cascade_finalizer(finalizers) else "its Application has no finalizer",
+        no_emptying="nothing would be left, and allowEmpty is off" if refuses_emptying else "",
+        creates_namespace="CreateNamespace=true" in options,
+        ignored=tuple(map(_read_ignore_rule, get_maps(spec, "ignoreDifferences"))),
+        sync_options=options,
+    )
+
+
+def read_application_set_rules(
+    owner: RenderedObject, objects: Sequence[RenderedObject]
+) -> ReleaseObjects:
+    """Return the rules of an ApplicationSet, for a controller that has no `--policy` of its own."""
+    manifest = owner.parse().value
+    spec = get_map(manifest, "spec")
+    policy = get_field(spec, "syncPolicy", "applicationsSync")
+    reason = f"applicationsSync: {policy}"
+    no_prune = reason if policy in ("create-only", "create-update") else ""
+    # Kubernetes deletes the Applications, unless a finalizer lets the controller release them.
+    has_finalizer = RESOURCES_FINALIZER in _list_finalizers(manifest)
+    deployer = Deployer(
+        DeployTool.APPLICATION_SET,
+        no_update=reason if policy in ("create-only", "create-delete") else "",
+        no_prune=no_prune,
+        no_cascade=no_prune if has_finalizer else "",
+        ignored=tuple(
+            _read_ignore_rule({**rule, "group": "*", "kind": "*"})
+            for rule in get_maps(spec, "ignoreApplicationDifferences")
+        ),
+    )
+    return ReleaseObjects(deployer, owner=owner.title)
+
+
+def add_default_finalizer(application: JsonMap, set_spec: JsonMap) -> dict[str, Any]:
+    """Add the finalizer that the ApplicationSet controller gives to an Application without any."""
+    preserves = get_field(set_spec, "syncPolicy", "preserveResourcesOnDeletion") is True
+    if preserves or _list_finalizers(application):
+        return dict(application)
+    metadata = {**get_map(application, "metadata"), "finalizers": [RESOURCES_FINALIZER]}
+    return {**application, "metadata": metadata}
+
+
+def _read_ignore_rule(rule: JsonMap) -> IgnoredFields:
+    """Read an entry of `ignoreDifferences`. Its `managedFieldsManagers` need a live cluster."""
+    patterns = {key: re.escape(str(rule[key])) for key in ("namespace", "name") if rule.get(key)}
+    for key in ("group", "kind"):  # globs, in which "" is the core group
+        patterns[key] = re.escape(str(rule.get(key) or "")).replace(r"\*", ".*").replace(r"\?", ".")
+    return IgnoredFields(
+        pointers=tuple(find_strings(rule.get("jsonPointers"))),
+        jq=tuple(find_strings(rule.get("jqPathExpressions"))),
+        patterns=patterns,
+    )

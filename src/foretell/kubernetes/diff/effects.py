@@ -1,0 +1,339 @@
+"""Decide what happens to an object in the cluster. `decide_effect` is the only place that does.
+
+docs/adr/0027-owners-decide-what-happens-to-an-object.md explains the decisions.
+"""
+
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass, field
+from typing import Self
+
+from foretell.kubernetes.diff.identity import (
+    CRD,
+    NAMESPACE,
+    GroupKind,
+    Identity,
+    KubeObject,
+    read_crd_scopes,
+    read_group_kind,
+)
+from foretell.kubernetes.diff.object_rules import ObjectRules, read_object_rules
+from foretell.kubernetes.diff.releases import Deployer, DeployTool, ReleaseObjects
+from foretell.model.result import Effect
+
+_HOOK_REASON = "it becomes a hook"
+_REMOVALS = (Effect.DELETED, Effect.NOT_APPLIED, Effect.KEPT)
+"""If several owners give up an object, the first of these effects wins."""
+
+
+@dataclass(frozen=True, slots=True)
+class Prediction:
+    """What happens to an object. `reason` says in a few words why or when, if that isn't obvious.
+
+    `old_owner` is set if the object is recreated because it leaves that owner.
+    """
+
+    effect: Effect
+    reason: str = ""
+    old_owner: str | None = None
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class OwnerChange:
+    """An owner on both sides. At least one of them exists."""
+
+    current: ReleaseObjects | None
+    proposed: ReleaseObjects | None
+
+    @property
+    def latest(self) -> ReleaseObjects:
+        """The proposed side, or else the current one."""
+        release = self.proposed or self.current
+        assert release is not None
+        return release
+
+    @property
+    def deployers(self) -> list[Deployer]:
+        """The rules that may be in force when the change arrives, the proposed ones last.
+
+        An owner gets new files and its own new settings independently, in either order.
+        """
+        if self.current and self.proposed and self.proposed.has_changed_files:
+            return [self.current.deployer, self.proposed.deployer]
+        return [self.latest.deployer]
+
+    @property
+    def suspension(self) -> str:
+        """Why none of its changes are applied, or ""."""
+        release = self.latest
+        if all(deployer.suspension for deployer in self.deployers):
+            return release.deployer.suspension
+        return release.hold or (release.deployer.no_emptying if release.is_empty else "")
+
+    @property
+    def is_resumed(self) -> bool:
+        """Whether it starts to apply the changes that it has held back."""
+        was_suspended, is_suspended = (
+            side is not None and bool(side.deployer.suspension or side.deployer.source_suspension)
+            for side in (self.current, self.proposed)
+        )
+        return was_suspended and self.proposed is not None and not (is_suspended or self.suspension)
+
+    @property
+    def delay(self) -> str:
+        """When its changes are applied, or "" for at once."""
+        before, after = (self.current or self.latest).chart, self.latest.chart
+        is_edited = before != after and (before.name, before.version) == (after.name, after.version)
+        if is_edited and self.latest.deployer.needs_new_chart_version:
+            return "when the version in Chart.yaml changes"
+        return self.latest.deployer.delay
+
+    @property
+    def new_identity(self) -> str:
+        """The part of the Helm release's identity that changes, such as "name", or ""."""
+        before, after = (self.current or self.latest).identity, self.latest.identity
+        parts = ("name", *self.latest.deployer.reinstalls_for)
+        changed = (key for key in parts if before[key] and after[key] not in ("", before[key]))
+        return next(changed, "")
+
+    @property
+    def is_reinstalled(self) -> bool:
+        """Whether its Helm release is uninstalled, because the release gets a new identity."""
+        deployer = self.latest.deployer
+        is_suspended = deployer.suspension or self.suspension
+        return self.new_identity in deployer.reinstalls_for and not is_suspended
+
+    @property
+    def is_deleted(self) -> bool:
+        """Whether the owner itself is deleted, even if it's created again."""
+        return self.proposed is None or self.proposed.is_recreated
+
+    @property
+    def deletion(self) -> Effect:
+        """Whether an owner that `is_deleted` comes back."""
+        return Effect.RECREATED if self.proposed and not self.proposed.hold else Effect.DELETED
+
+    @property
+    def is_install(self) -> bool:
+        """Whether Helm installs a release, instead of upgrading one."""
+        if self.current is None or self.new_identity:
+            return True
+        return self.is_deleted and not self.current.deployer.no_cascade
+
+
+def pair_owners(
+    current: Sequence[ReleaseObjects], proposed: Sequence[ReleaseObjects]
+) -> list[OwnerChange]:
+    """Pair the owners of one cluster. A new owner takes over a release that an old one leaves."""
+    before = {release.owner: release for release in current}
+    titles = {release.owner for release in proposed}
+    abandoned = {
+        (release.name, release.storage_namespace): release.owner
+        for release in current
+        if release.name and release.deployer.no_cascade and release.owner not in titles
+    }
+    owners = []
+    for release in proposed:
+        title = release.owner
+        if title not in before:
+            title = abandoned.get((release.name, release.storage_namespace), title)
+        owners.append(OwnerChange(before.pop(title, None), release))
+    return [*owners, *(OwnerChange(release, None) for release in before.values())]
+
+
+@dataclass(frozen=True, slots=True)
+class Claim:
+    """An owner has an object on one side. `is_in_crds` means: only in its chart's `crds/`."""
+
+    owner: OwnerChange
+    is_in_crds: bool = False
+
+    def read_rules(self, deployer: Deployer, manifest: KubeObject) -> ObjectRules:
+        """Return the rules for the object, with the owner's rules of one side."""
+        is_install = deployer.runs_helm and self.owner.is_install
+        return read_object_rules(
+            deployer, manifest, is_install=is_install, is_in_crds=self.is_in_crds
+        )
+
+
+@dataclass(frozen=True, slots=True)
+class DeletedScope:
+    """A Namespace or a CRD that is deleted, and takes the objects in it or of its kind along."""
+
+    namespace: str = ""
+    kind: GroupKind | None = None
+    is_recreated: bool = False
+
+    @classmethod
+    def find(cls, manifest: KubeObject, effect: Effect) -> Self | None:
+        """Return the scope that the effect on this object deletes, if any."""
+        if effect not in (Effect.DELETED, Effect.RECREATED):
+            return None
+        kind, is_recreated = read_group_kind(manifest), effect is Effect.RECREATED
+        if kind == NAMESPACE:
+            return cls(manifest["metadata"].get("name", ""), is_recreated=is_recreated)
+        if kind == CRD and (kinds := read_crd_scopes([manifest])):
+            return cls(kind=next(iter(kinds)), is_recreated=is_recreated)
+        return None
+
+    def contains(self, identity: Identity) -> bool:
+        """Return whether the object is deleted with the scope."""
+        if self.kind:
+            return identity.group_kind == self.kind
+        # Kubernetes ignores the namespace of these cluster-scoped objects.
+        is_scope = identity.group_kind in (NAMESPACE, CRD)
+        return bool(self.namespace) and identity.namespace == self.namespace and not is_scope
+
+
+def find_scope(scopes: Collection[DeletedScope], identity: Identity) -> DeletedScope | None:
+    """Return the deleted scope that contains the object. One that isn't recreated comes first."""
+    matches = (scope for scope in scopes if scope.contains(identity))
+    return min(matches, key=lambda scope: scope.is_recreated, default=None)
+
+
+@dataclass(frozen=True, slots=True)
+class ObjectCase:
+    """Everything that the effect on one object depends on.
+
+    A side that has the object has at least one claim. The configured path comes first.
+    """
+
+    before: KubeObject | None = field(repr=False)
+    after: KubeObject | None = field(repr=False)
+    old_claims: Sequence[Claim]
+    new_claims: Sequence[Claim]
+    is_changed: bool = True
+    changes_immutable_field: bool = False
+    is_ignored: bool = False
+    """The owner ignores all fields that change."""
+    is_synced: bool = True
+    """Some change starts a sync of the owner's Argo CD Application."""
+    helm_move: Effect | None = None
+    """The effect of an upgrade in which the object leaves its release (see `upgrades.py`)."""
+    scope: DeletedScope | None = None
+
+
+def decide_effect(case: ObjectCase) -> Prediction:
+    """Return what happens to the object. If that depends on timing, return the worse effect."""
+    removal = _decide_removal(case)
+    if case.after is None:
+        return removal
+    is_deleted = removal.effect is Effect.DELETED
+    exists = case.before is not None and not is_deleted
+    refusals = [_find_refusal(case, claim, exists=exists) for claim in case.new_claims]
+    refusal = refusals[-1] if all(refusals) else ""
+    owner = case.new_claims[-1].owner
+    if is_deleted:
+        if refusal or not _has_scope_again(case):
+            return Prediction(Effect.DELETED, removal.reason)
+        return Prediction(Effect.RECREATED, removal.reason, removal.old_owner)
+    if exists and not refusal and (reason := _find_replacement(case)):
+        return Prediction(Effect.RECREATED, reason)
+    if not case.is_changed:
+        return Prediction(Effect.NONE)
+    if refusal:
+        return Prediction(Effect.NOT_APPLIED, refusal)
+    return Prediction(Effect.UPDATED if exists else Effect.CREATED, owner.delay)
+
+
+def _decide_removal(case: ObjectCase) -> Prediction:
+    """Return what happens to the existing object before its new owners apply it."""
+    if case.before is None:
+        return Prediction(Effect.NONE)
+    new_owners = [claim.owner for claim in case.new_claims]
+    # If the configured path and an owner both have an object, the owner is what deploys that path.
+    claims = [claim for claim in case.old_claims if claim.owner.latest.owner] or case.old_claims
+    removals = [
+        _give_up(case, claim, case.before)
+        for claim in claims
+        if claim.owner.is_deleted or claim.owner.is_reinstalled or claim.owner not in new_owners
+    ]
+    if scope := case.scope:
+        subject = "its CRD" if scope.kind else "its Namespace"
+        verb = "recreated" if scope.is_recreated else "deleted"
+        removals.append(Prediction(Effect.DELETED, f"{subject} is {verb}"))
+    default = Prediction(Effect.NONE)
+    return min(removals, key=lambda item: _REMOVALS.index(item.effect), default=default)
+
+
+def _give_up(case: ObjectCase, claim: Claim, manifest: KubeObject) -> Prediction:
+    """Return what one owner does with an object that it no longer deploys.
+
+    Annotations count as they are in the cluster, which is on the current side.
+    """
+    owner = claim.owner
+    assert owner.current is not None
+    if owner.is_deleted:
+        rules = claim.read_rules(owner.current.deployer, manifest)
+        cause = f"its {owner.current.kind} is {owner.deletion}" if owner.current.owner else ""
+        keep, reason = rules.no_cascade, rules.cascade_delay or cause
+    elif owner.is_reinstalled:
+        keep = claim.read_rules(owner.latest.deployer, manifest).no_cascade
+        reason = f"the release's {owner.new_identity} changes"
+    else:
+        all_rules = [claim.read_rules(deployer, manifest) for deployer in owner.deployers]
+        rules = all_rules[-1]
+        is_kept = all(item.no_prune for item in all_rules) and case.helm_move is not Effect.DELETED
+        keep, reason = rules.no_prune if is_kept else "", rules.prune_delay or owner.delay
+        if not keep and owner.suspension:
+            return Prediction(Effect.NOT_APPLIED, owner.suspension)
+        if rules.no_prune and not all_rules[0].no_prune:
+            reason = "pruning may be turned off too late"
+    if keep:
+        return Prediction(Effect.KEPT, keep)
+    if case.new_claims and all(other.owner is not owner for other in case.new_claims):
+        title = owner.current.owner
+        reason = f"its old owner {title}".rstrip() + " can delete it first"
+        return Prediction(Effect.DELETED, reason, old_owner=title)
+    return Prediction(Effect.DELETED, reason)
+
+
+def _has_scope_again(case: ObjectCase) -> bool:
+    """Return whether the object's Namespace and CRD exist afterwards."""
+    if case.scope is None or case.scope.is_recreated:
+        return True
+    deployers = (claim.owner.latest.deployer for claim in case.new_claims)
+    return not case.scope.kind and any(deployer.creates_namespace for deployer in deployers)
+
+
+def _find_refusal(case: ObjectCase, claim: Claim, *, exists: bool) -> str:
+    """Return why an owner doesn't apply the proposed object, or ""."""
+    assert case.after is not None
+    owner, deployer = claim.owner, claim.owner.latest.deployer
+    if not owner.latest.owner and len(case.new_claims) > 1:
+        return "another owner deploys the configured path"
+    rules = claim.read_rules(deployer, case.after)
+    if reason := owner.suspension or rules.no_apply or (rules.no_update if exists else ""):
+        return reason
+    if rules.is_sync_hook and not case.is_synced and not owner.delay:
+        return "a hook alone doesn't start a sync"
+    if not (exists and case.is_ignored):
+        return ""
+    if deployer.tool is not DeployTool.ARGO_CD or respects_ignored_fields(deployer):
+        return f"its {owner.latest.kind} ignores these fields"
+    # Without that option, a sync applies the ignored fields too. They only don't start one.
+    is_selective = "ApplyOutOfSyncOnly=true" in deployer.sync_options
+    is_applied = (case.is_synced or owner.delay) and not is_selective
+    return "" if is_applied else "ignored fields don't start a sync"
+
+
+def respects_ignored_fields(deployer: Deployer) -> bool:
+    """Return whether an update of other fields leaves the ignored ones as they are."""
+    is_respected = "RespectIgnoreDifferences=true" in deployer.sync_options
+    return is_respected or deployer.tool is not DeployTool.ARGO_CD
+
+
+def _find_replacement(case: ObjectCase) -> str:
+    """Return why the owner deletes the object in order to apply it, or ""."""
+    assert case.before is not None
+    assert case.after is not None
+    if case.helm_move is Effect.RECREATED:
+        return _HOOK_REASON
+    claim = case.new_claims[-1]
+    deployer = claim.owner.latest.deployer
+    old, new = (claim.read_rules(deployer, side) for side in (case.before, case.after))
+    if new.is_sync_hook and not old.is_sync_hook:
+        return _HOOK_REASON
+    applies_all = case.is_synced and "ApplyOutOfSyncOnly=true" not in deployer.sync_options
+    if (replacement := new.replacement or old.replacement) and (case.is_changed or applies_all):
+        return replacement
+    return (new.force or old.force) if case.changes_immutable_field else ""

@@ -1,0 +1,319 @@
+"""Find the owners of the compared objects, and put the predicted effects into the changes."""
+
+from collections import defaultdict
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+
+from foretell.kubernetes.diff.changes import Differ, ObjectDiff
+from foretell.kubernetes.diff.effects import (
+    Claim,
+    DeletedScope,
+    ObjectCase,
+    OwnerChange,
+    Prediction,
+    decide_effect,
+    find_scope,
+    pair_owners,
+    respects_ignored_fields,
+)
+from foretell.kubernetes.diff.identity import (
+    CRD,
+    NAMESPACE,
+    Identity,
+    read_hook_phases,
+    summarize_titles,
+)
+from foretell.kubernetes.diff.ignore import apply_ignore_rules
+from foretell.kubernetes.diff.manifests import RawRender, parse_renders
+from foretell.kubernetes.diff.object_rules import JqFilters, list_ignore_rules
+from foretell.kubernetes.diff.pairing import Pair
+from foretell.kubernetes.diff.releases import Deployer, DeployTool, ReleaseObjects
+from foretell.kubernetes.diff.sides import Sides
+from foretell.kubernetes.diff.upgrades import ObjectKey, find_moves, find_unmanaged_crds
+from foretell.model.impact import assess_change
+from foretell.model.result import Action, Effect, ResourceChange
+from foretell.text.nested import FieldPath, find_differences, format_path, get_dotted
+from foretell.text.wording import join_names
+
+_UNKNOWN_OWNER = OwnerChange(*[ReleaseObjects(Deployer(DeployTool.UNKNOWN))] * 2)
+_ACTIONS = {Effect.DELETED: Action.DELETE, Effect.RECREATED: Action.REPLACE}
+
+
+class Owners:
+    """The owners of both sides of a comparison.
+
+    Remove `entering` from the current side and `leaving` from the proposed side, and then pass the
+    owners to `compare`. `scopes` are the Namespaces and CRDs that other comparisons delete.
+    """
+
+    def __init__(
+        self,
+        current: Sequence[ReleaseObjects] = (),
+        proposed: Sequence[ReleaseObjects] = (),
+        scopes: Collection[DeletedScope] = (),
+        jq_filters: JqFilters | None = None,
+    ) -> None:
+        self.changes = pair_owners(current, proposed)
+        self._scopes, self._jq_filters = scopes, jq_filters or {}
+        self._moves = {
+            owner: find_moves(owner.current, owner.proposed)
+            for owner in self.changes
+            if owner.current and owner.proposed
+            if owner.current.deployer.runs_helm and owner.proposed.deployer.runs_helm
+            if not (owner.is_install and owner.proposed.deployer.reinstalls_for)
+        }
+        moves = self._moves.values()
+        self.entering = {key for item in moves for key in item.entering_release}
+        self.leaving = {key for item in moves for key in item.leaving_release}
+        self._helm_moves = {
+            **{key: Effect.DELETED for item in moves for key in item.deleted},
+            **{key: Effect.RECREATED for item in moves for key in item.replaced},
+        }
+
+    def predict(
+        self, diffs: Sequence[ObjectDiff], differ: Differ, sides: Sides
+    ) -> tuple[list[ObjectDiff], list[str]]:
+        """Return the diffs with the effect on each object, and warnings about the owners."""
+        old = _Claims({item: item.current for item in self.changes}, sides.old_identities)
+        new = _Claims({item: item.proposed for item in self.changes}, sides.new_identities)
+        # CRDs are large, so parse them again only if their folder can matter.
+        crds = [
+            _to_key(diff.identity)
+            for diff in diffs
+            if diff.identity.group_kind == CRD and (diff.change or _may_move(diff, old, new))
+        ]
+        for claims in (old, new) if crds else ():
+            claims.read_crds(crds)
+        objects = [self._make_object(diff, sides, old, new) for diff in diffs]
+        synced = {owner for item in objects for owner in item.list_synced_owners()}
+        synced.update(owner for owner in self.changes if owner.latest.has_other_changes)
+        scopes = list(self._scopes)
+
+        def decide(item: _OwnedObject) -> Prediction:
+            scope = find_scope(scopes, item.diff.identity)
+            is_synced = any(claim.owner in synced for claim in item.case.new_claims)
+            return decide_effect(replace(item.case, scope=scope, is_synced=is_synced))
+
+        for item in objects if self.changes else ():
+            if item.case.before and item.diff.identity.group_kind in (NAMESPACE, CRD):
+                scope = DeletedScope.find(item.case.before, decide(item).effect)
+                scopes += [scope] if scope else []
+        predictions = [(item, decide(item)) for item in objects]
+        warnings = [
+            *(text for owner in self.changes for text in _describe_owner(owner)),
+            *(
+                text
+                for owner, moves in self._moves.items()
+                if not owner.suspension
+                for text in moves.make_warnings(owner.latest.deployer)
+            ),
+            *_describe_objects(predictions),
+        ]
+        diffs = [item.apply(prediction, differ, sides) for item, prediction in predictions]
+        return diffs, list(dict.fromkeys(warnings))
+
+    def _make_object(
+        self, diff: ObjectDiff, sides: Sides, old: "_Claims", new: "_Claims"
+    ) -> "_OwnedObject":
+        identity, change = diff.identity, diff.change
+        before, after = sides.old.get(identity), sides.new.get(identity)
+        is_changed = change is not None and change.action is not Action.NO_OP
+        if not is_changed and not (before and after):  # only some renders have the object
+            return _OwnedObject(diff, ObjectCase(None, None, (), (), is_changed=False))
+        case = ObjectCase(
+            before,
+            after,
+            old.find(identity) if before else (),
+            new.find(identity) if after else (),
+            is_changed,
+            helm_move=self._helm_moves.get(_to_key(identity)),
+        )
+        if not (change and is_changed and before and after):
+            return _OwnedObject(diff, case)
+        deployer = case.new_claims[-1].owner.latest.deployer
+        compared = remove_ignored_fields(diff.unmasked, deployer, self._jq_filters)
+        ignored, immutable = list[FieldPath](), change.immutable_fields
+        if compared is not diff.unmasked:
+            remaining = set(find_differences(compared.before, compared.after))
+            case = replace(case, is_ignored=not remaining)
+            if remaining and respects_ignored_fields(deployer):
+                paths = find_differences(diff.unmasked.before, diff.unmasked.after)
+                ignored = [path for path in paths if not _overlaps(path, remaining)]
+                immutable = tuple(
+                    path
+                    for path in immutable
+                    if get_dotted(compared.before, path) != get_dotted(compared.after, path)
+                )
+        case = replace(case, changes_immutable_field=bool(immutable))
+        return _OwnedObject(diff, case, ignored, immutable)
+
+
+def remove_ignored_fields(pair: Pair, deployer: Deployer, jq_filters: JqFilters) -> Pair:
+    """Return the pair without the differences that the owner ignores, or else the same pair."""
+    rules = tuple(list_ignore_rules(deployer, pair.after, jq_filters)) if pair.after else ()
+    filtered = apply_ignore_rules(pair.before, pair.after, pair.identity, rules)
+    if not filtered.has_ignored_changes:
+        return pair
+    return replace(pair, before=filtered.before, after=filtered.after)
+
+
+def _may_move(diff: ObjectDiff, old: "_Claims", new: "_Claims") -> bool:
+    claims = old.find(diff.identity)
+    is_replaced = any(claim.owner.is_deleted or claim.owner.is_reinstalled for claim in claims)
+    return is_replaced or claims != new.find(diff.identity)
+
+
+def _overlaps(path: FieldPath, others: Collection[FieldPath]) -> bool:
+    return any(path[: len(other)] == other[: len(path)] for other in others)
+
+
+def _to_key(identity: Identity) -> ObjectKey:
+    return ObjectKey(identity.kind, identity.namespace, identity.name)
+
+
+class _Claims:
+    """Finds the owners of an object on one side.
+
+    `identities` maps the identity of each compared object to the one that it was rendered with.
+    """
+
+    def __init__(
+        self,
+        releases: Mapping[OwnerChange, ReleaseObjects | None],
+        identities: Mapping[Identity, Identity],
+    ) -> None:
+        self._releases = {owner: release for owner, release in releases.items() if release}
+        self._identities = identities
+        self._unmanaged_crds: dict[OwnerChange, set[ObjectKey]] = {}
+        self._default = [*self._releases] if len(self._releases) == 1 else [_UNKNOWN_OWNER]
+        self._owners = defaultdict[Identity, list[OwnerChange]](list)
+        if len(self._releases) > 1:
+            for owner in sorted(self._releases, key=lambda owner: bool(owner.latest.owner)):
+                for identity in _list_members(self._releases[owner]):
+                    self._owners[identity].append(owner)
+
+    def read_crds(self, keys: Collection[ObjectKey]) -> None:
+        """Find out which of these CRDs come from a chart's `crds/` folder."""
+        for owner, release in self._releases.items():
+            if release.deployer.runs_helm:
+                self._unmanaged_crds[owner] = find_unmanaged_crds(release, keys)
+
+    def find(self, identity: Identity) -> list[Claim]:
+        rendered = self._identities.get(identity, identity)
+        # A cluster-scoped object gets a namespace if the other side sets one by mistake.
+        owners = self._owners.get(rendered) or self._owners.get(rendered._replace(namespace=""))
+        return [
+            Claim(owner, _to_key(identity) in self._unmanaged_crds.get(owner, ()))
+            for owner in owners or self._default
+        ]
+
+
+def _list_members(release: ReleaseObjects) -> Collection[Identity]:
+    if release.members is not None:
+        return set(release.members)
+    streams = [(text, "the render") for text in (release.crds_folder, release.text)]
+    return parse_renders([RawRender(streams, "the render", release.namespace)])[0].identities
+
+
+@dataclass(frozen=True, slots=True)
+class _OwnedObject:
+    """An object with its case. An update leaves the `ignored` paths as they are."""
+
+    diff: ObjectDiff
+    case: ObjectCase
+    ignored: Sequence[FieldPath] = ()
+    immutable_fields: tuple[str, ...] = ()
+
+    def list_synced_owners(self) -> set[OwnerChange]:
+        """Return the owners that this object puts out of sync."""
+        case = self.case
+        old, new = ({claim.owner for claim in side} for side in (case.old_claims, case.new_claims))
+        manifests = filter(None, (case.before, case.after))
+        if case.is_ignored or all(map(read_hook_phases, manifests)):
+            return set()
+        return old | new if case.is_changed else old ^ new
+
+    def apply(self, prediction: Prediction, differ: Differ, sides: Sides) -> ObjectDiff:
+        """Return the diff with the action and the facts that the prediction implies."""
+        effect, change, mask = prediction.effect, self.diff.change, sides.secrets.mask_title
+        if effect is Effect.NONE:
+            return self.diff
+        change = change or differ.describe_unchanged(self.diff)
+        claims = self.case.new_claims or self.case.old_claims
+        predicted = replace(
+            change,
+            action=_ACTIONS.get(effect, change.action),
+            is_kept=effect is Effect.KEPT,
+            is_applied=effect is not Effect.NOT_APPLIED,
+            reason=mask(prediction.reason),
+            owner=mask(claims[-1].owner.latest.owner),
+        )
+        if self.ignored and effect is Effect.UPDATED:
+            paths = join_names([mask(format_path(path)) for path in self.ignored])
+            predicted = assess_change(self._mark_ignored(predicted, paths))
+        elif predicted.action in (Action.DELETE, Action.REPLACE):
+            predicted = assess_change(predicted)
+        return replace(self.diff, change=predicted)
+
+    def _mark_ignored(self, change: ResourceChange, paths: str) -> ResourceChange:
+        fields = change.fields
+        if not self.immutable_fields:
+            fields = tuple(replace(field, is_immutable=False) for field in fields)
+        notes = (*change.notes, f"not applied: {paths}")
+        return replace(change, notes=notes, fields=fields, immutable_fields=self.immutable_fields)
+
+
+def _describe_owner(owner: OwnerChange) -> Iterator[str]:
+    """Yield warnings about the owner's own change. They don't need its objects."""
+    if not (owner.current and owner.proposed):
+        return
+    before, after, title = owner.current, owner.proposed, owner.proposed.owner
+    if part := owner.new_identity:
+        subject = "the release" if part == "name" else f"the {part} of release {after.name}"
+        effect = "Flux uninstalls the old release, which deletes all its objects"
+        if not after.deployer.reinstalls_for:
+            effect = (
+                "Helm installs a second release, and refuses objects that the old one owns. "
+                "Uninstalling the old one deletes all its objects"
+            )
+        yield f"{subject} changes from {before.identity[part]} to {after.identity[part]}: {effect}"
+    if after.is_recreated and not before.deployer.no_cascade:
+        yield f"{title} is {owner.deletion}, which also deletes the objects that it deploys"
+    if owner.is_resumed:
+        yield f"{title} is resumed, and also applies all changes since it was suspended"
+    elif after.deployer.suspension and not owner.suspension:
+        yield f"{title} may apply this change before it's suspended: suspend it first"
+    is_argo = after.deployer.tool in (DeployTool.ARGO_CD, DeployTool.APPLICATION_SET)
+    if is_argo and before.deployer.no_prune and not after.deployer.no_prune:
+        yield f"{title} starts to prune, and also deletes the objects that it has kept so far"
+
+
+def _describe_objects(predictions: Sequence[tuple[_OwnedObject, Prediction]]) -> Iterator[str]:
+    """Yield warnings about delays, and about objects that move or have several owners."""
+    identities = defaultdict[str, list[Identity]](list)
+    for item, prediction in predictions:
+        case = item.case
+        old, new = (_list_titles(claims) for claims in (case.old_claims, case.new_claims))
+        if prediction.effect is Effect.RECREATED and prediction.old_owner is not None:
+            text = (
+                f"{prediction.old_owner or 'the old owner'} can delete this before "
+                f"{join_names(new) or 'the new owner'} adopts it. Protect it from deletion in an "
+                "earlier commit"
+            )
+            identities[text].append(item.diff.identity)
+        is_hook = case.after is not None and read_hook_phases(case.after)
+        if len(new) > 1 and not is_hook and (case.is_changed or old != new):
+            text = (
+                f"{join_names(new[:-1])} and {new[-1]} both deploy this, and overwrite each other"
+            )
+            identities[text].append(item.diff.identity)
+        for claim in (case.new_claims or case.old_claims)[-1:]:
+            if prediction.reason and prediction.reason == claim.owner.delay:
+                yield f"the {claim.owner.latest.kind} applies its changes {prediction.reason}"
+    for text, objects in identities.items():
+        yield f"{summarize_titles(objects)}: {text}"
+
+
+def _list_titles(claims: Sequence[Claim]) -> list[str]:
+    """Return the named owners that keep the object up to date."""
+    return sorted({claim.owner.latest.owner for claim in claims if not claim.is_in_crds} - {""})

@@ -1,0 +1,160 @@
+"""Read the rules by which Flux applies and deletes the objects of an owner.
+
+Source: the API references at https://fluxcd.io/flux/components/, and the controllers' code. A field
+of the wrong type counts as unset here, because reading the spec reports it.
+"""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from hashlib import sha256
+from typing import Any
+
+from foretell.errors import AgentRejected
+from foretell.kubernetes.diff.releases import (
+    CrdPolicy,
+    Deployer,
+    DeployTool,
+    IgnoredFields,
+    ReleaseObjects,
+)
+from foretell.kubernetes.sources.objects import RenderedObject
+from foretell.text.nested import find_strings, get_field, get_map, get_maps
+
+_MAX_RELEASE_NAME = 53
+_SELECTOR_FIELDS = ("group", "version", "kind", "namespace", "name")
+
+Spec = Mapping[str, Any]
+
+
+def read_kustomization_rules(
+    owner: RenderedObject, objects: Sequence[RenderedObject]
+) -> ReleaseObjects:
+    """Return the rules of a Kustomization. `objects` are those that it may refer to."""
+    spec = get_map(owner.parse().value, "spec")
+    suspension = "its Kustomization is suspended" if spec.get("suspend") is True else ""
+    no_prune = "its Kustomization has prune: false" if spec.get("prune") is False else ""
+    policy = spec.get("deletionPolicy")
+    no_cascade = "" if policy in ("Delete", "WaitForTermination") else no_prune
+    if policy == "Orphan":
+        no_cascade = "its Kustomization has deletionPolicy: Orphan"
+    deployer = Deployer(
+        DeployTool.FLUX,
+        suspension=suspension,
+        source_suspension=_find_suspended_source(spec, owner.namespace, objects),
+        no_prune=no_prune,
+        no_cascade=suspension or no_cascade,
+        force="its Kustomization has force: true" if spec.get("force") is True else "",
+        ignored=tuple(map(_read_ignore_rule, get_maps(spec, "ignore"))),
+    )
+    return ReleaseObjects(deployer, owner=owner.title)
+
+
+def _read_ignore_rule(rule: Spec) -> IgnoredFields:
+    target = get_map(rule, "target")
+    return IgnoredFields(
+        pointers=tuple(find_strings(rule.get("paths"))),
+        patterns={key: str(target[key]) for key in _SELECTOR_FIELDS if target.get(key)},
+        labels=str(target.get("labelSelector") or ""),
+        annotations=str(target.get("annotationSelector") or ""),
+    )
+
+
+def read_resource_set_rules(
+    owner: RenderedObject, objects: Sequence[RenderedObject]
+) -> ReleaseObjects:
+    """Return the rules of a ResourceSet (Flux Operator's docs, "Reconciliation configuration")."""
+    annotations = get_map(owner.parse().value, "metadata", "annotations")
+    is_disabled = (
+        str(annotations.get(f"{DeployTool.FLUX_OPERATOR}/reconcile")).lower() == "disabled"
+    )
+    suspension = "its ResourceSet is suspended" if is_disabled else ""
+    deployer = Deployer(DeployTool.FLUX_OPERATOR, suspension=suspension, no_cascade=suspension)
+    return ReleaseObjects(deployer, owner=owner.title)
+
+
+def read_helm_release_rules(
+    owner: RenderedObject, objects: Sequence[RenderedObject]
+) -> ReleaseObjects:
+    """Return the rules of a HelmRelease. Raises AgentRejected for an unknown CRD policy.
+
+    `upgrade.force` replaces objects in place, and no setting under `uninstall` keeps an object.
+    """
+    spec = get_map(owner.parse().value, "spec")
+    install, upgrade = get_map(spec, "install"), get_map(spec, "upgrade")
+    suspension = "its HelmRelease is suspended" if spec.get("suspend") is True else ""
+    chart = get_map(spec, "chart", "spec") or _find_source(spec, owner.namespace, objects)
+    is_from_git = get_field(chart, "sourceRef", "kind") == "GitRepository"
+    # See `ReleaseTargetChanged` in helm-controller's internal/action/verify.go.
+    keeps_release = upgrade.get("chartNameChangeStrategy") == "InPlaceUpdate"
+    deployer = replace(
+        read_crd_policies(spec),
+        suspension=suspension,
+        source_suspension=_find_suspended_source(spec, owner.namespace, objects),
+        no_cascade=suspension,
+        runs_install_hooks=install.get("disableHooks") is not True,
+        runs_upgrade_hooks=upgrade.get("disableHooks") is not True,
+        takes_ownership=upgrade.get("disableTakeOwnership") is not True,
+        ownership_hint="remove spec.upgrade.disableTakeOwnership",
+        reinstalls_for=("name", "storage namespace", *(() if keeps_release else ("chart",))),
+        needs_new_chart_version=is_from_git and chart.get("reconcileStrategy") != "Revision",
+    )
+    namespace = spec.get("targetNamespace") or owner.namespace
+    return ReleaseObjects(
+        deployer,
+        name=f"{namespace}/{read_release_name(owner, spec)}",
+        owner=owner.title,
+        storage_namespace=str(spec.get("storageNamespace") or owner.namespace),
+    )
+
+
+def read_release_name(owner: RenderedObject, spec: Spec) -> str:
+    """Return the name of a HelmRelease's release, shortened as helm-controller does."""
+    namespace = spec.get("targetNamespace")
+    name = str(
+        spec.get("releaseName") or (f"{namespace}-{owner.name}" if namespace else owner.name)
+    )
+    if len(name) > _MAX_RELEASE_NAME:
+        return f"{name[:40]}-{sha256(name.encode()).hexdigest()[:12]}"
+    return name
+
+
+def read_crd_policies(spec: Spec) -> Deployer:
+    """Return the rules of a HelmRelease that its render depends on. Raises AgentRejected."""
+
+    def read(action: str) -> CrdPolicy:
+        # Flux's docs say that upgrades default to Skip, but its `crdPolicyOrDefault` uses Create.
+        try:
+            return CrdPolicy(get_field(spec, action, "crds") or CrdPolicy.CREATE)
+        except ValueError:
+            expected = ", ".join(CrdPolicy)
+            raise AgentRejected(f"spec.{action}.crds: expected one of {expected}") from None
+
+    return Deployer(install_crds=read("install"), upgrade_crds=read("upgrade"))
+
+
+def _get_source_reference(spec: Spec) -> Spec:
+    return (
+        get_map(spec, "chartRef")
+        or get_map(spec, "chart", "spec", "sourceRef")
+        or get_map(spec, "sourceRef")
+    )
+
+
+def _find_source(spec: Spec, namespace: str, objects: Sequence[RenderedObject]) -> Spec:
+    """Return the spec of the source that `spec` refers to, or {}."""
+    reference = _get_source_reference(spec)
+    key = reference.get("kind"), reference.get("namespace") or namespace, reference.get("name")
+    sources = (item for item in objects if (item.kind, item.namespace, item.name) == key)
+    return next((get_map(item.parse().value, "spec") for item in sources), {})
+
+
+def _find_suspended_source(spec: Spec, namespace: str, objects: Sequence[RenderedObject]) -> str:
+    """Return the reason if the source is suspended, or a HelmChart's own source."""
+    for _ in range(2):
+        reference = _get_source_reference(spec)
+        spec = _find_source(spec, namespace, objects)
+        # Flux reads an OCI registry without reconciling its HelmRepository.
+        if spec.get("suspend") is True and spec.get("type") != "oci":
+            return f"its {reference['kind']} is suspended"
+        namespace = reference.get("namespace") or namespace
+    return ""

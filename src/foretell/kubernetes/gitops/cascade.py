@@ -1,0 +1,255 @@
+"""Follow a change from each owner to the owners that it deploys.
+
+Rows are compared one by one. But what an owner does also depends on objects of other rows: on its
+own manifest, on what that refers to, and on Namespaces and CRDs. This module decides those first.
+"""
+
+from collections import defaultdict
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+
+from foretell.kubernetes.diff.effects import (
+    Claim,
+    DeletedScope,
+    ObjectCase,
+    OwnerChange,
+    Prediction,
+    decide_effect,
+    find_scope,
+    pair_owners,
+)
+from foretell.kubernetes.diff.identity import CRD, NAMESPACE
+from foretell.kubernetes.diff.owners import remove_ignored_fields
+from foretell.kubernetes.diff.pairing import Pair
+from foretell.kubernetes.diff.releases import ReleaseObjects
+from foretell.kubernetes.gitops.follow import Node, ObjectTree
+from foretell.kubernetes.gitops.gaps import find_incomparable_objects
+from foretell.kubernetes.sources.objects import RenderedObject
+from foretell.model.result import Effect
+from foretell.text.nested import is_equal
+
+OwnerKey = tuple[str, str]
+"""The cluster of an owner's objects, and the owner's title."""
+_Key = tuple[str, ...]
+_MAX_ROUNDS = 5
+"""A deleted Namespace can hold an owner, which in turn deletes a Namespace, and so on."""
+
+
+@dataclass(frozen=True, slots=True)
+class Cascade:
+    """What a change does to the owners of a tree.
+
+    `current` and `proposed` have the owners' rules, with the consequences added. `disturbed` are
+    the owners that may change objects although their sources stay the same. `installs` are the Helm
+    releases that aren't upgrades.
+    """
+
+    current: Mapping[OwnerKey, ReleaseObjects]
+    proposed: Mapping[OwnerKey, ReleaseObjects]
+    deleted_scopes: Mapping[str, tuple[DeletedScope, ...]]
+    disturbed: frozenset[OwnerKey]
+    installs: frozenset[OwnerKey]
+
+    def apply(self, current: ObjectTree, proposed: ObjectTree) -> tuple[ObjectTree, ObjectTree]:
+        """Return copies of both trees with these results."""
+        before, after = (
+            {key: replace(node, release=releases[key]) for key, node in tree.nodes.items()}
+            for tree, releases in ((current, self.current), (proposed, self.proposed))
+        )
+        proposed = replace(proposed, nodes=after, deleted_scopes=self.deleted_scopes)
+        return replace(current, nodes=before), proposed
+
+
+def follow_cascade(
+    current: ObjectTree, proposed: ObjectTree, changed_files: Mapping[str, Collection[str]] | None
+) -> Cascade:
+    """Return the effects on the owners. Without `changed_files`, any file may have changed."""
+    follower = _Follower(current, proposed, changed_files)
+    for _ in range(_MAX_ROUNDS):
+        scopes = follower.scopes
+        follower.run_round()
+        if follower.scopes == scopes:
+            break
+    owners = follower.owners
+    before = {key: owner.current for key, owner in owners.items() if owner.current}
+    after = {key: owner.proposed for key, owner in owners.items() if owner.proposed}
+    disturbed = (
+        key
+        for key, owner in owners.items()
+        if owner.is_deleted or owner.is_reinstalled or owner.is_resumed
+    )
+    installs = (
+        (cluster, owner.proposed.owner)
+        for cluster in {cluster for cluster, _ in after}
+        for owner in pair_owners(_select(before, cluster), _select(after, cluster))
+        if owner.proposed and owner.proposed.deployer.runs_helm and owner.is_install
+    )
+    return Cascade(before, after, follower.scopes, frozenset(disturbed), frozenset(installs))
+
+
+def _select(releases: Mapping[OwnerKey, ReleaseObjects], cluster: str) -> list[ReleaseObjects]:
+    return [release for key, release in releases.items() if key[0] == cluster]
+
+
+class _Follower:
+    def __init__(
+        self,
+        current: ObjectTree,
+        proposed: ObjectTree,
+        changed_files: Mapping[str, Collection[str]] | None,
+    ) -> None:
+        self._current, self._proposed, self._changed_files = current, proposed, changed_files
+        self._old, self._new = _index(current, proposed), _index(proposed, current)
+        self._changed = {
+            key
+            for key in self._old.keys() | self._new.keys()
+            if _describe(self._old.get(key, ())) != _describe(self._new.get(key, ()))
+        }
+        changed = [item for key in self._changed for item in self._list_definitions(key)]
+        self._references = [item for item in changed if _may_be_referenced(item)]
+        self._nodes = current.nodes | proposed.nodes
+        # An owner's own manifest is compared in its row, and a moved object in its new owner's.
+        manifests = {node.owner.key for node in self._nodes.values() if node.owner}
+        self._changed_elsewhere = {
+            _get_owner_key(item)
+            for item in changed
+            if item.key in manifests
+            or len({*map(_get_owner_key, self._list_definitions(item.key))}) > 1
+        }
+        self._filled = {_get_owner_key(item) for item in proposed.objects if not item.is_hook}
+        self._incomplete = {gap.owner for gap in proposed.gaps}
+        self._titles = {title for _, title in proposed.nodes}
+        self.owners = {key: self._read_owner(key) for key in self._nodes}
+        self.scopes: dict[str, tuple[DeletedScope, ...]] = {}
+
+    def run_round(self) -> None:
+        """Update `owners` from the top down, and then `scopes`."""
+        for key, node in sorted(self._nodes.items(), key=lambda item: len(item[1].owners)):
+            if node.owner:
+                self.owners[key] = self._follow(self._read_owner(key), node, node.owner)
+        scopes = defaultdict[str, tuple[DeletedScope, ...]](tuple)
+        for *_, item in self._old.values():
+            if item.identity.group_kind in (NAMESPACE, CRD):
+                effect = self._decide(item.key).effect
+                if effect is not Effect.NONE and (
+                    scope := DeletedScope.find(dict(item.parse().value), effect)
+                ):
+                    scopes[item.cluster] += (scope,)
+        self.scopes = dict(scopes)
+
+    def _read_owner(self, key: OwnerKey) -> OwnerChange:
+        """Return an owner with the facts about its own objects."""
+        before, after = self._current.nodes.get(key), self._proposed.nodes.get(key)
+        files, title = self._changed_files, key[1]
+        proposed = None
+        if after:
+            proposed = replace(
+                after.release,
+                is_empty=key not in self._filled and title not in self._incomplete,
+                has_changed_files=files is None or bool(files.get(title)),
+                has_other_changes=key in self._changed_elsewhere,
+            )
+        return OwnerChange(before.release if before else None, proposed)
+
+    def _follow(self, owner: OwnerChange, node: Node, manifest: RenderedObject) -> OwnerChange:
+        """Return the owner with the consequences of what happens to its own manifest."""
+        prediction = self._decide(manifest.key)
+        current, proposed = owner.current, owner.proposed
+        if proposed is None:
+            assert current is not None
+            if prediction.effect in (Effect.DELETED, Effect.RECREATED):
+                return owner
+            has_moved = node.title in self._titles
+            reason = "its destination changes" if has_moved else f"its {current.kind} stays"
+            deployer = replace(current.deployer, no_cascade=reason)
+            return OwnerChange(replace(current, deployer=deployer), None)
+        if prediction.effect is Effect.DELETED:
+            hold = f"its {proposed.kind} is deleted"
+            return OwnerChange(current, replace(proposed, is_recreated=True, hold=hold))
+        if prediction.effect is Effect.RECREATED:
+            return OwnerChange(current, replace(proposed, is_recreated=True))
+        inputs = list(self._list_changed_inputs(owner, manifest, prediction))
+        withheld = next(filter(None, inputs), "")
+        if withheld and (all(inputs) or current is None):
+            return OwnerChange(current, replace(proposed, hold=withheld))
+        delay = proposed.deployer.delay or (
+            f"in part: {withheld}" if withheld else prediction.reason
+        )
+        return OwnerChange(
+            current, replace(proposed, deployer=replace(proposed.deployer, delay=delay))
+        )
+
+    def _list_changed_inputs(
+        self, owner: OwnerChange, manifest: RenderedObject, prediction: Prediction
+    ) -> Iterator[str]:
+        """Yield for each changed input of an owner why it doesn't arrive, or "" if it does."""
+        release = owner.latest
+        # A source has to fetch the commit that suspends it.
+        sides = filter(None, (owner.current, owner.proposed))
+        is_frozen = owner.current and all(side.deployer.source_suspension for side in sides)
+        source_suspension = release.deployer.source_suspension if is_frozen else ""
+        if prediction.effect is Effect.NOT_APPLIED:
+            yield f"the change of its {release.kind} isn't applied"
+        elif prediction.effect is not Effect.NONE:
+            yield ""
+        if release.has_changed_files:
+            yield source_suspension
+        for item in self._references:
+            if item.cluster == manifest.cluster and item.name in manifest.text:
+                if self._decide(item.key).effect is Effect.NOT_APPLIED:
+                    yield f"the change of {item.title} isn't applied"
+                else:
+                    yield source_suspension if item.group else ""
+
+    def _list_definitions(self, key: _Key) -> list[RenderedObject]:
+        return [*self._old.get(key, ()), *self._new.get(key, ())]
+
+    def _decide(self, key: _Key) -> Prediction:
+        old, new = self._old.get(key, []), self._new.get(key, [])
+        if not (old or new):
+            return Prediction(Effect.NONE)
+        item = (new or old)[-1]
+        # A CRD that moves from `templates/` to `crds/` leaves its release.
+        managed = {other.owners for other in old if not other.is_in_crds}
+        new = [other for other in new if not (other.is_in_crds and other.owners in managed)]
+        old_claims, new_claims = (
+            [Claim(self.owners[_get_owner_key(other)], other.is_in_crds) for other in side]
+            for side in (old, new)
+        )
+        scope = find_scope(self.scopes.get(item.cluster, ()), item.identity)
+        is_uninstalled = any(
+            claim.owner.is_deleted or claim.owner.is_reinstalled for claim in old_claims
+        )
+        if not (key in self._changed or scope or is_uninstalled):
+            return Prediction(Effect.NONE)  # without parsing it
+        before, after = (dict(side[-1].parse().value) if side else None for side in (old, new))
+        case = ObjectCase(before, after, old_claims, new_claims, not is_equal(before, after))
+        if before and after and case.is_changed:
+            deployer = new_claims[-1].owner.latest.deployer
+            pair = remove_ignored_fields(Pair(item.identity, before, after), deployer, {})
+            case = replace(case, is_ignored=is_equal(pair.before, pair.after))
+        return decide_effect(replace(case, scope=scope))
+
+
+def _index(tree: ObjectTree, other: ObjectTree) -> dict[_Key, list[RenderedObject]]:
+    """Return the definitions of each object that can be compared with the other side."""
+    left_out = find_incomparable_objects(tree, other) if tree.gaps or other.gaps else ()
+    definitions = defaultdict[_Key, list[RenderedObject]](list)
+    for item in tree.objects:
+        if item not in left_out:
+            definitions[item.key].append(item)
+    return dict(definitions)
+
+
+def _describe(definitions: Sequence[RenderedObject]) -> set[tuple[str, str, bool]]:
+    return {(item.text, item.owners[-1], item.is_in_crds) for item in definitions}
+
+
+def _get_owner_key(item: RenderedObject) -> OwnerKey:
+    return item.cluster, item.owners[-1]
+
+
+def _may_be_referenced(item: RenderedObject) -> bool:
+    return (item.group, item.kind) in (("", "ConfigMap"), ("", "Secret")) or item.group.startswith(
+        "source."
+    )

@@ -1,0 +1,34 @@
+"""Give a chart another `.Release.Revision` than 1, which `helm template` has no option for.
+
+A copy of the chart gets one more template that sets the number. All templates share `.Release`, and
+Helm renders the one with the deepest path first (`sortTemplates` in pkg/engine/engine.go).
+"""
+
+import gzip
+import shutil
+import tarfile
+from pathlib import Path
+
+from foretell.kubernetes.helm.helmignore import HELMIGNORE, list_chart_files
+
+_TEMPLATE_PATH = f"templates/{'z/' * 40}revision.yaml"
+
+
+def copy_with_revision(chart: Path, folder: Path, revision: int) -> Path:
+    """Copy a chart into `folder`, and return the copy. `read_chart` must have accepted it."""
+    template = b'{{ $_ := set .Release "Revision" %d }}' % revision
+    copy = folder / "revised" / chart.name
+    if chart.is_dir():
+        for name in set(list_chart_files(chart)) - {HELMIGNORE}:
+            (copy / name).parent.mkdir(parents=True, exist_ok=True)
+            shutil.copyfile(chart / name, copy / name)
+        (copy / _TEMPLATE_PATH).parent.mkdir(parents=True, exist_ok=True)
+        (copy / _TEMPLATE_PATH).write_bytes(template)
+        return copy
+    # Concatenated gzip files unpack as one, so the untrusted archive needn't be opened.
+    member = tarfile.TarInfo(f"chart/{_TEMPLATE_PATH}")
+    member.size = len(template)
+    entry = member.tobuf() + template.ljust(tarfile.BLOCKSIZE, b"\0")
+    copy.parent.mkdir()
+    copy.write_bytes(gzip.compress(entry) + chart.read_bytes())
+    return copy
