@@ -4,6 +4,8 @@ from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
+from msgspec import structs
+
 from foretell.kubernetes.diff.changes import Differ, ObjectDiff
 from foretell.kubernetes.diff.effects import (
     Claim,
@@ -258,7 +260,7 @@ class _OwnedObject:
     def _mark_ignored(self, change: ResourceChange, paths: str) -> ResourceChange:
         fields = change.fields
         if not self.immutable_fields:
-            fields = tuple(replace(field, is_immutable=False) for field in fields)
+            fields = tuple(structs.replace(field, is_immutable=False) for field in fields)
         notes = (*change.notes, f"not applied: {paths}")
         return replace(change, notes=notes, fields=fields, immutable_fields=self.immutable_fields)
 
