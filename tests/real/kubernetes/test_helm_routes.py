@@ -59,8 +59,8 @@ HELM_UPGRADE = {
     "to-crds": "delete",
     "to-templates": "add",
     "from-both": "delete",
-    "changed": "modify, not applied by Helm",
-    "added": "add, not applied by Helm",
+    "changed": "modify, not-applied",
+    "added": "add, not-applied",
     "removed": "delete, kept",
     "to-pre-hook": "delete",
     "to-post-hook": "replace",
@@ -83,7 +83,7 @@ APPLY = {
 def summarize(done: Done) -> dict[str, str]:
     """Return each object's action, and whether the deployer leaves it out."""
     return {
-        change.name: ", ".join([change.action, *{"kept", "not applied by Helm"} & {*change.tags}])
+        change.name: ", ".join([change.action, *{"kept", "not-applied"} & {change.effect}])
         for change in done.results[0].resources
     }
 
@@ -124,9 +124,7 @@ async def test_flux_upgrades_with_its_crd_policy(
     assert ("Helm refuses the upgrade" in done.message) == ("disableTakeOwnership" in str(spec))
 
 
-@pytest.mark.parametrize(
-    ("policy", "expected"), [("Create", "add"), ("Skip", "add, not applied by Helm")]
-)
+@pytest.mark.parametrize(("policy", "expected"), [("Create", "add"), ("Skip", "add, not-applied")])
 async def test_flux_installs_with_its_crd_policy(
     planner: Planner, policy: str, expected: str
 ) -> None:
@@ -141,9 +139,12 @@ async def test_flux_replaces_a_release_that_gets_another_name(planner: Planner) 
     assert "from default/web to default/store: Flux uninstalls the old release" in done.message
 
 
-async def test_argo_cd_applies_everything(planner: Planner) -> None:
-    root = manifest("Application", "web", source={"repoURL": URL, "path": "charts/web"})
-    assert summarize(await planner.manifests({**BEFORE, "cluster/root.yaml": root}, EDITS)) == APPLY
+async def test_argo_cd_applies_everything_but_hooks(planner: Planner) -> None:
+    source, policy = {"repoURL": URL, "path": "charts/web"}, {"automated": {"prune": True}}
+    root = manifest("Application", "web", source=source, syncPolicy=policy)
+    done = await planner.manifests({**BEFORE, "cluster/root.yaml": root}, EDITS)
+    hooks = {"to-pre-hook": "replace", "to-post-hook": "replace", "removed-hook": "delete, kept"}
+    assert summarize(done) == APPLY | hooks
 
 
 async def test_kustomize_applies_everything(planner: Planner) -> None:

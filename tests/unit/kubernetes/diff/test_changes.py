@@ -89,7 +89,8 @@ def test_hook_has_a_diff_and_a_tag_with_its_phase() -> None:
 def test_kept_object_is_not_counted_as_deleted(annotation: str, value: str) -> None:
     annotated = deployment() | {"metadata": {"name": "d", "annotations": {annotation: value}}}
     result = diff([annotated, config_map("c")], [])
-    assert [change.tags for change in result.changes] == [(), ("kept",)]
+    assert [change.tags[:1] for change in result.changes] == [(), ("kept",)]
+    assert result.changes[1].tags[1:] == (result.changes[1].reason,)
     assert (count_changes(result.changes).kept, count_changes(result.changes).delete) == (1, 1)
     assert result.deletes_everything
     assert not diff([annotated], []).deletes_everything

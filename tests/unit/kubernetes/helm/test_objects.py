@@ -22,6 +22,8 @@ CHART_INFO = ChartInfo(
     "", {}, uses_random_functions=False, dependencies=(), vendored_names=frozenset()
 )
 INPUTS = HelmInputs(Chart("web", Path("web"), None, CHART_INFO), "web", "shop", None, (), {})
+KEPT_CRD = ("kept", "Helm never deletes objects of crds/")
+KEPT_BY_POLICY = ("kept", "resource-policy: keep")
 
 
 def make_render(text: str) -> ChartRender:
@@ -47,15 +49,15 @@ def summarize_changes(result: KindResult) -> dict[str, tuple[str, tuple[str, ...
 async def test_an_upgrade_does_not_apply_changes_in_the_crds_folder(agent: HelmAgent) -> None:
     after = CHART.replace("scope: Namespaced", "scope: Cluster")
     assert summarize_changes(await compare(agent, make_render(CHART), make_render(after))) == {
-        "b.test": ("modify", ("not applied by Helm", "recreate: spec.scope")),
+        "b.test": ("modify", ("recreate: spec.scope", "not applied: Helm skips crds/")),
         "c.test": ("modify", ("recreate: spec.scope",)),
     }
 
 
 async def test_crds_of_the_folder_stay_when_the_release_is_removed(agent: HelmAgent) -> None:
     assert summarize_changes(await compare(agent, make_render(CHART), None)) == {
-        "a.test": ("delete", ("kept",)),
-        "b.test": ("delete", ("kept",)),
+        "a.test": ("delete", KEPT_CRD),
+        "b.test": ("delete", KEPT_CRD),
         "c.test": ("delete", ()),
     }
 
@@ -82,7 +84,7 @@ metadata: {name: web}
 """
     result = await compare(agent, make_render(objects), replace(make_render(""), name="chart"))
     assert [(change.kind, change.tags) for change in result.resources] == [
-        ("ConfigMap", ("hook: test", "kept")),
+        ("ConfigMap", ("hook: test", "kept", "Helm doesn't track hooks")),
         ("Deployment", ()),
     ]
 
@@ -125,7 +127,9 @@ async def test_a_crd_that_moves_to_the_crds_folder_is_deleted(agent: HelmAgent) 
         render_file("templates/lamp.yaml", LAMP_CRD % KEEP),
         render_file("crds/lamp.yaml", LAMP_CRD % KEEP),
     )
-    assert summarize_changes(annotated.results[0]) == {"lamps.acme.test": ("delete", ("kept",))}
+    assert summarize_changes(annotated.results[0]) == {
+        "lamps.acme.test": ("delete", KEPT_BY_POLICY)
+    }
     assert annotated.warnings == ()
 
 
@@ -177,7 +181,7 @@ async def test_a_keep_annotation_protects_an_object_that_becomes_a_hook_of_anoth
         for annotations in (keep, "helm.sh/hook: test")
     )
     assert summarize_changes((await compare_sides(agent, *sides)).results[0]) == {
-        "settings": ("delete", ("kept",))
+        "settings": ("delete", KEPT_BY_POLICY)
     }
 
 
@@ -200,7 +204,7 @@ async def test_only_the_annotation_that_helm_reads_keeps_an_object(
         render_file("templates/s.yaml", CONFIG_MAP % annotation),
         render_file("templates/s.yaml", "") if is_upgrade else None,
     )
-    assert summarize_changes(result)["settings"] == ("delete", ("kept",) if is_kept else ())
+    assert summarize_changes(result)["settings"] == ("delete", KEPT_BY_POLICY if is_kept else ())
 
 
 async def test_an_object_that_becomes_a_hook_is_found_if_only_one_side_names_its_namespace(

@@ -291,7 +291,7 @@ def _add_owners(
     target: ApplicationTarget, before: RenderedApplication | None, after: RenderedApplication | None
 ) -> tuple[RenderedApplication | None, RenderedApplication | None]:
     """Return both renders with the rules of their Application."""
-    live_app, desired = target.live_app, target.desired
+    live_app, desired, is_same_render = target.live_app, target.desired, before is after
     if before and live_app:
         deployer = make_application_deployer(live_app.spec.fields, live_app.metadata.finalizers)
         release = ReleaseObjects(deployer, owner=f"Application/{live_app.name}")
@@ -302,7 +302,7 @@ def _add_owners(
         owner = f"Application/{desired.name}"
         release = ReleaseObjects(deployer, owner=owner, is_empty=not after.text)
         after = replace(after, releases=(release,))
-    return before, after
+    return after if is_same_render else before, after
 
 
 def _has_random_change(result: KindResult, revisions: Sequence[str]) -> bool:
