@@ -70,13 +70,15 @@ class TargetReport:
 
     def make_document(self, *, full: bool = False) -> dict[str, Any]:
         """Return the JSON document. With `full`, each change includes `before` and `after`."""
+        counts = asdict(self.summary.resource_changes)
+        del counts["unapplied"]  # only an owner can withhold a change
         return {
             "hasChanges": self.target.has_changes,
             "findings": self.target.findings,
             "images": list(count_images(self.edits)),
             "changes": [make_change_document(item, full=full) for item in self.target.resources],
             "summary": {
-                **asdict(self.summary.resource_changes),
+                **counts,
                 **asdict(self.summary.line_changes),
                 "suppressed": self.summary.suppressed,
                 "unknown": self.unknown_objects,

@@ -139,7 +139,6 @@ async def test_argo_cd_prunes_an_object_that_helm_would_keep(harness: ArgoCdHarn
     metadata = {"name": "old", "annotations": {"helm.sh/resource-policy": "keep"}}
     before = Directory([config_map("web"), config_map("old") | {"metadata": metadata}])
     template = await deploy(harness, before, Directory([config_map("web")]))
-    template["spec"]["syncPolicy"] = {"automated": {"prune": True}}
     (change,) = get_manifest(await harness.plan(template)).resources
     assert (change.name, change.action, change.tags) == ("old", Action.DELETE, ())
 
@@ -251,10 +250,10 @@ async def test_a_missing_application_differs_from_a_forbidden_one(
         assert caught.value.reason == "forbidden"
 
 
-async def test_a_render_without_objects_deletes_everything(harness: ArgoCdHarness) -> None:
+async def test_a_render_without_objects_deletes_everything_if_that_is_allowed(harness: ArgoCdHarness) -> None:
     objects = [config_map(name) for name in ("a", "b", "c")]
     template = await deploy(harness, Directory(objects), Directory([]))
-    assert all(change.is_kept for change in get_manifest(await harness.plan(template)).resources)
+    assert not get_manifest(await harness.plan(template)).resources[0].is_applied
     template["spec"]["syncPolicy"] = {"automated": {"prune": True, "allowEmpty": True}}
     outcome = await harness.plan(template)
     assert [change.action for change in get_manifest(outcome).resources] == [Action.DELETE] * 3
