@@ -72,15 +72,6 @@ def read_application_set_rules(
     return ReleaseObjects(deployer, owner=owner.title)
 
 
-def add_default_finalizer(application: JsonMap, set_spec: JsonMap) -> dict[str, Any]:
-    """Add the finalizer that the ApplicationSet controller gives to an Application without any."""
-    preserves = get_field(set_spec, "syncPolicy", "preserveResourcesOnDeletion") is True
-    if preserves or _list_finalizers(application):
-        return dict(application)
-    metadata = {**get_map(application, "metadata"), "finalizers": [RESOURCES_FINALIZER]}
-    return {**application, "metadata": metadata}
-
-
 def _read_ignore_rule(rule: JsonMap) -> IgnoredFields:
     """Read an entry of `ignoreDifferences`. Its `managedFieldsManagers` need a live cluster."""
     patterns = {key: re.escape(str(rule[key])) for key in ("namespace", "name") if rule.get(key)}
