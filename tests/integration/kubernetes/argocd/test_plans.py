@@ -250,7 +250,7 @@ async def test_a_missing_application_differs_from_a_forbidden_one(
         assert caught.value.reason == "forbidden"
 
 
-async def test_a_render_without_objects_deletes_everything_if_that_is_allowed(
+async def test_an_empty_render_deletes_everything_if_allowed(
     harness: ArgoCdHarness,
 ) -> None:
     objects = [config_map(name) for name in ("a", "b", "c")]

@@ -84,7 +84,7 @@ def plan(current: Side, proposed: Side) -> Comparison:
         for side in (current, proposed)
     ]
     before, after = ("\n---\n".join(release.text for release in side) for side in releases)
-    return compare(before, after, owners=Owners(*releases))
+    return compare(before, after, owners=Owners(releases[0], releases[1]))
 
 
 def describe(comparison: Comparison, name: str = "ledger") -> str:
@@ -194,7 +194,8 @@ def test_argo_cd_prunes_a_crd_but_keeps_it_if_the_application_is_deleted() -> No
     assert [change.effect for change in plan(current, []).changes] == ["kept"]
 
 
-IMMUTABLE, MUTABLE = {"storageClassName": "fast"}, {"volumeAttributesClassName": "fast"}
+IMMUTABLE: Json = {"storageClassName": "fast"}
+MUTABLE: Json = {"volumeAttributesClassName": "fast"}
 IGNORED = [{"kind": "Persistent*", "jsonPointers": ["/spec/storageClassName"]}]
 RESPECT = "RespectIgnoreDifferences=true"
 
