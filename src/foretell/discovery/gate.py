@@ -145,11 +145,14 @@ def _find_lost_targets(
     """Yield the base's targets that the head's files would hide, rename or give other values."""
 
     def identify(target: DiscoveredTarget) -> tuple[object, ...]:
-        return target.names, target.tool in _CHART_TOOLS, target.path, target.files
+        renderer = target.tool in _CHART_TOOLS, target.tool is Tool.JSONNET
+        return target.names, renderer, target.path, target.files
 
     kept = {target.names for target in together if target.revision == 1}
     planned = {
-        identify(target) for target in together if target.revision == 1 or target.names not in kept
+        identify(target): target
+        for target in together
+        if target.revision == 1 or target.names not in kept
     }
     paths = files.revisions[1].paths
     for target in alone:
@@ -157,8 +160,10 @@ def _find_lost_targets(
         names = KUSTOMIZATION_FILES if target.tool is Tool.KUSTOMIZE else names
         markers = [posixpath.join(target.path, name) for name in names] or [target.path]
         exists = not paths.isdisjoint(markers) and paths.issuperset(target.files)
-        if exists and identify(target) not in planned:
-            yield target
+        secrets = tuple(path for path in target.cluster_secrets if path in paths)
+        same = planned.get(identify(target))
+        if exists and not (same and set(same.cluster_secrets).issuperset(secrets)):
+            yield replace(target, cluster_secrets=secrets)
 
 
 def _apply_base_config(

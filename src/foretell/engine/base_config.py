@@ -41,7 +41,8 @@ def _list_contexts(target: PlannedTarget) -> Iterator[DispatchContext]:
 def _list_configs(target: PlannedTarget) -> Iterator[tuple[str, ...]]:
     for context in _list_contexts(target):
         sides = (context.current, context.proposed)
-        yield tuple(digest_config(context.agent.type, side) for side in sides)
+        clusters = repr([side and side.clusters for side in sides])
+        yield clusters, *(digest_config(context.agent.type, side) for side in sides)
 
 
 def _lacks_files(target: PlannedTarget, changes: Changes) -> bool:

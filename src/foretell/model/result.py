@@ -20,6 +20,7 @@ Kind = NewType("Kind", str)
 """The type of a diff, such as `manifest` or `values`. It's empty in old database rows."""
 _CHECKSUM_PATH = re.compile(r'\.template\.metadata\.annotations\["checksum/[\w.-]+"\]\Z')
 _CHECKSUMS = re.compile(r"[0-9a-f]{32,64} [0-9a-f]{32,64}")
+_PLAN_HASH = re.compile(r"(?i)(p2:\u200b?+[0-9a-f]{8})[0-9a-f]{8,}+")
 
 
 class Status(StrEnum):
@@ -39,6 +40,27 @@ class Action(StrEnum):
     DELETE = "delete"
     REPLACE = "replace"
     NO_OP = "no-op"
+
+
+class Effect(StrEnum):
+    """What happens to the deployed object, once its owner's rules are taken into account."""
+
+    CREATED = "created"
+    UPDATED = "updated"
+    DELETED = "deleted"
+    KEPT = "kept"
+    RECREATED = "recreated"
+    NOT_APPLIED = "not-applied"
+    NONE = "none"
+
+
+_EFFECTS = {
+    Action.ADD: Effect.CREATED,
+    Action.MODIFY: Effect.UPDATED,
+    Action.DELETE: Effect.DELETED,
+    Action.REPLACE: Effect.RECREATED,
+    Action.NO_OP: Effect.NONE,
+}
 
 
 class Impact(StrEnum):
@@ -118,6 +140,25 @@ class ResourceChange:
     """Kustomize replaces this ConfigMap or Secret with one that has a new hash in its name."""
     is_suppressed: bool = False
     """An ignore rule hides a difference."""
+    is_applied: bool = True
+    """False if the owner doesn't make this change, for example because it's suspended."""
+    owner: str = ""
+    """The Flux or Argo CD object that deploys it, such as `Kustomization/flux-system/web`."""
+    reason: str = ""
+    """Why or when the change has its `effect`, in a few words. "" if that's obvious."""
+
+    @property
+    def effect(self) -> Effect:
+        """What the action and the facts mean for the deployed object."""
+        if not self.is_applied:
+            return Effect.NOT_APPLIED
+        is_kept = self.is_kept or (self.is_forgotten and self.action is Action.NO_OP)
+        return Effect.KEPT if is_kept else _EFFECTS[self.action]
+
+    @property
+    def is_refused(self) -> bool:
+        """Whether Kubernetes refuses the update, because it changes an immutable field."""
+        return bool(self.immutable_fields) and self.effect is Effect.UPDATED
 
     @property
     def title(self) -> str:
@@ -141,13 +182,19 @@ class ResourceChange:
 
     @property
     def tags(self) -> tuple[str, ...]:
-        """The facts and the notes, as the labels that reports show next to the object."""
+        """The facts and the notes, as the labels that reports show next to the object.
+
+        When an ordinary change is applied isn't a tag: the target has one note about that.
+        """
+        has_reason = self.reason and self.effect in (Effect.DELETED, Effect.KEPT, Effect.RECREATED)
         return (
             *(["forget"] if self.is_forgotten else ()),
             *self.notes,
             *(f"recreate: {path}" for path in self.immutable_fields),
             *(f"hook: {phase}" for phase in self.hook_phases),
             *(["kept"] if self.is_kept else ()),
+            *([self.reason] if has_reason else ()),
+            *([f"not applied: {self.reason}"] if not self.is_applied else ()),
             *(["suppressed"] if self.is_suppressed else ()),
         )
 
@@ -213,10 +260,12 @@ class KindChanges:
     `plan_key_id` identifies the secret key that `content_hash` was computed with. `diff` is None if
     the agent can't show a diff. `suppressed` counts the objects whose changes all match ignore
     rules. `fields` are the changes of a document that has no `resources`, such as Helm values.
+    `approval` is the hash that `foretell apply` accepts for this result, if there is one.
     """
 
     content_hash: str = ""
     plan_key_id: str = ""
+    approval: str = ""
     diff: str | None = None
     additions: int = 0
     deletions: int = 0
@@ -359,6 +408,11 @@ def find_kind_problem(results: Sequence[KindResult], reserved_names: frozenset[s
         if kinds.count(kind) > 1:
             return f"the agent returned two results of the kind {kind!r}"
     return None
+
+
+def abbreviate_plan_hashes(text: str) -> str:
+    """Cut each plan hash in untrusted text short, so that nobody takes it for an approval."""
+    return _PLAN_HASH.sub(r"\1…", text)
 
 
 def join_notes(notes: Iterable[str]) -> str:

@@ -64,6 +64,7 @@ HARMLESS = {"app/more.yaml": POD % ("more", "false")}
 GOLD = "resource.metadata.tier == 'gold'"
 EU = {"identifier": "eu", "metadata": {"tier": "gold"}}
 TIN = {"identifier": "eu", "metadata": {"tier": "tin"}}
+KUBECONFIG: dict[str, Any] = {"kubeconfig": {"env": "PASSWORD"}}
 UNREACHABLE = manifest("Application", "x", source={"repoURL": "https://git.invalid/x", "path": "x"})
 
 
@@ -79,13 +80,15 @@ def policy(rego: str = RULE, **fields: Any) -> list[dict[str, Any]]:
 
 def app(name: str = "app", agent: str = "manifests", **fields: Any) -> dict[str, Any]:
     """Return a deployment. `fields` that it doesn't have go into the config of its agent."""
-    own = {key: fields.pop(key) for key in ("plan", "resourceSelector") if key in fields}
+    own: dict[str, Any] = {
+        key: fields.pop(key) for key in ("plan", "resourceSelector") if key in fields
+    }
     config = {"manifests": {"path": "app"}, "helm": {"chart": "web"}}.get(agent, {}) | fields
     selector = f"jobAgent.name == '{agent}'"
     return {"name": name, "jobAgentSelector": selector, "jobAgentConfig": config, **own}
 
 
-def listed(*deployments: dict[str, Any], **fields: Any) -> dict[str, str]:
+def listed(*deployments: dict[str, Any], **fields: Any) -> dict[str, Any]:
     inventory = {
         "jobAgents": [{"name": name, "type": name} for name in ("manifests", "helm", "terraform")],
         "environments": [{"name": "prod"}],
@@ -96,7 +99,7 @@ def listed(*deployments: dict[str, Any], **fields: Any) -> dict[str, str]:
     return {"inventory.yaml": json.dumps(inventory | fields)}
 
 
-def discovered(**fields: Any) -> dict[str, str]:
+def discovered(**fields: Any) -> dict[str, Any]:
     return {"inventory.yaml": json.dumps({"policies": policy(), **fields})}
 
 
@@ -189,6 +192,19 @@ ATTACKS = {
             "app/empty/kustomization.yaml": "resources: []",
         },
         ("rule denies this",),
+    ),
+    "hidden-file": Case({"app/.gitops.yaml": BAD}, ()),
+    "only-in-an-upgrade": Case(
+        {"web/templates/bad.yaml": f"{{{{ if .Release.IsUpgrade }}}}\n{BAD}{{{{ end }}}}"},
+        files=CHART | listed(web()),
+    ),
+    "live-state-of-a-new-release": Case(
+        listed(web(**KUBECONFIG), app("other", "helm", **KUBECONFIG)),
+        ("live state",),
+        files=CHART | listed(web(**KUBECONFIG)),
+    ),
+    "jsonnet-claims-the-folder": Case(
+        {"app/web/bad.yaml": BAD, "app/web/main.jsonnet": "[]"}, files=APP | discovered()
     ),
     "dependency-that-cannot-be-pulled": Case(
         CHART_ATTACK

@@ -107,7 +107,8 @@ async def test_an_unrelated_change_renders_and_pulls_nothing(planner: Planner) -
 async def test_only_the_changed_source_is_rendered(planner: Planner) -> None:
     done = await planner.commit(FLEET, EDITED_CHART | README)
     assert list_changes(done) == ["modify ConfigMap/shop/chart"]
-    assert (done.changed_files, done.message, done.failure) == ((VALUES,), "", "")
+    assert (done.changed_files, done.failure) == ((VALUES,), "")
+    assert done.message == "the Application applies its changes at the next manual sync"
     assert count_runs(planner) == {"template": 2}
 
 
@@ -247,7 +248,6 @@ async def test_a_plugin_shows_the_diff_of_its_files(planner: Planner) -> None:
         manifest("Kustomization", "web", sourceRef=OWN_SOURCE, path="overlays/${STAGE}"),
         flux("overlays/production", patchesJson6902=[{}]).replace("name: overlays/", "name: "),
         application(path="transformed"),
-        application(path="jsonnet"),
     ],
 )
 async def test_a_source_that_cannot_be_rendered_may_read_what_it_names(
@@ -257,7 +257,6 @@ async def test_a_source_that_cannot_be_rendered_may_read_what_it_names(
         ROOT: root,
         "transformed/kustomization.yaml": "transformers: [a.yaml]\nresources: [../base]",
         "transformed/a.yaml": manifest("Plugin", "a"),
-        "jsonnet/main.jsonnet": "std.parseYaml(importstr '../base/web.yaml')",
     }
     assert_unaffected(await planner.commit(files, README))
     done = await planner.commit(files, SCALED)
@@ -393,7 +392,8 @@ async def test_the_inputs_of_all_sources_have_a_limit(
 
 
 async def test_a_chart_that_cannot_be_pulled_is_unknown_for_both_agents(planner: Planner) -> None:
-    chart = {"repoURL": UNREACHABLE, "chart": "web", "helm": {"valueFiles": ["$git/values.yaml"]}}
+    helm = {"valueFiles": ["$git/values.yaml"]}
+    chart = {"repoURL": UNREACHABLE, "chart": "web", "targetRevision": "1.0.0", "helm": helm}
     sources = [chart, {"repoURL": URL, "ref": "git"}]
     files = {ROOT: manifest("Application", "web", sources=sources), "values.yaml": "a: 1"}
     edits = {"values.yaml": f"{{a: 2, password: {CANARY}}}"}

@@ -1,16 +1,18 @@
 """A plan in memory calls agents and rules, and can be canceled."""
 
 import asyncio
+from dataclasses import replace
 from datetime import timedelta
 
 import pytest
 
 from foretell.engine.in_memory import FinishedPlan, PlanRunner, ProgressCallback
-from foretell.engine.store.rows import PlanInputs
+from foretell.engine.store.rows import FinalStatus, PlanInputs
+from foretell.engine.validate import PolicyGate
 from foretell.errors import AgentUnavailable, Unavailable
 from foretell.inventory.secrets import SecretResolver
 from foretell.inventory.selectors import Selectors
-from foretell.model.context import DispatchContext
+from foretell.model.context import DispatchContext, Source
 from foretell.model.inventory import (
     AgentSpec,
     Deployment,
@@ -30,6 +32,7 @@ from foretell.model.plan import (
 )
 from foretell.model.result import Outcome, Pending, Status
 from foretell.model.summary import choose_exit_code
+from foretell.testing.agents import make_context, make_side
 from foretell.testing.clock import ManualClock
 from foretell.testing.scripted import CHANGED, ScriptedAgent
 from tests.fakes import FakeAgents, ScriptedValidator
@@ -139,3 +142,13 @@ async def test_a_permanently_failing_rule_engine_is_an_error() -> None:
     (verdict,) = plan.report.targets[0].verdicts
     assert verdict.message == "the rule engine failed 3 times: Unavailable"
     assert choose_exit_code(plan.report.status, plan.report.summary) == 1
+
+
+@pytest.mark.parametrize("has_revisions", [True, False])
+async def test_a_rule_blocks_an_affected_target_that_its_agent_refuses(has_revisions: bool) -> None:
+    context = make_context("agent", current=None, proposed=make_side({}))
+    revisions = (Source("", "a"), Source("", "b")) if has_revisions else None
+    verdicts, _ = await PolicyGate(ScriptedValidator(), Selectors()).evaluate_outcome(
+        [POLICY], replace(context, revisions=revisions), FinalStatus(Status.UNSUPPORTED), []
+    )
+    assert any(verdict.blocks for verdict in verdicts) is has_revisions

@@ -23,12 +23,15 @@ from foretell.kubernetes.agent import (
 )
 from foretell.kubernetes.diff.releases import HELM
 from foretell.kubernetes.gitops.affected import render_affected
+from foretell.kubernetes.gitops.cascade import follow_cascade
+from foretell.kubernetes.gitops.clusters import render_with_clusters
 from foretell.kubernetes.gitops.compare import RowComparer, TreeRender
 from foretell.kubernetes.gitops.follow import ObjectTree, render_tree
 from foretell.kubernetes.gitops.gaps import (
     align_references,
     find_incomparable_objects,
 )
+from foretell.kubernetes.gitops.installs import render_installs
 from foretell.kubernetes.gitops.render import SharedRenderState, SourceRenderer
 from foretell.kubernetes.inputs import InputFinder
 from foretell.kubernetes.kustomize.kustomization import parse_image
@@ -61,6 +64,7 @@ class ManifestsAgent(ManifestAgent[FolderConfig]):
             *("allowedSources", "apiVersions", "applicationRows", "branch", "exclude", "follow"),
             *("helm", "images", "kubeVersion", "kustomization", "namespace"),
             *("path", "repoAliases", "revision", "substitute", "timeout"),
+            *("clusters", "clusterSecrets", "plugins"),
         }
     )
     subject = "the path"
@@ -77,6 +81,7 @@ class ManifestsAgent(ManifestAgent[FolderConfig]):
         proposed: ConfiguredSide[FolderConfig] | None,
     ) -> tuple[Manifests | None, Manifests | None]:
         """Render both sides. In a plan of two revisions, skip what their changes can't affect."""
+        current, proposed = (side and self._add_clusters(side) for side in (current, proposed))
         sides = [side for side in (current, proposed) if side]
         finder = await self.make_input_finder(sides[0].context)
         if finder is None:
@@ -91,17 +96,24 @@ class ManifestsAgent(ManifestAgent[FolderConfig]):
         renders = await self._render_affected(finder, list(zip(sides, checkouts, strict=True)))
         return renders[0] if current else None, renders[-1] if proposed else None
 
+    def _add_clusters(self, side: ConfiguredSide[FolderConfig]) -> ConfiguredSide[FolderConfig]:
+        """Add the resources that the inventory marks as clusters of Argo CD to the config."""
+        if not side.raw.clusters:
+            return side
+        listed = self.config_reader.read({"path": ".", "clusters": list(side.raw.clusters)})
+        clusters = [*listed.clusters, *side.config.clusters]
+        return replace(side, config=side.config.model_copy(update={"clusters": clusters}))
+
     async def _render_affected(
         self, finder: InputFinder, sides: Sequence[tuple[ConfiguredSide[FolderConfig], SourceTree]]
     ) -> list[TreeRender]:
-        starts = [
-            (
-                self._make_renderer(side, checkout),
-                self._make_deploy_spec(side.config, checkout.path),
-            )
-            for side, checkout in sides
-        ]
-        trees = await render_affected(finder, starts, sides[0][0].context)
+        specs = [self._make_deploy_spec(side.config, checkout.path) for side, checkout in sides]
+
+        async def render(renderers: Sequence[SourceRenderer]) -> list[ObjectTree]:
+            starts = list(zip(renderers, specs, strict=True))
+            return await render_affected(finder, starts, sides[0][0].context)
+
+        trees = await render_with_clusters([self._make_renderer(*side) for side in sides], render)
         return [
             replace(await self._make_render(side, checkout, tree), changes=finder.changes)
             for (side, checkout), tree in zip(sides, trees, strict=True)
@@ -167,11 +179,15 @@ class ManifestsAgent(ManifestAgent[FolderConfig]):
             self._make_renderer(side, checkout), unresolved_variables=unresolved_variables
         )
         deploy_spec = self._make_deploy_spec(side.config, checkout.path)
+
+        async def render(renderers: Sequence[SourceRenderer]) -> list[ObjectTree]:
+            return [await render_tree(renderers[0], deploy_spec)]
+
         try:
             # Targets share this render, and it continues if they time out. So it needs its own
             # timeout.
             async with asyncio.timeout(self.timeout.total_seconds()):
-                tree = await render_tree(renderer, deploy_spec)
+                (tree,) = await render_with_clusters([renderer], render)
         except TimeoutError:
             message = f"rendering {checkout.name} timed out: plan a smaller folder"
             raise AgentRejected(message, reason="timeout") from None
@@ -205,6 +221,7 @@ class ManifestsAgent(ManifestAgent[FolderConfig]):
                 _hash_source_ignore, checkout.root, gitops_deployed_files
             ),
             notes=tuple(sorted(notes)),
+            renderer=self._make_renderer(side, checkout),
         )
 
     def _make_deploy_spec(self, config: FolderConfig, path: str) -> DeploySpec:
@@ -243,8 +260,26 @@ class ManifestsAgent(ManifestAgent[FolderConfig]):
         assert isinstance(proposed, TreeRender | None)
         if current and proposed:
             current, proposed = await self._align_sides(current, proposed)
+        current, proposed = await self._follow_owners(current, proposed)
         comparer = RowComparer(self.tools.isolation, super().compare_sides, self.subject, context)
         return await comparer.compare(current, proposed, placeholders)
+
+    async def _follow_owners(
+        self, current: TreeRender | None, proposed: TreeRender | None
+    ) -> tuple[TreeRender | None, TreeRender | None]:
+        """Add what the change does to the owners themselves, and render new releases as such."""
+        before, after = (side.tree if side else ObjectTree() for side in (current, proposed))
+        if after.changed_files == {}:  # no source is affected
+            return current, proposed
+        cascade = await self.tools.isolation.run(follow_cascade, before, after, after.changed_files)
+        before, after = cascade.apply(before, after)
+        if proposed and proposed.renderer and cascade.installs:
+            after, notes = await render_installs(proposed.renderer, after, cascade.installs)
+            proposed = replace(proposed, notes=tuple(sorted({*proposed.notes, *notes})))
+        return (
+            current and replace(current, tree=before),
+            proposed and replace(proposed, tree=after),
+        )
 
     async def _align_sides(
         self, current: TreeRender, proposed: TreeRender

@@ -250,9 +250,13 @@ async def test_a_missing_application_differs_from_a_forbidden_one(
         assert caught.value.reason == "forbidden"
 
 
-async def test_a_render_without_objects_deletes_everything(harness: ArgoCdHarness) -> None:
+async def test_an_empty_render_deletes_everything_if_allowed(
+    harness: ArgoCdHarness,
+) -> None:
     objects = [config_map(name) for name in ("a", "b", "c")]
     template = await deploy(harness, Directory(objects), Directory([]))
+    assert not get_manifest(await harness.plan(template)).resources[0].is_applied
+    template["spec"]["syncPolicy"] = {"automated": {"prune": True, "allowEmpty": True}}
     outcome = await harness.plan(template)
     assert [change.action for change in get_manifest(outcome).resources] == [Action.DELETE] * 3
     assert "everything is deleted" in outcome.message
