@@ -1,0 +1,1 @@
+"""The agent `helmfile`: helmfile computes the releases, and `gitops` renders them."""

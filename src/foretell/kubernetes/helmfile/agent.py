@@ -1,0 +1,275 @@
+"""The agent `helmfile`: see docs/agents/helmfile.md."""
+
+import asyncio
+import os
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from pydantic import field_validator
+
+from foretell.engine.agent.config import ConfigReader, OneLine
+from foretell.engine.agent.interface import AgentTools
+from foretell.errors import AgentRejected
+from foretell.kubernetes.agent import ConfiguredSide, Manifests, TargetDiff
+from foretell.kubernetes.gitops.affected import render_affected
+from foretell.kubernetes.gitops.agent import ManifestsAgent
+from foretell.kubernetes.gitops.compare import TreeRender
+from foretell.kubernetes.gitops.follow import Node, ObjectTree, render_tree
+from foretell.kubernetes.helmfile.cli import build_helmfile
+from foretell.kubernetes.helmfile.releases import ReleaseSet, UnknownPart, read_releases
+from foretell.kubernetes.inputs import InputFinder
+from foretell.kubernetes.sources.config import FolderConfig
+from foretell.model.context import DispatchContext
+from foretell.model.result import UNRENDERED, KindResult
+from foretell.system.reads import Changes, Reads
+from foretell.system.sources import SourceTree
+from foretell.text.wording import join_names
+
+
+class HelmfileConfig(FolderConfig):
+    """The keys in `docs/agents/helmfile.md`."""
+
+    environment: OneLine = "default"
+
+    @field_validator("exclude", "images", "kustomization", "substitute", "helm")
+    @classmethod
+    def _reject_folder_key(cls, value: object) -> object:
+        raise ValueError("this key doesn't apply to a helmfile: remove it")
+
+
+@dataclass(frozen=True, slots=True)
+class _HelmfileRender(TreeRender):
+    """`needs` names what the helmfile uses and a plan doesn't have, such as `requiredEnv`."""
+
+    needs: frozenset[str] = frozenset()
+
+
+class HelmfileAgent(ManifestsAgent):
+    """Compares the releases of one environment of a helmfile."""
+
+    type = "helmfile"
+    config_reader = ConfigReader[FolderConfig](
+        type,
+        HelmfileConfig,
+        version_keys=("revision",),
+        protected_fields=(
+            *("allowedSources", "environment", "namespace", "path", "repoAliases", "repoURL"),
+        ),
+        connection_keys=("repoURL", "revision", "allowedSources", "repoAliases"),
+    )
+    request_keys = frozenset({"revision"})
+    repository_keys = frozenset(
+        {
+            *("allowedSources", "apiVersions", "applicationRows", "branch", "environment"),
+            *("follow", "kubeVersion", "namespace", "path", "repoAliases", "timeout"),
+        }
+    )
+    subject = "the helmfile"
+
+    def __init__(self, tools: AgentTools) -> None:
+        super().__init__(tools)
+        self._semaphore = asyncio.Semaphore(os.cpu_count() or 1)
+
+    async def render_sides(
+        self,
+        current: ConfiguredSide[FolderConfig] | None,
+        proposed: ConfiguredSide[FolderConfig] | None,
+    ) -> tuple[Manifests | None, Manifests | None]:
+        """Let helmfile compute the releases of both sides, and render those that can change."""
+        sides = [side for side in (current, proposed) if side]
+        checkouts = [await self._check_out(side) for side in sides]
+        finder = await self.make_input_finder(sides[0].context)
+        if finder and not {item.root for item in checkouts} <= {
+            finder.changes.base,
+            finder.changes.head,
+        }:
+            finder = None
+        sets = await self._compute_sides(sides, checkouts, finder)
+        selected, notes = _select_releases(sets, is_removed=proposed is None)
+        starts = [
+            (self._make_renderer(side, checkout), nodes)
+            for side, checkout, nodes in zip(sides, checkouts, _make_nodes(selected), strict=True)
+        ]
+        plans_all = sides[0].context.plans_all
+        if finder:
+            trees = await render_affected(finder, starts, plans_all=plans_all)
+            opened = frozenset[str]().union(*(item.opened for item in sets))
+            await _add_changes(finder, trees, selected, opened, plans_all=plans_all)
+        else:
+            trees = [await render_tree(*start) for start in starts]
+            for tree, release_set in zip(trees, selected, strict=True):
+                tree.gaps += (part.gap for part in release_set.list_unknown_parts())
+        trees[-1].notes.update(notes)
+        renders = [
+            await self._finish_side(*arguments, finder)
+            for arguments in zip(sides, checkouts, trees, selected, strict=True)
+        ]
+        if proposed is None:
+            return renders[0], renders[0]  # nothing uninstalls the releases
+        return renders[0] if current else None, renders[-1]
+
+    async def _compute_sides(
+        self,
+        sides: Sequence[ConfiguredSide[FolderConfig]],
+        checkouts: Sequence[SourceTree],
+        finder: InputFinder | None,
+    ) -> list[ReleaseSet]:
+        last = await self._compute_side(sides[-1], checkouts[-1])
+        if len(sides) == 1:
+            return [last]
+        is_same = (
+            finder
+            and sides[0].config == sides[1].config
+            and await asyncio.to_thread(_edits_only_other_files, finder.changes, last.opened)
+        )
+        first = last if is_same else await self._compute_side(sides[0], checkouts[0])
+        if not any(item.releases or item.has_failed for item in (first, last)):
+            raise AgentRejected(
+                f"{checkouts[-1].path} has no release in this environment: check `environment`"
+            )
+        return [first, last]
+
+    async def _compute_side(
+        self, side: ConfiguredSide[FolderConfig], checkout: SourceTree
+    ) -> ReleaseSet:
+        config, root, path = side.config, checkout.root, checkout.path
+        assert isinstance(config, HelmfileConfig)
+        async with self._semaphore:
+            build = await build_helmfile(self.tools, root, path, config.environment, config.timeout)
+        return await self.tools.isolation.run(read_releases, root, path, config.namespace, build)
+
+    async def _finish_side(
+        self,
+        side: ConfiguredSide[FolderConfig],
+        checkout: SourceTree,
+        tree: ObjectTree,
+        release_set: ReleaseSet,
+        finder: InputFinder | None,
+    ) -> TreeRender:
+        may_fail = {release.owner.title for release in release_set.releases if release.may_fail}
+        tree.gaps = [
+            replace(gap, is_error=False) if gap.owner in may_fail else gap for gap in tree.gaps
+        ]
+        inputs = {release.owner.title: release.inputs for release in release_set.releases}
+        tree.values += (("", item.get("values", {})) for item in inputs.values())
+        render = await self._make_render(side, checkout, tree)
+        return _HelmfileRender(
+            **{name: getattr(render, name) for name in render.__dataclass_fields__}
+            | {"changes": finder.changes if finder else None, "computed_inputs": inputs},
+            needs=release_set.needs,
+        )
+
+    async def compare_sides(
+        self,
+        current: Manifests | None,
+        proposed: Manifests | None,
+        context: DispatchContext,
+        placeholders: frozenset[str],
+    ) -> TargetDiff:
+        """Compare the objects. With placeholders, equal objects don't prove "No changes"."""
+        diff = await super().compare_sides(current, proposed, context, placeholders)
+        # Only some releases are rendered, so "the helmfile renders no objects" would be wrong.
+        warnings = tuple(text for text in diff.warnings if not text.startswith(self.subject))
+        sides = [side for side in (current, proposed) if isinstance(side, _HelmfileRender)]
+        needs = join_names(sorted({name for side in sides for name in side.needs}), limit=6)
+        if not (needs and diff.is_affected):
+            return replace(diff, warnings=warnings)
+        result, *others = diff.results
+        if result.has_changes is False:
+            result = replace(result, has_changes=None, content_hash="", plan_key_id="")
+            others = [KindResult(UNRENDERED, "", "", has_changes=None)]
+        note = f"a plan doesn't evaluate {needs}, so changes that depend on that aren't shown"
+        return replace(diff, results=(result, *others), warnings=(*warnings, note))
+
+
+def _edits_only_other_files(changes: Changes, opened: frozenset[str]) -> bool:
+    """Return whether helmfile would find the same files, with the same content, on both sides."""
+    paths = (root / file for file in changes.files for root in (changes.base, changes.head))
+    return opened.isdisjoint(changes.files) and all(map(_is_regular_file, paths))
+
+
+def _is_regular_file(path: Path) -> bool:
+    return path.is_file() and not path.is_symlink()
+
+
+def _select_releases(
+    sets: Sequence[ReleaseSet], *, is_removed: bool
+) -> tuple[list[ReleaseSet], list[str]]:
+    """Leave out the releases that helmfile no longer manages, and return a note about them."""
+    if any(item.has_failed for item in sets):
+        return _keep_only_failures(sets), []
+    managed = set() if is_removed else {release.key for release in sets[-1].releases}
+    first, *others = sets
+    kept = [release for release in first.releases if release.key in managed]
+    names = {item.owner.name for item in first.releases if item.key not in managed and item.inputs}
+    note = (
+        f"helmfile no longer manages {join_names(sorted(names))}, which stays in the cluster. To "
+        "uninstall a release, keep it and set `installed: false`"
+    )
+    first = ReleaseSet() if is_removed else replace(first, releases=kept)
+    return [first, *others], [note] if names else []
+
+
+def _keep_only_failures(sets: Sequence[ReleaseSet]) -> list[ReleaseSet]:
+    """Drop the releases, which can't be compared. An error that both sides have isn't new."""
+    failures = [item.unknown_parts if item.has_failed else [] for item in sets]
+    if len(sets) == 2 and [part.gap for part in failures[0]] == [part.gap for part in failures[1]]:
+        failures = [
+            [replace(part, gap=replace(part.gap, is_error=False)) for part in parts]
+            for parts in failures
+        ]
+    return [ReleaseSet(unknown_parts=parts) for parts in failures]
+
+
+def _make_nodes(sets: Sequence[ReleaseSet]) -> list[list[Node]]:
+    """Return a node for each release to render. If there are several contexts, each is a cluster."""
+    has_clusters = len({release.context for item in sets for release in item.releases}) > 1
+    return [
+        [
+            Node(release.owner, replace(spec, cluster=release.context) if has_clusters else spec)
+            for release in item.releases
+            if (spec := release.spec)
+        ]
+        for item in sets
+    ]
+
+
+async def _add_changes(
+    finder: InputFinder,
+    trees: Sequence[ObjectTree],
+    sets: Sequence[ReleaseSet],
+    opened: frozenset[str],
+    *,
+    plans_all: bool,
+) -> None:
+    """Add the changed files that helmfile reads, and a gap for each unknown part that changes."""
+    changes, files = finder.changes, dict(trees[0].changed_files or {})
+    parts = [item.list_unknown_parts() for item in sets]
+    in_both = set(parts[0]) & set(parts[-1]) if len(sets) == 2 and not plans_all else set()
+    for tree, own_parts in zip(trees, parts, strict=True):
+        for part in own_parts:
+            changed = await _find_changed_inputs(finder, part)
+            if changed or part not in in_both:
+                tree.gaps.append(part.gap)
+                files[part.gap.owner] = changed.union(files.get(part.gap.owner, ()))
+    titles = {"", *(release.owner.title for item in sets for release in item.releases)}
+    if plans_all or len(sets) == 1 or opened & changes.files or titles & files.keys():
+        files[""] = (opened & changes.files).union(*(files.get(title, ()) for title in titles))
+    for tree in trees:
+        tree.changed_files = files
+        tree.unchanged_owners = (tree.unchanged_owners | {""}) - files.keys()
+
+
+async def _find_changed_inputs(finder: InputFinder, part: UnknownPart) -> frozenset[str]:
+    changes = finder.changes
+    inputs = [
+        (await finder.run(root, _add_possible_inputs, part.paths))[0]
+        for root in (changes.base, changes.head)
+    ]
+    return (inputs[0].paths | inputs[1].paths) & changes.files
+
+
+def _add_possible_inputs(reads: Reads, paths: Iterable[str]) -> None:
+    for path in paths:
+        reads.add_possible_inputs(path)

@@ -1,0 +1,112 @@
+"""Edit a repository's files so that helmfile needs no program, variable or secret backend.
+
+Safety doesn't depend on these edits: if one is missed, the confined helmfile fails.
+Source: helmfile's docs, "Templating", "Hooks" and "Secrets".
+"""
+
+import re
+from dataclasses import dataclass
+
+PLACEHOLDER = "placeholder-"
+"""Starts each text that stands for a value which a plan can't know."""
+SECRET = f"{PLACEHOLDER}secret"
+EXEC, ENCRYPTED = "exec", "encrypted values"
+
+_STATE_KEY = re.compile(r"(?m)^(?:releases|templates|environments|hooks):")
+_ACTION = re.compile(r"\{\{(?:[^{}]|\{(?!\{)|\}(?!\}))*+")
+_FUNCTIONS = r"requiredEnv|env|expandenv|exec|envExec|rand(?:AlphaNum|Alpha|Numeric|Ascii)|uuidv4|now"
+_CALL = re.compile(
+    rf'(?P<text>"(?:[^"\\\n]|\\.){{0,999}}+")|(?<![\w.$])(?P<function>{_FUNCTIONS})\b'
+    r'(?:[ \t]++(?P<quote>\\?"|`)(?P<name>\w++)(?P=quote))?'
+)
+_ONLY_PRINTS = re.compile(r'\{\{-?\s*+env\s++\S++\s*+(?:\|\s*+(?:s?quote|b64enc)\s*+)*+-?')
+_REFERENCE = re.compile(r"\b(?:secret)?ref\+(?=[\w%]{1,40}://)")
+_REFERENCED_FILE = re.compile(r"ref\+(?:file|sops|tfstate)://([^\s#?+\"']++)")
+_ENCRYPTED = re.compile(r"ENC\[AES256_GCM,[^\[\]\s]*+\]")
+_EVENTS = re.compile(r"\bevents\"?:(?:[\s\[\],\"'-]++|(?:pre|post)\w++(?!:)|cleanup)++")
+_PLAN_EVENT = re.compile(r"prepare|cleanup")
+_ENVIRONMENTS = re.compile(r"(?m)^environments:.*+(?:\n(?![\w-]).*+)*+")
+_FLOW_LIST = re.compile(r"(?m)^( ++)(values|secrets): *+\[((?:[^\[\]{}\n]|\{\{|\}\})*+)\] *+$")
+_LIST = r"(?:\n(?:\1[ -].*+| *+(?:#.*+)?$))*+"
+_SECRETS_FIRST = re.compile(rf"(?m)^( ++)secrets: *+({_LIST})\n\1values: *+({_LIST})")
+_SECRETS_LAST = re.compile(rf"(?m)^( ++)values: *+({_LIST})\n\1secrets: *+({_LIST})")
+_ONLY_SECRETS = re.compile(r"(?m)^( ++)secrets:(?= *+\n *+- )")
+
+
+@dataclass(frozen=True, slots=True)
+class EditedFile:
+    """A file's new text. `needs` names what it uses, such as `requiredEnv`.
+
+    `references` are the paths of the files that a secret backend would read.
+    """
+
+    text: str
+    needs: frozenset[str]
+    references: tuple[str, ...]
+
+
+def edit_file(path: str, text: str) -> EditedFile:
+    """Replace what helmfile can't evaluate in a plan with placeholders, and turn off hooks."""
+    needs = set[str]()
+    is_state = bool(_STATE_KEY.search(text))
+    edited = _ACTION.sub(lambda action: _edit_action(action[0], needs), text)
+    # In other files, such text is usually a template for another program.
+    if not (is_state or path.endswith((".gotmpl", ".tpl"))):
+        edited = text
+    if _REFERENCE.search(edited):
+        needs.add("secret references")
+        edited = _REFERENCE.sub(PLACEHOLDER, edited)
+    if _ENCRYPTED.search(edited):
+        needs.add(ENCRYPTED)
+        edited = _ENCRYPTED.sub(SECRET, edited)
+    edited = _EVENTS.sub(lambda events: _PLAN_EVENT.sub(r"\g<0>-skipped", events[0]), edited)
+    if is_state:
+        edited = _ENVIRONMENTS.sub(_read_secrets_as_values, edited.replace("\r\n", "\n"))
+    return EditedFile(edited, frozenset(needs), tuple(_REFERENCED_FILE.findall(text)))
+
+
+def _edit_action(action: str, needs: set[str]) -> str:
+    def edit_call(call: re.Match[str]) -> str:
+        function, quote, name = call["function"], call["quote"], call["name"]
+        match function:
+            case None:
+                return call[0]
+            case "env" | "expandenv" if not _ONLY_PRINTS.fullmatch(action):
+                needs.add("env")
+                return call[0]  # the variable is unset, so a default applies
+            case "env" | "requiredEnv":
+                needs.add(function)
+                if name:
+                    return f"{quote}{PLACEHOLDER}{name.lower().replace('_', '-')}{quote}"
+                return f'printf "{PLACEHOLDER}%v"'
+            case "now":
+                return '(toDate "2006" "2000")'
+            case "uuidv4":
+                return f'"{PLACEHOLDER}random"'
+        is_exec = function in ("exec", "envExec")
+        needs.update([EXEC] if is_exec else [])
+        # This format takes any arguments, and prints none of them.
+        replacement = f'printf "{PLACEHOLDER}{"exec" if is_exec else "random"}%.0[1]T"'
+        return replacement + call[0].removeprefix(function)
+
+    return _CALL.sub(edit_call, action)
+
+
+def _read_secrets_as_values(environments: re.Match[str]) -> str:
+    """Append the `secrets` of each environment to its `values`, which need no plug-in."""
+    text = _FLOW_LIST.sub(_to_block_list, environments[0])
+    text = _SECRETS_FIRST.sub(lambda lists: _join_lists(lists[1], lists[3], lists[2]), text)
+    text = _SECRETS_LAST.sub(lambda lists: _join_lists(lists[1], lists[2], lists[3]), text)
+    return _ONLY_SECRETS.sub(r"\1values:", text)
+
+
+def _to_block_list(flow_list: re.Match[str]) -> str:
+    indent, key, items = flow_list.groups()
+    lines = (f"\n{indent}- {item.strip()}" for item in items.split(",") if item.strip())
+    return f"{indent}{key}:{''.join(lines)}"
+
+
+def _join_lists(indent: str, values: str, secrets: str) -> str:
+    first_item = re.search(r"\n *+- ", values) or re.search(r"\n *+- ", secrets)
+    dash = first_item[0] if first_item else ""
+    return f"{indent}values:{values}" + re.sub(r"\n *+- ", dash, secrets)

@@ -1,0 +1,299 @@
+"""Translate the states that helmfile has computed into what to render.
+
+Source: helmfile's docs, "Configuration".
+"""
+
+import os
+import posixpath
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from typing import Any
+
+from foretell.errors import AgentRejected
+from foretell.kubernetes.diff.releases import HELM
+from foretell.kubernetes.helm.render import merge_values
+from foretell.kubernetes.helmfile.cli import Build, State
+from foretell.kubernetes.helmfile.placeholders import ENCRYPTED, EXEC, PLACEHOLDER, SECRET
+from foretell.kubernetes.inputs import encode
+from foretell.kubernetes.sources.allow_lists import AllowList
+from foretell.kubernetes.sources.fields import Fields
+from foretell.kubernetes.sources.folders import RepositoryReader, is_chart
+from foretell.kubernetes.sources.objects import RenderedObject
+from foretell.kubernetes.sources.set_values import escape_value, set_values
+from foretell.kubernetes.sources.specs import (
+    DeploySpec,
+    Folder,
+    GitPath,
+    NotRenderable,
+    Release,
+    RemoteChart,
+    RenderGap,
+)
+from foretell.system.reads import Reads
+from foretell.text.nested import find_strings
+
+_RELEASE = AllowList(
+    "apiVersions chart condition hooks inherit installed kubeContext kubeVersion name namespace "
+    "secrets set setString setTemplate skipCRDs skipSchemaValidation takeOwnership values "
+    "valuesPathPrefix valuesTemplate version",
+    irrelevant="atomic cascade chartPath cleanupOnFail createNamespace deleteTimeout deleteWait "
+    "description diffArgs disableAutoDetectedKubeVersionForDiff disableOpenAPIValidation "
+    "disableValidation disableValidationOnInstall force forceConflicts historyMax "
+    "insecureSkipTLSVerify keyring kubedogBurst kubedogQPS labels missingFileHandler "
+    "missingFileHandlerConfig needs plainHttp postRendererArgs recreatePods skipDeps skipKinds "
+    "skipRefresh suppressDiff suppressOutputLineRegex syncReleaseLabels timeout trackFailOnError "
+    "trackKinds trackLogs trackMode trackResources trackTimeout unitTests updateStrategy verify "
+    "wait waitForJobs waitRetries args syncArgs",
+    unsupported="adopt dependencies devel directory enableDNS env forceGoGetter forceNamespace "
+    "jsonPatches postRenderer reuseValues strategicMergePatches transformers",
+)
+"""The fields of a release and of `helmDefaults`."""
+_RENDER_OPTION = re.compile(r"(?:^|\s)(?:-f|--(?:set|values|post-|no-hooks|skip-crds|re\w+-values))")
+_PATH_FIELDS = ("jsonPatches", "strategicMergePatches", "transformers", "dependencies")
+_NOT_SHOWN = ("chartPath", "labels", "hooks", "secrets", "set", "setString", "setTemplate")
+
+
+@dataclass(frozen=True, slots=True)
+class UnknownPart:
+    """Something that a plan can't evaluate. It causes `gap` if `settings` or `paths` change."""
+
+    gap: RenderGap
+    settings: str = field(default="", repr=False)
+    paths: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class HelmfileRelease:
+    """A release that helmfile installs or uninstalls. `owner` stands for it among the objects.
+
+    `spec` is None if it's uninstalled or can't be rendered. `inputs` are its settings and values.
+    If it `may_fail`, an error in its render may exist only in a plan.
+    """
+
+    owner: RenderedObject
+    context: str
+    spec: DeploySpec | None = None
+    inputs: Mapping[str, Any] = field(default_factory=dict, repr=False)
+    unknown_parts: tuple[UnknownPart, ...] = ()
+    may_fail: bool = False
+
+    @property
+    def key(self) -> tuple[str, str]:
+        """What identifies the release on both sides."""
+        return self.context, self.owner.title
+
+
+@dataclass(frozen=True, slots=True)
+class ReleaseSet:
+    """One environment on one side. `needs` names what it uses and a plan doesn't have."""
+
+    releases: Sequence[HelmfileRelease] = ()
+    unknown_parts: Sequence[UnknownPart] = ()
+    opened: frozenset[str] = frozenset()
+    needs: frozenset[str] = frozenset()
+    has_failed: bool = False
+
+    def list_unknown_parts(self) -> list[UnknownPart]:
+        """Return its own unknown parts, and those of its releases."""
+        nested = (part for release in self.releases for part in release.unknown_parts)
+        return [*self.unknown_parts, *nested]
+
+
+def read_releases(root: Path, path: str, namespace: str, build: Build) -> ReleaseSet:
+    """Return the releases of the helmfile at `path`. `namespace` is the default namespace."""
+    folder = path if (root / path).is_dir() else posixpath.dirname(path)
+    if build.failure:
+        # Without the limits of a plan, helmfile would get further, and read more.
+        paths = (*sorted(build.opened), *([] if build.is_error else [folder]))
+        part = UnknownPart(RenderGap(build.failure, is_error=build.is_error), paths=paths)
+        return ReleaseSet(unknown_parts=[part], opened=build.opened, has_failed=True)
+    reads = Reads(root.resolve())
+    reader = RepositoryReader(reads.root, reads=reads)
+    # `helm repo add` is global, so a state can use the repositories of another.
+    repositories = [item for state in build.states for item in state.fields.get_maps("repositories")]
+    releases, parts = [], list(_list_unknown_inputs(build, folder))
+    needs = {name for file in build.edited.values() for name in file.needs}
+    for state in build.states:
+        translator = _Translator(reader, state, repositories, namespace)
+        parts += translator.read_hooks(state.fields, "")
+        selected = list(filter(translator.is_selected, state.fields.get_maps("releases")))
+        releases += map(translator.translate, selected)
+        needs.update(["hooks"] if any(map(_prepares_files, (state.fields, *selected))) else [])
+    return ReleaseSet(releases, parts, build.opened | reads.paths, frozenset(needs))
+
+
+def _list_unknown_inputs(build: Build, folder: str) -> Iterator[UnknownPart]:
+    folders = sorted({folder, *(posixpath.dirname(state.file) for state in build.states)})
+    for path, file in build.edited.items():
+        if EXEC in file.needs:
+            reason = f"{path} calls `exec`, which a plan never runs"
+            yield _make_part(reason, "", paths=(path, *folders))
+        if ENCRYPTED in file.needs:
+            yield _make_part(f"{path} is encrypted", "", paths=(path,))
+        for name in file.references:
+            paths = tuple(posixpath.join(start, name) for start in folders)
+            yield _make_part(f"{path} has a secret reference to a file", "", paths=paths)
+
+
+def _make_part(
+    reason: str, owner: str, settings: object = "", paths: tuple[str, ...] = ()
+) -> UnknownPart:
+    return UnknownPart(RenderGap(reason, owner, lacks_objects=False), encode(settings), paths)
+
+
+def _prepares_files(fields: Fields) -> bool:
+    events = (event for hook in fields.get_maps("hooks") for event in hook.get_strs("events"))
+    return any(event.startswith("prepare") for event in events)
+
+
+@dataclass(frozen=True, slots=True)
+class _Translator:
+    """Translates the releases of one state."""
+
+    reader: RepositoryReader
+    state: State
+    repositories: Sequence[Fields]
+    namespace: str
+
+    def is_selected(self, release: Fields) -> bool:
+        """Return False if its `condition` makes helmfile skip the release."""
+        if not (condition := release.get_str("condition")):
+            return True
+        *parents, last = condition.split(".")
+        values = self.state.fields.get_map("renderedvalues")
+        for key in parents:
+            if key not in values:
+                raise AgentRejected(f"{self.state.file}: condition {condition} has no value")
+            values = values.get_map(key)
+        return values.value.get(last) is True
+
+    def read_hooks(self, fields: Fields, owner: str) -> Iterator[UnknownPart]:
+        """Yield a part for the hooks of a state or a release, if it has any."""
+        if hooks := fields.value.get("hooks"):
+            reason = "a hook or its files changed, and a plan never runs hooks"
+            yield _make_part(reason, owner, hooks, self._find_paths(hooks))
+
+    def translate(self, own_fields: Fields) -> HelmfileRelease:
+        """Return the release. If it isn't supported, it has an unknown part instead of a spec."""
+        state = self.state.fields
+        fields = Fields({**state.get_map("helmDefaults").value, **own_fields.value})
+        namespace = state.get_str("namespace") or fields.get_str("namespace") or self.namespace
+        owner = RenderedObject(
+            "helmfile", "Release", namespace, fields.get_str("name"), "", self.state.file
+        )
+        context = state.get_str("kubeContext") or fields.get_str("kubeContext")
+        release = HelmfileRelease(replace(owner, owners=("",)), context)
+        if fields.value.get("installed") is False:
+            return release
+        parts = list(self.read_hooks(fields, owner.title))
+        if secrets := fields.value.get("secrets"):
+            reason = "its `secrets` changed, and a plan never decrypts them"
+            parts.append(_make_part(reason, owner.title, secrets))
+        inputs = {key: value for key, value in own_fields.value.items() if key not in _NOT_SHOWN}
+        try:
+            inputs["values"] = self._read_values(fields)
+            spec = DeploySpec((self._read_source(fields, namespace, inputs["values"]),), namespace)
+        except AgentRejected as error:
+            gap = RenderGap(error.message, owner.title, not isinstance(error, NotRenderable))
+            named = fields.pick("chart", "postRenderer", "args", "syncArgs", *_PATH_FIELDS)
+            parts.append(UnknownPart(gap, encode([named, inputs]), self._find_paths(named)))
+            spec = None
+        may_fail = (
+            PLACEHOLDER in encode(inputs)
+            or fields.get_bool("skipSchemaValidation")
+            or _prepares_files(fields)
+        )
+        return replace(
+            release, spec=spec, inputs=inputs, unknown_parts=tuple(parts), may_fail=may_fail
+        )
+
+    def _to_path(self, name: str) -> str:
+        return posixpath.normpath(posixpath.join(posixpath.dirname(self.state.file), name))
+
+    def _find_paths(self, settings: object) -> tuple[str, ...]:
+        """Return each word of the settings as a path. Most of them don't exist."""
+        words = {word for text in find_strings(settings) for word in re.findall(r"[\w./-]+", text)}
+        return tuple(sorted(self._to_path(word) for word in words if not word.startswith("/")))
+
+    def _read_values(self, fields: Fields) -> dict[str, Any]:
+        values: dict[str, Any] = {}
+        for layer in fields.get_maps("values"):
+            values = merge_values(values, dict(layer.value))
+        for layer in fields.get_maps("secrets"):
+            secrets = {key: value for key, value in layer.value.items() if key != "sops"}
+            values = merge_values(values, _replace_scalars(secrets))
+        for key in ("set", "setString"):
+            for entry in fields.get_maps(key):
+                self._set_value(values, entry, force_string=key == "setString")
+        return values
+
+    def _set_value(self, values: dict[str, Any], entry: Fields, *, force_string: bool) -> None:
+        if text := entry.get_str("value"):
+            text = _escape(text)
+        elif file := entry.get_str("file"):
+            content = self.reader.read(self.reader.find(self._to_path(file)))
+            text, force_string = escape_value(content.decode(errors="replace")), True
+        elif items := entry.get_strs("values"):
+            text = f"{{{','.join(map(_escape, items))}}}"
+        else:
+            return
+        assignment = f"{_escape(entry.get_str('name'))}={text}"
+        set_values(values, assignment, entry.prefix.rstrip("."), force_string=force_string)
+
+    def _read_source(
+        self, fields: Fields, namespace: str, values: Mapping[str, Any]
+    ) -> Release | Folder:
+        if undeclared := _RELEASE.check(fields):
+            raise NotRenderable(f"{undeclared[0]} isn't supported")
+        for key in ("args", "syncArgs"):
+            if any(map(_RENDER_OPTION.search, fields.get_strs(key))):
+                raise NotRenderable(f"helmDefaults.{key} has an option that changes the render")
+        chart = self._find_chart(fields.get_str("chart"), fields.get_str("version"))
+        if isinstance(chart, GitPath):
+            folder = self.reader.find(chart.path)
+            if folder.is_dir() and not is_chart(folder):
+                if values or any(folder.rglob("*.gotmpl")):
+                    raise NotRenderable(f"{chart.path} isn't a chart, but has values or templates")
+                return Folder(chart)
+        return Release(
+            chart,
+            fields.get_str("name"),
+            namespace,
+            (values,),
+            includes_crds=not fields.get_bool("skipCRDs"),
+            capabilities=fields.pick("kubeVersion", "apiVersions"),
+            deployer=replace(
+                HELM,
+                takes_ownership=fields.get_bool("takeOwnership"),
+                ownership_hint="set takeOwnership on the release",
+            ),
+        )
+
+    def _find_chart(self, chart: str, version: str) -> GitPath | RemoteChart:
+        path = self._to_path(chart)
+        if chart.startswith((".", "/")) or os.path.lexists(self.reader.root / path):
+            return GitPath(path)
+        if chart.startswith("oci://"):
+            url, _, name = chart.rpartition("/")
+            name, _, tag = name.replace("@", ":", 1).partition(":")
+            return RemoteChart(url, name, tag or version)
+        alias, _, name = chart.partition("/")
+        for repository in (*self.state.fields.get_maps("repositories"), *self.repositories):
+            if repository.get_str("name") == alias:
+                url = repository.get_str("url")
+                is_oci = repository.get_bool("oci") and "://" not in url
+                return RemoteChart(f"oci://{url}" if is_oci else url, name, version)
+        raise NotRenderable("its chart isn't in this repository or in one of `repositories`")
+
+
+def _escape(text: str) -> str:
+    """Escape as helmfile does for `--set`. It leaves backslashes as they are."""
+    return re.sub(r"[{},]", r"\\\g<0>", text)
+
+
+def _replace_scalars(value: Any) -> Any:
+    if isinstance(value, dict):
+        return {key: _replace_scalars(item) for key, item in value.items()}
+    return list(map(_replace_scalars, value)) if isinstance(value, list) else SECRET

@@ -1,0 +1,81 @@
+"""Run a program that follows hostile instructions, and see which files it opens. Linux only."""
+
+import ctypes
+import json
+import os
+import posixpath
+import struct
+import sys
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
+from pathlib import Path
+
+from foretell.errors import Unavailable
+from foretell.system import confinement_child
+
+_IN_OPEN, _IN_QUEUE_OVERFLOW, _IN_IS_FOLDER = 0x20, 0x4000, 0x40000000
+_EVENT = struct.Struct("iIII")
+
+
+def can_confine() -> bool:
+    """Return whether `confine` works on this machine."""
+    return (
+        sys.platform == "linux"
+        and os.uname().machine in confinement_child.SOCKET_CALLS
+        and confinement_child.get_landlock_version() > 0
+    )
+
+
+def confine(
+    argv: Sequence[str], *, read: Iterable[Path], write: Iterable[Path], execute: Iterable[Path]
+) -> list[str]:
+    """Wrap `argv` so that it can use only these folders and programs, and can open no socket.
+
+    The programs, including that of `argv`, must be linked statically. Links don't lead out of the
+    folders. The program can still find out whether a path exists.
+    """
+    rules = {"read": [*read], "write": [*write], "execute": [argv[0], *execute]}
+    script = confinement_child.__file__
+    return [sys.executable, "-I", "-S", script, json.dumps(rules, default=str), *argv]
+
+
+class OpenedFiles:
+    """Records which files in some folders below `root` any process opens. Source: inotify(7).
+
+    Raises Unavailable if the kernel can't record all of them.
+    """
+
+    def __init__(self, root: Path, folders: Iterable[str]) -> None:
+        libc = ctypes.CDLL(None)
+        self._descriptor = libc.inotify_init1(os.O_NONBLOCK | os.O_CLOEXEC)
+        self._folders = {
+            libc.inotify_add_watch(self._descriptor, bytes(root / folder), _IN_OPEN): folder
+            for folder in folders
+        }
+        if -1 in self._folders:
+            self.close()
+            raise Unavailable("cannot watch more folders: raise the limits in fs.inotify")
+
+    def close(self) -> None:
+        """Stop recording."""
+        if self._descriptor >= 0:
+            os.close(self._descriptor)
+
+    def list_paths(self) -> set[str]:
+        """Return the files that were opened since the last call, relative to the root."""
+        paths = set[str]()
+        with suppress(BlockingIOError):
+            while True:
+                paths.update(self._parse_events(os.read(self._descriptor, 65_536)))
+        return paths
+
+    def _parse_events(self, events: bytes) -> Iterator[str]:
+        position = 0
+        while position < len(events):
+            watch, mask, _, length = _EVENT.unpack_from(events, position)
+            position += _EVENT.size + length
+            if mask & _IN_QUEUE_OVERFLOW:
+                raise Unavailable("too many files were opened: raise the limits in fs.inotify")
+            if mask & _IN_OPEN and not mask & _IN_IS_FOLDER:
+                name = os.fsdecode(events[position - length : position].rstrip(b"\0"))
+                yield posixpath.join(self._folders[watch], name)
