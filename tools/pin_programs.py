@@ -15,10 +15,11 @@ from rattler import Gateway, RepoDataRecord
 
 from foretell.system.programs import PLATFORMS, Archive, Pin, read_pins
 
-IGNORED_DEPENDENCIES = {"__glibc", "__osx", "libgcc", "kubernetes-node"}
+IGNORED_DEPENDENCIES = {"__glibc", "__osx", "libgcc", "kubernetes-helm", "kubernetes-node"}
 """Only one executable is unpacked. It may need what every system has, but no other libraries.
 
-`kubernetes-node` contains other executables, which the API server doesn't run.
+`kubernetes-node` contains other executables, which the API server doesn't run. helmfile gets
+the helm that Foretell finds.
 """
 
 

@@ -23,6 +23,7 @@ _AGENT_CONFIGS: dict[Tool, dict[str, Any]] = {
     Tool.APP_OF_APPS: {"path": _PATH, "helm": _RELEASE},
     Tool.KUSTOMIZE: {"path": _PATH},
     Tool.MANIFESTS: {"path": _PATH, "exclude": "{{ resource.config.exclude }}"},
+    Tool.HELMFILE: {"path": _PATH, "environment": "{{ resource.config.environment }}"},
     Tool.TERRAFORM: {"repository": {"url": ".", "path": _PATH}, "varFiles": _FILES},
 }
 
@@ -92,6 +93,8 @@ def _describe_resource(target: DiscoveredTarget) -> dict[str, Any]:
             config |= {"releaseName": target.release_name, "files": list(target.files)}
         case Tool.TERRAFORM:
             config["files"] = [file.removeprefix(f"{target.path}/") for file in target.files]
+        case Tool.HELMFILE:
+            config["environment"] = target.helmfile_environment
         case Tool.MANIFESTS:
             config["exclude"] = list(target.exclude)
         case Tool.KUSTOMIZE:

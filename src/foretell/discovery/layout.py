@@ -5,10 +5,10 @@ import re
 from collections.abc import Iterator, Sequence
 
 from foretell.discovery.files import RepositoryFiles, join
+from foretell.discovery.helmfiles import Helmfiles
 from foretell.discovery.references import (
     GitOpsObject,
     find_gitops_objects,
-    find_helmfile_paths,
     find_included_paths,
     find_values,
     find_words,
@@ -23,8 +23,6 @@ _SKIPPED_PATH = re.compile(
     r"|archived?|deprecated|disabled)/)",
     re.IGNORECASE,
 )
-_HELMFILE = re.compile(r"(^|/)helmfile[^/]*(/[^/]+)?\.ya?ml(\.gotmpl)?$")
-_HELMFILE_KEY = re.compile(r"(?m)^(releases|helmfiles|environments):")
 _API_VERSION = re.compile(r"(?m)^apiVersion: *[\"']?([\w.-]*)")
 _NOT_KUBERNETES = re.compile(r"skaffold|backstage|kind\.x-k8s|k3d\.io|kustomize\.config")
 _METADATA = re.compile(r"(?m)^(metadata|items):")
@@ -36,8 +34,8 @@ class RepositoryLayout:
     """The charts, kustomizations and other deployment files of all revisions.
 
     `manifests` are files with Kubernetes objects outside of charts and kustomizations, and
-    `data_files` are YAML files without such objects. `gitops_objects` and `helmfiles` map a file to
-    what it deploys. `root_modules` are Terraform folders.
+    `data_files` are YAML files without such objects. `gitops_objects` maps a file to what it
+    deploys. `root_modules` are Terraform folders.
     """
 
     def __init__(self, files: RepositoryFiles) -> None:
@@ -49,7 +47,7 @@ class RepositoryLayout:
         self.manifests: list[str] = []
         self.data_files: list[str] = []
         self.gitops_objects: dict[str, list[GitOpsObject]] = {}
-        self.helmfiles: dict[str, list[str]] = {}
+        self.helmfiles = Helmfiles(files, is_skipped)
         self.root_modules: set[str] = set()
         self.components: set[str] = set()
         self._included: dict[str, dict[str, set[int]]] = {}
@@ -88,12 +86,9 @@ class RepositoryLayout:
         text = self.files.read(path)
         if objects := list(find_gitops_objects(text)):
             self.gitops_objects[path] = objects
-        if _HELMFILE.search(path) and _HELMFILE_KEY.search(text):
-            folder = posixpath.dirname(path)
-            self.helmfiles[path] = [join(folder, other) for other in find_helmfile_paths(text)]
-        elif not path.endswith(_YAML):
+        if path in self.helmfiles.paths or not path.endswith(_YAML):
             return
-        elif not (api_version := _API_VERSION.search(text)):
+        if not (api_version := _API_VERSION.search(text)):
             self.data_files.append(path)
         elif (
             not any(self.is_package(folder) for folder in list_parents(path))

@@ -218,7 +218,6 @@ class DiscoveredRepository:
     targets: Sequence[DiscoveredTarget]
     settings: DiscoveryModel
     questions: Sequence[Question]
-    helmfiles: Sequence[str]
 
     def describe(self, revision: int) -> dict[str, object]:
         """Return the content of an inventory file for the revision at this position."""
@@ -235,7 +234,7 @@ def discover_repository(
     branch = settings.branch or (None if origin.branch in ("", "main", "master") else origin.branch)
     settings = settings.model_copy(update={"repo_aliases": found.repo_aliases, "branch": branch})
     questions = [*found.questions, *_ask_about_terraform(files, found.targets, settings)]
-    return DiscoveredRepository(found.targets, settings, questions, found.helmfiles)
+    return DiscoveredRepository(found.targets, settings, questions)
 
 
 def _ask_about_terraform(

@@ -39,12 +39,12 @@ class ReferenceGraph:
         self._parts: dict[str, list[str]] = {}
         self._deployed = {
             file: set(self._find_deployed_paths(file))
-            for file in (*layout.gitops_objects, *layout.helmfiles)
+            for file in (*layout.gitops_objects, *layout.helmfiles.paths)
         }
 
     def _find_deployed_paths(self, file: str) -> Iterator[str]:
         layout = self._layout
-        for pattern in layout.helmfiles.get(file, ()):
+        for pattern in layout.helmfiles.paths.get(file, ()):
             yield from filter(None, layout.files.find(pattern))
         chart = layout.find_chart(file)
         values_files = () if chart is None else self._values_files.get(chart, ())
@@ -148,7 +148,7 @@ class Roots:
         files_by_path = {
             **{chart: posixpath.join(chart, "Chart.yaml") for chart in self._values_files},
             **overlays,
-            **{file: file for file in (*layout.manifests, *layout.helmfiles)},
+            **{file: file for file in (*layout.manifests, *layout.helmfiles.paths)},
         }
         for path, file in sorted(files_by_path.items()):
             is_in_cluster = "" in clusters or is_within(path, clusters)
@@ -172,7 +172,7 @@ class Roots:
             self._add_owner(path, reach)
         elif self._only_installs_roots(path, reach):
             self.questions.append(ask_if_deployed(path, "it seems to bootstrap a cluster"))
-        elif path not in self._layout.helmfiles and is_within(path, self._flux_folders):
+        elif path not in self._layout.helmfiles.paths and is_within(path, self._flux_folders):
             self._add_owner(path, reach)
             self.questions.append(ask_if_deployed(path, "no Flux object refers to it"))
         elif self._lacks_values(path):
@@ -212,7 +212,7 @@ class Roots:
 
     def _add_deployer(self, path: str, reach: Reach) -> None:
         self._add_owner(path, reach)
-        if path not in self._layout.helmfiles:
+        if path not in self._layout.helmfiles.paths:
             self.paths.append(path)
         kinds = {item.kind for item in self._graph.list_objects(path)}
         if path in self._clusters or "Kustomization" in kinds:
@@ -227,7 +227,7 @@ class Roots:
             folder for path in overlays if (folder := _find_app_folder(path)) is not None
         }
         for path in paths:
-            if path in self._layout.helmfiles:
+            if path in self._layout.helmfiles.paths:
                 continue
             if is_within(path, managed_folders):
                 reason = "Flux, Argo CD or helmfile deploys its neighbors, but not this"

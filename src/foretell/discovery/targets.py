@@ -13,6 +13,7 @@ from enum import StrEnum
 
 from foretell.discovery.aliases import RepositoryAliases
 from foretell.discovery.files import RepositoryFiles, is_within, matches_any
+from foretell.discovery.helmfiles import DEFAULT_ENVIRONMENT, read_helmfile_names
 from foretell.discovery.layout import RepositoryLayout, is_skipped
 from foretell.discovery.names import (
     is_generic,
@@ -37,6 +38,7 @@ class Tool(StrEnum):
     APP_OF_APPS = "app-of-apps"
     KUSTOMIZE = "kustomize"
     MANIFESTS = "manifests"
+    HELMFILE = "helmfile"
     TERRAFORM = "terraform"
 
 
@@ -56,6 +58,7 @@ class DiscoveredTarget:
     files: tuple[str, ...] = ()
     exclude: tuple[str, ...] = ()
     release_name: str = ""
+    helmfile_environment: str = ""
 
     @property
     def names(self) -> tuple[str, str, str]:
@@ -70,7 +73,6 @@ class Discovery:
     targets: Sequence[DiscoveredTarget]
     repo_aliases: Sequence[str]
     questions: Sequence[Question]
-    helmfiles: Sequence[str]
 
 
 def discover(files: RepositoryFiles, name: str, url: str, settings: DiscoveryModel) -> Discovery:
@@ -91,8 +93,7 @@ def discover(files: RepositoryFiles, name: str, url: str, settings: DiscoveryMod
     ]
     if not settings.repo_aliases:
         questions += aliases.questions
-    helmfiles = [file for file in layout.helmfiles if not is_skipped(file)]
-    return Discovery(targets, aliases.urls, questions, helmfiles)
+    return Discovery(targets, aliases.urls, questions)
 
 
 class _TargetBuilder:
@@ -121,6 +122,9 @@ class _TargetBuilder:
                 targets += self._build_chart(path, values_files.get(path, ()))
             else:
                 targets += self._build_folder(path)
+        for path in layout.helmfiles.roots:
+            if not matches_any(path, settings.exclude):
+                targets += self._build_helmfile(path)
         for folder in sorted(layout.root_modules):
             is_module = "modules" in folder.split("/") or is_skipped(f"{folder}/")
             if not is_module and not matches_any(folder, settings.exclude):
@@ -198,6 +202,22 @@ class _TargetBuilder:
             for revision in self._files.list_revisions(posixpath.join(chart, "Chart.yaml"))
         ]
         return self._split_by_environment(chart, targets, values_files)
+
+    def _build_helmfile(self, path: str) -> Iterator[DiscoveredTarget]:
+        """Yield a target for each environment of a helmfile."""
+        names = read_helmfile_names(path)
+        for revision, environments in self._layout.helmfiles.list_environments(path).items():
+            for name in environments:
+                is_named_by_path = name == DEFAULT_ENVIRONMENT and names.environment
+                yield DiscoveredTarget(
+                    revision,
+                    Tool.HELMFILE,
+                    path,
+                    names.deployment,
+                    names.environment if is_named_by_path else name,
+                    names.cluster,
+                    helmfile_environment=name,
+                )
 
     def _build_root_module(self, folder: str) -> Iterator[DiscoveredTarget]:
         """Yield a target for each environment of a Terraform folder."""
@@ -293,7 +313,7 @@ def _ask_about_removed(
     paths = {
         target.path
         for target in targets
-        if target.names not in kept and target.tool is not Tool.TERRAFORM
+        if target.names not in kept and target.tool not in (Tool.TERRAFORM, Tool.HELMFILE)
     }
     for path in sorted(paths):
         if last not in files.list_revisions(path):

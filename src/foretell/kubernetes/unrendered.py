@@ -62,6 +62,8 @@ class ChangedInputs:
     values: Any = field(default=None, repr=False)
     related: str = field(default="", repr=False)
     generates_secrets: bool = False
+    computed: Mapping[str, Sequence[Mapping[str, Any]]] = field(default_factory=dict, repr=False)
+    """Pairs of inputs that a tool has computed, such as the values of a release, by title."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,7 +85,8 @@ def diff_inputs(inputs: ChangedInputs) -> KindResult:
         path: [_read_file(root, path, inputs) for root in inputs.roots]
         for path in paths[:_MAX_FILES]
     }
-    sides["the agent's config"] = [_File([config] if config else []) for config in inputs.configs]
+    for title, pair in (*inputs.computed.items(), ("the agent's config", inputs.configs)):
+        sides[title] = [_File([settings] if settings else []) for settings in pair]
     secrets = Secrets(inputs.names, inputs.secrets)
     secrets.add_object_names(name for path in paths for name in path.split("/"))
     secrets.collect(inputs.values)

@@ -13,6 +13,8 @@ from pathlib import Path
 from foretell.errors import Unavailable
 from foretell.system import confinement_child
 
+ELF_MAGIC = b"\x7fELF"
+_LOADERS = ("/lib64/ld-linux-x86-64.so.2", "/lib/ld-linux-aarch64.so.1")
 _IN_OPEN, _IN_QUEUE_OVERFLOW, _IN_IS_FOLDER = 0x20, 0x4000, 0x40000000
 _EVENT = struct.Struct("iIII")
 
@@ -27,14 +29,18 @@ def can_confine() -> bool:
 
 
 def confine(
-    argv: Sequence[str], *, read: Iterable[Path], write: Iterable[Path], execute: Iterable[Path]
+    argv: Sequence[str], *, read: Iterable[Path], scratch: Iterable[Path], execute: Iterable[Path]
 ) -> list[str]:
     """Wrap `argv` so that it can use only these folders and programs, and can open no socket.
 
-    The programs, including that of `argv`, must be linked statically. Links don't lead out of the
-    folders. The program can still find out whether a path exists.
+    It can't write files. In `scratch`, it can create and remove folders. Links don't lead out of
+    the folders, but it can still find out whether a path exists.
+
+    The programs can't use shared libraries. Even so, some need the system's loader, which can start
+    any executable that it can read. So `read` must have no file that starts with `ELF_MAGIC`.
     """
-    rules = {"read": [*read], "write": [*write], "execute": [argv[0], *execute]}
+    programs = [argv[0], *execute, *filter(os.path.exists, _LOADERS)]
+    rules = {"read": [*read], "scratch": [*scratch], "execute": programs}
     script = confinement_child.__file__
     return [sys.executable, "-I", "-S", script, json.dumps(rules, default=str), *argv]
 

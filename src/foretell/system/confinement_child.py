@@ -1,7 +1,7 @@
 """Give up access to files, programs and sockets, and then become another program.
 
 Usage: python confinement_child.py RULES PROGRAM [ARGUMENT...], where RULES is JSON that maps
-`read`, `write` and `execute` to lists of paths. If a step fails, the program doesn't start.
+`read`, `scratch` and `execute` to lists of paths. If a step fails, the program doesn't start.
 
 Source: the manual pages landlock(7) and seccomp(2).
 """
@@ -15,11 +15,11 @@ import sys
 _CREATE_RULESET, _ADD_RULE, _RESTRICT_SELF = 444, 445, 446
 _PATH_BENEATH = 1
 _EXECUTE, _WRITE_FILE, _READ_FILE, _READ_FOLDER, _TRUNCATE = 1, 2, 4, 8, 1 << 14
-_REMOVE, _MAKE_FOLDER, _MAKE_FILE = 3 << 4, 1 << 7, 1 << 8
+_REMOVE_FOLDER, _MAKE_FOLDER = 1 << 4, 1 << 7
 _RIGHTS_OF_VERSION_1 = (1 << 13) - 1
 _RIGHTS = {
     "read": _READ_FILE | _READ_FOLDER,
-    "write": _READ_FILE | _READ_FOLDER | _WRITE_FILE | _REMOVE | _MAKE_FOLDER | _MAKE_FILE,
+    "scratch": _READ_FOLDER | _REMOVE_FOLDER | _MAKE_FOLDER,
     "execute": _READ_FILE | _EXECUTE,
 }
 _SET_NO_NEW_PRIVILEGES, _SET_SECCOMP, _MODE_FILTER = 38, 22, 2
@@ -69,4 +69,4 @@ if __name__ == "__main__":
     _check(_libc.prctl(_SET_NO_NEW_PRIVILEGES, 1, 0, 0, 0))
     _deny_sockets()
     _restrict_files(json.loads(sys.argv[1]))
-    os.execv(sys.argv[2], sys.argv[2:])  # noqa: S606 - the caller chooses the program
+    os.execv(sys.argv[2], sys.argv[2:])

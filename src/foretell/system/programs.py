@@ -1,4 +1,4 @@
-"""Find helm, kustomize, OPA and OpenTofu: the setting, then PATH, then a pinned download.
+"""Find helm, helmfile, kustomize, OPA and OpenTofu: the setting, then PATH, then a pinned download.
 
 Downloads come from the channel conda-forge. `programs.json` pins each package by version and
 SHA-256, so neither the channel nor a mirror has to be trusted. See ADR 22.
@@ -47,6 +47,9 @@ class Program:
 
 
 HELM: Final = Program("helm", "Install helm 3.17 or newer on PATH, or set FORETELL_HELM")
+HELMFILE: Final = Program(
+    "helmfile", "Install helmfile 1.5 or newer on PATH, or set FORETELL_HELMFILE"
+)
 KUSTOMIZE: Final = Program(
     "kustomize", "Install kustomize 5 or kubectl on PATH, or set FORETELL_KUSTOMIZE", ("kubectl",)
 )
@@ -95,7 +98,12 @@ class Programs:
         self, settings: "Settings", *, on_server: bool = False, pins_file: Path = PINS_FILE
     ) -> None:
         self._settings, self._on_server, self._pins_file = settings, on_server, pins_file
-        self._paths = {HELM: settings.helm, KUSTOMIZE: settings.kustomize, OPA: settings.opa}
+        self._paths = {
+            HELM: settings.helm,
+            HELMFILE: settings.helmfile,
+            KUSTOMIZE: settings.kustomize,
+            OPA: settings.opa,
+        }
         self._lock = asyncio.Lock()
         self._failures: dict[Program, tuple[float, str]] = {}
 

@@ -134,6 +134,7 @@ PROGRAMS: Mapping[str, Program] = {
     ),
     "helm3": _from_channel("helm3", "version", "--short"),
     "helm4": _from_channel("helm", "version", "--short"),
+    "helmfile": _from_channel("helmfile", "--version"),
     "kustomize": _from_channel("kustomize", "version"),
     "opa": _from_channel("opa", "version"),
     "tofu": _from_channel("tofu", "version"),

@@ -49,7 +49,7 @@ def init(
         raise InvalidRequest(f"{file} already exists: replace it with --force, or use --file")
     root = _find_repository(file.resolve().parent)
     repository = asyncio.run(discover_work_tree(root, DiscoveryModel()))
-    if not (repository.targets or repository.helmfiles):
+    if not repository.targets:
         raise InvalidRequest(
             f"found no chart, kustomization, manifest or Terraform configuration in {root}. To "
             "see an example inventory, run `foretell demo --keep FOLDER`"

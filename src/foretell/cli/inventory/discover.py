@@ -61,7 +61,6 @@ def discover(
         return
     targets = (target for target in repository.targets if is_enabled(target, repository.settings))
     _print_columns([_HEADER, *sorted(map(_make_row, targets))])
-    _print_helmfiles(repository)
     for question in repository.questions:
         typer.echo(escape_invisible(f"question: {question.text}"))
 
@@ -84,12 +83,6 @@ def print_deployments(repository: DiscoveredRepository) -> None:
         ],
         indent="  ",
     )
-    _print_helmfiles(repository)
-
-
-def _print_helmfiles(repository: DiscoveredRepository) -> None:
-    for path in repository.helmfiles:
-        typer.echo(escape_invisible(f"not planned: {path} and its charts, which need helmfile"))
 
 
 def _print_columns(rows: list[tuple[str, ...]], indent: str = "") -> None:

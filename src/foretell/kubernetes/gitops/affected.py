@@ -14,7 +14,14 @@ from typing import Any, TypeVar
 from foretell.errors import AgentRejected, InvalidRequest
 from foretell.kubernetes.diff.identity import KUSTOMIZE_HASH
 from foretell.kubernetes.flux.translate import Reference, list_references
-from foretell.kubernetes.gitops.follow import Node, ObjectTree, TreeWalk, render_node, run_batches
+from foretell.kubernetes.gitops.follow import (
+    Node,
+    ObjectTree,
+    Start,
+    TreeWalk,
+    render_node,
+    run_batches,
+)
 from foretell.kubernetes.gitops.inputs import SourceInspector
 from foretell.kubernetes.gitops.render import SourceRenderer
 from foretell.kubernetes.inputs import InputFinder, Inputs, encode, read_input
@@ -38,7 +45,7 @@ T = TypeVar("T")
 
 
 async def render_affected(
-    finder: InputFinder, sides: Sequence[tuple[SourceRenderer, DeploySpec]], *, plans_all: bool
+    finder: InputFinder, sides: Sequence[tuple[SourceRenderer, Start]], *, plans_all: bool
 ) -> list[ObjectTree]:
     """Return the tree of each side that exists, with `unchanged_owners` and `changed_files`.
 

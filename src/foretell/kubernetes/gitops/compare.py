@@ -13,7 +13,7 @@ from collections.abc import (
 )
 from dataclasses import dataclass, field, replace
 from itertools import filterfalse
-from typing import Self
+from typing import Any, Self
 
 from foretell.engine.agent.errors import mask_errors
 from foretell.errors import AgentRejected
@@ -63,7 +63,8 @@ class TreeRender(Manifests):
     """The objects of one side. `text` is empty, because each cluster is compared separately.
 
     `render_without_variables` renders again, and leaves the given Flux variables unresolved.
-    `changes` is set if the tree knows its changed files.
+    `changes` is set if the tree knows its changed files. `computed_inputs` has the settings and
+    values of owners that aren't objects, by title. They're shown if the owner can't be rendered.
     """
 
     config: FolderConfig = field(kw_only=True, repr=False)
@@ -72,6 +73,7 @@ class TreeRender(Manifests):
     source_ignore_digest: str = ""
     notes: tuple[str, ...] = ()
     changes: Changes | None = None
+    computed_inputs: Mapping[str, Mapping[str, Any]] = field(default_factory=dict, repr=False)
     render_without_variables: (
         Callable[[Mapping[str, Sequence[str]]], Awaitable["TreeRender"]] | None
     ) = field(default=None, repr=False)
@@ -241,13 +243,23 @@ class RowComparer:
             for render in (trees.current, trees.proposed)
         )
         files = {file for owner in owners for file in side.tree.changed_files.get(owner, ())}
-        if not files and before == after:  # otherwise, each row would collect all secrets
+        computed = {
+            owner: [
+                render.computed_inputs.get(owner, {}) if render else {}
+                for render in (trees.current, trees.proposed)
+            ]
+            for owner in sorted(owners)
+            if any(owner in render.computed_inputs for render in trees.sides)
+        }
+        # Otherwise, each row would collect all secrets.
+        if not (files or computed) and before == after:
             return KindResult(UNRENDERED, "", "", has_changes=None)
         unmasked = diff.results[0].unmasked
         inputs = ChangedInputs(
             roots=(side.changes.base, side.changes.head),
             files=files,
             configs=(before, after),
+            computed=computed,
             names=get_name_patterns(self.context.compare),
             secrets=secrets.union(unmasked.secrets if unmasked else ()),
             values=[values for _, values in side.tree.values],

@@ -126,6 +126,10 @@ class Node:
         return 1 if self.spec.variable_errors else 0
 
 
+Start = DeploySpec | Sequence[Node]
+"""Where a walk starts: at the configured path, or at owners such as the releases of a helmfile."""
+
+
 class TreeWalk:
     """The state of a walk from one side's path through the Flux and Argo CD objects.
 
@@ -134,9 +138,11 @@ class TreeWalk:
     objects that it can refer to.
     """
 
-    def __init__(self, renderer: SourceRenderer, deploy_spec: DeploySpec) -> None:
+    def __init__(self, renderer: SourceRenderer, start: Start) -> None:
         self.renderer = renderer
-        self.nodes = [Node(None, deploy_spec)]
+        self.nodes = (
+            [Node(None, start)] if isinstance(start, DeploySpec) else [*map(replace, start)]
+        )
         self.candidates: list[RenderedObject] = []
         self._unvisited: dict[tuple[str, str], RenderedObject] = {}
         self._visited: set[tuple[str, str]] = set()
@@ -209,19 +215,23 @@ class TreeWalk:
         return tree
 
 
-async def render_tree(renderer: SourceRenderer, deploy_spec: DeploySpec) -> ObjectTree:
+async def render_tree(renderer: SourceRenderer, start: Start) -> ObjectTree:
     """Return the objects of the spec, and everything that its Flux and Argo CD objects deploy.
 
     A source that can't be rendered is recorded in `gaps`. These errors are raised instead:
     AgentUnavailable from any source, and any ForetellError other than NotRenderable from the
-    sources of `deploy_spec` itself. Also raises AgentRejected if the tree is too large.
+    sources of the configured path. Also raises AgentRejected if the tree is too large.
     """
-    walk = TreeWalk(renderer, deploy_spec)
-    (root,) = walk.nodes
-    try:
-        walk.add_tree(root, await _render_spec(renderer, deploy_spec, root))
-    except NotRenderable as error:
-        return ObjectTree(gaps=[RenderGap(error.message)])
+    walk = TreeWalk(renderer, start)
+    if isinstance(start, DeploySpec):
+        (root,) = walk.nodes
+        try:
+            walk.add_tree(root, await _render_spec(renderer, start, root))
+        except NotRenderable as error:
+            return ObjectTree(gaps=[RenderGap(error.message)])
+    else:
+        async for node, tree in run_batches(partial(render_node, renderer), walk.nodes):
+            walk.add_tree(node, tree)
     while waiting := await walk.list_waiting():
         nodes = await walk.visit(min(node.rank for node in waiting))
         async for node, tree in run_batches(partial(render_node, renderer), nodes):

@@ -101,19 +101,19 @@ def make_helm_inputs(
     """Return the inputs, with the contents of the values files merged."""
     values: dict[str, Any] = {}
     for content in values_files:
-        values = _merge_values(values, content)
+        values = merge_values(values, content)
     return HelmInputs(
         chart=chart,
         release_name=release_name,
         namespace=config.namespace,
         kube_version=config.kube_version,
         api_versions=tuple(sorted(set(config.api_versions))),
-        values=_merge_values(values, config.values),
+        values=merge_values(values, config.values),
         timeout=config.timeout,
     )
 
 
-def _merge_values(base: dict[str, Any], override: dict[str, Any]) -> dict[str, Any]:
+def merge_values(base: dict[str, Any], override: dict[str, Any]) -> dict[str, Any]:
     """Merge maps at any depth.
 
     Unlike `merge_config`, keep null values: helm must receive them to remove a chart's defaults.
@@ -122,7 +122,7 @@ def _merge_values(base: dict[str, Any], override: dict[str, Any]) -> dict[str, A
     for key, value in override.items():
         existing = merged.get(key)
         if isinstance(existing, dict) and isinstance(value, dict):
-            merged[key] = _merge_values(existing, value)
+            merged[key] = merge_values(existing, value)
         else:
             merged[key] = value
     return merged

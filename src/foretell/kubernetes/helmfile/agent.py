@@ -10,7 +10,6 @@ from pydantic import field_validator
 
 from foretell.engine.agent.config import ConfigReader, OneLine
 from foretell.engine.agent.interface import AgentTools
-from foretell.errors import AgentRejected
 from foretell.kubernetes.agent import ConfiguredSide, Manifests, TargetDiff
 from foretell.kubernetes.gitops.affected import render_affected
 from foretell.kubernetes.gitops.agent import ManifestsAgent
@@ -20,6 +19,7 @@ from foretell.kubernetes.helmfile.cli import build_helmfile
 from foretell.kubernetes.helmfile.releases import ReleaseSet, UnknownPart, read_releases
 from foretell.kubernetes.inputs import InputFinder
 from foretell.kubernetes.sources.config import FolderConfig
+from foretell.kubernetes.sources.specs import RenderGap
 from foretell.model.context import DispatchContext
 from foretell.model.result import UNRENDERED, KindResult
 from foretell.system.reads import Changes, Reads
@@ -80,10 +80,8 @@ class HelmfileAgent(ManifestsAgent):
         sides = [side for side in (current, proposed) if side]
         checkouts = [await self._check_out(side) for side in sides]
         finder = await self.make_input_finder(sides[0].context)
-        if finder and not {item.root for item in checkouts} <= {
-            finder.changes.base,
-            finder.changes.head,
-        }:
+        roots = {checkout.root for checkout in checkouts}
+        if finder and not roots <= {finder.changes.base, finder.changes.head}:
             finder = None
         sets = await self._compute_sides(sides, checkouts, finder)
         selected, notes = _select_releases(sets, is_removed=proposed is None)
@@ -125,9 +123,9 @@ class HelmfileAgent(ManifestsAgent):
         )
         first = last if is_same else await self._compute_side(sides[0], checkouts[0])
         if not any(item.releases or item.has_failed for item in (first, last)):
-            raise AgentRejected(
-                f"{checkouts[-1].path} has no release in this environment: check `environment`"
-            )
+            gap = RenderGap("helmfile finds no release in this environment: check `environment`")
+            part = UnknownPart(gap, paths=tuple(sorted(first.opened | last.opened)))
+            return [replace(item, unknown_parts=[part]) for item in (first, last)]
         return [first, last]
 
     async def _compute_side(
@@ -223,7 +221,7 @@ def _keep_only_failures(sets: Sequence[ReleaseSet]) -> list[ReleaseSet]:
 
 
 def _make_nodes(sets: Sequence[ReleaseSet]) -> list[list[Node]]:
-    """Return a node for each release to render. If there are several contexts, each is a cluster."""
+    """Return a node for each release to render. Of several contexts, each is a cluster."""
     has_clusters = len({release.context for item in sets for release in item.releases}) > 1
     return [
         [

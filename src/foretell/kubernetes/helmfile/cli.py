@@ -20,11 +20,11 @@ from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentRejected, Unavailable
 from foretell.kubernetes.diff import collect_secrets
 from foretell.kubernetes.helm.client import GO_MEMORY_ENV, MAX_MEMORY_BYTES, MAX_OUTPUT_BYTES
-from foretell.kubernetes.helmfile.placeholders import EditedFile, edit_file
+from foretell.kubernetes.helmfile.placeholders import ENCRYPTED, EXEC, EditedFile, edit_file
 from foretell.kubernetes.inputs import read_input
 from foretell.kubernetes.sources.fields import Fields
 from foretell.secrets.masking import Secrets
-from foretell.system.confinement import OpenedFiles, can_confine, confine
+from foretell.system.confinement import ELF_MAGIC, OpenedFiles, can_confine, confine
 from foretell.system.process import CompletedProcess, Limits, ProcessError, TimedOut, run
 from foretell.system.programs import HELM, HELMFILE
 from foretell.system.scratch import get_scratch_folder
@@ -40,6 +40,7 @@ _QUOTED_INPUT = re.compile(r'(?is)offending yaml.*|`[^`]*+`?| = "[^\n]*+')
 """Matches the files and values that helmfile's errors quote. They may be secret."""
 _CONFINED = re.compile(r"permission denied|executable file not found|INSECURE|plugin|--chart|://")
 """Matches the errors that only a plan has."""
+_TEMPLATE_ERROR = re.compile(r"map has no entry|not defined|unclosed action|unexpected EOF")
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,7 +68,7 @@ class Build:
 
 @dataclass(frozen=True, slots=True)
 class _Command:
-    """Runs `helmfile build` on the `copy`. `folder` is for its temporary files."""
+    """Runs `helmfile build` on the `copy`. `folder` is for its temporary folders."""
 
     argv: Sequence[str]
     helm: Path
@@ -92,7 +93,7 @@ class _Command:
             **GO_MEMORY_ENV,
         }
         argv = [*self.argv, "build", *arguments]
-        confined = confine(argv, read=[self.copy], write=[self.folder], execute=[self.helm])
+        confined = confine(argv, read=[self.copy], scratch=[self.folder], execute=[self.helm])
         try:
             return await run(confined, limits=limits, cwd=self.copy, env=env)
         except ProcessError as error:
@@ -132,13 +133,21 @@ async def build_helmfile(
             return build
         if completed.returncode != 0:
             message = await tools.isolation.run(_format_error, completed.stderr, copy, opened)
-            is_error = not (build.edited or _CONFINED.search(message))
-            return replace(build, failure=f"helmfile failed: {message}", is_error=is_error)
+            failure = f"helmfile failed: {message}"
+            return replace(build, failure=failure, is_error=_fails_deployment(build, message))
         outputs = [completed.stdout]
         if _AMBIGUOUS.search(completed.stdout):
             outputs.append((await command.run("--embed-values", has_old_yaml=True)).stdout)
             outputs.append((await command.run()).stdout)
         return replace(build, states=await tools.isolation.run(_read_states, copy, *outputs))
+
+
+def _fails_deployment(build: Build, message: str) -> bool:
+    """Return False if a placeholder or the confinement may have caused the error."""
+    needs = {name for file in build.edited.values() for name in file.needs}
+    if not build.opened or _CONFINED.search(message) or needs & {EXEC, ENCRYPTED}:
+        return False
+    return not needs or bool(_TEMPLATE_ERROR.search(message))
 
 
 def _copy_checkout(root: Path, copy: Path) -> tuple[list[str], dict[str, EditedFile]]:
@@ -160,10 +169,14 @@ def _copy_checkout(root: Path, copy: Path) -> tuple[list[str], dict[str, EditedF
 
 
 def _copy_file(source: Path, destination: Path) -> EditedFile | None:
+    with source.open("rb") as stream:
+        content = stream.read(_MAX_EDITED_BYTES)
+    if content.startswith(ELF_MAGIC):
+        return None
     file = None
     with suppress(UnicodeDecodeError):
-        if source.stat().st_size <= _MAX_EDITED_BYTES:
-            text = source.read_bytes().decode()
+        if len(content) < _MAX_EDITED_BYTES:
+            text = content.decode()
             if (file := edit_file(source.name, text)).text != text:
                 destination.write_bytes(file.text.encode())
                 return file
@@ -204,7 +217,9 @@ def _read_states(copy: Path, output: bytes, *other_outputs: bytes) -> list[State
     ]
     if other_outputs and len(set(map(len, releases))) == 1:
         for release, *others in zip(*releases, strict=True):
-            layers, old_layers, inline = (item.value.get("values", []) for item in (release, *others))
+            layers, old_layers, inline = (
+                item.value.get("values", []) for item in (release, *others)
+            )
             for index, (layer, old_layer) in enumerate(zip(layers, old_layers, strict=False)):
                 layers[index] = layer if layer in inline else _use_old_types(layer, old_layer)
     return builds[0]

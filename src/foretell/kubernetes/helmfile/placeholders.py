@@ -14,16 +14,18 @@ EXEC, ENCRYPTED = "exec", "encrypted values"
 
 _STATE_KEY = re.compile(r"(?m)^(?:releases|templates|environments|hooks):")
 _ACTION = re.compile(r"\{\{(?:[^{}]|\{(?!\{)|\}(?!\}))*+")
-_FUNCTIONS = r"requiredEnv|env|expandenv|exec|envExec|rand(?:AlphaNum|Alpha|Numeric|Ascii)|uuidv4|now"
+_FUNCTIONS = (
+    r"requiredEnv|env|expandenv|exec|envExec|rand(?:AlphaNum|Alpha|Numeric|Ascii)|uuidv4|now"
+)
 _CALL = re.compile(
     rf'(?P<text>"(?:[^"\\\n]|\\.){{0,999}}+")|(?<![\w.$])(?P<function>{_FUNCTIONS})\b'
     r'(?:[ \t]++(?P<quote>\\?"|`)(?P<name>\w++)(?P=quote))?'
 )
-_ONLY_PRINTS = re.compile(r'\{\{-?\s*+env\s++\S++\s*+(?:\|\s*+(?:s?quote|b64enc)\s*+)*+-?')
-_REFERENCE = re.compile(r"\b(?:secret)?ref\+(?=[\w%]{1,40}://)")
+_ONLY_PRINTS = re.compile(r"\{\{-?\s*+env\s++\S++\s*+(?:\|\s*+(?:s?quote|b64enc)\s*+)*+-?")
+_REFERENCE = re.compile(r"(?:secret)?ref\+(?=[\w%]{1,40}://)")
 _REFERENCED_FILE = re.compile(r"ref\+(?:file|sops|tfstate)://([^\s#?+\"']++)")
 _ENCRYPTED = re.compile(r"ENC\[AES256_GCM,[^\[\]\s]*+\]")
-_EVENTS = re.compile(r"\bevents\"?:(?:[\s\[\],\"'-]++|(?:pre|post)\w++(?!:)|cleanup)++")
+_EVENTS = re.compile(r"events\"?:(?:[\s\[\],\"'-]++|(?:pre|post)\w++(?!:)|cleanup)++")
 _PLAN_EVENT = re.compile(r"prepare|cleanup")
 _ENVIRONMENTS = re.compile(r"(?m)^environments:.*+(?:\n(?![\w-]).*+)*+")
 _FLOW_LIST = re.compile(r"(?m)^( ++)(values|secrets): *+\[((?:[^\[\]{}\n]|\{\{|\}\})*+)\] *+$")
@@ -53,7 +55,7 @@ def edit_file(path: str, text: str) -> EditedFile:
     # In other files, such text is usually a template for another program.
     if not (is_state or path.endswith((".gotmpl", ".tpl"))):
         edited = text
-    if _REFERENCE.search(edited):
+    if "ref+" in edited and _REFERENCE.search(edited):
         needs.add("secret references")
         edited = _REFERENCE.sub(PLACEHOLDER, edited)
     if _ENCRYPTED.search(edited):

@@ -50,7 +50,9 @@ _RELEASE = AllowList(
     "jsonPatches postRenderer reuseValues strategicMergePatches transformers",
 )
 """The fields of a release and of `helmDefaults`."""
-_RENDER_OPTION = re.compile(r"(?:^|\s)(?:-f|--(?:set|values|post-|no-hooks|skip-crds|re\w+-values))")
+_RENDER_OPTION = re.compile(
+    r"(?:^|\s)(?:-f|--(?:set|values|post-|no-hooks|skip-crds|re\w+-values))"
+)
 _PATH_FIELDS = ("jsonPatches", "strategicMergePatches", "transformers", "dependencies")
 _NOT_SHOWN = ("chartPath", "labels", "hooks", "secrets", "set", "setString", "setTemplate")
 
@@ -112,7 +114,9 @@ def read_releases(root: Path, path: str, namespace: str, build: Build) -> Releas
     reads = Reads(root.resolve())
     reader = RepositoryReader(reads.root, reads=reads)
     # `helm repo add` is global, so a state can use the repositories of another.
-    repositories = [item for state in build.states for item in state.fields.get_maps("repositories")]
+    repositories = [
+        item for state in build.states for item in state.fields.get_maps("repositories")
+    ]
     releases, parts = [], list(_list_unknown_inputs(build, folder))
     needs = {name for file in build.edited.values() for name in file.needs}
     for state in build.states:

@@ -158,6 +158,7 @@ class ProgramSettings(_SettingsGroup):
     """Third-party executables. See `foretell.system.programs`."""
 
     helm: Path | None = None
+    helmfile: Path | None = None
     kustomize: Path | None = None
     opa: Path | None = None
     download_programs: bool = True
