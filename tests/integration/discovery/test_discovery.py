@@ -298,7 +298,46 @@ def test_a_chart_of_applications_is_planned_for_each_environment(discover: Disco
 
 def test_the_charts_of_a_helmfile_are_not_planned_on_their_own(discover: Discover) -> None:
     helmfile = "releases:\n- name: web\n  chart: ../charts/{{ .Release.Name }}"
-    assert list_paths(discover({**CHART, "deploy/helmfile.yaml.gotmpl": helmfile})) == []
+    assert list_paths(discover({**CHART, "deploy/helmfile.yaml.gotmpl": helmfile})) == [
+        "deploy/helmfile.yaml.gotmpl"
+    ]
+
+
+@pytest.mark.parametrize(
+    ("files", "targets"),
+    [
+        (
+            {"helmfile.yaml": "environments: {prod: {values: [a]}, dev: {}}\n---\nreleases: []"},
+            {"shop/dev/shop": "helmfile.yaml", "shop/prod/shop": "helmfile.yaml"},
+        ),
+        (
+            {
+                "web/helmfile.d/a.yaml": "bases: [../envs.yaml]\n---\nreleases: []",
+                "web/helmfile.d/b.yaml.gotmpl": "helmfiles:\n- path: ../../apps/*/helmfile.yaml",
+                "web/envs.yaml": "environments:\n{{ if true }}\n  prod:\n    values: []\n{{ end }}",
+                "apps/db/helmfile.yaml": "helmfiles: [more.yaml]",
+                "apps/db/more.yaml": "releases:\n- chart: ../../charts/web",
+                **CHART,
+            },
+            {"web/prod/web": "web/helmfile.d"},
+        ),
+        ({"db/helmfile-prod.yaml": "releases: []"}, {"db/prod/db": "db/helmfile-prod.yaml"}),
+    ],
+)
+def test_a_helmfile_has_a_target_for_each_environment(
+    discover: Discover, files: Files, targets: dict[str, str]
+) -> None:
+    assert list_targets(discover(files).head) == targets
+
+
+def test_a_chart_of_argo_cd_and_of_a_helmfile_is_planned_for_both(discover: Discover) -> None:
+    application = manifest("Application", "web", source={"repoURL": URL, "path": "charts/web"})
+    files = {
+        **CHART,
+        "apps/web.yaml": application,
+        "helmfile.yaml": "releases: [{chart: charts/web}]",
+    }
+    assert sorted(list_paths(discover(files))) == ["apps", "helmfile.yaml"]
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,185 @@
+"""The agent `helmfile` with the real helmfile and helm."""
+
+import json
+import shutil
+import socket
+from collections.abc import AsyncIterator, Callable
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from foretell.kubernetes.helmfile.agent import HelmfileAgent
+from foretell.model.result import Done
+from foretell.system.settings import make_settings
+from foretell.testing.agents import agent_tools
+from tests.real.gitops import CANARY, CHART, OVERLAY, SCALED, Files, Planner, list_changes
+
+FILE = "helmfile.yaml.gotmpl"
+ENVIRONMENTS = "environments:\n  prod:\n    values: [prod.yaml]\n  dev:\n    values: [dev.yaml]\n"
+FILES = {
+    **CHART,
+    "prod.yaml": "size: small",
+    "dev.yaml": "size: small",
+    "web.yaml.gotmpl": "a: {{ .Values.size }}",
+}
+LARGE = {"prod.yaml": "size: large"}
+
+
+def release(name: str = "web", **fields: Any) -> dict[str, Any]:
+    return {"name": name, "chart": "charts/web", "values": ["web.yaml.gotmpl"], **fields}
+
+
+def helmfile(*releases: dict[str, Any], start: str = ENVIRONMENTS, **fields: Any) -> Files:
+    content = {"releases": releases, **fields}
+    lines = "".join(f"{key}: {json.dumps(value)}\n" for key, value in content.items())
+    return {FILE: f"{start}---\n{lines}"}
+
+
+@pytest.fixture
+async def planner(real_program: Callable[[str], Path], tmp_path: Path) -> AsyncIterator[Planner]:
+    settings = make_settings(
+        helm=real_program("helm4"),
+        helmfile=real_program("helmfile"),
+        kustomize=real_program("kustomize"),
+        cache_dir=tmp_path / "cache",
+    )
+    async with agent_tools(settings) as tools:
+        yield Planner(tools, tmp_path)
+
+
+async def plan(planner: Planner, files: Files, edits: Files, **config: Any) -> Done:
+    config = {"path": FILE, "environment": "prod", **config}
+    done = await planner.commit({**FILES, **files}, edits, HelmfileAgent, **config)
+    assert CANARY not in repr([done.message, done.failure, [item.diff for item in done.results]])
+    return done
+
+
+async def test_only_affected_releases_and_environments_are_rendered(planner: Planner) -> None:
+    broken = release("other", chart="./missing", values=[])
+    files = helmfile(release(), broken)
+    done = await plan(planner, files, LARGE)
+    assert list_changes(done) == ["modify ConfigMap/default/web"]
+    assert (done.changed_files, done.failure, len(done.results)) == (("prod.yaml",), "", 1)
+    assert not (await plan(planner, files, LARGE, environment="dev")).is_affected
+
+
+async def test_it_reads_folders_bases_nested_files_and_charts(planner: Planner) -> None:
+    nested = [
+        release(chart="../charts/web", values=[], set=[{"name": "a", "file": "a.txt"}]),
+        {"name": "overlay", "chart": "../overlays/production"},
+    ]
+    files = {
+        **OVERLAY,
+        "helmfile.d/apps.yaml": "bases: [../base.yaml]\n---\nhelmfiles: [../apps/all.yaml]",
+        "base.yaml": "environments: {prod: {}}",
+        "apps/all.yaml": json.dumps({"releases": nested}),
+        "apps/a.txt": "one",
+    }
+    done = await plan(planner, files, {**SCALED, "apps/a.txt": "two"}, path="helmfile.d")
+    assert list_changes(done) == ["modify ConfigMap/default/web", "modify Deployment/shop/web"]
+    assert done.changed_files == ("apps/a.txt", "base/web.yaml")
+
+
+async def test_only_installed_false_uninstalls(planner: Planner) -> None:
+    start = f"values: [{{old: {{enabled: false}}}}]\n{ENVIRONMENTS}"
+    files = helmfile(release(), release("removed"), release("skipped"), start=start)
+    edits = helmfile(
+        release(installed=False), release("skipped", condition="old.enabled"), start=start
+    )
+    done = await plan(planner, files, edits)
+    assert list_changes(done) == ["delete ConfigMap/default/web"]
+    assert "no longer manages removed, skipped" in done.message
+
+
+async def test_values_files_have_the_types_that_helm_reads(planner: Planner) -> None:
+    files = helmfile(release(values=["web.yaml.gotmpl", {"c": "no"}]))
+    done = await plan(planner, files, {"web.yaml.gotmpl": "a: no\nb: 2020-01-01"})
+    lines = done.results[0].proposed.replace('"', "'").splitlines()
+    assert {"  a: false", "  b: '2020-01-01'", "  c: 'no'"} <= set(lines)
+
+
+async def test_what_cannot_be_rendered_is_unknown_with_its_values(planner: Planner) -> None:
+    files = helmfile(
+        release(chart="stable/web", values=["web.yaml.gotmpl", {"password": CANARY}]),
+        release("patched", jsonPatches=["patch.yaml"], values=[]),
+        repositories=[{"name": "stable", "url": "https://charts.example.test"}],
+    )
+    done = await plan(planner, files, {**LARGE, "patch.yaml": "{}"})
+    assert [result.has_changes for result in done.results] == [None, None]
+    assert "+  a: large" in (done.results[1].diff or "")
+    assert "add https://charts.example.test to allowedSources" in done.message
+    assert "Release/default/patched: jsonPatches isn't supported" in done.message
+
+
+async def test_hooks_commands_and_backends_are_placeholders(
+    planner: Planner, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("TOKEN", CANARY)
+    touch = shutil.which("touch")
+    hooks = [{"events": ["prepare", "cleanup"], "command": touch, "args": [f"{tmp_path}/ran"]}]
+    start = "environments:\n  prod:\n    values: [prod.yaml]\n    secrets: [secrets.yaml]\n"
+    files = {
+        **helmfile(release(hooks=hooks, secrets=["plain.yaml"]), hooks=hooks, start=start),
+        "secrets.yaml": "key: ENC[AES256_GCM,data:x,type:str]",
+        "plain.yaml": f"hidden: {CANARY}",
+        "web.yaml.gotmpl": (
+            'a: {{ .Values.size }}\nb: {{ requiredEnv "TOKEN" }} {{ env "TOKEN" | default "-" }}\n'
+            f'c: {{{{ exec "{touch}" (list "{tmp_path}/ran") }}}}\n'
+            'd: {{ .Values.key }} {{ fetchSecretValue "ref+vault://db" }}'
+        ),
+    }
+    done = await plan(planner, files, LARGE)
+    assert list_changes(done) == ["modify ConfigMap/default/web"]
+    for text in ("b: placeholder-token -", "c: placeholder-exec", "placeholder-vault://db"):
+        assert text in done.results[0].proposed
+    assert "web.yaml.gotmpl calls `exec`" in done.message
+    assert not (tmp_path / "ran").exists()
+
+
+@pytest.mark.parametrize(
+    ("files", "edits"),
+    [
+        ({"web.yaml.gotmpl": '{{ if env "CI" }}a: {{ .Values.size }}{{ end }}'}, LARGE),
+        (
+            helmfile(release(hooks=[{"events": ["postsync"], "command": "./migrate.sh"}])),
+            {"migrate.sh": "true"},
+        ),
+        ({"web.yaml.gotmpl": "a: ref+sops://keys.yaml#/a"}, {"keys.yaml": "a: 1"}),
+    ],
+)
+async def test_a_placeholder_never_proves_no_changes(
+    planner: Planner, files: Files, edits: Files
+) -> None:
+    done = await plan(planner, {**helmfile(release()), **files}, edits)
+    assert (done.results[0].has_changes, done.failure) == (None, "")
+    assert done.changed_files == tuple(edits)
+
+
+@pytest.mark.parametrize(
+    "attack",
+    [
+        '{{ readFile "FOLDER/outside" }}',
+        '{{ readFile "link" }}',
+        '{{ readFile "/proc/self/environ" }}',
+        '{{ tpl (print "{" "{ex" "ec `/bin/sh` (list `-c` `>FOLDER/ran`)}" "}") . }}',
+        '{{ fetchSecretValue (print "ref" "+http://127.0.0.1:PORT/") }}',
+    ],
+)
+async def test_helmfile_is_confined(planner: Planner, tmp_path: Path, attack: str) -> None:
+    (tmp_path / "outside").write_text(CANARY)
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        attack = attack.replace("FOLDER", str(tmp_path))
+        attack = attack.replace("PORT", str(server.getsockname()[1])).replace("+http", "+httpjson")
+        files = {**helmfile(release()), "link": tmp_path / "outside"}
+        done = await plan(planner, files, {"web.yaml.gotmpl": f"a: {attack}"})
+    assert (done.results[0].has_changes, done.failure) == (None, "")
+    assert "permission denied" in done.message
+    assert not (tmp_path / "ran").exists()
+
+
+async def test_a_broken_helmfile_is_an_error(planner: Planner) -> None:
+    edits = {"prod.yaml": f"password: {CANARY}\nsize: ["}
+    done = await plan(planner, helmfile(release()), edits)
+    assert "helmfile failed" in done.failure
+    assert "prod.yaml" in done.failure
