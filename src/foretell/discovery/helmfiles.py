@@ -64,9 +64,8 @@ class Helmfiles:
 
     def list_environments(self, root: str) -> dict[int, list[str]]:
         """Return the environments of a root in each revision that has it."""
-        parts = {
-            part for file in self._list_state_files(root) for part in self._parts.get(file, ())
-        }
+        files = [file for file in self._list_state_files(root) if file in self._parts]
+        parts = {part for file in files for part in self._parts[file]}
         declared = {
             position: {
                 name
@@ -75,8 +74,12 @@ class Helmfiles:
             }
             for position in self._files.list_revisions(root)
         }
-        # Otherwise, a first environment would look like a removed target.
-        default = [] if all(declared.values()) else [DEFAULT_ENVIRONMENT]
+        # helmfile deploys a file without environments only in the default one. That applies to
+        # all revisions, or else a first environment would look like a removed target.
+        has_default = not all(declared.values()) or not all(
+            _list_sections("environments|bases", self._files.read(file)) for file in files
+        )
+        default = [DEFAULT_ENVIRONMENT] if has_default else []
         return {position: sorted({*names, *default}) for position, names in declared.items()}
 
 

@@ -308,7 +308,7 @@ def test_the_charts_of_a_helmfile_are_not_planned_on_their_own(discover: Discove
     [
         (
             {"helmfile.yaml": "environments: {prod: {values: [a]}, dev: {}}\n---\nreleases: []"},
-            {"shop/dev/shop": "helmfile.yaml", "shop/prod/shop": "helmfile.yaml"},
+            {"fleet/dev/fleet": "helmfile.yaml", "fleet/prod/fleet": "helmfile.yaml"},
         ),
         (
             {
@@ -319,7 +319,7 @@ def test_the_charts_of_a_helmfile_are_not_planned_on_their_own(discover: Discove
                 "apps/db/more.yaml": "releases:\n- chart: ../../charts/web",
                 **CHART,
             },
-            {"web/prod/web": "web/helmfile.d"},
+            {"web/prod/web": "web/helmfile.d", "web/default/web": "web/helmfile.d"},
         ),
         ({"db/helmfile-prod.yaml": "releases: []"}, {"db/prod/db": "db/helmfile-prod.yaml"}),
     ],

@@ -73,7 +73,7 @@ async def test_it_reads_folders_bases_nested_files_and_charts(planner: Planner) 
         **OVERLAY,
         "helmfile.d/apps.yaml": "bases: [../base.yaml]\n---\nhelmfiles: [../apps/all.yaml]",
         "base.yaml": "environments: {prod: {}}",
-        "apps/all.yaml": json.dumps({"releases": nested}),
+        "apps/all.yaml": f"bases: [../base.yaml]\n---\nreleases: {json.dumps(nested)}",
         "apps/a.txt": "one",
     }
     done = await plan(planner, files, {**SCALED, "apps/a.txt": "two"}, path="helmfile.d")
@@ -163,14 +163,14 @@ async def test_a_placeholder_never_proves_no_changes(
         '{{ readFile "link" }}',
         '{{ readFile "/proc/self/environ" }}',
         '{{ tpl (print "{" "{ex" "ec `/bin/sh` (list `-c` `>FOLDER/ran`)}" "}") . }}',
-        '{{ fetchSecretValue (print "ref" "+http://127.0.0.1:PORT/") }}',
+        '{{ fetchSecretValue (print "ref" "+httpjson://127.0.0.1:PORT/#/a") }}',
     ],
 )
 async def test_helmfile_is_confined(planner: Planner, tmp_path: Path, attack: str) -> None:
     (tmp_path / "outside").write_text(CANARY)
     with socket.create_server(("127.0.0.1", 0)) as server:
         attack = attack.replace("FOLDER", str(tmp_path))
-        attack = attack.replace("PORT", str(server.getsockname()[1])).replace("+http", "+httpjson")
+        attack = attack.replace("PORT", str(server.getsockname()[1]))
         files = {**helmfile(release()), "link": tmp_path / "outside"}
         done = await plan(planner, files, {"web.yaml.gotmpl": f"a: {attack}"})
     assert (done.results[0].has_changes, done.failure) == (None, "")

@@ -21,6 +21,7 @@ from foretell.text.yaml import load_documents
         ("a: ENC[AES256_GCM,data:x,type:str]", "a: placeholder-secret", "encrypted values"),
         ('events: ["prepare", presync]', 'events: ["prepare-skipped", presync]', ""),
         ("events:\n- cleanup\nname: cleanup", "events:\n- cleanup-skipped\nname: cleanup", ""),
+        ("{{/* no exec */}} {{ `down now` }}", None, ""),
         ('env: {{ .Values.env }} {{ $env }} {{ get "env" . }} exec', None, ""),
     ],
 )

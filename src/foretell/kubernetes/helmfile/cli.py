@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Any
 
 from foretell.engine.agent.interface import AgentTools
-from foretell.errors import AgentRejected, Unavailable
+from foretell.errors import AgentRejected, InvalidRequest, Unavailable
 from foretell.kubernetes.diff import collect_secrets
 from foretell.kubernetes.helm.client import GO_MEMORY_ENV, MAX_MEMORY_BYTES, MAX_OUTPUT_BYTES
 from foretell.kubernetes.helmfile.placeholders import ENCRYPTED, EXEC, EditedFile, edit_file
@@ -112,7 +112,10 @@ async def build_helmfile(
         raise AgentRejected(f"{path} doesn't exist: check the path")
     if not can_confine():
         return Build(failure="Foretell runs helmfile only on Linux 5.13 or newer with Landlock")
-    helmfile, helm = [(await tools.programs.find(name)).resolve() for name in (HELMFILE, HELM)]
+    try:
+        helmfile, helm = [(await tools.programs.find(name)).resolve() for name in (HELMFILE, HELM)]
+    except InvalidRequest as error:  # an error would also fail plans that don't need helmfile
+        return Build(failure=error.message)
     with tempfile.TemporaryDirectory(dir=get_scratch_folder()) as name:
         copy, folder = Path(name).resolve() / "repository", Path(name).resolve() / "temporary"
         folders, edited = await tools.isolation.run(_copy_checkout, root, copy)

@@ -18,7 +18,8 @@ _FUNCTIONS = (
     r"requiredEnv|env|expandenv|exec|envExec|rand(?:AlphaNum|Alpha|Numeric|Ascii)|uuidv4|now"
 )
 _CALL = re.compile(
-    rf'(?P<text>"(?:[^"\\\n]|\\.){{0,999}}+")|(?<![\w.$])(?P<function>{_FUNCTIONS})\b'
+    rf'(?P<text>"(?:[^"\\\n]|\\.){{0,999}}+"|`[^`]*+`|/\*[^*]{{0,999}}+)'
+    rf"|(?<![\w.$])(?P<function>{_FUNCTIONS})\b"
     r'(?:[ \t]++(?P<quote>\\?"|`)(?P<name>\w++)(?P=quote))?'
 )
 _ONLY_PRINTS = re.compile(r"\{\{-?\s*+env\s++\S++\s*+(?:\|\s*+(?:s?quote|b64enc)\s*+)*+-?")
