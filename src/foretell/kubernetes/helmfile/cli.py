@@ -38,7 +38,9 @@ _SOURCE = re.compile(r"(?m)^---\n#  Source: (.*)$")
 _AMBIGUOUS = re.compile(rb'(?im)(?:"(?:y|n|yes|no|on|off)"|T00:00:00Z)$')
 _QUOTED_INPUT = re.compile(r'(?is)offending yaml.*|`[^`]*+`?| = "[^\n]*+')
 """Matches the files and values that helmfile's errors quote. They may be secret."""
-_CONFINED = re.compile(r"permission denied|executable file not found|INSECURE|plugin|--chart|://")
+_CONFINED = re.compile(
+    r'permission denied|executable file not found|plugin|--chart|://|"values" already defined'
+)
 """Matches the errors that only a plan has."""
 _TEMPLATE_ERROR = re.compile(r"map has no entry|not defined|unclosed action|unexpected EOF")
 

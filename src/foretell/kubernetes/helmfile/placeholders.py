@@ -30,10 +30,10 @@ _EVENTS = re.compile(r"events\"?:(?:[\s\[\],\"'-]++|(?:pre|post)\w++(?!:)|cleanu
 _PLAN_EVENT = re.compile(r"prepare|cleanup")
 _ENVIRONMENTS = re.compile(r"(?m)^environments:.*+(?:\n(?![\w-]).*+)*+")
 _FLOW_LIST = re.compile(r"(?m)^( ++)(values|secrets): *+\[((?:[^\[\]{}\n]|\{\{|\}\})*+)\] *+$")
-_LIST = r"(?:\n(?:\1[ -].*+| *+(?:#.*+)?$))*+"
-_SECRETS_FIRST = re.compile(rf"(?m)^( ++)secrets: *+({_LIST})\n\1values: *+({_LIST})")
-_SECRETS_LAST = re.compile(rf"(?m)^( ++)values: *+({_LIST})\n\1secrets: *+({_LIST})")
-_ONLY_SECRETS = re.compile(r"(?m)^( ++)secrets:(?= *+\n *+- )")
+_LIST = r"(values|secrets): *+$((?:\n(?:\1[ -].*+| *+(?:#.*+)?$))*+)"
+_LISTS = re.compile(rf"(?m)^( ++){_LIST}(?:((?:\n\1\w++: \w.*+)*+)\n\1{_LIST})?")
+"""Matches the `values` and `secrets` of an environment, and the fields between them."""
+_ITEM = re.compile(r"\n *+- ")
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,21 +86,23 @@ def _edit_action(action: str, needs: set[str]) -> str:
                 return '(toDate "2006" "2000")'
             case "uuidv4":
                 return f'"{PLACEHOLDER}random"'
-        is_exec = function in ("exec", "envExec")
-        needs.update([EXEC] if is_exec else [])
-        # This format takes any arguments, and prints none of them.
-        replacement = f'printf "{PLACEHOLDER}{"exec" if is_exec else "random"}%.0[1]T"'
-        return replacement + call[0].removeprefix(function)
+            case "exec" | "envExec":
+                needs.add(EXEC)
+                return _print_instead(call, "exec")
+            case _:
+                return _print_instead(call, "random")
 
     return _CALL.sub(edit_call, action)
 
 
+def _print_instead(call: re.Match[str], name: str) -> str:
+    # This format takes any arguments, and prints none of them.
+    return f'printf "{PLACEHOLDER}{name}%.0[1]T"' + call[0].removeprefix(call["function"])
+
+
 def _read_secrets_as_values(environments: re.Match[str]) -> str:
     """Append the `secrets` of each environment to its `values`, which need no plug-in."""
-    text = _FLOW_LIST.sub(_to_block_list, environments[0])
-    text = _SECRETS_FIRST.sub(lambda lists: _join_lists(lists[1], lists[3], lists[2]), text)
-    text = _SECRETS_LAST.sub(lambda lists: _join_lists(lists[1], lists[2], lists[3]), text)
-    return _ONLY_SECRETS.sub(r"\1values:", text)
+    return _LISTS.sub(_join_lists, _FLOW_LIST.sub(_to_block_list, environments[0]))
 
 
 def _to_block_list(flow_list: re.Match[str]) -> str:
@@ -109,7 +111,10 @@ def _to_block_list(flow_list: re.Match[str]) -> str:
     return f"{indent}{key}:{''.join(lines)}"
 
 
-def _join_lists(indent: str, values: str, secrets: str) -> str:
-    first_item = re.search(r"\n *+- ", values) or re.search(r"\n *+- ", secrets)
-    dash = first_item[0] if first_item else ""
-    return f"{indent}values:{values}" + re.sub(r"\n *+- ", dash, secrets)
+def _join_lists(lists: re.Match[str]) -> str:
+    indent, first_key, first, between, second_key, second = lists.groups("")
+    items = {second_key: second, first_key: first}
+    values, secrets = items.get("values", ""), items.get("secrets", "")
+    if item := _ITEM.search(values):
+        secrets = _ITEM.sub(item[0], secrets)
+    return f"{indent}values:{values}{secrets}{between}"

@@ -117,7 +117,7 @@ def read_releases(root: Path, path: str, namespace: str, build: Build) -> Releas
     repositories = [
         item for state in build.states for item in state.fields.get_maps("repositories")
     ]
-    releases, parts = [], list(_list_unknown_inputs(build, folder))
+    releases, parts = list[HelmfileRelease](), list(_list_unknown_inputs(build, folder))
     needs = {name for file in build.edited.values() for name in file.needs}
     for state in build.states:
         translator = _Translator(reader, state, repositories, namespace)
