@@ -24,6 +24,7 @@ _AGENT_CONFIGS: dict[Tool, dict[str, Any]] = {
     Tool.KUSTOMIZE: {"path": _PATH},
     Tool.MANIFESTS: {"path": _PATH, "exclude": "{{ resource.config.exclude }}"},
     Tool.HELMFILE: {"path": _PATH, "environment": "{{ resource.config.environment }}"},
+    Tool.JSONNET: {"path": _PATH},
     Tool.TERRAFORM: {"repository": {"url": ".", "path": _PATH}, "varFiles": _FILES},
 }
 
@@ -37,7 +38,8 @@ def describe_targets(
         targets_by_slug[target.deployment].append(target)
     return {
         "jobAgents": [
-            _describe_agent(tool, settings) for tool in sorted({target.tool for target in targets})
+            _describe_agent(tool, targets, settings)
+            for tool in sorted({target.tool for target in targets})
         ],
         "environments": [
             {"name": name, "resourceSelector": _select("resource.metadata.environment", name)}
@@ -76,12 +78,16 @@ def _select(field: str, value: str) -> str:
     return f"{field} == {json.dumps(value, ensure_ascii=False)}"
 
 
-def _describe_agent(tool: Tool, settings: DiscoveryModel) -> dict[str, Any]:
+def _describe_agent(
+    tool: Tool, targets: Sequence[DiscoveredTarget], settings: DiscoveryModel
+) -> dict[str, Any]:
     config = dict(_AGENT_CONFIGS[tool])
     if tool not in (Tool.HELM, Tool.TERRAFORM):
         config["applicationRows"] = True
-        keys = {"repo_aliases", "branch", "allowed_sources"}
+        keys = {"repo_aliases", "branch", "allowed_sources", "clusters", "plugins"}
         config |= settings.model_dump(include=keys, by_alias=True, exclude_defaults=True)
+        if any(target.cluster_secrets for target in targets):
+            config["clusterSecrets"] = "{{ resource.config.clusterSecrets | default([]) }}"
     agent_type = Tool.MANIFESTS if tool is Tool.APP_OF_APPS else tool
     return {"name": tool.value, "type": agent_type.value, "config": config}
 
@@ -97,8 +103,10 @@ def _describe_resource(target: DiscoveredTarget) -> dict[str, Any]:
             config["environment"] = target.helmfile_environment
         case Tool.MANIFESTS:
             config["exclude"] = list(target.exclude)
-        case Tool.KUSTOMIZE:
+        case Tool.KUSTOMIZE | Tool.JSONNET:
             pass
+    if target.cluster_secrets:
+        config["clusterSecrets"] = list(target.cluster_secrets)
     return {
         "identifier": f"{target.deployment}/{target.environment}/{target.resource}",
         "name": target.resource,

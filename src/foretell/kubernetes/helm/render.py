@@ -62,6 +62,7 @@ class HelmInputs:
     api_versions: tuple[str, ...]
     values: dict[str, Any] = field(repr=False)
     timeout: timedelta = RENDER_TIMEOUT
+    skips_schema_validation: bool = False
 
     @property
     def computed_values(self) -> dict[str, Any]:
@@ -84,6 +85,7 @@ class HelmInputs:
             self.kube_version,
             self.api_versions,
             self.values,
+            self.skips_schema_validation,
         )
 
 
@@ -216,6 +218,7 @@ class HelmRenderer:
 
 async def _run_template(helm: HelmClient, inputs: HelmInputs) -> CompletedProcess:
     """Run `helm template`. Pass the values on standard input, to keep secrets off the disk."""
+    skips_schema = inputs.skips_schema_validation or inputs.chart.info.has_external_schema
     return await helm.run(
         "template",
         inputs.release_name,
@@ -223,7 +226,7 @@ async def _run_template(helm: HelmClient, inputs: HelmInputs) -> CompletedProces
         f"--namespace={inputs.namespace}",
         "--include-crds",
         "--values=-",
-        *(["--skip-schema-validation"] if inputs.chart.info.has_external_schema else []),
+        *(["--skip-schema-validation"] if skips_schema else []),
         *([f"--kube-version={inputs.kube_version}"] if inputs.kube_version else []),
         *(f"--api-versions={version}" for version in inputs.api_versions),
         stdin=json.dumps(inputs.values).encode(),

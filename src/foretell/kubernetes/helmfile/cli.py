@@ -24,7 +24,7 @@ from foretell.kubernetes.helmfile.placeholders import ENCRYPTED, EXEC, EditedFil
 from foretell.kubernetes.inputs import read_input
 from foretell.kubernetes.sources.fields import Fields
 from foretell.secrets.masking import Secrets
-from foretell.system.confinement import ELF_MAGIC, OpenedFiles, can_confine, confine
+from foretell.system.landlock import ELF_MAGIC, OpenedFiles, can_confine, confine
 from foretell.system.process import CompletedProcess, Limits, ProcessError, TimedOut, run
 from foretell.system.programs import HELM, HELMFILE
 from foretell.system.scratch import get_scratch_folder
