@@ -83,12 +83,17 @@ async def test_it_reads_folders_bases_nested_files_and_charts(planner: Planner) 
 
 async def test_only_installed_false_uninstalls(planner: Planner) -> None:
     start = f"values: [{{old: {{enabled: false}}}}]\n{ENVIRONMENTS}"
-    files = helmfile(release(), release("removed"), release("skipped"), start=start)
+    removed = release("removed", chart="old")
+    files = {
+        **helmfile(release(), removed, release("skipped"), start=start),
+        "old/Chart.yaml": "name: old",
+    }
     edits = helmfile(
         release(installed=False), release("skipped", condition="old.enabled"), start=start
     )
-    done = await plan(planner, files, edits)
+    done = await plan(planner, files, {**edits, "old/Chart.yaml": None})
     assert list_changes(done) == ["delete ConfigMap/default/web"]
+    assert done.changed_files == (FILE, "old/Chart.yaml")
     assert "no longer manages removed, skipped" in done.message
 
 

@@ -3,22 +3,25 @@
 import asyncio
 import os
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, fields, replace
 from pathlib import Path
 
 from pydantic import field_validator
 
-from foretell.engine.agent.config import ConfigReader, OneLine
+from foretell.engine.agent.config import OneLine
 from foretell.engine.agent.interface import AgentTools
 from foretell.kubernetes.agent import ConfiguredSide, Manifests, TargetDiff
 from foretell.kubernetes.gitops.affected import render_affected
 from foretell.kubernetes.gitops.agent import ManifestsAgent
+from foretell.kubernetes.gitops.clusters import render_with_clusters
 from foretell.kubernetes.gitops.compare import TreeRender
 from foretell.kubernetes.gitops.follow import Node, ObjectTree, render_tree
+from foretell.kubernetes.gitops.inputs import SourceInspector
+from foretell.kubernetes.gitops.render import SourceRenderer
 from foretell.kubernetes.helmfile.cli import build_helmfile
 from foretell.kubernetes.helmfile.releases import ReleaseSet, UnknownPart, read_releases
 from foretell.kubernetes.inputs import InputFinder
-from foretell.kubernetes.sources.config import FolderConfig
+from foretell.kubernetes.sources.config import FolderConfig, make_config_reader
 from foretell.kubernetes.sources.specs import RenderGap
 from foretell.model.context import DispatchContext
 from foretell.model.result import UNRENDERED, KindResult
@@ -49,22 +52,9 @@ class HelmfileAgent(ManifestsAgent):
     """Compares the releases of one environment of a helmfile."""
 
     type = "helmfile"
-    config_reader = ConfigReader[FolderConfig](
-        type,
-        HelmfileConfig,
-        version_keys=("revision",),
-        protected_fields=(
-            *("allowedSources", "environment", "namespace", "path", "repoAliases", "repoURL"),
-        ),
-        connection_keys=("repoURL", "revision", "allowedSources", "repoAliases"),
-    )
+    config_reader = make_config_reader(type, HelmfileConfig)
     request_keys = frozenset({"revision"})
-    repository_keys = frozenset(
-        {
-            *("allowedSources", "apiVersions", "applicationRows", "branch", "environment"),
-            *("follow", "kubeVersion", "namespace", "path", "repoAliases", "timeout"),
-        }
-    )
+    repository_keys = ManifestsAgent.repository_keys | {"environment"}
     subject = "the helmfile"
 
     def __init__(self, tools: AgentTools) -> None:
@@ -77,7 +67,7 @@ class HelmfileAgent(ManifestsAgent):
         proposed: ConfiguredSide[FolderConfig] | None,
     ) -> tuple[Manifests | None, Manifests | None]:
         """Let helmfile compute the releases of both sides, and render those that can change."""
-        sides = [side for side in (current, proposed) if side]
+        sides = [self._add_clusters(side) for side in (current, proposed) if side]
         checkouts = [await self._check_out(side) for side in sides]
         finder = await self.make_input_finder(sides[0].context)
         roots = {checkout.root for checkout in checkouts}
@@ -85,17 +75,23 @@ class HelmfileAgent(ManifestsAgent):
             finder = None
         sets = await self._compute_sides(sides, checkouts, finder)
         selected, notes = _select_releases(sets, is_removed=proposed is None)
-        starts = [
-            (self._make_renderer(side, checkout), nodes)
-            for side, checkout, nodes in zip(sides, checkouts, _make_nodes(selected), strict=True)
-        ]
         plans_all = sides[0].context.plans_all
+
+        async def render(renderers: Sequence[SourceRenderer]) -> list[ObjectTree]:
+            starts = list(zip(renderers, _make_nodes(selected), strict=True))
+            if finder:
+                return await render_affected(finder, starts, plans_all=plans_all)
+            return [await render_tree(*start) for start in starts]
+
+        renderers = list(map(self._make_renderer, sides, checkouts))
+        trees = await render_with_clusters(renderers, render)
         if finder:
-            trees = await render_affected(finder, starts, plans_all=plans_all)
             opened = frozenset[str]().union(*(item.opened for item in sets))
+            opened |= await _find_dropped_inputs(
+                SourceInspector(finder, renderers[0]), sets, selected
+            )
             await _add_changes(finder, trees, selected, opened, plans_all=plans_all)
         else:
-            trees = [await render_tree(*start) for start in starts]
             for tree, release_set in zip(trees, selected, strict=True):
                 tree.gaps += (part.gap for part in release_set.list_unknown_parts())
         trees[-1].notes.update(notes)
@@ -152,11 +148,9 @@ class HelmfileAgent(ManifestsAgent):
         inputs = {release.owner.title: release.inputs for release in release_set.releases}
         tree.values += (("", item.get("values", {})) for item in inputs.values())
         render = await self._make_render(side, checkout, tree)
-        return _HelmfileRender(
-            **{name: getattr(render, name) for name in render.__dataclass_fields__}
-            | {"changes": finder.changes if finder else None, "computed_inputs": inputs},
-            needs=release_set.needs,
-        )
+        render = replace(render, changes=finder.changes if finder else None, computed_inputs=inputs)
+        inherited = {field.name: getattr(render, field.name) for field in fields(render)}
+        return _HelmfileRender(**inherited, needs=release_set.needs)
 
     async def compare_sides(
         self,
@@ -231,6 +225,16 @@ def _make_nodes(sets: Sequence[ReleaseSet]) -> list[list[Node]]:
         ]
         for item in sets
     ]
+
+
+async def _find_dropped_inputs(
+    inspector: SourceInspector, sets: Sequence[ReleaseSet], selected: Sequence[ReleaseSet]
+) -> frozenset[str]:
+    """Return the files of the releases that aren't compared, so that they count as covered."""
+    kept = {release.key for release in selected[0].releases}
+    specs = (release.spec for release in sets[0].releases if release.key not in kept)
+    inputs = [await inspector.find_inputs(spec) for spec in specs if spec]
+    return frozenset[str]().union(*(item.paths for item in inputs))
 
 
 async def _add_changes(

@@ -70,7 +70,7 @@ def edit_file(path: str, text: str) -> EditedFile:
 
 def _edit_action(action: str, needs: set[str]) -> str:
     def edit_call(call: re.Match[str]) -> str:
-        function, quote, name = call["function"], call["quote"], call["name"]
+        function, quote, name = call["function"], call["quote"], call["name"] or ""
         match function:
             case None:
                 return call[0]
@@ -79,9 +79,8 @@ def _edit_action(action: str, needs: set[str]) -> str:
                 return call[0]  # the variable is unset, so a default applies
             case "env" | "requiredEnv":
                 needs.add(function)
-                if name:
-                    return f"{quote}{PLACEHOLDER}{name.lower().replace('_', '-')}{quote}"
-                return f'printf "{PLACEHOLDER}%v"'
+                text = f"{PLACEHOLDER}{name.lower().replace('_', '-')}"
+                return f"{quote}{text}{quote}" if name else f'printf "{PLACEHOLDER}%v"'
             case "now":
                 return '(toDate "2006" "2000")'
             case "uuidv4":
