@@ -17,7 +17,7 @@ from foretell.kubernetes.diff.identity import (
 )
 from foretell.kubernetes.diff.manifests import RawRender, parse_renders
 from foretell.kubernetes.diff.normalize import Normalizer
-from foretell.kubernetes.diff.releases import NOT_APPLIED, ReleaseObjects
+from foretell.kubernetes.diff.releases import ReleaseObjects
 from foretell.model.finding import Check, Severity
 from foretell.model.inventory import COMPARE_ALL, CompareSettings
 from foretell.model.result import ResourceChange, Unmasked, format_object_title
@@ -126,7 +126,7 @@ class Transition:
                 for side in (values.before, values.after)
             )
             change = ObjectChange(before, after, facts)
-            if facts.is_kept or NOT_APPLIED in facts.notes:
+            if facts.is_kept or not facts.is_applied:
                 yield change
             else:
                 self.changes.append(change)

@@ -16,7 +16,6 @@ from foretell.kubernetes.gitops.agent import ManifestsAgent
 from foretell.kubernetes.gitops.clusters import render_with_clusters
 from foretell.kubernetes.gitops.compare import TreeRender
 from foretell.kubernetes.gitops.follow import Node, ObjectTree, render_tree
-from foretell.kubernetes.gitops.inputs import SourceInspector
 from foretell.kubernetes.gitops.render import SourceRenderer
 from foretell.kubernetes.helmfile.cli import build_helmfile
 from foretell.kubernetes.helmfile.releases import ReleaseSet, UnknownPart, read_releases
@@ -74,11 +73,13 @@ class HelmfileAgent(ManifestsAgent):
         if finder and not roots <= {finder.changes.base, finder.changes.head}:
             finder = None
         sets = await self._compute_sides(sides, checkouts, finder)
-        selected, notes = _select_releases(sets, is_removed=proposed is None)
+        if any(item.has_failed for item in sets):
+            sets = _keep_only_failures(sets)
+        sets, notes = _mark_abandoned(sets, is_removed=proposed is None)
         plans_all = sides[0].context.plans_all
 
         async def render(renderers: Sequence[SourceRenderer]) -> list[ObjectTree]:
-            starts = list(zip(renderers, _make_nodes(selected), strict=True))
+            starts = list(zip(renderers, _make_nodes(sets), strict=True))
             if finder:
                 return await render_affected(finder, starts, plans_all=plans_all)
             return [await render_tree(*start) for start in starts]
@@ -86,22 +87,16 @@ class HelmfileAgent(ManifestsAgent):
         renderers = list(map(self._make_renderer, sides, checkouts))
         trees = await render_with_clusters(renderers, render)
         if finder:
-            opened = frozenset[str]().union(*(item.opened for item in sets))
-            opened |= await _find_dropped_inputs(
-                SourceInspector(finder, renderers[0]), sets, selected
-            )
-            await _add_changes(finder, trees, selected, opened, plans_all=plans_all)
+            await _add_changes(finder, trees, sets, plans_all=plans_all)
         else:
-            for tree, release_set in zip(trees, selected, strict=True):
+            for tree, release_set in zip(trees, sets, strict=True):
                 tree.gaps += (part.gap for part in release_set.list_unknown_parts())
         trees[-1].notes.update(notes)
         renders = [
             await self._finish_side(*arguments, finder)
-            for arguments in zip(sides, checkouts, trees, selected, strict=True)
+            for arguments in zip(sides, checkouts, trees, sets, strict=True)
         ]
-        if proposed is None:
-            return renders[0], renders[0]  # nothing uninstalls the releases
-        return renders[0] if current else None, renders[-1]
+        return renders[0] if current else None, renders[-1] if proposed else None
 
     async def _compute_sides(
         self,
@@ -185,22 +180,19 @@ def _is_regular_file(path: Path) -> bool:
     return path.is_file() and not path.is_symlink()
 
 
-def _select_releases(
+def _mark_abandoned(
     sets: Sequence[ReleaseSet], *, is_removed: bool
 ) -> tuple[list[ReleaseSet], list[str]]:
-    """Leave out the releases that helmfile no longer manages, and return a note about them."""
-    if any(item.has_failed for item in sets):
-        return _keep_only_failures(sets), []
-    managed = set() if is_removed else {release.key for release in sets[-1].releases}
+    """Mark the releases that helmfile no longer manages, and return a note about them."""
     first, *others = sets
-    kept = [release for release in first.releases if release.key in managed]
+    managed = set() if is_removed else {release.key for release in sets[-1].releases}
+    releases = [item if item.key in managed else item.abandon() for item in first.releases]
     names = {item.owner.name for item in first.releases if item.key not in managed and item.inputs}
     note = (
         f"helmfile no longer manages {join_names(sorted(names))}, which stays in the cluster. To "
         "uninstall a release, keep it and set `installed: false`"
     )
-    first = ReleaseSet() if is_removed else replace(first, releases=kept)
-    return [first, *others], [note] if names else []
+    return [replace(first, releases=releases), *others], [note] if names else []
 
 
 def _keep_only_failures(sets: Sequence[ReleaseSet]) -> list[ReleaseSet]:
@@ -211,7 +203,7 @@ def _keep_only_failures(sets: Sequence[ReleaseSet]) -> list[ReleaseSet]:
             [replace(part, gap=replace(part.gap, is_error=False)) for part in parts]
             for parts in failures
         ]
-    return [ReleaseSet(unknown_parts=parts) for parts in failures]
+    return [ReleaseSet((), parts, item.opened) for item, parts in zip(sets, failures, strict=True)]
 
 
 def _make_nodes(sets: Sequence[ReleaseSet]) -> list[list[Node]]:
@@ -219,7 +211,11 @@ def _make_nodes(sets: Sequence[ReleaseSet]) -> list[list[Node]]:
     has_clusters = len({release.context for item in sets for release in item.releases}) > 1
     return [
         [
-            Node(release.owner, replace(spec, cluster=release.context) if has_clusters else spec)
+            Node(
+                release.owner,
+                replace(spec, cluster=release.context) if has_clusters else spec,
+                release.rules,
+            )
             for release in item.releases
             if (spec := release.spec)
         ]
@@ -227,21 +223,10 @@ def _make_nodes(sets: Sequence[ReleaseSet]) -> list[list[Node]]:
     ]
 
 
-async def _find_dropped_inputs(
-    inspector: SourceInspector, sets: Sequence[ReleaseSet], selected: Sequence[ReleaseSet]
-) -> frozenset[str]:
-    """Return the files of the releases that aren't compared, so that they count as covered."""
-    kept = {release.key for release in selected[0].releases}
-    specs = (release.spec for release in sets[0].releases if release.key not in kept)
-    inputs = [await inspector.find_inputs(spec) for spec in specs if spec]
-    return frozenset[str]().union(*(item.paths for item in inputs))
-
-
 async def _add_changes(
     finder: InputFinder,
     trees: Sequence[ObjectTree],
     sets: Sequence[ReleaseSet],
-    opened: frozenset[str],
     *,
     plans_all: bool,
 ) -> None:
@@ -255,6 +240,7 @@ async def _add_changes(
             if changed or part not in in_both:
                 tree.gaps.append(part.gap)
                 files[part.gap.owner] = changed.union(files.get(part.gap.owner, ()))
+    opened = frozenset[str]().union(*(item.opened for item in sets))
     titles = {"", *(release.owner.title for item in sets for release in item.releases)}
     if plans_all or len(sets) == 1 or opened & changes.files or titles & files.keys():
         files[""] = (opened & changes.files).union(*(files.get(title, ()) for title in titles))

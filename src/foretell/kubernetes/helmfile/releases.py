@@ -9,10 +9,10 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import Any
+from typing import Any, Self
 
 from foretell.errors import AgentRejected
-from foretell.kubernetes.diff.releases import HELM
+from foretell.kubernetes.diff.releases import HELM, Deployer, ReleaseObjects
 from foretell.kubernetes.helm.render import merge_values
 from foretell.kubernetes.helmfile.cli import Build, State
 from foretell.kubernetes.helmfile.placeholders import ENCRYPTED, EXEC, PLACEHOLDER, SECRET
@@ -76,6 +76,7 @@ class HelmfileRelease:
 
     owner: RenderedObject
     context: str
+    deployer: Deployer
     spec: DeploySpec | None = None
     inputs: Mapping[str, Any] = field(default_factory=dict, repr=False)
     unknown_parts: tuple[UnknownPart, ...] = ()
@@ -85,6 +86,17 @@ class HelmfileRelease:
     def key(self) -> tuple[str, str]:
         """What identifies the release on both sides."""
         return self.context, self.owner.title
+
+    @property
+    def rules(self) -> ReleaseObjects:
+        """How its objects are deployed."""
+        name = f"{self.owner.namespace}/{self.owner.name}"
+        return ReleaseObjects(self.deployer, name=name, owner=self.owner.title)
+
+    def abandon(self) -> Self:
+        """Return the release as one that helmfile leaves in the cluster."""
+        deployer = replace(self.deployer, no_cascade="helmfile no longer manages its release")
+        return replace(self, deployer=deployer, unknown_parts=())
 
 
 @dataclass(frozen=True, slots=True)
@@ -147,6 +159,11 @@ def _make_part(
     return UnknownPart(RenderGap(reason, owner, lacks_objects=False), encode(settings), paths)
 
 
+def _read_deployer(fields: Fields) -> Deployer:
+    hint = "set takeOwnership on the release"
+    return replace(HELM, takes_ownership=fields.get_bool("takeOwnership"), ownership_hint=hint)
+
+
 def _prepares_files(fields: Fields) -> bool:
     events = (event for hook in fields.get_maps("hooks") for event in hook.get_strs("events"))
     return any(event.startswith("prepare") for event in events)
@@ -188,7 +205,7 @@ class _Translator:
             "helmfile", "Release", namespace, fields.get_str("name"), "", self.state.file
         )
         context = state.get_str("kubeContext") or fields.get_str("kubeContext")
-        release = HelmfileRelease(replace(owner, owners=("",)), context)
+        release = HelmfileRelease(replace(owner, owners=("",)), context, _read_deployer(fields))
         if fields.value.get("installed") is False:
             return release
         parts = list(self.read_hooks(fields, owner.title))
@@ -268,11 +285,7 @@ class _Translator:
             (values,),
             includes_crds=not fields.get_bool("skipCRDs"),
             capabilities=fields.pick("kubeVersion", "apiVersions"),
-            deployer=replace(
-                HELM,
-                takes_ownership=fields.get_bool("takeOwnership"),
-                ownership_hint="set takeOwnership on the release",
-            ),
+            deployer=_read_deployer(fields),
         )
 
     def _find_chart(self, chart: str, version: str) -> GitPath | RemoteChart:
