@@ -147,6 +147,10 @@ async def test_hooks_commands_and_backends_are_placeholders(
             {"migrate.sh": "true"},
         ),
         ({"web.yaml.gotmpl": "a: ref+sops://keys.yaml#/a"}, {"keys.yaml": "a: 1"}),
+        (
+            {"web.yaml.gotmpl": 'a: {{ requiredEnv "PORT" }}'},
+            {"charts/web/values.schema.json": '{"properties": {"a": {"type": "integer"}}}'},
+        ),
     ],
 )
 async def test_a_placeholder_never_proves_no_changes(

@@ -338,7 +338,8 @@ async def render_node(renderer: SourceRenderer, node: Node) -> ObjectTree:
     except AgentUnavailable:
         raise
     except ForetellError as error:
-        return ObjectTree(gaps=[_make_gap(node.owner, error)])
+        gap = _make_gap(node.owner, error)
+        return ObjectTree(gaps=[replace(gap, is_error=False) if node.spec.may_fail else gap])
 
 
 async def _render_source(renderer: SourceRenderer, source: SourceSpec) -> RenderResult:

@@ -136,10 +136,6 @@ class HelmfileAgent(ManifestsAgent):
         release_set: ReleaseSet,
         finder: InputFinder | None,
     ) -> TreeRender:
-        may_fail = {release.owner.title for release in release_set.releases if release.may_fail}
-        tree.gaps = [
-            replace(gap, is_error=False) if gap.owner in may_fail else gap for gap in tree.gaps
-        ]
         inputs = {release.owner.title: release.inputs for release in release_set.releases}
         tree.values += (("", item.get("values", {})) for item in inputs.values())
         render = await self._make_render(side, checkout, tree)

@@ -71,7 +71,6 @@ class HelmfileRelease:
     """A release that helmfile installs or uninstalls. `owner` stands for it among the objects.
 
     `spec` is None if it's uninstalled or can't be rendered. `inputs` are its settings and values.
-    If it `may_fail`, an error in its render may exist only in a plan.
     """
 
     owner: RenderedObject
@@ -80,7 +79,6 @@ class HelmfileRelease:
     spec: DeploySpec | None = None
     inputs: Mapping[str, Any] = field(default_factory=dict, repr=False)
     unknown_parts: tuple[UnknownPart, ...] = ()
-    may_fail: bool = False
 
     @property
     def key(self) -> tuple[str, str]:
@@ -215,20 +213,19 @@ class _Translator:
         inputs = {key: value for key, value in own_fields.value.items() if key not in _NOT_SHOWN}
         try:
             inputs["values"] = self._read_values(fields)
-            spec = DeploySpec((self._read_source(fields, namespace, inputs["values"]),), namespace)
+            source = self._read_source(fields, namespace, inputs["values"])
+            may_fail = (
+                PLACEHOLDER in encode(inputs)
+                or fields.get_bool("skipSchemaValidation")
+                or _prepares_files(fields)
+            )
+            spec = DeploySpec((source,), namespace, may_fail=may_fail)
         except AgentRejected as error:
             gap = RenderGap(error.message, owner.title, not isinstance(error, NotRenderable))
             named = fields.pick("chart", "postRenderer", "args", "syncArgs", *_PATH_FIELDS)
             parts.append(UnknownPart(gap, encode([named, inputs]), self._find_paths(named)))
             spec = None
-        may_fail = (
-            PLACEHOLDER in encode(inputs)
-            or fields.get_bool("skipSchemaValidation")
-            or _prepares_files(fields)
-        )
-        return replace(
-            release, spec=spec, inputs=inputs, unknown_parts=tuple(parts), may_fail=may_fail
-        )
+        return replace(release, spec=spec, inputs=inputs, unknown_parts=tuple(parts))
 
     def _to_path(self, name: str) -> str:
         return posixpath.normpath(posixpath.join(posixpath.dirname(self.state.file), name))

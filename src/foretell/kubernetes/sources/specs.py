@@ -223,3 +223,5 @@ class DeploySpec:
     metadata: Mapping[str, Any] = field(default_factory=dict)
     variable_errors: tuple[str, ...] = ()
     gaps: tuple[RenderGap, ...] = ()
+    may_fail: bool = False
+    """Whether its render may fail only in a plan, for example because of a placeholder."""
