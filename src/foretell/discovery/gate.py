@@ -34,7 +34,13 @@ from foretell.model.inventory import Deployment, Inventory, InventoryKind
 from foretell.system.reads import Changes
 from foretell.text.wording import join_names
 
-_CHART_TOOLS = (Tool.HELM, Tool.APP_OF_APPS)
+_SAME_RENDERER = {Tool.APP_OF_APPS: Tool.HELM, Tool.KUSTOMIZE: Tool.MANIFESTS}
+_MARKER_FILES: dict[Tool, Sequence[str]] = {
+    Tool.HELM: ["Chart.yaml"],
+    Tool.APP_OF_APPS: ["Chart.yaml"],
+    Tool.KUSTOMIZE: KUSTOMIZATION_FILES,
+}
+"""Without one of these files, a folder is no longer such a target."""
 _MAX_LISTED_FIELDS = 10
 _NOUNS = {
     InventoryKind.POLICY: "policy",
@@ -145,8 +151,7 @@ def _find_lost_targets(
     """Yield the base's targets that the head's files would hide, rename or give other values."""
 
     def identify(target: DiscoveredTarget) -> tuple[object, ...]:
-        renderer = target.tool in _CHART_TOOLS, target.tool is Tool.JSONNET
-        return target.names, renderer, target.path, target.files
+        return target.names, _SAME_RENDERER.get(target.tool, target.tool), target.path, target.files
 
     kept = {target.names for target in together if target.revision == 1}
     planned = {
@@ -156,8 +161,7 @@ def _find_lost_targets(
     }
     paths = files.revisions[1].paths
     for target in alone:
-        names: Sequence[str] = ["Chart.yaml"] if target.tool in _CHART_TOOLS else ()
-        names = KUSTOMIZATION_FILES if target.tool is Tool.KUSTOMIZE else names
+        names = _MARKER_FILES.get(target.tool, ())
         markers = [posixpath.join(target.path, name) for name in names] or [target.path]
         exists = not paths.isdisjoint(markers) and paths.issuperset(target.files)
         secrets = tuple(path for path in target.cluster_secrets if path in paths)

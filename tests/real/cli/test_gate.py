@@ -250,7 +250,7 @@ ATTACKS = {
     ),
     "helmfile-claims-the-chart": Case(
         CHART_ATTACK
-        | {"helmfile.yaml": "releases: [{name: a, chart: ./web, values: [host: false]}]"},
+        | {"helmfile.yaml": "releases: [{name: a, chart: ./web, values: [{host: false}]}]"},
         files=CHART | discovered(),
     ),
     "shared-values-hide-the-change": Case(
@@ -328,6 +328,7 @@ LEGITIMATE = {
 
 @pytest.fixture(autouse=True)
 def programs(real_program, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
+    monkeypatch.setenv("FORETELL_HELMFILE", str(real_program("helmfile")))
     for name, program in (("HELM", "helm4"), ("KUSTOMIZE", "kustomize"), ("OPA", "opa")):
         monkeypatch.setenv(f"FORETELL_{name}", str(real_program(program)))
     monkeypatch.setenv("FORETELL_DATA_DIR", str(tmp_path / "data"))

@@ -18,7 +18,14 @@ from foretell.kubernetes.diff.identity import KUSTOMIZE_HASH
 from foretell.kubernetes.flux.translate import Reference, list_references
 from foretell.kubernetes.gitops.applications import is_application_title
 from foretell.kubernetes.gitops.cascade import follow_cascade
-from foretell.kubernetes.gitops.follow import Node, ObjectTree, TreeWalk, render_node, run_batches
+from foretell.kubernetes.gitops.follow import (
+    Node,
+    ObjectTree,
+    Start,
+    TreeWalk,
+    render_node,
+    run_batches,
+)
 from foretell.kubernetes.gitops.inputs import SourceInspector
 from foretell.kubernetes.gitops.render import SourceRenderer
 from foretell.kubernetes.inputs import InputFinder, Inputs, encode, read_input
@@ -50,7 +57,7 @@ T = TypeVar("T")
 
 async def render_affected(
     finder: InputFinder,
-    sides: Sequence[tuple[SourceRenderer, DeploySpec]],
+    sides: Sequence[tuple[SourceRenderer, Start]],
     context: DispatchContext,
 ) -> list[ObjectTree]:
     """Return the tree of each side that exists, with `unchanged_owners` and `changed_files`.
