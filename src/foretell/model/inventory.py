@@ -9,6 +9,7 @@ from datetime import timedelta
 from enum import StrEnum
 from typing import Any
 
+from foretell.model.finding import Severity
 from foretell.model.override import OverrideRequirement
 from foretell.model.plan import AgentId, DeploymentId, EnvironmentId, JsonObject, ResourceId
 
@@ -56,11 +57,15 @@ class CompareSettings:
     `mask_names` and `show_names` are case-insensitive globs for field names. The values of matching
     fields are masked or shown, whether or not they look like secrets. Changes that `ignore` hides
     are still counted in reports.
+
+    `checks` gives the findings of a check another severity, or turns it off (None). The last entry
+    of a check counts.
     """
 
     ignore: tuple[IgnoreEntry, ...] = ()
     mask_names: tuple[str, ...] = ()
     show_names: tuple[str, ...] = ()
+    checks: tuple[tuple[str, Severity | None], ...] = ()
 
 
 COMPARE_ALL = CompareSettings()

@@ -68,6 +68,7 @@ def restrict_context(
     compare = replace(
         owner.plan.compare,
         ignore=(*owner.plan.compare.ignore, *context.compare.ignore),
+        checks=(*context.compare.checks, *owner.plan.compare.checks),
         mask_names=(*owner.plan.compare.mask_names, *context.compare.mask_names),
     )
     return replace(context, current=current, proposed=proposed, compare=compare)

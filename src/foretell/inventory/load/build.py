@@ -25,6 +25,7 @@ from foretell.inventory.load.schema import (
     VariableModel,
 )
 from foretell.inventory.validation import format_path
+from foretell.model.finding import Severity
 from foretell.model.inventory import (
     COMPARE_ALL,
     AgentSpec,
@@ -167,10 +168,14 @@ class ParsedInventory:
     def merge_compare_settings(self, model: PlanSettingsModel | InventoryModel) -> CompareSettings:
         """Merge the inventory's comparison settings with those of a deployment or another file."""
         compare = self.compare
+        severities = {
+            name: None if text == "off" else Severity(text) for name, text in model.checks.items()
+        }
         return CompareSettings(
             ignore=(*compare.ignore, *(entry.to_model() for entry in model.ignore)),
             mask_names=tuple(dict.fromkeys((*compare.mask_names, *model.mask_names))),
             show_names=tuple(dict.fromkeys((*compare.show_names, *model.show_names))),
+            checks=tuple((dict(compare.checks) | severities).items()),
         )
 
 

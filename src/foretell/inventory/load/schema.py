@@ -8,10 +8,11 @@ from collections.abc import Iterator
 from datetime import timedelta
 from typing import Annotated, Any, Literal
 
-from pydantic import AfterValidator, BaseModel, Field, field_serializer
+from pydantic import AfterValidator, BaseModel, BeforeValidator, Field, field_serializer
 from pydantic_core import PydanticCustomError
 
 from foretell.inventory.validation import STRICT, Duration, format_duration
+from foretell.model.finding import Check
 from foretell.model.inventory import IgnoreEntry
 
 SLUG = re.compile(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\Z")
@@ -100,12 +101,29 @@ class VariableModel(StrictModel):
     values: list[VariableValueModel] = []
 
 
+def _read_off(value: Any) -> Any:
+    return "off" if value is False else value  # YAML 1.1 reads `off` as false
+
+
+def _validate_check_name(name: str) -> str:
+    if name not in list(Check):
+        raise ValueError(f"no check has this name. The checks are {', '.join(Check)}")
+    return name
+
+
+CheckSeverities = dict[
+    Annotated[str, AfterValidator(_validate_check_name)],
+    Annotated[Literal["fails", "breaks", "note", "off"], BeforeValidator(_read_off)],
+]
+
+
 class PlanSettingsModel(StrictModel):
     enabled: bool | None = None
     timeout: Duration | None = None
     ignore: list[IgnoreModel] = []
     mask_names: list[Glob] = []
     show_names: list[Glob] = []
+    checks: CheckSeverities = {}
 
     @field_serializer("timeout")
     def _format_timeout(self, timeout: timedelta | None) -> str | None:
@@ -203,6 +221,7 @@ class InventoryModel(StrictModel):
     ignore: list[IgnoreModel] = []
     mask_names: list[Glob] = []
     show_names: list[Glob] = []
+    checks: CheckSeverities = {}
     job_agents: list[AgentModel] = []
     environments: list[EnvironmentModel] = []
     resources: list[ResourceModel] = []

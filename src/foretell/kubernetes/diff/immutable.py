@@ -107,7 +107,7 @@ _NESTED_DEFAULTS: dict[str, Any] = {
 
 def find_immutable_changes(kind: GroupKind, before: KubeObject, after: KubeObject) -> list[str]:
     """Return the changed fields, such as `spec.selector`, that Kubernetes refuses to update."""
-    before, after = (_remove_defaults(remove_empty_fields(side, kind)) for side in (before, after))
+    before, after = (remove_defaults(remove_empty_fields(side, kind)) for side in (before, after))
     fields = [
         field
         for field in _IMMUTABLE.get(kind, ())
@@ -190,10 +190,10 @@ def _select_immutable_pod_spec(pod: KubeObject) -> Any:
     return spec
 
 
-def _remove_defaults(value: Any, parent_key: str = "") -> Any:
+def remove_defaults(value: Any, parent_key: str = "") -> Any:
     """Remove the server's default values, so that adding one explicitly isn't a change."""
     if isinstance(value, list):
-        return [_remove_defaults(item, parent_key) for item in value]
+        return [remove_defaults(item, parent_key) for item in value]
     if not isinstance(value, dict) or parent_key in MAP_FIELDS:
         return value
     defaults = dict(_NESTED_DEFAULTS)
@@ -204,7 +204,7 @@ def _remove_defaults(value: Any, parent_key: str = "") -> Any:
     if isinstance(image := value.get("image"), str):
         defaults["imagePullPolicy"] = _choose_default_pull_policy(image)
     return {
-        key: _remove_defaults(item, key)
+        key: remove_defaults(item, key)
         for key, item in value.items()
         if key not in defaults or item != defaults[key]
     }

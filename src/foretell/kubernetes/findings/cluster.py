@@ -7,21 +7,33 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
+from typing import NamedTuple, Self
 
 from foretell.kubernetes.diff.identity import (
+    CLUSTER_SCOPED,
     GENERATED_SUFFIX,
     GroupKind,
     Identity,
     KubeObject,
     read_group_kind,
+    read_hook_phases,
 )
 from foretell.kubernetes.diff.manifests import RawRender, parse_renders
 from foretell.kubernetes.diff.normalize import Normalizer
 from foretell.kubernetes.diff.releases import NOT_APPLIED, ReleaseObjects
+from foretell.kubernetes.findings.pods import (
+    POD_PATHS,
+    format_field,
+    list_required_labels,
+    matches_selector,
+)
 from foretell.model.finding import Check, Severity
 from foretell.model.inventory import COMPARE_ALL, CompareSettings
 from foretell.model.result import ResourceChange, Unmasked, format_object_title
-from foretell.text.nested import get_map
+from foretell.text.nested import FieldPath, get_at, get_field, get_map
+from foretell.text.wording import join_names
+
+_CLUSTER_SCOPED_KINDS = frozenset(kind for _, kind in CLUSTER_SCOPED)
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,21 +71,93 @@ class ClusterInput:
     kube_version: str = ""
 
 
-@dataclass(frozen=True, eq=False)
-class ClusterObject:
-    """One version of an object. `row` is None for a neighbor."""
+class Address(NamedTuple):
+    """How a reference names an object. References rarely have the API group."""
 
-    identity: Identity
-    value: KubeObject = field(repr=False)
-    row: ComparedRow | None = field(default=None, repr=False)
+    kind: str
+    namespace: str
+    name: str
+
+    @classmethod
+    def to(cls, kind: str, namespace: str, name: str) -> Self:
+        """Return the address, without the namespace if the kind has none."""
+        return cls(kind, "" if kind in _CLUSTER_SCOPED_KINDS else namespace, name)
 
     def __str__(self) -> str:
-        return format_object_title(self.identity.kind, "", self.identity.name)
+        return format_object_title(self.kind, "", self.name)
+
+
+@dataclass(frozen=True)
+class ClusterObject:
+    """One version of an object. It equals its other version. `row` is None for a neighbor."""
+
+    identity: Identity
+    value: KubeObject = field(repr=False, compare=False)
+    row: ComparedRow | None = field(default=None, repr=False, compare=False)
+
+    def __str__(self) -> str:
+        return str(self.address)
+
+    @cached_property
+    def address(self) -> Address:
+        return Address.to(self.identity.kind, self.identity.namespace, self.identity.name)
 
     @property
     def release(self) -> ReleaseObjects | None:
         """The release that deploys the proposed version, if known."""
         return self.row.find_release(self.identity) if self.row else None
+
+    @property
+    def is_applied_client_side(self) -> bool | None:
+        """Whether its deployer uses client-side apply, or None if that is unknown."""
+        return False if self.release and self.release.deployer.runs_helm else None
+
+    @property
+    def annotations(self) -> KubeObject:
+        return get_map(self.value, "metadata", "annotations")
+
+    @property
+    def is_hook(self) -> bool:
+        return bool(read_hook_phases(self.value))
+
+    @property
+    def pod_path(self) -> FieldPath:
+        """The path of a workload's pod template."""
+        return POD_PATHS[self.identity.group_kind]
+
+    @cached_property
+    def pod(self) -> KubeObject:
+        """A workload's pod template. It's empty for other objects."""
+        pod = get_at(self.value, self.pod_path) if self.identity.group_kind in POD_PATHS else None
+        return pod if isinstance(pod, dict) else {}
+
+    @cached_property
+    def selectable_labels(self) -> KubeObject:
+        """The labels of a workload's pods, or else those of the object."""
+        return get_map(self.pod or self.value, "metadata", "labels")
+
+    @property
+    def replicas(self) -> int | None:
+        replicas = get_field(self.value, "spec", "replicas")
+        return replicas if isinstance(replicas, int) else None
+
+    @property
+    def is_idle(self) -> bool:
+        """Whether it's scaled to 0, suspended, or only runs in `helm test`."""
+        is_test = any(phases.startswith("test") for phases in read_hook_phases(self.value))
+        return is_test or self.replicas == 0 or get_field(self.value, "spec", "suspend") is True
+
+    def report(
+        self,
+        severity: Severity,
+        check: Check,
+        path: FieldPath,
+        message: str,
+        cause: "ClusterObject | None" = None,
+    ) -> "RawFinding":
+        """Return a finding about the field at `path`."""
+        name = format_field(self.value, path)
+        return RawFinding(severity, check, self.identity, name, message, cause and cause.identity)
 
 
 class Snapshot:
@@ -81,13 +165,35 @@ class Snapshot:
 
     def __init__(self, objects: Iterable[ClusterObject]) -> None:
         self.objects = {item.identity: item for item in objects}
+        self.by_address = {item.address: item for item in self.objects.values()}
         self._by_kind = defaultdict[GroupKind, list[ClusterObject]](list)
+        self._by_label = defaultdict[tuple[str, ...], list[ClusterObject]](list)
         for item in self.objects.values():
             self._by_kind[item.identity.group_kind].append(item)
+            for key, value in item.selectable_labels.items():
+                self._by_label[str(key), str(value)].append(item)
 
     def list_kind(self, *kinds: GroupKind) -> list[ClusterObject]:
         """Return the objects of these kinds."""
         return [item for kind in kinds for item in self._by_kind.get(kind, ())]
+
+    def find(self, address: Address) -> ClusterObject | None:
+        """Return the object at an address. One that sets no namespace may be in any."""
+        return self.by_address.get(address) or self.by_address.get(address._replace(namespace=""))
+
+    def select(
+        self, namespace: str, selector: KubeObject, kinds: Sequence[GroupKind]
+    ) -> list[ClusterObject]:
+        """Return the objects of these kinds that a label selector in `namespace` selects."""
+        labels = list_required_labels(selector)
+        groups = [self._by_label.get((str(key), str(value)), []) for key, value in labels]
+        return [
+            item
+            for item in (min(groups, key=len) if groups else self.list_kind(*kinds))
+            if item.identity.group_kind in kinds
+            and (item.identity.namespace in ("", namespace) or not namespace)
+            and matches_selector(selector, item.selectable_labels)
+        ]
 
 
 @dataclass(frozen=True, slots=True)
@@ -107,16 +213,47 @@ class Transition:
 
     def __init__(self, cluster: ClusterInput) -> None:
         self.input = cluster
-        self.neighbors = _parse_neighbors(cluster.neighbors)
+        self.neighbors = parse_neighbors(cluster.neighbors)
         self.changes: list[ObjectChange] = []
         before = [_read_object(item, row) for row in cluster.rows for item in row.unmasked.current]
         after = [_read_object(item, row) for row in cluster.rows for item in row.unmasked.proposed]
+        self.declared = [*self.neighbors, *after]
+        """The objects that the proposed manifests have."""
         unapplied = [item for row in cluster.rows for item in self._read_changes(row)]
         left = [change.before for change in unapplied if change.before]
         skipped = {change.after.identity for change in unapplied if change.after}
         after = [item for item in after if item.identity not in skipped]
         self.before = Snapshot((*self.neighbors, *before))
         self.after = Snapshot((*self.neighbors, *left, *after))
+        sides = (item for change in self.changes for item in (change.before, change.after))
+        self._changed = {item.identity for item in sides if item}
+
+    def is_changed(self, item: ClusterObject) -> bool:
+        """Return whether the deployer creates, updates or deletes the object."""
+        return item.identity in self._changed
+
+    def list_lasting(self, *kinds: GroupKind) -> list[tuple[ClusterObject, ClusterObject]]:
+        """Return both versions of the objects of these kinds that exist before and after."""
+        old = self.before.objects
+        objects = self.after.list_kind(*kinds)
+        return [(old[item.identity], item) for item in objects if item.identity in old]
+
+    @cached_property
+    def added(self) -> list[ClusterObject]:
+        """The objects that exist only afterwards."""
+        return [item for key, item in self.after.objects.items() if key not in self.before.objects]
+
+    @cached_property
+    def removed(self) -> list[ClusterObject]:
+        """The objects that the change deletes."""
+        return [item for key, item in self.before.objects.items() if key not in self.after.objects]
+
+    @cached_property
+    def successors(self) -> list[tuple[ClusterObject, ClusterObject]]:
+        """Both versions of each object that is updated, or moves to another namespace."""
+        removed = {str(item): item for item in self.removed}
+        moved = [(removed[str(item)], item) for item in self.added if str(item) in removed]
+        return [*((old, new) for old, new, _ in self.updates), *moved]
 
     def _read_changes(self, row: ComparedRow) -> Iterator[ObjectChange]:
         """Add the row's changes to `changes`, except those that aren't made. Yield these."""
@@ -168,6 +305,12 @@ def _read_object(value: KubeObject, row: ComparedRow) -> ClusterObject:
     return ClusterObject(identity, value, row)
 
 
-def _parse_neighbors(text: str) -> list[ClusterObject]:
+def join_objects(objects: Sequence[ClusterObject]) -> str:
+    """Name the first objects, and count the others."""
+    return join_names(list(map(str, objects)))
+
+
+def parse_neighbors(text: str) -> list[ClusterObject]:
+    """Parse a YAML stream of objects that belong to no compared row."""
     (render,) = parse_renders([RawRender(text, "the render", "")])
     return [ClusterObject(*item) for item in Normalizer().normalize_render(render).items()]

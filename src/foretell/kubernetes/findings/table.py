@@ -1,15 +1,64 @@
 """The table of all checks that need no API server, and the masking of their findings."""
 
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 
-from foretell.kubernetes.findings import refusals
-from foretell.kubernetes.findings.cluster import ClusterInput, RawFinding, Transition
-from foretell.model.finding import Finding, sort_findings
+from foretell.kubernetes.findings import network, references, refusals, rollouts, scaling, selectors
+from foretell.kubernetes.findings.cluster import ClusterInput, RawFinding, Snapshot, Transition
+from foretell.model.finding import Check, Finding, Severity, sort_findings
 from foretell.secrets.masking import Secrets, mask_credentials
 from foretell.secrets.names import get_name_patterns
 
-CHECKS: Sequence[Callable[[Transition], Iterable[RawFinding]]] = (refusals.check_immutable_fields,)
+CheckFunction = Callable[[Transition], Iterable[RawFinding]]
+_ROLLOUT_CHECKS = (Check.RESTART, Check.DOWNTIME)
+
+
+def _only_new(find: Callable[[Snapshot], Iterable[RawFinding]]) -> CheckFunction:
+    """Return a check for the problems that `find` sees after the change, and not before."""
+
+    def check(cluster: Transition) -> Iterator[RawFinding]:
+        findings = list(find(cluster.after))
+        before = find(cluster.before) if findings else ()
+        known = {(item.check, item.subject, item.field) for item in before}
+        return (item for item in findings if (item.check, item.subject, item.field) not in known)
+
+    return check
+
+
+API_SERVER_CHECKS: Sequence[CheckFunction] = (
+    refusals.check_immutable_fields,
+    refusals.check_removed_apis,
+    refusals.check_crd_versions,
+    refusals.check_data_size,
+)
+"""Checks for what an API server would refuse too."""
+CHECKS: Sequence[CheckFunction] = (
+    *API_SERVER_CHECKS,
+    refusals.check_annotation_size,
+    refusals.check_release_size,
+    references.check_deleted_scopes,
+    references.check_removed_objects,
+    references.check_changed_references,
+    references.check_missing_parts,
+    references.check_lost_permissions,
+    selectors.check_service_selectors,
+    selectors.check_target_ports,
+    selectors.check_other_selectors,
+    selectors.check_added_backends,
+    _only_new(selectors.find_probes_without_port),
+    scaling.check_dropped_replicas,
+    _only_new(scaling.find_contested_replicas),
+    scaling.check_autoscaler_requests,
+    scaling.check_budgets,
+    _only_new(network.find_blocked_dns),
+    network.check_isolated_pods,
+    network.check_lost_addresses,
+    _only_new(network.find_duplicate_routes),
+    _only_new(rollouts.find_wrong_units),
+    _only_new(rollouts.find_shared_claims),
+    rollouts.check_restarts,
+    rollouts.check_stale_config,
+)
 
 
 def run_checks(cluster: ClusterInput) -> dict[str, tuple[Finding, ...]]:
@@ -23,10 +72,18 @@ def _publish(findings: Sequence[RawFinding], cluster: Transition) -> dict[str, t
         return {}
     mask = _make_mask(cluster)
     by_row = defaultdict[str, list[Finding]](list)
-    for raw in findings:
+    refused = {item.subject for item in findings if item.severity is Severity.FAILS}
+    findings = [
+        item for item in findings if item.check not in _ROLLOUT_CHECKS or item.subject not in refused
+    ]
+    severities = dict(cluster.input.settings.checks)
+    # One object can have the same problem in several fields.
+    for raw in {(item.subject, item.message): item for item in findings}.values():
+        if (severity := severities.get(raw.check, raw.severity)) is None:
+            continue
         texts = raw.subject.title if raw.subject else "", raw.field, raw.message
         by_row[_choose_row(raw, cluster)].append(
-            Finding(raw.severity, raw.check.value, *map(mask, texts))
+            Finding(severity, raw.check.value, *map(mask, texts))
         )
     return {name: sort_findings(items) for name, items in by_row.items()}
 
@@ -41,8 +98,9 @@ def _make_mask(cluster: Transition) -> Callable[[str], str]:
 
 
 def _choose_row(finding: RawFinding, cluster: Transition) -> str:
+    """Return the row of the cause or the subject, or else the first row that changes."""
     for identity in filter(None, (finding.cause, finding.subject)):
         item = cluster.after.objects.get(identity) or cluster.before.objects.get(identity)
-        if item and item.row:
+        if item and item.row and cluster.is_changed(item):
             return item.row.name
     return next(row.name for row in cluster.input.rows if row.changes)

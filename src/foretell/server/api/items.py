@@ -295,6 +295,7 @@ def _serialize_deployment(item: Deployment) -> dict[str, Any]:
         "ignore": [_serialize_ignore_entry(entry) for entry in item.plan.compare.ignore] or None,
         "maskNames": list(item.plan.compare.mask_names) or None,
         "showNames": list(item.plan.compare.show_names) or None,
+        "checks": {name: level or "off" for name, level in item.plan.compare.checks} or None,
     }
     return {
         "slug": item.slug,

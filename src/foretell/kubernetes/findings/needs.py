@@ -1,0 +1,62 @@
+"""Tell from a change which other sources may have objects that it breaks, or that it needs."""
+
+from collections.abc import Iterator, Sequence
+
+from foretell.kubernetes.findings.cluster import ClusterObject, parse_neighbors
+from foretell.kubernetes.findings.links import list_links, list_parts
+from foretell.kubernetes.findings.operators import find_owned_secret
+from foretell.kubernetes.findings.pods import POD_PATHS, list_ports
+from foretell.text.nested import find_strings, get_map, get_maps
+
+Words = tuple[str, ...]
+
+
+def list_search_words(changes: Sequence[tuple[str, str]]) -> list[set[Words]]:
+    """Return for each change the groups of words that make a source matter for the checks.
+
+    A change is the YAML of an existing object before and after. The latter is "" if it's removed.
+    A source that has all words of one group must be rendered.
+    """
+    return [set(_list_words(*map(parse_neighbors, texts))) for texts in changes]
+
+
+def _list_words(before: Sequence[ClusterObject], after: Sequence[ClusterObject]) -> Iterator[Words]:
+    (old,), new = before, next(iter(after), None)
+    namespace = old.address.namespace
+    if (
+        new is None
+        or list_parts(old) - list_parts(new)
+        or _list_versions(old) - _list_versions(new)
+    ):
+        is_crd = old.identity.kind == "CustomResourceDefinition"
+        yield namespace, old.identity.name.partition(".")[2] if is_crd else old.identity.name
+    if new is None and (secret := find_owned_secret(old)):
+        yield namespace, secret.name
+    if old.identity.group_kind in POD_PATHS:
+        has_ports = new is not None and list_ports(old.pod) <= list_ports(new.pod)
+        remaining = new.selectable_labels if new and has_ports else {}
+        for key, value in old.selectable_labels.items():
+            if remaining.get(key) != value:
+                yield namespace, str(key), str(value)
+    if new is not None:
+        yield from _list_new_needs(old, new)
+
+
+def _list_new_needs(old: ClusterObject, new: ClusterObject) -> Iterator[Words]:
+    """Yield the words of the objects that take the place of those that `old` refers to."""
+    if (selector := _list_selected_values(new)) != _list_selected_values(old):
+        yield new.address.namespace, *selector
+    targets = {link.target for link in list_links(new)}
+    old_targets = {link.target for link in list_links(old)}
+    for target in targets - old_targets if old_targets - targets else ():
+        yield target.namespace, target.name
+
+
+def _list_versions(item: ClusterObject) -> set[str]:
+    versions = get_maps(item.value, "spec", "versions")
+    return {str(version.get("name")) for version in versions if version.get("served")}
+
+
+def _list_selected_values(item: ClusterObject) -> Words:
+    selectors = (get_map(item.value, "spec", key) for key in ("selector", "podSelector"))
+    return tuple(text for selector in selectors for text in find_strings(selector))

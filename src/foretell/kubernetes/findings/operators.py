@@ -1,0 +1,93 @@
+"""Guess what operators create. A guess can only make a finding milder, and never adds one."""
+
+from collections.abc import Collection, Iterator
+
+from foretell.kubernetes.findings.cluster import Address, ClusterObject, Transition
+from foretell.kubernetes.findings.links import LINKING_KINDS
+from foretell.kubernetes.findings.pods import is_unresolved
+from foretell.text.nested import find_strings, get_field, get_map
+
+_SECRET_MAKERS = ("Secret", "Certificate", "OnePasswordItem")
+"""The ends of kinds such as ExternalSecret, whose purpose is to create a Secret."""
+_DEPLOYING_KINDS = ("HelmRelease", "Kustomization", "Application")
+_OBSERVING_KINDS = ("ServiceMonitor", "PodMonitor", "PrometheusRule")
+_FILLING_ANNOTATIONS = ("generator", "replicate", "reflect", "inject", "service-account.name")
+"""Words in the annotations that ask a controller to add keys to a ConfigMap or Secret."""
+
+
+def is_created_again(cluster: Transition, address: Address) -> bool:
+    """Return whether Kubernetes or an operator creates an object that the change removes."""
+    if (address.kind, address.name) in (("ServiceAccount", "default"), ("AppProject", "default")):
+        return True
+    for item in _list_nearby(cluster, address.namespace):
+        if address.kind == "Secret" and _makes_secrets(item):
+            names = {item.identity.name, *find_strings(item.value.get("spec"))}
+            if address.name in names:
+                return True
+        elif cluster.is_changed(item) and item.identity.kind == address.kind:
+            if is_unresolved(item.identity.name):
+                return True
+        elif cluster.is_changed(item) and _is_operated(item) and _names(item, [address.name]):
+            return True
+    return False
+
+
+def may_exist_elsewhere(cluster: Transition, namespace: str, names: Collection[str]) -> bool:
+    """Return whether an operator or a source that isn't rendered may use one of these names."""
+    rendered = {release.owner for row in cluster.input.rows for release in row.releases}
+    return cluster.input.has_gaps or any(
+        _names(item, names)
+        for item in cluster.after.objects.values()
+        if (_is_operated(item) and item.identity.namespace in ("", namespace))
+        or (item.identity.kind in _DEPLOYING_KINDS and item.identity.title not in rendered)
+    )
+
+
+def may_get_more_keys(item: ClusterObject) -> bool:
+    """Return whether a controller may add keys to this ConfigMap or Secret."""
+    annotations = " ".join(map(str, get_map(item.value, "metadata", "annotations")))
+    return any(word in annotations for word in _FILLING_ANNOTATIONS)
+
+
+def find_owned_secret(item: ClusterObject) -> Address | None:
+    """Return the Secret that Kubernetes deletes together with this object.
+
+    Sources: External Secrets, "Lifecycle". The README of Sealed Secrets, "Usage".
+    """
+    target = get_map(item.value, "spec", "target")
+    match item.identity.group_kind:
+        case ("external-secrets.io", "ExternalSecret"):
+            is_owner = target.get("creationPolicy") in (None, "Owner")
+        case ("bitnami.com", "SealedSecret"):
+            is_owner = "sealedsecrets.bitnami.com" not in str(item.annotations)
+        case _:
+            return None
+    name = str(get_field(target, "name") or item.identity.name)
+    return Address("Secret", item.identity.namespace, name) if is_owner else None
+
+
+def _list_nearby(cluster: Transition, namespace: str) -> Iterator[ClusterObject]:
+    for item in cluster.after.objects.values():
+        if not namespace or item.identity.namespace in ("", namespace):
+            yield item
+
+
+def _makes_secrets(item: ClusterObject) -> bool:
+    has_issuer = any(str(key).startswith("cert-manager.io/") for key in item.annotations)
+    is_route = item.identity.kind in ("Ingress", "Gateway")
+    return (is_route and has_issuer) or (
+        bool(item.identity.group) and item.identity.kind.endswith(_SECRET_MAKERS)
+    )
+
+
+def _is_operated(item: ClusterObject) -> bool:
+    """Return whether it's a custom resource whose operator may create other objects."""
+    group, kind = item.identity.group_kind
+    is_custom = "." in group and not group.endswith(".k8s.io")
+    return is_custom and (group, kind) not in LINKING_KINDS and kind not in _OBSERVING_KINDS
+
+
+def _names(item: ClusterObject, names: Collection[str]) -> bool:
+    """Return whether the object has one of the names in its spec, or its own name is in one."""
+    texts = set(find_strings(item.value.get("spec")))
+    return any(f"-{item.identity.name}-" in f"-{name}-" or name in texts for name in names)

@@ -1,0 +1,207 @@
+"""Checks for references that held before the change, and don't afterwards."""
+
+from collections.abc import Iterator
+from difflib import get_close_matches
+from string import digits
+
+from foretell.kubernetes.findings import operators
+from foretell.kubernetes.findings.cluster import (
+    Address,
+    ClusterObject,
+    RawFinding,
+    Snapshot,
+    Transition,
+    join_objects,
+)
+from foretell.kubernetes.findings.links import Link, list_links, list_parts
+from foretell.kubernetes.findings.pods import POD_PATHS, is_unresolved
+from foretell.model.finding import Check, Severity
+from foretell.text.nested import get_field, get_maps
+
+_PART_NOUNS = {"ConfigMap": "key", "Secret": "key", "Service": "port", "Gateway": "listener"}
+_BINDINGS = [("rbac.authorization.k8s.io", kind) for kind in ("RoleBinding", "ClusterRoleBinding")]
+_TYPO_SIMILARITY = 0.85
+_WITHOUT_DIGITS = str.maketrans("", "", digits)
+
+
+def check_removed_objects(cluster: Transition) -> Iterator[RawFinding]:
+    """Find references to objects that the change deletes or renames."""
+    removed = {item.address: item for item in cluster.removed}
+    removed |= {
+        address: item for item in cluster.removed if (address := operators.find_owned_secret(item))
+    }
+    gone = {address for address in removed if not cluster.after.find(address)}
+    for item, link in _list_needed_links(cluster) if gone else ():
+        if link.part or link.target not in gone or operators.is_created_again(cluster, link.target):
+            continue
+        cause = removed[link.target]
+        verb = "renames" if _is_renamed(cluster, cause) else "deletes"
+        message = f"{item} still {link.verb} {link.target}, which this change {verb}"
+        if cause.address != link.target:
+            message = f"{item} still {link.verb} {link.target}, which {cause} no longer creates"
+        severity = Severity.BREAKS
+        if link.target.kind == "StorageClass" and _is_existing_claim(cluster, item):
+            severity, message = Severity.NOTE, f"{message}. A bound claim keeps its volume"
+        elif cluster.input.has_gaps and not cause.identity.group.endswith("toolkit.fluxcd.io"):
+            severity = Severity.NOTE
+            message += ", unless a source that isn't rendered has it"
+        yield item.report(severity, Check.MISSING_OBJECT, link.path, message, cause)
+
+
+def check_changed_references(cluster: Transition) -> Iterator[RawFinding]:
+    """Find references that led to a known object, and now lead to an unknown one.
+
+    Something else may create that object. So it only breaks if the known one was clearly meant.
+    """
+    for old, item in cluster.successors:
+        targets = {link.path: link.target for link in list_links(old) if not link.part}
+        for link in filter(_is_checkable, list_links(item)):
+            target, previous = link.target, targets.get(link.path)
+            if link.part or not previous or not cluster.before.find(previous) or item.is_idle:
+                continue
+            is_known = cluster.after.find(target) or cluster.before.find(target)
+            if is_known or target in targets.values():
+                continue
+            if operators.is_created_again(cluster, target):
+                continue
+            message = f"{item} now {link.verb} {target}, which the manifests don't have"
+            meant = _find_similar(cluster.after, previous, target)
+            if meant:
+                message += f". They have {meant.identity.title}"
+            is_certain = (meant or link.verb == "scales") and not operators.may_exist_elsewhere(
+                cluster, target.namespace, [target.name]
+            )
+            severity = Severity.BREAKS if is_certain and target.kind != "Secret" else Severity.NOTE
+            yield item.report(severity, Check.MISSING_OBJECT, link.path, message)
+
+
+def check_missing_parts(cluster: Transition) -> Iterator[RawFinding]:
+    """Find references to a key, a port or a listener that a known object doesn't have."""
+    for item, link in _list_needed_links(cluster):
+        target = cluster.after.find(link.target) if link.part else None
+        if not target or not (cluster.is_changed(item) or cluster.is_changed(target)):
+            continue
+        if not _lacks_part(target, link.part) or _lacked_part(cluster, item, link):
+            continue
+        old_target = cluster.before.find(link.target)
+        is_lost = old_target is not None and link.part in list_parts(old_target)
+        if not is_lost and not list_parts(target):
+            continue  # an empty object is there for a controller to fill
+        if link.target.kind == "Secret" and operators.is_created_again(cluster, link.target):
+            continue
+        part = f"{_PART_NOUNS[link.target.kind]} `{link.part}` of {link.target}"
+        message = (
+            f"{item} still {link.verb} {part}, which this change removes"
+            if is_lost
+            else f"{item} {link.verb} {part}, which doesn't exist"
+        )
+        cause = target if is_lost else item
+        yield item.report(Severity.BREAKS, Check.MISSING_KEY_OR_PORT, link.path, message, cause)
+
+
+def check_lost_permissions(cluster: Transition) -> Iterator[RawFinding]:
+    """Find workloads that move to another ServiceAccount, while bindings stay with the old one."""
+    for old, item in cluster.successors:
+        before, after = _find_account(old), _find_account(item)
+        if before == after or item.identity.group_kind not in POD_PATHS:
+            continue
+        is_renamed = cluster.before.find(before) and not cluster.after.find(before)
+        if not is_renamed or _list_bindings(cluster.after, after):
+            continue
+        for binding in _list_bindings(cluster.after, before):
+            message = f"{item} now runs as {after}, but {binding} still grants its role to {before}"
+            yield binding.report(
+                Severity.BREAKS, Check.LOST_PERMISSIONS, ("subjects",), message, item
+            )
+
+
+def check_deleted_scopes(cluster: Transition) -> Iterator[RawFinding]:
+    """Find deleted Namespaces and CRDs whose objects are still in the manifests."""
+    for scope in cluster.removed:
+        spec = scope.value.get("spec")
+        if scope.identity.group_kind == ("", "Namespace"):
+            lost = [
+                item for item in cluster.declared if item.address.namespace == scope.identity.name
+            ]
+        elif scope.identity.kind == "CustomResourceDefinition":
+            kind = get_field(spec, "group"), get_field(spec, "names", "kind")
+            lost = [item for item in cluster.declared if item.identity.group_kind == kind]
+        else:
+            continue
+        if lost and not cluster.after.find(scope.address):
+            names = join_objects(lost)
+            message = f"Deleting {scope} also deletes {names}, which the manifests still have"
+            severity = Severity.NOTE if cluster.input.has_gaps else Severity.BREAKS
+            yield scope.report(severity, Check.DELETED_SCOPE, (), message)
+
+
+def _list_needed_links(cluster: Transition) -> Iterator[tuple[ClusterObject, Link]]:
+    """Yield the required links of all objects, except those of workloads that start no pods."""
+    for item in cluster.after.objects.values():
+        has_run = item.identity.kind == "Job" and not cluster.is_changed(item) and not item.is_hook
+        if not (has_run or item.is_idle):
+            yield from ((item, link) for link in filter(_is_checkable, list_links(item)))
+
+
+def _is_checkable(link: Link) -> bool:
+    return link.is_required and not is_unresolved([link.part, *link.target])
+
+
+def _is_existing_claim(cluster: Transition, item: ClusterObject) -> bool:
+    return item.identity.kind == "PersistentVolumeClaim" and item.identity in cluster.before.objects
+
+
+def _is_renamed(cluster: Transition, old: ClusterObject) -> bool:
+    """Return whether a new object in its namespace has the same content."""
+    content = {**old.value, "metadata": None}
+    return any(
+        item.identity.scope == old.identity.scope and {**item.value, "metadata": None} == content
+        for item in cluster.added
+    )
+
+
+def _find_similar(snapshot: Snapshot, previous: Address, target: Address) -> ClusterObject | None:
+    """Return the object that stayed in its namespace, or whose name differs only by a typo."""
+    if (previous.kind, previous.name) == (target.kind, target.name):
+        return snapshot.find(previous)
+    names = [
+        address.name
+        for address in snapshot.by_address
+        if (address.kind, address.namespace) == (target.kind, target.namespace)
+        # `db-1` and `db-2` are siblings.
+        and address.name.translate(_WITHOUT_DIGITS) != target.name.translate(_WITHOUT_DIGITS)
+    ]
+    matches = get_close_matches(target.name, names, 1, _TYPO_SIMILARITY)
+    return snapshot.find(target._replace(name=matches[0])) if matches else None
+
+
+def _lacks_part(target: ClusterObject, part: str) -> bool:
+    if target.identity.kind not in _PART_NOUNS or operators.may_get_more_keys(target):
+        return False
+    parts = list_parts(target)
+    is_alias = get_field(target.value, "spec", "type") == "ExternalName"
+    return part not in parts and not is_alias and not is_unresolved(list(parts))
+
+
+def _lacked_part(cluster: Transition, item: ClusterObject, link: Link) -> bool:
+    """Return whether the object needed this part before too, and didn't have it either."""
+    old = cluster.before.objects.get(item.identity)
+    links = (other for other in (list_links(old) if old else ()) if other.part == link.part)
+    targets = (cluster.before.find(other.target) for other in links if other.is_required)
+    return any(target and _lacks_part(target, link.part) for target in targets)
+
+
+def _find_account(item: ClusterObject) -> Address:
+    name = get_field(item.pod, "spec", "serviceAccountName") or "default"
+    return Address("ServiceAccount", item.identity.namespace, str(name))
+
+
+def _list_bindings(snapshot: Snapshot, account: Address) -> list[ClusterObject]:
+    return [
+        binding
+        for binding in snapshot.list_kind(*_BINDINGS)
+        for subject in get_maps(binding.value, "subjects")
+        if (subject.get("kind"), subject.get("namespace") or binding.identity.namespace)
+        == account[:2]
+        and subject.get("name") == account.name
+    ]

@@ -1,0 +1,163 @@
+"""Checks for which workloads restart, which don't, and which can't start."""
+
+from collections.abc import Iterator
+from typing import Any
+
+from foretell.kubernetes.diff.immutable import remove_defaults
+from foretell.kubernetes.diff.minor_changes import (
+    normalize_quantities,
+    parse_quantity,
+    remove_empty_fields,
+)
+from foretell.kubernetes.findings.cluster import ClusterObject, RawFinding, Snapshot, Transition
+from foretell.kubernetes.findings.links import Link, list_links, list_mounts
+from foretell.kubernetes.findings.pods import (
+    DEPLOYMENT,
+    POD_PATHS,
+    ROLLING_KINDS,
+    STATEFUL_SET,
+    list_containers,
+)
+from foretell.model.finding import Check, Severity
+from foretell.text.nested import get_at, get_field, get_map
+
+_TEMPLATE = ("spec", "template")
+_RELOADER = "reloader.stakater.com"
+_TOO_MANY_CPUS = 10_000
+_TOO_LITTLE_MEMORY = 1024**2
+
+
+def check_restarts(cluster: Transition) -> Iterator[RawFinding]:
+    """Find the workloads whose pods are replaced, and those that keep their outdated pods."""
+    for item in _list_new_templates(cluster):
+        spec = get_map(item.value, "spec")
+        if spec.get("paused") is True or get_field(spec, "updateStrategy", "type") == "OnDelete":
+            reason = "it's paused" if spec.get("paused") else "its strategy is `OnDelete`"
+            message = f"The pod template of {item} changes, but nothing restarts it: {reason}"
+            yield item.report(Severity.NOTE, Check.NO_RESTART, _TEMPLATE, message)
+            continue
+        yield item.report(Severity.NOTE, Check.RESTART, _TEMPLATE, f"{item} restarts")
+        if reason := _explain_downtime(item):
+            message = f"{item} is down while it restarts: {reason}"
+            yield item.report(Severity.NOTE, Check.DOWNTIME, ("spec",), message)
+
+
+def check_stale_config(cluster: Transition) -> Iterator[RawFinding]:
+    """Find workloads that use a changed ConfigMap or Secret, and whether they restart for it."""
+    changed = {
+        item.address: (item, keys)
+        for old, item, _ in cluster.updates
+        if item.identity.group_kind in (("", "ConfigMap"), ("", "Secret"))
+        if (keys := _find_changed_keys(old, item))
+    }
+    restarting = set(_list_new_templates(cluster)) if changed else set()
+    for _, item in cluster.list_lasting(*ROLLING_KINDS) if changed else ():
+        if item in restarting or item.is_idle:
+            continue
+        for link in _list_config_links(item):
+            config, keys = changed.get(link.target, (None, set()))
+            if config is None or (link.part and link.part not in keys):
+                continue
+            if _is_reloaded(item, config):
+                yield item.report(Severity.NOTE, Check.RESTART, (), f"{item} restarts", config)
+                continue
+            message = f"{config} changes, but nothing restarts {item}"
+            mounts = list_mounts(item, link) if link.verb == "mounts" else []
+            if mounts and not any("subPath" in mount for mount in mounts):
+                message += ". It has to read the new files by itself"
+            yield item.report(Severity.NOTE, Check.NO_RESTART, link.path, message, config)
+
+
+def find_wrong_units(snapshot: Snapshot) -> Iterator[RawFinding]:
+    """Find quantities that are valid, but absurd, such as `512m` of memory."""
+    for item in snapshot.list_kind(*POD_PATHS):
+        for path, container in list_containers(item.pod):
+            for bound in ("requests", "limits"):
+                for name, value in get_map(container, "resources", bound).items():
+                    if effect := _explain_wrong_unit(name, value):
+                        field = (*item.pod_path, *path, "resources", bound, name)
+                        message = f"{item} sets `{bound}.{name}` to `{value}`, {effect}"
+                        is_fatal = (bound, name) in (("limits", "memory"), ("requests", "cpu"))
+                        severity = Severity.BREAKS if is_fatal else Severity.NOTE
+                        yield item.report(severity, Check.WRONG_UNIT, field, message)
+
+
+def find_shared_claims(snapshot: Snapshot) -> Iterator[RawFinding]:
+    """Find Deployments with several pods, and a claim that only one node can mount."""
+    for item in snapshot.list_kind(DEPLOYMENT):
+        for link in list_links(item) if (item.replicas or 0) > 1 else ():
+            claim = snapshot.find(link.target) if link.target.kind.endswith("Claim") else None
+            modes = get_field(claim.value, "spec", "accessModes") if claim else None
+            if modes in (["ReadWriteOnce"], ["ReadWriteOncePod"]):
+                message = f"{item} has several pods, but only one node can mount {link.target}"
+                yield item.report(Severity.NOTE, Check.SHARED_CLAIM, link.path, message, claim)
+
+
+def _list_new_templates(cluster: Transition) -> Iterator[ClusterObject]:
+    for old, item, _ in cluster.updates:
+        is_running = item.identity.group_kind in ROLLING_KINDS and not (old.is_idle or item.is_idle)
+        if is_running and old.pod != item.pod and _read_template(old) != _read_template(item):
+            yield item
+
+
+def _read_template(item: ClusterObject) -> Any:
+    """Return the pod template in a form that is equal if the API server stores the same."""
+    kind = item.identity.group_kind
+    value = normalize_quantities(remove_empty_fields(item.value, kind), kind)
+    return remove_defaults(get_at(value, _TEMPLATE))
+
+
+def _explain_downtime(item: ClusterObject) -> str:
+    strategy = get_map(item.value, "spec", "strategy")
+    unavailable = get_field(strategy, "rollingUpdate", "maxUnavailable")
+    if strategy.get("type") == "Recreate":
+        return "its strategy is `Recreate`"
+    if unavailable == "100%" or (
+        isinstance(unavailable, int) and item.replicas and unavailable >= item.replicas
+    ):
+        return "`maxUnavailable` covers all its pods"
+    return (
+        "it has one pod" if item.identity.group_kind == STATEFUL_SET and item.replicas == 1 else ""
+    )
+
+
+def _find_changed_keys(old: ClusterObject, new: ClusterObject) -> set[str]:
+    before, after = (
+        get_map(item.value, "data") | get_map(item.value, "binaryData") for item in (old, new)
+    )
+    return {str(key) for key in before.keys() | after.keys() if before.get(key) != after.get(key)}
+
+
+def _list_config_links(item: ClusterObject) -> list[Link]:
+    """Return the links to the ConfigMaps and Secrets, or to their keys, that containers see."""
+    links = [link for link in list_links(item) if link.verb in ("reads", "mounts")]
+    # The link of a key follows that of its object.
+    return [
+        link
+        for link, following in zip(links, [*links[1:], None], strict=False)
+        if link.part or not (following and following.part)
+    ]
+
+
+def _is_reloaded(item: ClusterObject, config: ClusterObject) -> bool:
+    """Return whether an annotation asks a controller to restart the workload.
+
+    Sources: the README of Stakater's Reloader, "Usage", and that of Wave.
+    """
+    annotations = get_map(item.pod, "metadata", "annotations") | item.annotations
+    prefix = f"{config.identity.kind.lower()}.{_RELOADER}"
+    switches = [f"{_RELOADER}/auto", f"{prefix}/auto", "wave.pusher.com/update-on-config-change"]
+    if config.annotations.get(f"{_RELOADER}/match") == "true":
+        switches.append(f"{_RELOADER}/search")
+    names = map(str.strip, str(annotations.get(f"{prefix}/reload")).split(","))
+    is_watched = config.identity.name in names or "true" in map(annotations.get, switches)
+    return is_watched and config.annotations.get(f"{_RELOADER}/ignore") != "true"
+
+
+def _explain_wrong_unit(name: str, value: Any) -> str:
+    amount = parse_quantity(value)
+    if amount and name in ("memory", "ephemeral-storage") and amount < _TOO_LITTLE_MEMORY:
+        return "which is less than 1 MiB. Use `Mi` or `Gi`"
+    if amount and name == "cpu" and amount > _TOO_MANY_CPUS:
+        return "which no node has. Use `m` for thousandths"
+    return ""
