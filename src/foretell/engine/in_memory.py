@@ -42,7 +42,7 @@ from foretell.model.plan import (
 from foretell.model.result import Done, Invocation, KindResult
 from foretell.model.rollup import InvocationState, ResultState, TargetState, aggregate_targets
 from foretell.model.summary import PlanReport, make_report
-from foretell.model.verdict import Verdict
+from foretell.model.verdict import Verdict, judge_findings
 from foretell.policy.validator import Validator
 from foretell.system.clock import Clock
 from foretell.system.ids import new_id
@@ -227,9 +227,10 @@ class _PlanRun:
         for part in parts:
             target_id = part.make_target_id(invocation.target_id)
             own = replace(invocation, id=InvocationId(new_id()), target_id=target_id)
-            state = self._record_outcome(own, part.done, part.verdicts)
+            state = self._record_outcome(own, part.done, part.with_finding_verdicts().verdicts)
             # Drop the part's results, because they have real values.
             part_states.append((replace(part, done=Done(())), state))
+        verdicts = (*judge_findings(done.results), *verdicts)
         return _FinishedInvocation(self._record_outcome(invocation, done, verdicts), part_states)
 
     def _record_outcome(

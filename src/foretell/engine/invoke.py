@@ -18,7 +18,7 @@ from foretell.errors import AgentRejected, AgentUnavailable
 from foretell.model.context import DispatchContext
 from foretell.model.plan import InvocationId, PlanReason, PlanStatus
 from foretell.model.result import Done, Invocation, Pending, Status, Unsupported, find_kind_problem
-from foretell.model.verdict import RESERVED_INPUT_KEYS, Verdict
+from foretell.model.verdict import RESERVED_INPUT_KEYS, Verdict, judge_findings
 from foretell.system.clock import Clock
 from foretell.text.wording import pluralize
 
@@ -80,6 +80,8 @@ async def _save_response(
             is_saved = await tx.save_message(invocation.id, response.message)
             next_job = Job(Step.INVOKE, invocation.id, response.delay)
         case Done():
+            verdicts = (*judge_findings(response.results), *verdicts)
+            parts = [part.with_finding_verdicts() for part in parts]
             is_saved = await tx.save_done(invocation.id, response, verdicts, now)
             if is_saved:
                 await tx.insert_parts(invocation.target_id, invocation.id, parts, now)

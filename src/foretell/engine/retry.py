@@ -104,7 +104,7 @@ def _has_valid_verdicts(previous: InvocationState, rules: Sequence[Rule]) -> boo
         return True
     if any(verdict.status is VerdictStatus.ERRORED for verdict in previous.verdicts):
         return False
-    return [verdict.rule_digest for verdict in previous.verdicts] == [
+    return [verdict.rule_digest for verdict in previous.verdicts if not verdict.is_finding] == [
         rule.digest() for rule in rules
     ]
 

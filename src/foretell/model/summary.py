@@ -301,6 +301,12 @@ def count_denials(verdict: Verdict) -> int:
     return max(len(verdict.denials), 1) if verdict.status is VerdictStatus.DENIED else 0
 
 
+def count_rule_violations(targets: Iterable[TargetRollup]) -> int:
+    """Count the denials, without those that stand for findings."""
+    verdicts = (verdict for target in targets for verdict in target.verdicts)
+    return sum(count_denials(verdict) for verdict in verdicts if not verdict.is_finding)
+
+
 # Suggested selector
 
 
@@ -407,7 +413,7 @@ def choose_exit_code(
     """Return the exit code of `foretell plan`.
 
     - 1: an error, or no target is selected and `allow_empty` is False
-    - 3: a mandatory rule denied a change
+    - 3: a mandatory rule denied a change, or a finding says that it will fail
     - 2: a target has changes or an unknown result, and `detailed` is True
     - 0: everything else
     """
@@ -474,6 +480,9 @@ def format_summary_line(targets: Sequence[TargetRollup], summary: Summary) -> st
         return "no target selected"
     line = f"{summary.changed} of {pluralize(summary.total, 'target')} affected"
     resource_counts = _describe_resource_counts(count_distinct_changes(targets))
+    verdicts = (verdict for target in targets for verdict in target.verdicts)
+    failures = sum(count_denials(verdict) for verdict in verdicts if verdict.is_finding)
+    violations = summary.violations - failures
     has_several_errors = summary.validation_errors > 1
     noun = "objects" if summary.suppressed > 1 else "object"
     problems = [
@@ -483,7 +492,8 @@ def format_summary_line(targets: Sequence[TargetRollup], summary: Summary) -> st
             (summary.unknown, "unknown"),
             (summary.unsupported, "not supported"),
             (summary.computing, describe_unsettled(targets)),
-            (summary.violations, "violations" if summary.violations > 1 else "violation"),
+            (failures, "changes will fail" if failures > 1 else "change will fail"),
+            (violations, "violations" if violations > 1 else "violation"),
             (summary.overridden, "overridden"),
             (summary.validation_errors, "rules errored" if has_several_errors else "rule errored"),
             (summary.suppressed, f"{noun} with only suppressed changes"),

@@ -4,6 +4,7 @@ A verdict is *passed* only if its rule was evaluated and denied nothing. A rule 
 evaluate fails the check, and without rules there is no verdict.
 """
 
+from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import asdict, dataclass, field
 from enum import StrEnum
@@ -12,6 +13,7 @@ from typing import Any
 from foretell.errors import InvalidRequest
 from foretell.model.context import DispatchContext
 from foretell.model.digest import digest
+from foretell.model.finding import Finding, Severity
 from foretell.model.inventory import Policy
 from foretell.model.override import (
     NOT_OVERRIDABLE,
@@ -21,6 +23,8 @@ from foretell.model.override import (
     list_overriders,
 )
 from foretell.model.plan import JsonObject
+from foretell.model.result import KindChanges
+from foretell.model.roles import Role
 from foretell.model.target import SelectorMatcher
 
 RESERVED_INPUT_KEYS = frozenset(
@@ -31,9 +35,12 @@ RESERVED_INPUT_KEYS = frozenset(
         "resource",
         "proposed_version",
         "current_version",
+        "findings",
     }
 )
 """Top-level keys of the policy document that can't be names of kinds."""
+FINDINGS_POLICY = "findings"
+"""The built-in policy whose rules are the checks. It denies findings with the severity `fails`."""
 
 
 class VerdictStatus(StrEnum):
@@ -90,6 +97,11 @@ class Verdict:
     override_requirement: OverrideRequirement = NOT_OVERRIDABLE
     overrides: tuple[Override, ...] = ()
     rule_digest: str = field(default="", compare=False)
+
+    @property
+    def is_finding(self) -> bool:
+        """Whether it stands for findings, which reports show in their own place."""
+        return self.policy == FINDINGS_POLICY
 
     @property
     def overridden_by(self) -> tuple[str, ...]:
@@ -165,10 +177,13 @@ class KindDocument:
     changes: tuple[JsonObject, ...] = ()
 
 
-def build_rule_input(context: DispatchContext, kinds: Mapping[str, KindDocument]) -> dict[str, Any]:
+def build_rule_input(
+    context: DispatchContext, kinds: Mapping[str, KindDocument], findings: Iterable[Finding] = ()
+) -> dict[str, Any]:
     """Return the input of policy rules. Each kind of result, such as `manifest`, is a key."""
     side = context.side
     return {
+        "findings": [asdict(item) | {"severity": item.severity.value} for item in findings],
         **{kind: _document_to_dict(document) for kind, document in kinds.items()},
         "agent_type": context.agent.type,
         "deployment": dict(side.deployment),
@@ -187,6 +202,24 @@ def _document_to_dict(document: KindDocument) -> dict[str, Any]:
         "has_changes": document.has_changes,
         "changes": [dict(change) for change in document.changes],
     }
+
+
+def judge_findings(results: Iterable[KindChanges]) -> tuple[Verdict, ...]:
+    """Return a mandatory denial for each check with a finding that fails. An admin can override."""
+    messages = defaultdict[str, list[str]](list)
+    for finding in (finding for result in results for finding in result.findings):
+        if finding.severity is Severity.FAILS:
+            messages[finding.check].append(finding.message)
+    return tuple(
+        Verdict(
+            FINDINGS_POLICY,
+            check,
+            VerdictStatus.DENIED,
+            denials=tuple(map(Denial, texts)),
+            override_requirement=OverrideRequirement(Role.ADMIN.value),
+        )
+        for check, texts in sorted(messages.items())
+    )
 
 
 def make_errored_verdicts(rules: Sequence[Rule], message: str) -> tuple[Verdict, ...]:

@@ -6,6 +6,7 @@ from typing import Any, Final
 
 from foretell.errors import InvalidRequest
 from foretell.model.context import DispatchContext
+from foretell.model.finding import sort_findings
 from foretell.model.impact import get_impact
 from foretell.model.plan import JsonObject
 from foretell.model.result import ChangeValues, KindResult, ResourceChange
@@ -27,7 +28,9 @@ def make_policy_input(context: DispatchContext, results: Sequence[KindResult]) -
     Raises InvalidRequest if manifests can't be parsed. Otherwise, a rule that looks for objects
     would find none and pass. The error doesn't quote any values from the manifests.
     """
-    document = build_rule_input(context, {result.kind: _parse_result(result) for result in results})
+    kinds: dict[str, KindDocument] = {result.kind: _parse_result(result) for result in results}
+    findings = sort_findings(finding for result in results for finding in result.findings)
+    document = build_rule_input(context, kinds, findings)
     resource = document["resource"]
     if "config" in resource:  # it may contain a literal password instead of a secret reference
         names = SecretNames(context.compare.mask_names, context.compare.show_names)

@@ -9,6 +9,7 @@ from typing import Any
 
 from foretell.inventory.validation import suggest
 from foretell.model.context import AgentRef, DispatchContext, SideBuilder, Version
+from foretell.model.finding import Finding, Severity
 from foretell.model.inventory import AgentSpec, Deployment, Environment, Resource
 from foretell.model.plan import (
     AgentId,
@@ -130,5 +131,9 @@ def _make_example_input() -> dict[str, Any]:
         hook_phases=("test",),
     )
     kinds = (*sorted(MANIFEST_KINDS), PLAN_KIND)
-    results = [KindResult(Kind(kind), "{}", "{}", True, resources=(change,)) for kind in kinds]
+    findings = (Finding(Severity.NOTE, "c", "o", "f", "m"),)
+    results = [
+        KindResult(Kind(kind), "{}", "{}", True, resources=(change,), findings=findings)
+        for kind in kinds
+    ]
     return dict(make_policy_input(context, results))

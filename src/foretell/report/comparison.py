@@ -15,9 +15,11 @@ from foretell.model.rollup import (
     aggregate_target,
 )
 from foretell.model.summary import Summary, describe_changes, summarize
+from foretell.model.verdict import judge_findings
 from foretell.report.diff_groups import DiffGroup, group_diffs
 from foretell.report.document import make_change_document
 from foretell.report.edits import Edit, count_images, group_edits
+from foretell.report.findings import FindingLine, list_finding_lines
 from foretell.report.rows import ChangeRow, list_table_rows
 from foretell.text.wording import format_count
 
@@ -38,6 +40,10 @@ class TargetReport:
     @cached_property
     def edits(self) -> tuple[Edit, ...]:
         return group_edits([self.target])
+
+    @property
+    def finding_lines(self) -> list[FindingLine]:
+        return list_finding_lines([self.target])
 
     @property
     def headline(self) -> str:
@@ -104,7 +110,13 @@ def make_unnamed_target(result: ResultState) -> TargetRollup:
         resource_name="",
         resource_identifier="",
         invocations=(
-            InvocationState(InvocationId(""), agent, Status.COMPLETED, results=(result,)),
+            InvocationState(
+                InvocationId(""),
+                agent,
+                Status.COMPLETED,
+                results=(result,),
+                verdicts=judge_findings([result]),
+            ),
         ),
     )
     return aggregate_target(target)

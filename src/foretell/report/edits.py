@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 from foretell.model.commit import ChangedFile
 from foretell.model.digest import digest
+from foretell.model.finding import Severity
 from foretell.model.impact import (
     DENIAL_RANK,
     RANKS,
@@ -477,8 +478,8 @@ def _make_object_key(shared_change: SharedChange) -> Hashable:
 def _make_status_key(rollup: TargetRollup) -> tuple[object, ...]:
     """Return what targets must have in common, besides their changes, to share an edit.
 
-    That is their status and its message, the kinds of results that may have changes, and the
-    verdicts of the rules that didn't pass.
+    That is their status and its message, the kinds of results that may have changes, the
+    verdicts of the rules that didn't pass, and what the changes break.
     """
     kinds = tuple(
         (result.kind, result.has_changes)
@@ -496,7 +497,8 @@ def _make_status_key(rollup: TargetRollup) -> tuple[object, ...]:
         for verdict in rollup.verdicts
         if verdict.status is not VerdictStatus.PASSED
     )
-    return classify_target(rollup), explain_missing_result(rollup), kinds, verdicts
+    breaks = tuple(item.message for item in rollup.findings if item.severity is Severity.BREAKS)
+    return classify_target(rollup), explain_missing_result(rollup), kinds, verdicts, breaks
 
 
 def _make_content_key(rollup: TargetRollup) -> tuple[str, ...]:

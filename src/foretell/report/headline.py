@@ -12,6 +12,7 @@ from foretell.model.rollup import TargetRollup
 from foretell.model.summary import Summary
 from foretell.model.verdict import VerdictStatus
 from foretell.report.edits import is_partly_unknown
+from foretell.report.findings import is_breaking, is_failing, list_changes_without_failure
 from foretell.text.wording import format_count, join_names
 
 
@@ -110,14 +111,15 @@ def format_headline(clauses: Sequence[Clause]) -> str:
 
 def changes_immutable_field(target: TargetRollup) -> bool:
     """Return whether the target gets an update that its API server rejects."""
-    return any(change.immutable_fields for change in target.resources)
+    return any(change.immutable_fields for change in list_changes_without_failure(target))
 
 
 def _list_problems(
     summary: Summary, targets: Sequence[TargetRollup]
 ) -> Iterator[tuple[str, DisplayStatus]]:
-    if summary.blocking:
-        yield _describe_denials(summary, targets), DisplayStatus.BLOCKED
+    yield from _list_findings(targets)
+    if summary.blocking and (denials := _describe_denials(summary, targets)):
+        yield denials, DisplayStatus.BLOCKED
     if summary.validation_errors:
         text = f"{format_count(summary.validation_errors, 'rule evaluation')} failed"
         yield text, DisplayStatus.BLOCKED
@@ -135,15 +137,25 @@ def _list_problems(
         yield text, DisplayStatus.UNKNOWN
 
 
+def _list_findings(targets: Sequence[TargetRollup]) -> Iterator[tuple[str, DisplayStatus]]:
+    if count := sum(map(is_failing, targets)):
+        yield f"{format_count(count, 'target')} will fail", DisplayStatus.BLOCKED
+    if count := sum(map(is_breaking, targets)):
+        text = format_count(count, "target breaks something", "targets break something")
+        yield text, DisplayStatus.DELETES
+
+
 def _describe_denials(summary: Summary, targets: Sequence[TargetRollup]) -> str:
     rules = {
         (verdict.policy, verdict.rule)
         for target in targets
         for verdict in target.verdicts
-        if verdict.blocks and verdict.status is VerdictStatus.DENIED
+        if verdict.blocks and verdict.status is VerdictStatus.DENIED and not verdict.is_finding
     }
     if rules:
         return format_count(len(rules), "rule denies this", "rules deny this")
+    if any(map(is_failing, targets)):
+        return ""
     return format_count(summary.blocking, "violation blocks this", "violations block this")
 
 

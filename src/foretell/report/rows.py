@@ -1,4 +1,4 @@
-"""The tables, highlights and findings of a report, for all output formats.
+"""The tables, highlights and remarks of a report, for all output formats.
 
 The terminal output, HTML pages, pull request comments, checks and `foretell diff` all use them. To
 add a column, add an entry to `TARGET_COLUMNS`, `EDIT_COLUMNS` or `CHANGE_COLUMNS`.
@@ -43,6 +43,7 @@ from foretell.report.edits import (
     list_possible_images,
     list_shared_changes,
 )
+from foretell.report.findings import list_changes_without_failure
 from foretell.text.wording import format_count
 
 MAX_NAMES_PER_ROW = 4
@@ -51,7 +52,7 @@ MAX_HIGHLIGHTS = 10
 MAX_LIST_ITEMS = 20
 """The maximum length of other lists, such as the files that aren't covered."""
 MAX_ROW_MESSAGE_LENGTH = 100
-"""The maximum length of a message in a row. The findings show it in full."""
+"""The maximum length of a message in a row. The remarks show it in full."""
 _MAX_REPEATED_NAMES = 2
 
 VIOLATIONS = "Violations"
@@ -386,10 +387,10 @@ def limit_parts(parts: list[CellPart], limit: int) -> list[CellPart]:
     )
 
 
-# Findings
+# Remarks
 
 
-class Finding(NamedTuple):
+class Remark(NamedTuple):
     """Something that a report points out, such as a denial, an error or a deleted object.
 
     `subject` is the name of a rule, or of an object if `is_object` is set. It's "" for an agent's
@@ -407,19 +408,19 @@ class Finding(NamedTuple):
 class Section(NamedTuple):
     """A section of a report, such as "Warnings".
 
-    `findings` maps each finding to the names of its targets. `template`, such as `denied by {}`,
-    formats a finding's subject.
+    `remarks` maps each remark to the names of its targets. `template`, such as `denied by {}`,
+    formats a remark's subject.
     """
 
     title: str
     template: str
-    findings: dict[Finding, tuple[str, ...]]
+    remarks: dict[Remark, tuple[str, ...]]
 
-    def format_finding(self, finding: Finding) -> str:
-        """Format a finding as one line, such as `denied by two-replicas: web has 1 replica`."""
-        note = f" ({finding.note})" if finding.note else ""
-        subject = self.template.format(finding.subject) + note if finding.subject else ""
-        return ": ".join(part for part in (subject, finding.message) if part)
+    def format_remark(self, remark: Remark) -> str:
+        """Format a remark as one line, such as `denied by two-replicas: web has 1 replica`."""
+        note = f" ({remark.note})" if remark.note else ""
+        subject = self.template.format(remark.subject) + note if remark.subject else ""
+        return ": ".join(part for part in (subject, remark.message) if part)
 
 
 def abbreviate_names(target_names: tuple[str, ...], total: int) -> tuple[str, ...]:
@@ -428,19 +429,19 @@ def abbreviate_names(target_names: tuple[str, ...], total: int) -> tuple[str, ..
     return (f"all {total:,} targets of the table",) if is_all else target_names
 
 
-def abbreviate_findings(sections: Iterable[Section], total: int) -> list[Section]:
-    """Return the sections with `abbreviate_names` applied to each finding."""
+def abbreviate_remarks(sections: Iterable[Section], total: int) -> list[Section]:
+    """Return the sections with `abbreviate_names` applied to each remark."""
     return [
         section._replace(
-            findings={
-                item: abbreviate_names(names, total) for item, names in section.findings.items()
+            remarks={
+                item: abbreviate_names(names, total) for item, names in section.remarks.items()
             }
         )
         for section in sections
     ]
 
 
-def collect_findings(targets: Sequence[TargetRollup]) -> list[Section]:
+def collect_remarks(targets: Sequence[TargetRollup]) -> list[Section]:
     """Return all errors, denials, warnings and deletions, the worst first, without duplicates."""
     sections = (
         ("Deleted or replaced", "{}", _find_destructive_changes),
@@ -454,74 +455,74 @@ def collect_findings(targets: Sequence[TargetRollup]) -> list[Section]:
         ("Notes", "", _find_notes),
     )
     return [
-        Section(title, template, targets_by_finding)
+        Section(title, template, targets_by_remark)
         for title, template, find in sections
-        if (targets_by_finding := _group_targets_by_finding(targets, find))
+        if (targets_by_remark := _group_targets_by_remark(targets, find))
     ]
 
 
-def _group_targets_by_finding(
-    targets: Sequence[TargetRollup], find: Callable[[TargetRollup], Iterable[Finding]]
-) -> dict[Finding, tuple[str, ...]]:
-    """Return each finding that `find` yields, with the names of the targets that have it."""
-    target_names: dict[Finding, dict[str, None]] = {}
+def _group_targets_by_remark(
+    targets: Sequence[TargetRollup], find: Callable[[TargetRollup], Iterable[Remark]]
+) -> dict[Remark, tuple[str, ...]]:
+    """Return each remark that `find` yields, with the names of the targets that have it."""
+    target_names: dict[Remark, dict[str, None]] = {}
     for rollup in targets:
-        for finding in find(rollup):
-            target_names.setdefault(finding, {})[format_target_name(rollup)] = None
-    return {finding: tuple(names) for finding, names in target_names.items()}
+        for remark in find(rollup):
+            target_names.setdefault(remark, {})[format_target_name(rollup)] = None
+    return {remark: tuple(names) for remark, names in target_names.items()}
 
 
-def _find_denials(rollup: TargetRollup) -> Iterator[Finding]:
+def _find_denials(rollup: TargetRollup) -> Iterator[Remark]:
     for verdict in rollup.verdicts:
-        if verdict.status is VerdictStatus.DENIED:
+        if verdict.status is VerdictStatus.DENIED and not verdict.is_finding:
             note = format_denial_note(verdict)
             suffix = f" ({note})" if note else ""
             severity = "denied" if verdict.blocks else "warning"
             for denial in verdict.denials or (Denial("no reason given"),):
-                yield Finding(verdict.rule, denial.message + suffix, severity)
+                yield Remark(verdict.rule, denial.message + suffix, severity)
 
 
-def _find_errored_rules(rollup: TargetRollup) -> Iterator[Finding]:
+def _find_errored_rules(rollup: TargetRollup) -> Iterator[Remark]:
     for verdict in rollup.verdicts:
         if verdict.status is VerdictStatus.ERRORED:
-            yield Finding(verdict.rule, verdict.message, "errored")
+            yield Remark(verdict.rule, verdict.message, "errored")
 
 
-def _find_warnings(rollup: TargetRollup) -> Iterator[Finding]:
+def _find_warnings(rollup: TargetRollup) -> Iterator[Remark]:
     for verdict in rollup.verdicts:
         for warning in verdict.warnings:
-            yield Finding(verdict.rule, warning, "warning")
+            yield Remark(verdict.rule, warning, "warning")
 
 
-def _find_destructive_changes(rollup: TargetRollup) -> Iterator[Finding]:
+def _find_destructive_changes(rollup: TargetRollup) -> Iterator[Remark]:
     for change in sorted(rollup.resources, key=rank_by_risk):
         if is_destructive(change):
             action_tags = ("replaced",) if change.action is Action.REPLACE else ()
-            yield Finding(
+            yield Remark(
                 change.title, "", "denied", ", ".join((*action_tags, *change.tags)), is_object=True
             )
 
 
-def _find_stopped_workloads(rollup: TargetRollup) -> Iterator[Finding]:
+def _find_stopped_workloads(rollup: TargetRollup) -> Iterator[Remark]:
     for change in filter(scales_to_zero, rollup.resources):
-        yield Finding(change.title, "", "denied", is_object=True)
+        yield Remark(change.title, "", "denied", is_object=True)
 
 
-def _find_immutable_updates(rollup: TargetRollup) -> Iterator[Finding]:
+def _find_immutable_updates(rollup: TargetRollup) -> Iterator[Remark]:
     """Yield updates that an API server rejects. The objects must be deleted first."""
-    for change in rollup.resources:
+    for change in list_changes_without_failure(rollup):
         if fields := change.immutable_fields:
-            yield Finding(change.title, "", "denied", ", ".join(fields), is_object=True)
+            yield Remark(change.title, "", "denied", ", ".join(fields), is_object=True)
 
 
-def _find_notes(rollup: TargetRollup) -> Iterator[Finding]:
-    """Yield a finding for each line in the messages of agents that completed."""
-    for finding in _find_messages(rollup, Status.COMPLETED, "note"):
-        yield from (finding._replace(message=line) for line in finding.message.split("\n") if line)
+def _find_notes(rollup: TargetRollup) -> Iterator[Remark]:
+    """Yield a remark for each line in the messages of agents that completed."""
+    for remark in _find_messages(rollup, Status.COMPLETED, "note"):
+        yield from (remark._replace(message=line) for line in remark.message.split("\n") if line)
 
 
-def _find_messages(rollup: TargetRollup, status: Status, severity: str) -> Iterator[Finding]:
+def _find_messages(rollup: TargetRollup, status: Status, severity: str) -> Iterator[Remark]:
     """Yield the messages of the target's agents with this status."""
     for agent in rollup.agents:
         if agent.status is status and agent.invocation.message:
-            yield Finding("", agent.invocation.message, severity)
+            yield Remark("", agent.invocation.message, severity)

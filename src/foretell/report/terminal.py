@@ -9,6 +9,7 @@ from rich.table import Table
 from rich.text import Text
 
 from foretell.model.commit import ChangedFile, CommitReport
+from foretell.model.finding import Severity
 from foretell.model.plan import PlanStatus
 from foretell.model.rollup import select_affected
 from foretell.model.summary import describe_unaffected
@@ -22,6 +23,7 @@ from foretell.report.files import (
     describe_files,
     list_uncovered_files,
 )
+from foretell.report.findings import FindingLine, list_finding_lines
 from foretell.report.headline import build_commit_headline, format_headline
 from foretell.report.rows import (
     EDIT_COLUMNS,
@@ -30,8 +32,8 @@ from foretell.report.rows import (
     CellPart,
     Column,
     Section,
-    abbreviate_findings,
-    collect_findings,
+    abbreviate_remarks,
+    collect_remarks,
     limit_parts,
     list_highlights,
     list_target_columns,
@@ -43,7 +45,7 @@ R = TypeVar("R")
 MAX_DIFF_LINES = 500
 """The maximum number of lines per diff that `--output table` prints."""
 MAX_LISTED_TARGETS = 10
-"""The maximum number of targets listed for a diff or finding. The others are only counted."""
+"""The maximum number of targets listed for a diff or remark. The others are only counted."""
 PIPE_WIDTH = 160
 """Width of tables outside a terminal. Rich's default, 80, would wrap names."""
 _STYLE_BY_STATUS = {
@@ -80,6 +82,7 @@ def print_report(console: Console, report: CommitReport) -> None:
     headline = build_commit_headline(report)
     style = f"bold {_STYLE_BY_STATUS.get(headline[0].status, 'red')}"
     console.print(Text(f"{escape_invisible(format_headline(headline))}.\n", style=style))
+    print_findings(console, list_finding_lines(report.targets))
     for plan, message in report.list_plan_messages():
         is_failed = plan.status is PlanStatus.FAILED
         label, style = ("Failed", "bold red") if is_failed else ("Warning", "yellow")
@@ -96,7 +99,7 @@ def print_report(console: Console, report: CommitReport) -> None:
         print_table(console, list_target_columns(targets), targets)
     for line in filter(None, (describe_unaffected(report.summary), describe_files(report.files))):
         console.print(Text(escape_invisible(line), style="dim"))
-    for section in abbreviate_findings(collect_findings(targets), len(targets)):
+    for section in abbreviate_remarks(collect_remarks(targets), len(targets)):
         _print_section(console, section)
     print_diffs(console, abbreviate_groups(group_diffs(edits), len(targets)), "json")
     if any(plan.summary for plan in report.plans):
@@ -104,6 +107,17 @@ def print_report(console: Console, report: CommitReport) -> None:
         console.print(Text(f"\nSummary: {line}", style="bold"))
     for url in filter(None, (plan.url for plan in report.plans)):
         console.print(Text(f"In a browser: {url}"))
+
+
+def print_findings(console: Console, lines: Sequence[FindingLine]) -> None:
+    """Print the findings, followed by an empty line if there are any."""
+    for line in lines:
+        style = "" if line.severity is Severity.NOTE else _STYLE_BY_STATUS[line.tone]
+        text = Text(escape_invisible(str(line)), style=style)
+        text.stylize("bold", 0, len(line.label))
+        console.print(text)
+    if lines:
+        console.print()
 
 
 def print_highlights(
@@ -140,12 +154,12 @@ def _format_cell(cell: Cell) -> Text:
 
 def _print_section(console: Console, section: Section) -> None:
     console.print(Text(f"\n{section.title}", style="bold"))
-    for finding in section.findings:
+    for remark in section.remarks:
         text = Text(
-            escape_invisible(section.format_finding(finding)),
-            style=_STYLE_BY_STATUS[finding.severity],
+            escape_invisible(section.format_remark(remark)),
+            style=_STYLE_BY_STATUS[remark.severity],
         )
-        console.print(text + Text(_format_target_suffix(section.findings[finding]), style="dim"))
+        console.print(text + Text(_format_target_suffix(section.remarks[remark]), style="dim"))
 
 
 def print_diffs(console: Console, groups: Sequence[DiffGroup], untruncated_format: str) -> None:

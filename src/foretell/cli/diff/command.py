@@ -43,6 +43,7 @@ from foretell.report.terminal import (
     MAX_DIFF_LINES,
     make_console,
     print_diffs,
+    print_findings,
     print_highlights,
     print_omitted_line_count,
     print_table,
@@ -101,6 +102,7 @@ def write_comparison(report: TargetReport, names: tuple[str, str], display: Disp
 
 
 def _print_comparison(console: Console, report: TargetReport, display: DisplayOptions) -> None:
+    print_findings(console, report.finding_lines)
     if display.output is DiffOutput.TABLE:
         print_highlights(console, report.edits)
         if rows := report.list_rows():
@@ -227,8 +229,8 @@ def diff(  # noqa: PLR0913 - a command's options are its parameters
     """Compare Kubernetes manifests and show what changes.
 
     Secret values are never shown. Differences hidden by --ignore are counted.
-    Exit codes: 1 for an error or wrong usage, 2 if there are or may be changes (only with
-    --detailed-exitcode), otherwise 0.
+    Exit codes: 1 for an error or wrong usage, 3 if the change will fail, 2 if there are or may be
+    changes (only with --detailed-exitcode), otherwise 0.
 
     Examples:
 

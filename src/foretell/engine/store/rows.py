@@ -1,7 +1,7 @@
 """Values that the engine and the store exchange."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 from enum import StrEnum
 
@@ -28,7 +28,7 @@ from foretell.model.plan import (
 from foretell.model.result import Done, Status
 from foretell.model.roles import Role
 from foretell.model.target import Target
-from foretell.model.verdict import Verdict
+from foretell.model.verdict import Verdict, judge_findings
 from foretell.system.ids import derive_id
 
 
@@ -146,6 +146,10 @@ class PlannedPart:
     done: Done
     cluster: str = ""
     verdicts: tuple[Verdict, ...] = ()
+
+    def with_finding_verdicts(self) -> "PlannedPart":
+        """Return the part with the verdicts on its findings, before those of the rules."""
+        return replace(self, verdicts=(*judge_findings(self.done.results), *self.verdicts))
 
     def make_target_id(self, parent_id: TargetId) -> TargetId:
         """Return the id of the part's target. All agents of the parent get the same one."""

@@ -8,12 +8,20 @@ from collections.abc import Iterator
 from datetime import timedelta
 from typing import Annotated, Any, Literal
 
-from pydantic import AfterValidator, BaseModel, BeforeValidator, Field, field_serializer
+from pydantic import (
+    AfterValidator,
+    BaseModel,
+    BeforeValidator,
+    Field,
+    field_serializer,
+    field_validator,
+)
 from pydantic_core import PydanticCustomError
 
 from foretell.inventory.validation import STRICT, Duration, format_duration
 from foretell.model.finding import Check
 from foretell.model.inventory import IgnoreEntry
+from foretell.model.verdict import FINDINGS_POLICY
 
 SLUG = re.compile(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\Z")
 _MAX_NAME_LENGTH = 253  # a DNS name, the longest name that Kubernetes allows
@@ -193,6 +201,13 @@ class PolicyModel(StrictModel):
     selector: str = ""
     overrides: OverridesModel | None = None
     rules: list[PolicyRuleModel] = []
+
+    @field_validator("name")
+    @classmethod
+    def _reject_reserved_name(cls, name: str) -> str:
+        if name == FINDINGS_POLICY:
+            raise ValueError("the built-in checks use this name: choose another one")
+        return name
 
 
 class DeploymentOverrideModel(StrictModel):

@@ -157,7 +157,9 @@ class ClusterObject:
     ) -> "RawFinding":
         """Return a finding about the field at `path`."""
         name = format_field(self.value, path)
-        return RawFinding(severity, check, self.identity, name, message, cause and cause.identity)
+        return RawFinding(
+            severity, check, self.identity, name, message, cause.identity if cause else None
+        )
 
 
 class Snapshot:

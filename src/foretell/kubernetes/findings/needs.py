@@ -1,6 +1,6 @@
 """Tell from a change which other sources may have objects that it breaks, or that it needs."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 
 from foretell.kubernetes.findings.cluster import ClusterObject, parse_neighbors
 from foretell.kubernetes.findings.links import list_links, list_parts
@@ -11,17 +11,17 @@ from foretell.text.nested import find_strings, get_map, get_maps
 Words = tuple[str, ...]
 
 
-def list_search_words(changes: Sequence[tuple[str, str]]) -> list[set[Words]]:
-    """Return for each change the groups of words that make a source matter for the checks.
+def list_search_words(changes: Iterable[tuple[str, str]]) -> set[Words]:
+    """Return the groups of words that make a source matter for the checks.
 
     A change is the YAML of an existing object before and after. The latter is "" if it's removed.
     A source that has all words of one group must be rendered.
     """
-    return [set(_list_words(*map(parse_neighbors, texts))) for texts in changes]
+    return {words for texts in changes for words in _list_words(*map(parse_neighbors, texts))}
 
 
 def _list_words(before: Sequence[ClusterObject], after: Sequence[ClusterObject]) -> Iterator[Words]:
-    (old,), new = before, next(iter(after), None)
+    old, new = before[0], next(iter(after), None)
     namespace = old.address.namespace
     if (
         new is None

@@ -95,6 +95,6 @@ def _may_allow_dns(rule: KubeObject) -> bool:
 
 def _may_be_dns_port(port: KubeObject) -> bool:
     first, last = port.get("port"), port.get("endPort", port.get("port"))
-    is_range = isinstance(first, int) and isinstance(last, int)
-    has_port = not is_range or port["port"] <= _DNS_PORT <= port.get("endPort", port["port"])
-    return has_port and port.get("protocol") == "UDP"
+    if isinstance(first, int) and isinstance(last, int) and not first <= _DNS_PORT <= last:
+        return False
+    return port.get("protocol") == "UDP"

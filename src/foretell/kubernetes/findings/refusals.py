@@ -132,7 +132,7 @@ def check_release_size(cluster: Transition) -> Iterator[RawFinding]:
         release = item.release
         is_stored = item.identity.kind != "CustomResourceDefinition"  # it may be in a subchart
         if item.row and is_stored and (release is None or release.deployer.runs_helm):
-            releases[release and release.owner].append(item)
+            releases[release.owner if release else None].append(item)
     for owner, items in releases.items():
         changed = next(filter(cluster.is_changed, items), None)
         size = _measure_release(items) if changed else 0

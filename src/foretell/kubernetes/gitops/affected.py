@@ -13,6 +13,7 @@ from typing import Any, TypeVar
 
 from foretell.errors import AgentRejected, InvalidRequest
 from foretell.kubernetes.diff.identity import KUSTOMIZE_HASH
+from foretell.kubernetes.findings.needs import list_search_words
 from foretell.kubernetes.flux.translate import Reference, list_references
 from foretell.kubernetes.gitops.follow import Node, ObjectTree, TreeWalk, render_node, run_batches
 from foretell.kubernetes.gitops.inputs import SourceInspector
@@ -125,6 +126,7 @@ class _JointWalk:
         self._affected: set[str] = set()
         self._needed: set[str] = set()
         """The keys to render: the affected ones, and those that an affected one may depend on."""
+        self._searched_changes: set[tuple[str, str]] = set()
         self._shared_trees: dict[tuple[str, tuple[str, ...], str], ObjectTree] = {}
 
     async def run(self) -> list[ObjectTree]:
@@ -138,6 +140,7 @@ class _JointWalk:
             self._find_changed_specs,
             self._visit_incomplete_owners,
             self._find_neighbors,
+            self._find_dependents,
         )
         # Each step returns whether it made progress. An earlier step goes first.
         while True:
@@ -271,6 +274,20 @@ class _JointWalk:
                 by_name[name].append((reference, is_added_or_removed))
         return bool(by_name) and await self._search_skipped(_is_neighbor, by_name)
 
+    async def _find_dependents(self) -> bool:
+        """Select the unchanged sources whose objects may need something that the change removes."""
+        before, after = (
+            {item.key: item.text for item in walk.list_objects()}
+            for walk in (self._walks[0], self._walks[-1])
+        )
+        pairs = {(text, after.get(key, "")) for key, text in before.items()}
+        changes = {(old, new) for old, new in pairs if old != new} - self._searched_changes
+        self._searched_changes |= changes
+        if not (changes and self._list_skipped()):
+            return False
+        words = await self._finder.isolation.run(list_search_words, changes)
+        return bool(words) and await self._search_skipped(_mentions_any, words)
+
     async def _search_skipped(
         self, is_needed: Callable[[_SkippedSource, T], bool], objects: T
     ) -> bool:
@@ -400,6 +417,10 @@ def _is_neighbor(
         for item, is_added_or_removed in changes[name]
         if item.cluster == source.cluster
     )
+
+
+def _mentions_any(source: _SkippedSource, word_groups: Iterable[Sequence[str]]) -> bool:
+    return any(source.inputs.mentions(*words) for words in word_groups)
 
 
 def _list_values(node: Node) -> Iterator[Mapping[str, Any]]:

@@ -144,7 +144,11 @@ class RowComparer:
         affected = [row for row in rows.values() if trees.affect(row)]
         shared_secrets = await self._find_shared_secrets(trees, affected)
         diffs = dict.fromkeys(rows, UNAFFECTED)
-        compared = ComparedClusters(self.context.compare, trees.sides[-1].config.kube_version or "")
+        compared = ComparedClusters(
+            self.context.compare,
+            trees.sides[-1].config.kube_version or "",
+            has_gaps=bool(proposed and any(gap.lacks_objects for gap in proposed.tree.gaps)),
+        )
         for row in affected:
             secrets = placeholders.union(shared_secrets.get(row.name, ()))
             try:

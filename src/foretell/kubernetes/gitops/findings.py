@@ -21,6 +21,7 @@ class ComparedClusters:
 
     settings: CompareSettings
     kube_version: str
+    has_gaps: bool
     _rows: dict[str, list[ComparedRow]] = field(default_factory=lambda: defaultdict(list))
 
     def add(self, cluster: str, row: Row, result: KindResult, proposed: Manifests | None) -> None:
@@ -39,11 +40,10 @@ class ComparedClusters:
         findings = defaultdict[str, list[Finding]](list)
         unaffected = [row for row in rows if not diffs[row.name].is_affected]
         neighbors = [item for row in unaffected for item in row.sides[-1].objects]
-        has_gaps = any(gap.lacks_objects for row in rows for gap in row.gaps)
         for name, compared in self._rows.items():
             text = join_documents(item for item in neighbors if item.cluster == name)
             version = "" if name else self.kube_version
-            cluster = ClusterInput(compared, self.settings, text, has_gaps, version)
+            cluster = ClusterInput(compared, self.settings, text, self.has_gaps, version)
             for row_name, items in (await collect_findings(cluster, isolation)).items():
                 findings[row_name] += items
         return {name: _add_to_diff(diff, findings[name]) for name, diff in diffs.items()}

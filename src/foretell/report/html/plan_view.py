@@ -30,14 +30,15 @@ from foretell.report.edits import (
     is_blocked,
     list_shared_changes,
 )
+from foretell.report.findings import FindingLine, is_breaking, list_finding_lines
 from foretell.report.headline import DisplayStatus, build_headline, changes_immutable_field
 from foretell.report.rows import (
     VIOLATIONS,
     Cell,
     ChangeRow,
-    Finding,
+    Remark,
     Section,
-    collect_findings,
+    collect_remarks,
     describe_action,
     list_highlights,
 )
@@ -88,7 +89,7 @@ class Notice(NamedTuple):
     """A denial, error, warning, note or deletion as a sentence, and the targets that it's about."""
 
     text: str
-    finding: Finding
+    remark: Remark
     target_names: tuple[str, ...]
     is_denial: bool
 
@@ -111,9 +112,8 @@ class EditRow:
         target = self.edit.targets[0]
         has_status = {
             DisplayStatus.BLOCKED: is_blocked(target),
-            DisplayStatus.DELETES: any(
-                is_destructive(change) or scales_to_zero(change) for change in target.resources
-            ),
+            DisplayStatus.DELETES: is_breaking(target)
+            or any(is_destructive(change) or scales_to_zero(change) for change in target.resources),
             DisplayStatus.IMMUTABLE: changes_immutable_field(target),
             DisplayStatus(self.edit.category): True,
         }
@@ -131,14 +131,19 @@ class EditRow:
         return status
 
     @cached_property
+    def findings(self) -> list[FindingLine]:
+        """The findings of the edit's targets."""
+        return list_finding_lines(self.edit.targets)
+
+    @cached_property
     def notices(self) -> list[Notice]:
         """The deletions, denials, errors and warnings of the edit's targets, the worst first."""
         return [
             Notice(
-                _format_notice(section, finding), finding, target_names, section.title == VIOLATIONS
+                _format_notice(section, remark), remark, target_names, section.title == VIOLATIONS
             )
-            for section in collect_findings(self.edit.targets)
-            for finding, target_names in section.findings.items()
+            for section in collect_remarks(self.edit.targets)
+            for remark, target_names in section.remarks.items()
         ]
 
     @cached_property
@@ -155,7 +160,7 @@ class EditRow:
         return [
             notice
             for notice in notices
-            if notice.finding.message or notice.finding.subject != title_change.title
+            if notice.remark.message or notice.remark.subject != title_change.title
         ]
 
     @cached_property
@@ -167,8 +172,8 @@ class EditRow:
     def search_text(self) -> str:
         """The text to search in: title, objects and rule messages, in lowercase."""
         objects = (item.change.short_title for item in (*self.edit.specific, *self.edit.common))
-        rules = (notice.text for notice in self.notices if not notice.finding.is_object)
-        return " ".join([self.title, *objects, *rules]).casefold()
+        rules = (notice.text for notice in self.notices if not notice.remark.is_object)
+        return " ".join([self.title, *objects, *rules, *map(str, self.findings)]).casefold()
 
 
 @dataclass(eq=False)
@@ -267,6 +272,7 @@ class TargetsView:
         edits = group_edits(targets if is_computing else select_affected(targets))
         self.is_computing = is_computing
         self.description = describe_edits(edits)
+        self.findings = list_finding_lines(targets)
         self.highlights = list_highlights(edits, count_charts(edits, files))
         self._changes = list_shared_changes(edits)
         self.edits = sorted(
@@ -424,9 +430,9 @@ def sum_lines(counts: Sequence[KindChanges | LineCounts]) -> LineCounts:
     )
 
 
-def _format_notice(section: Section, finding: Finding) -> str:
-    sentence = section.format_finding(finding)
-    return f"{section.title.lower()}: {sentence}" if finding.is_object else sentence
+def _format_notice(section: Section, remark: Remark) -> str:
+    sentence = section.format_remark(remark)
+    return f"{section.title.lower()}: {sentence}" if remark.is_object else sentence
 
 
 def _count_specific_lines(shared_change: SharedChange) -> LineCounts:

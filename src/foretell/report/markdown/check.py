@@ -12,9 +12,11 @@ import hashlib
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from enum import StrEnum
+from itertools import chain
 from typing import Any
 
 from foretell.model.commit import CommitReport, describe_failure
+from foretell.model.finding import Check, Severity
 from foretell.model.impact import PAST_TENSE
 from foretell.model.plan import PlanStatus
 from foretell.model.result import Action, Status
@@ -24,6 +26,7 @@ from foretell.model.summary import (
     PlanReport,
     Summary,
     choose_conclusion,
+    count_rule_violations,
     describe_changes,
     describe_unaffected,
     format_summary_line,
@@ -34,6 +37,7 @@ from foretell.model.summary import (
 from foretell.model.verdict import Verdict
 from foretell.report.comparison import list_object_diffs
 from foretell.report.edits import MANY_TARGETS, Edit, count_charts, group_edits
+from foretell.report.findings import is_failing
 from foretell.report.headline import build_commit_headline, format_headline
 from foretell.report.markdown.comment import format_commit_introduction, format_commit_totals
 from foretell.report.markdown.escape import (
@@ -43,9 +47,10 @@ from foretell.report.markdown.escape import (
     truncate_lines,
 )
 from foretell.report.markdown.excerpts import RankedDiff, select_hunks
+from foretell.report.markdown.findings import format_findings
 from foretell.report.markdown.table import (
-    format_finding_lists,
     format_highlights,
+    format_remark_lists,
     format_target_table,
     join_target_names,
 )
@@ -53,7 +58,7 @@ from foretell.report.markdown.truncation import (
     format_truncated_diff,
     render_within_budget,
 )
-from foretell.report.rows import collect_findings
+from foretell.report.rows import collect_remarks
 from foretell.text.wording import format_count, join_names, pluralize
 
 CHECK_LIMIT = 65_535
@@ -157,7 +162,7 @@ def make_commit_check(report: CommitReport, limit: int = CHECK_LIMIT) -> CheckCo
     ]
     return CheckContent(
         title=truncate_with_hash(format_headline(build_commit_headline(report)), NAME_LIMIT),
-        summary=_append_findings(paragraphs, affected, limit),
+        summary=_append_remarks(paragraphs, affected, limit),
         text=_format_sections(list(_list_sections(edits)), limit),
         conclusion=report.conclusion,
         annotations=make_annotations(affected),
@@ -176,8 +181,10 @@ def _format_plan_title(
 def _format_target_title(rollup: TargetRollup, summary: Summary) -> str:
     """Return the title of a target's check, such as `1 added, 2 modified, 1 violation`."""
     parts = [describe_changes(rollup)]
-    if summary.violations:
-        parts.append(pluralize(summary.violations, "violation"))
+    if is_failing(rollup):
+        parts.insert(0, "Will fail")
+    if count := count_rule_violations([rollup]):
+        parts.append(pluralize(count, "violation"))
     if summary.validation_errors:
         parts.append(f"{pluralize(summary.validation_errors, 'rule')} errored")
     return truncate_with_hash(", ".join(parts), NAME_LIMIT)
@@ -225,18 +232,17 @@ def _format_summary(
     summary = summarize(targets)
     line = format_summary_line(targets, summary) if report.summary else report.status
     highlights = format_highlights(edits, limit // 8)
-    paragraphs = [title, f"**Summary:** {line}", highlights, *extra_paragraphs]
-    return _append_findings([*paragraphs, describe_unaffected(summary)], targets, limit)
+    findings = format_findings(targets, limit // 8)
+    paragraphs = [title, findings, f"**Summary:** {line}", highlights, *extra_paragraphs]
+    return _append_remarks([*paragraphs, describe_unaffected(summary)], targets, limit)
 
 
-def _append_findings(paragraphs: Sequence[str], targets: Sequence[TargetRollup], limit: int) -> str:
-    """Join the paragraphs that aren't empty, and the findings that fit in `limit` characters."""
+def _append_remarks(paragraphs: Sequence[str], targets: Sequence[TargetRollup], limit: int) -> str:
+    """Join the paragraphs that aren't empty, and the remarks that fit in `limit` characters."""
     paragraphs = list(filter(None, paragraphs))
-    findings_budget = limit - len("\n\n".join(paragraphs)) - len("\n\n")
+    remarks_budget = limit - len("\n\n".join(paragraphs)) - len("\n\n")
     return truncate_lines(
-        "\n\n".join(
-            [*paragraphs, *format_finding_lists(collect_findings(targets), findings_budget)]
-        ),
+        "\n\n".join([*paragraphs, *format_remark_lists(collect_remarks(targets), remarks_budget)]),
         limit,
     )
 
@@ -435,15 +441,15 @@ def _explain_missing_diff(result: ResultState) -> str:
 
 
 def make_annotations(targets: Sequence[TargetRollup]) -> tuple[Annotation, ...]:
-    """Return a GitHub annotation for each denial and changed object whose file is known.
+    """Return a GitHub annotation for each finding, denial and changed object whose file is known.
 
     The message names the first affected target and counts the others.
     """
     targets_by_annotation: dict[Annotation, list[str]] = {}
     for rollup in targets:
-        for verdict in rollup.verdicts:
-            for annotation in _make_denial_annotations(verdict):
-                targets_by_annotation.setdefault(annotation, []).append(format_target_name(rollup))
+        denials = map(_make_denial_annotations, rollup.verdicts)
+        for annotation in chain(_make_finding_annotations(rollup), *denials):
+            targets_by_annotation.setdefault(annotation, []).append(format_target_name(rollup))
     for rollup in targets:
         for change in rollup.resources:
             if change.action is not Action.NO_OP and (path := _parse_repository_path(change.file)):
@@ -452,6 +458,23 @@ def make_annotations(targets: Sequence[TargetRollup]) -> tuple[Annotation, ...]:
                 targets_by_annotation.setdefault(annotation, []).append(format_target_name(rollup))
     annotations = list(targets_by_annotation)[:ANNOTATIONS_LIMIT]
     return tuple(_add_target_names(item, targets_by_annotation[item]) for item in annotations)
+
+
+def _make_finding_annotations(rollup: TargetRollup) -> Iterator[Annotation]:
+    """Annotate the file of each finding's object. If that doesn't change, take another file."""
+    files = {change.title: change.file for change in rollup.resources if change.file}
+    blocking = {
+        verdict.rule for verdict in rollup.verdicts if verdict.is_finding and verdict.blocks
+    }
+    for finding in rollup.findings:
+        is_note = finding.severity is Severity.NOTE
+        file = files.get(finding.object) or (None if is_note else next(iter(files.values()), None))
+        is_routine = is_note and finding.check == Check.RESTART
+        if not is_routine and (path := _parse_repository_path(file)):
+            level = Level.NOTICE if is_note else Level.WARNING
+            if finding.severity is Severity.FAILS and finding.check in blocking:
+                level = Level.FAILURE
+            yield Annotation(path, 1, 1, level, finding.check, finding.message)
 
 
 def _make_denial_annotations(verdict: Verdict) -> Iterator[Annotation]:

@@ -1,6 +1,6 @@
 """Format the comment on a pull request, within GitHub's limit.
 
-If the comment is too long, diffs are shortened or left out first. Table rows and findings are left
+If the comment is too long, diffs are shortened or left out first. Table rows and remarks are left
 out next. The comment says how much is missing.
 """
 
@@ -31,11 +31,12 @@ from foretell.report.files import (
 )
 from foretell.report.headline import build_commit_headline, format_headline
 from foretell.report.markdown.escape import escape_inline, format_code
+from foretell.report.markdown.findings import format_findings
 from foretell.report.markdown.table import (
     format_change_table,
-    format_finding_lists,
     format_highlights,
     format_list_within_limit,
+    format_remark_lists,
     format_target_table,
     join_target_names,
 )
@@ -44,7 +45,7 @@ from foretell.report.markdown.truncation import (
     append_diffs_within_limit,
     describe_omitted_diffs,
 )
-from foretell.report.rows import CellPart, Section, Style, abbreviate_findings, collect_findings
+from foretell.report.rows import CellPart, Section, Style, abbreviate_remarks, collect_remarks
 from foretell.text.wording import format_count
 
 COMMENT_LIMIT = 65_536
@@ -79,7 +80,7 @@ def format_comment(
     """
     return _format_comment(
         select_affected(report.targets),
-        list(_format_above_table(report)),
+        list(_format_above_table(report, limit // 8)),
         list(_format_below_table(report)),
         limit,
         footer or _format_show_command(report),
@@ -118,7 +119,7 @@ def _format_comment(
     names targets.
     """
     longest_footer = describe_omitted_diffs(estimate_diff_count(targets)) + footer
-    sections = collect_findings(targets)
+    sections = collect_remarks(targets)
     alert = _format_alert(targets, sections)
     # The alert can be dropped if it doesn't fit, because the summary line has the same counts.
     if alert and len("\n\n".join([*above_table, alert, *below_table, longest_footer])) < limit:
@@ -128,18 +129,18 @@ def _format_comment(
     groups, charts = group_diffs(edits), None
     if files is not None:
         charts = count_charts(edits, files)
-        sections = abbreviate_findings(sections, len(targets))
+        sections = abbreviate_remarks(sections, len(targets))
         groups = abbreviate_groups(groups, len(targets))
     if highlights := format_highlights(edits, budget // 4, charts):
         above_table.append(highlights)
         budget -= len(highlights) + len("\n\n")
-    findings = list(format_finding_lists(sections, budget // 2))
-    budget -= sum(len(text) + len("\n\n") for text in findings)
+    remarks = list(format_remark_lists(sections, budget // 2))
+    budget -= sum(len(text) + len("\n\n") for text in remarks)
     diffs = [_make_collapsible(group) for group in groups]
     # If the table must be truncated anyway, leave room for the most important diffs.
     reserved = min(sum(diff.measure() for diff in diffs[:RESERVED_DIFF_COUNT]), budget // 4)
     table = format_target_table(targets, edits, budget - len("\n\n"), reserved) if edits else ""
-    overview = "\n\n".join(part for part in [*above_table, table, *below_table, *findings] if part)
+    overview = "\n\n".join(part for part in [*above_table, table, *below_table, *remarks] if part)
     return append_diffs_within_limit(overview, diffs, limit, footer)
 
 
@@ -157,7 +158,7 @@ def estimate_diff_count(targets: Iterable[TargetRollup]) -> int:
 
 
 def format_commit_introduction(report: CommitReport, budget: int) -> Iterator[str]:
-    """Yield the headline, the version, failures and the files that aren't covered.
+    """Yield the headline, the version, findings, failures and the files that aren't covered.
 
     The lists have at most `budget` characters together.
     """
@@ -166,6 +167,9 @@ def format_commit_introduction(report: CommitReport, budget: int) -> Iterator[st
     name = escape_inline(report.title) if len(report.plans) == 1 else len(report.plans)
     commit = f" **Commit:** {_format_short_sha(report.github.sha)}" if report.github else ""
     yield f"**{label}:** {name} **Version:** {escape_inline(report.tag)}{commit}"
+    if findings := format_findings(report.targets, budget // 2):
+        yield findings
+        budget -= len(findings)
     messages = [
         CellPart(f"{'Failed' if plan.status is PlanStatus.FAILED else 'Warning'}: {message}")
         for plan, message in report.list_plan_messages()
@@ -196,7 +200,7 @@ def format_commit_totals(report: CommitReport, budget: int) -> Iterator[str]:
             yield text
 
 
-def _format_above_table(report: PlanReport) -> Iterator[str]:
+def _format_above_table(report: PlanReport, findings_budget: int) -> Iterator[str]:
     """Yield the paragraphs above the table: title, version, link, selectors and any failure."""
     yield _TITLE
     name, tag = escape_inline(report.deployment_name), escape_inline(report.tag)
@@ -205,6 +209,8 @@ def _format_above_table(report: PlanReport) -> Iterator[str]:
         timestamp = report.created_at.strftime("%Y-%m-%d %H:%M UTC")
         title += f" **Commit:** {_format_short_sha(report.github.sha)} at {timestamp}"
     yield title
+    if findings := format_findings(report.targets, findings_budget):
+        yield findings
     if report.url:
         yield f"[Review this plan in Foretell]({report.url})"
     selectors = (report.environment_selector, report.resource_selector)
@@ -222,7 +228,7 @@ def _format_below_table(report: PlanReport) -> Iterator[str]:
     """Yield the paragraphs below the table: the summary, and changes since the last push."""
     if report.summary is None:
         if report.status is PlanStatus.COMPUTING:
-            yield "Finding the targets."
+            yield "Remark the targets."
     else:
         if unaffected := describe_unaffected(report.summary):
             yield unaffected
@@ -262,7 +268,7 @@ def _make_collapsible(group: DiffGroup) -> CollapsibleDiff:
 
 
 def _format_alert(targets: Sequence[TargetRollup], sections: Sequence[Section]) -> str:
-    """Return a `[!CAUTION]` box that counts the most important findings and names their targets.
+    """Return a `[!CAUTION]` box that counts the most important remarks and names their targets.
 
     Returns "" if there are no blocking violations, errors or destructive changes.
     """
@@ -282,7 +288,7 @@ def _format_alert_lines(
         for verdict in rollup.verdicts:
             if verdict.status is VerdictStatus.ERRORED:
                 rule_errors.append(name)
-            elif verdict.blocks:
+            elif verdict.blocks and not verdict.is_finding:
                 violations += [name] * count_denials(verdict)
         if rollup.status is Status.ERRORED and rollup.settled:
             target_errors.append(name)
@@ -291,8 +297,8 @@ def _format_alert_lines(
     yield from _format_alert_line(len(target_errors), "target", " errored", target_errors)
     for section in sections:
         if suffix := _ALERT_SUFFIXES.get(section.title):
-            target_names = (name for names in section.findings.values() for name in names)
-            yield from _format_alert_line(len(section.findings), "resource", suffix, target_names)
+            target_names = (name for names in section.remarks.values() for name in names)
+            yield from _format_alert_line(len(section.remarks), "resource", suffix, target_names)
 
 
 def _format_alert_line(
@@ -308,6 +314,7 @@ def format_comparison_comment(report: TargetReport, limit: int = COMMENT_LIMIT) 
     """Return the Markdown of `foretell diff`: counts, notes, a table of objects and their diffs."""
     paragraphs = [
         f"**{escape_inline(report.headline)}**",
+        format_findings([report.target], limit // 8),
         "\n".join(f"- {escape_inline(note)}" for note in report.list_notes(MAX_NOTES)),
         format_highlights(report.edits, limit // 8, count_charts(report.edits)),
     ]

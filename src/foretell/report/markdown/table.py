@@ -1,4 +1,4 @@
-"""Format tables and lists of findings in Markdown, with as many rows as fit."""
+"""Format tables and lists of remarks in Markdown, with as many rows as fit."""
 
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
@@ -19,7 +19,7 @@ from foretell.report.rows import (
     CellPart,
     ChangeRow,
     Column,
-    Finding,
+    Remark,
     Section,
     Style,
     count_violations,
@@ -33,7 +33,7 @@ MAX_CHANGE_ROWS = 200
 """The maximum number of rows in a table of changes, which leaves room for the diffs."""
 MAX_EDIT_ROWS = 20
 MAX_LISTED_TARGETS = 20
-"""The maximum number of targets listed for one finding. The table lists all of them."""
+"""The maximum number of targets listed for one remark. The table lists all of them."""
 MIN_ROW_LENGTH = 16
 """No row of a target has fewer characters. This limits how many rows are worth formatting."""
 
@@ -162,13 +162,13 @@ def _rank_urgency(rollup: TargetRollup) -> tuple[bool, int]:
     return (not is_urgent, _URGENCY_ORDER.index(classify_target(rollup)))
 
 
-def format_finding_lists(sections: Sequence[Section], budget: int) -> Iterator[str]:
+def format_remark_lists(sections: Sequence[Section], budget: int) -> Iterator[str]:
     """Yield each section with as many of its lines as fit, and a count of the others.
 
     Each section gets a fair share of `budget` characters, so a long list can't crowd out the rest.
     """
     lists = {
-        f"**{section.title}**\n": [_format_finding_line(*item) for item in section.findings.items()]
+        f"**{section.title}**\n": [_format_remark_line(*item) for item in section.remarks.items()]
         for section in sections
     }
     lengths = [len("\n".join([header, *lines]) + "\n\n") for header, lines in lists.items()]
@@ -180,18 +180,18 @@ def format_finding_lists(sections: Sequence[Section], budget: int) -> Iterator[s
             yield text
 
 
-def _format_finding_line(finding: Finding, target_names: Sequence[str]) -> str:
-    """Format a finding as a list item: `- **rule** on production / eu: message`."""
+def _format_remark_line(remark: Remark, target_names: Sequence[str]) -> str:
+    """Format a remark as a list item: `- **rule** on production / eu: message`."""
     label = join_target_names(target_names)
-    if finding.subject:
+    if remark.subject:
         subject = (
-            format_code(finding.subject)
-            if finding.is_object
-            else f"**{escape_inline(finding.subject)}**"
+            format_code(remark.subject)
+            if remark.is_object
+            else f"**{escape_inline(remark.subject)}**"
         )
-        note = f" ({escape_inline(finding.note)})" if finding.note else ""
+        note = f" ({escape_inline(remark.note)})" if remark.note else ""
         label = f"{subject}{note} on {label}"
-    return f"- {label}: {escape_inline(finding.message)}" if finding.message else f"- {label}"
+    return f"- {label}: {escape_inline(remark.message)}" if remark.message else f"- {label}"
 
 
 def join_target_names(target_names: Sequence[str], limit: int = MAX_LISTED_TARGETS) -> str:
