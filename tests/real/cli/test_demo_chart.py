@@ -52,19 +52,22 @@ async def test_each_resource_changes_as_described(tools: AgentTools, tmp_path: P
     base = await build_sides(repository, BASE_TAG, tmp_path / "trees")
     head = await build_sides(repository, HEAD_TAG, tmp_path / "trees")
     agent = HelmAgent(tools)
-    actions = {}
+    actions, problems = {}, set()
     for name, side in head.items():
         outcome = await agent.plan(make_context("helm", current=base[name], proposed=side), None)
         assert isinstance(outcome, Done)
         manifest = outcome.results[0]
         actions[name] = {change.kind: str(change.action) for change in manifest.resources}
+        problems |= {
+            (name[:4], item.severity) for item in manifest.findings if item.severity != "note"
+        }
+    assert problems == {("stag", "fails"), ("prod", "breaks")}
     image = {"Deployment": "modify"}
     scaled = {"HorizontalPodAutoscaler": "add", **image}
     assert actions == {
         "dev-1": image,
         "dev-2": image,
         "dev-pinned": {},
-        "staging-eu": image,
-        "staging-us": image,
+        **dict.fromkeys(("staging-eu", "staging-us"), {"Service": "modify", **image}),
         **dict.fromkeys(("prod-ap", "prod-eu-1", "prod-eu-2", "prod-us"), scaled),
     }
