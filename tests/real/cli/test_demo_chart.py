@@ -68,6 +68,7 @@ async def test_each_resource_changes_as_described(tools: AgentTools, tmp_path: P
         "dev-1": image,
         "dev-2": image,
         "dev-pinned": {},
-        **dict.fromkeys(("staging-eu", "staging-us"), {"Service": "modify", **image}),
+        "staging-eu": {"Service": "modify", **image},
+        "staging-us": {"Service": "modify", **image},
         **dict.fromkeys(("prod-ap", "prod-eu-1", "prod-eu-2", "prod-us"), scaled),
     }

@@ -243,7 +243,7 @@ def _format_below_table(report: PlanReport) -> Iterator[str]:
     """Yield the paragraphs below the table: the summary, and changes since the last push."""
     if report.summary is None:
         if report.status is PlanStatus.COMPUTING:
-            yield "Remark the targets."
+            yield "Finding the targets."
     else:
         if unaffected := describe_unaffected(report.summary):
             yield unaffected

@@ -34,3 +34,32 @@ def find(
     before: Sequence[KubeObject], after: Sequence[KubeObject], **fields: Any
 ) -> tuple[Finding, ...]:
     return run_checks(ClusterInput([compare_row(before, after)], **fields)).get("", ())
+
+
+def workload(
+    name: str = "api",
+    *,
+    labels: Any = None,
+    container: Any = None,
+    pod: Any = None,
+    metadata: Any = None,
+    **spec: Any,
+) -> KubeObject:
+    """Return a Deployment whose pods have the label `app: NAME` and the port `web`, 3000."""
+    ports = [{"name": "web", "containerPort": 3000}]
+    containers = [{"name": "app", "image": "api:1", "ports": ports, **(container or {})}]
+    template = {
+        "metadata": {"labels": labels or {"app": name}},
+        "spec": {"containers": containers, **(pod or {})},
+    }
+    return make("apps/v1/Deployment", name, metadata, spec={"template": template, **spec})
+
+
+def service(name: str = "api", target: Any = "web", port: int = 80, **spec: Any) -> KubeObject:
+    ports = [{"port": port, "targetPort": target}]
+    return make("v1/Service", name, spec={"selector": {"app": "api"}, "ports": ports, **spec})
+
+
+def summarize(findings: Sequence[Finding]) -> list[str]:
+    """Return the severity and the check of each finding, except for restarts."""
+    return [f"{item.severity} {item.check}" for item in findings if item.check != "restart"]

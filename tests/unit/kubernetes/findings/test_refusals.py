@@ -1,5 +1,18 @@
+"""Changes that are refused, as far as that is known without an API server."""
+
+import base64
+import random
+from typing import Any
+
+import pytest
+
+from foretell.kubernetes.diff.identity import KubeObject
+from foretell.kubernetes.diff.releases import HELM, ReleaseObjects
+from foretell.kubernetes.findings.cluster import ClusterInput, ComparedRow
+from foretell.kubernetes.findings.table import run_checks
 from foretell.model.finding import Finding, Severity
-from tests.unit.kubernetes.findings.objects import find, make
+from foretell.model.result import Action, ChangeValues, ResourceChange, Unmasked
+from tests.unit.kubernetes.findings.objects import find, make, service, summarize
 
 
 def test_update_of_an_immutable_field_fails() -> None:
@@ -8,3 +21,73 @@ def test_update_of_an_immutable_field_fails() -> None:
     assert find([before], [after]) == (
         Finding(Severity.FAILS, "immutable-field", "Secret/app/tls", "type", message),
     )
+
+
+@pytest.mark.parametrize(
+    ("annotations", "spec", "expected"),
+    [
+        ({}, {}, ["fails immutable-field"]),
+        ({"helm.sh/hook": "pre-upgrade"}, {}, []),
+        ({"kustomize.toolkit.fluxcd.io/force": "enabled"}, {}, []),
+        ({}, {"ttlSecondsAfterFinished": 60}, ["note immutable-field"]),
+    ],
+)
+def test_job_that_is_recreated_does_not_fail(
+    annotations: Any, spec: Any, expected: list[str]
+) -> None:
+    before, after = (
+        make(
+            "batch/v1/Job",
+            "seed",
+            {"annotations": annotations},
+            spec={"completions": count, **spec},
+        )
+        for count in (2, 3)
+    )
+    assert summarize(find([before], [after])) == expected
+
+
+def test_manifest_may_spell_out_what_the_cluster_has_assigned() -> None:
+    assert summarize(find([service()], [service(clusterIP="10.0.0.9")])) == ["note immutable-field"]
+
+
+@pytest.mark.parametrize(("version", "count"), [("", 1), ("v1.25.3", 1), ("1.24", 0)])
+def test_removed_api_fails_unless_the_base_uses_it(version: str, count: int) -> None:
+    old, new = (make("batch/v1beta1/CronJob", "report", spec={"schedule": text}) for text in "ab")
+    assert summarize(find([], [new], kube_version=version)) == ["fails removed-api"] * count
+    assert not find([old], [new], kube_version=version)
+
+
+def test_crd_stops_serving_a_version_in_use() -> None:
+    def crd(*, served: bool) -> KubeObject:
+        spec = {
+            "group": "a.example",
+            "names": {"kind": "Pet"},
+            "versions": [{"name": "v1", "served": served}],
+        }
+        return make("apiextensions.k8s.io/v1/CustomResourceDefinition", "pets.a.example", spec=spec)
+
+    pet = make("a.example/v1/Pet", "cat")
+    assert summarize(find([crd(served=True), pet], [crd(served=False), pet])) == [
+        "fails removed-api"
+    ]
+
+
+def test_large_objects() -> None:
+    small, medium, large = (
+        make("v1/ConfigMap", "maps", data={"a": "map " * count}) for count in (1, 70_000, 270_000)
+    )
+    assert summarize(find([small], [medium])) == ["note too-large"]  # only for client-side apply
+    assert summarize(find([medium], [large])) == ["fails too-large"]
+
+
+def test_release_that_helm_cannot_store() -> None:
+    noise = random.Random(1)
+    objects = [
+        make("v1/ConfigMap", name, data={"a": base64.b85encode(noise.randbytes(210_000)).decode()})
+        for name in "abcd"
+    ]
+    changes = [ResourceChange("ConfigMap", "d", Action.ADD)]  # comparing that much noise is slow
+    unmasked = Unmasked(objects[:3], objects, (ChangeValues("d", "", [], objects[3:]),))
+    row = ComparedRow(changes, unmasked, releases=[ReleaseObjects(HELM)])
+    assert summarize(run_checks(ClusterInput([row]))[""]) == ["fails too-large"]

@@ -1,0 +1,213 @@
+"""References that a change breaks, and harmless changes that look similar."""
+
+from dataclasses import replace
+from typing import Any
+
+import pytest
+
+from foretell.kubernetes.diff.identity import KubeObject
+from foretell.kubernetes.findings.cluster import ClusterInput
+from foretell.kubernetes.findings.table import run_checks
+from foretell.model.finding import Finding, Severity
+from foretell.model.inventory import CompareSettings
+from tests.canary import assert_absent
+from tests.unit.kubernetes.findings.objects import (
+    compare_row,
+    find,
+    join,
+    make,
+    service,
+    summarize,
+    workload,
+)
+
+RBAC, FLUX = "rbac.authorization.k8s.io/v1", "kustomize.toolkit.fluxcd.io/v1/Kustomization"
+CONFIG = make("v1/ConfigMap", "flags", data={"beta": "on", "theme": "dark"})
+SECRET = make("v1/Secret", "db", data={"url": "cG9zdGdyZXM6Ly9kYg=="})
+EXTERNAL = make("external-secrets.io/v1/ExternalSecret", "vault", spec={"target": {"name": "db"}})
+NAMESPACE = make("v1/Namespace", "app")
+ELSEWHERE = {"namespace": "other"}
+MISSING, NO_PART = "breaks missing-object", "breaks missing-key-or-port"
+
+
+def reader(name: str = "flags", key: str = "configMapRef", **fields: Any) -> KubeObject:
+    optional = {"optional": fields.pop("optional", False)}
+    return workload(container={"envFrom": [{key: {"name": name, **optional}}]}, **fields)
+
+
+def key_reader(key: str) -> KubeObject:
+    source = {"configMapKeyRef": {"name": "flags", "key": key}}
+    return workload(container={"env": [{"name": "A", "valueFrom": source}]})
+
+
+def mounter(volume: KubeObject, *, is_mounted: bool = True) -> KubeObject:
+    mounts = {"volumeMounts": [{"name": "files", "mountPath": "/f"}] if is_mounted else []}
+    return workload(container=mounts, pod={"volumes": [{"name": "files", **volume}]})
+
+
+def ingress(name: str = "api", port: int = 80) -> KubeObject:
+    paths = [{"backend": {"service": {"name": name, "port": {"number": port}}}}]
+    return make(
+        "networking.k8s.io/v1/Ingress", "edge", spec={"rules": [{"http": {"paths": paths}}]}
+    )
+
+
+def account(name: str) -> list[KubeObject]:
+    return [make("v1/ServiceAccount", name), workload(pod={"serviceAccountName": name})]
+
+
+def binding(subject: str) -> KubeObject:
+    role, subjects = (
+        {"kind": "ClusterRole", "name": "watcher"},
+        [{"kind": "ServiceAccount", "name": subject}],
+    )
+    return make(f"{RBAC}/RoleBinding", "watch", roleRef=role, subjects=subjects)
+
+
+SECRET_READER = reader("db", "secretRef")
+USERS = {
+    "envFrom": (CONFIG, reader()),
+    "volume": (SECRET, mounter({"secret": {"secretName": "db"}})),
+    "projection": (CONFIG, mounter({"projected": {"sources": [{"configMap": {"name": "flags"}}]}})),
+    "claim": (
+        make("v1/PersistentVolumeClaim", "disk"),
+        mounter({"persistentVolumeClaim": {"claimName": "disk"}}),
+    ),
+    "account": tuple(account("bot")),
+    "class": (
+        make("scheduling.k8s.io/v1/PriorityClass", "high"),
+        workload(pod={"priorityClassName": "high"}),
+    ),
+    "backend": (service(), ingress()),
+    "route": (
+        service(),
+        make(
+            "gateway.networking.k8s.io/v1/HTTPRoute",
+            "edge",
+            ELSEWHERE,
+            spec={"rules": [{"backendRefs": [{"name": "api", "namespace": "app", "port": 80}]}]},
+        ),
+    ),
+    "webhook": (
+        service(),
+        make(
+            "admissionregistration.k8s.io/v1/ValidatingWebhookConfiguration",
+            "guard",
+            webhooks=[{"clientConfig": {"service": {"name": "api", "namespace": "app"}}}],
+        ),
+    ),
+    "scale target": (
+        workload(),
+        make(
+            "autoscaling/v2/HorizontalPodAutoscaler",
+            "auto",
+            spec={"scaleTargetRef": {"kind": "Deployment", "name": "api"}},
+        ),
+    ),
+    "role": (make(f"{RBAC}/ClusterRole", "watcher"), binding("bot")),
+    "dependsOn": (make(FLUX, "base"), make(FLUX, "apps", spec={"dependsOn": [{"name": "base"}]})),
+    "the Secret of an operator": (EXTERNAL, SECRET_READER),
+    "namespace": (NAMESPACE, CONFIG),
+}
+
+
+@pytest.mark.parametrize(("target", "user"), USERS.values(), ids=USERS)
+def test_removal_breaks_only_while_the_user_remains(target: KubeObject, user: KubeObject) -> None:
+    assert [item.severity for item in find([target, user], [user])] == [Severity.BREAKS]
+    assert not find([target, user], [])
+    assert not find([user], [user, make("v1/ConfigMap", "unrelated")])  # it never held
+
+
+def renamed(item: KubeObject, name: str, **metadata: Any) -> KubeObject:
+    return item | {"metadata": {"name": name, **metadata}}
+
+
+KEPT = renamed(CONFIG, "flags", annotations={"helm.sh/resource-policy": "keep"})
+LESS = CONFIG | {"data": {"theme": "dark"}}
+UNUSED_VOLUME = mounter({"configMap": {"name": "flags"}}, is_mounted=False)
+DATABASE = make("postgresql.cnpg.io/v1/Cluster", "api", spec={"instances": 2})
+CASES: dict[str, tuple[list[KubeObject], list[KubeObject], list[str]]] = {
+    "optional": ([CONFIG, reader(optional=True)], [reader(optional=True)], []),
+    "no pods": ([CONFIG, reader(replicas=0)], [reader(replicas=0)], []),
+    "not mounted": ([CONFIG, UNUSED_VOLUME], [UNUSED_VOLUME], []),
+    "left behind": ([KEPT, reader()], [reader()], []),
+    "an operator takes over": ([SECRET, SECRET_READER], [EXTERNAL, SECRET_READER], []),
+    "an operator's Service": (
+        [service("api-rw"), ingress("api-rw")],
+        [DATABASE, ingress("api-rw")],
+        [],
+    ),
+    "a variable as the name": ([CONFIG, reader()], [renamed(CONFIG, "${NAME}"), reader()], []),
+    "default account": (account("default"), account("default")[1:], []),
+    "new hash": (
+        [renamed(CONFIG, "flags-5g2kd7t9bm"), reader("flags-5g2kd7t9bm")],
+        [renamed(LESS, "flags-h84fc6m2tk"), reader("flags-h84fc6m2tk")],
+        [],
+    ),
+    "typo": ([CONFIG, reader()], [CONFIG, reader("flagss")], [MISSING]),
+    "to an unknown object": (
+        [CONFIG, reader()],
+        [CONFIG, reader("shared")],
+        ["note missing-object"],
+    ),
+    "user moves away": ([CONFIG, reader()], [CONFIG, reader(metadata=ELSEWHERE)], [MISSING]),
+    "key": ([CONFIG, key_reader("beta")], [LESS, key_reader("beta")], [NO_PART, "note no-restart"]),
+    "other key": ([CONFIG, key_reader("theme")], [LESS, key_reader("theme")], []),
+    "new use of no key": ([LESS, workload()], [LESS, key_reader("beta")], [NO_PART]),
+    "key that was missing": ([CONFIG, key_reader("gone")], [LESS, key_reader("gone")], []),
+    "port": ([service(), ingress()], [service(port=81), ingress()], [NO_PART]),
+    "port on both": ([service(), ingress()], [service(port=81), ingress(port=81)], []),
+    "binding stays behind": (
+        [*account("bot"), binding("bot")],
+        [*account("robot"), binding("bot")],
+        ["breaks lost-permissions"],
+    ),
+    "binding follows": ([*account("bot"), binding("bot")], [*account("ci"), binding("ci")], []),
+}
+
+
+@pytest.mark.parametrize(("before", "after", "expected"), CASES.values(), ids=CASES)
+def test_case(before: list[KubeObject], after: list[KubeObject], expected: list[str]) -> None:
+    assert summarize(find(before, after)) == expected
+
+
+def test_finding_names_the_user_and_its_field() -> None:
+    assert find([CONFIG, reader()], [renamed(CONFIG, "toggles"), reader()]) == (
+        Finding(
+            Severity.BREAKS,
+            "missing-object",
+            "Deployment/app/api",
+            "spec.template.spec.containers[app].envFrom[0].configMapRef.name",
+            "Deployment/api still reads ConfigMap/flags, which this change renames",
+        ),
+    )
+
+
+def test_unrendered_source_may_have_the_object() -> None:
+    assert summarize(find([CONFIG, reader()], [reader()], has_gaps=True)) == ["note missing-object"]
+
+
+def test_row_that_removes_the_object_gets_the_finding() -> None:
+    rows = [compare_row([], [SECRET], name="first"), compare_row([CONFIG], [], name="second")]
+    cluster = ClusterInput(rows, neighbors=join([reader(metadata={"namespace": "app"})]))
+    assert {name: summarize(items) for name, items in run_checks(cluster).items()} == {
+        "second": [MISSING]
+    }
+    assert not run_checks(replace(cluster, rows=[*rows, compare_row([], [CONFIG], name="third")]))
+
+
+@pytest.mark.parametrize(
+    ("severity", "expected"), [(Severity.FAILS, ["fails missing-object"]), (None, [])]
+)
+def test_settings_change_the_severity(severity: Severity | None, expected: list[str]) -> None:
+    settings = CompareSettings(checks=(("missing-object", severity),))
+    assert summarize(find([CONFIG, reader()], [reader()], settings=settings)) == expected
+
+
+def test_secret_in_a_name_is_masked() -> None:
+    canary = "Zq8vK2mXw9Lp4TnR7yHc"
+    secret = make("v1/Secret", "db", stringData={"password": canary})
+    user = key_reader(canary)
+    findings = find([secret, CONFIG | {"data": {canary: "x"}}, user], [secret, CONFIG, user])
+    assert NO_PART in summarize(findings)
+    assert_absent(canary, repr(findings))

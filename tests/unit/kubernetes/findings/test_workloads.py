@@ -1,0 +1,194 @@
+"""Selectors, autoscalers, budgets, traffic and restarts."""
+
+from typing import Any
+
+import pytest
+
+from foretell.kubernetes.diff.identity import KubeObject
+from foretell.kubernetes.findings.needs import list_search_words
+from foretell.text.nested import FieldPath, replace_at
+from tests.unit.kubernetes.findings.objects import find, join, make, service, summarize, workload
+
+API, RELABELED = workload(), workload(labels={"app": "backend"})
+NEW_IMAGE = {"image": "api:2"}
+PODS = {"matchLabels": {"app": "api"}}
+REQUESTS = {"resources": {"requests": {"cpu": "1"}}}
+ENV = {"envFrom": [{"configMapRef": {"name": "flags"}}]}
+OLD, NEW = (make("v1/ConfigMap", "flags", data={"beta": text}) for text in ("no", "yes"))
+EMPTY, NO_PORT = "breaks empty-selector", "breaks missing-key-or-port"
+BLOCKED = "breaks disruption-budget"
+
+
+def scaler(name: str = "auto", **spec: Any) -> KubeObject:
+    spec["scaleTargetRef"] = {"kind": "Deployment", "name": "api"}
+    return make("autoscaling/v2/HorizontalPodAutoscaler", name, spec=spec)
+
+
+def budget(name: str = "spare", **spec: Any) -> KubeObject:
+    return make("policy/v1/PodDisruptionBudget", name, spec={"selector": PODS, **spec})
+
+
+def policy(direction: str, **spec: Any) -> KubeObject:
+    spec |= {"podSelector": PODS, "policyTypes": [direction]}
+    return make("networking.k8s.io/v1/NetworkPolicy", "fence", spec=spec)
+
+
+def route(name: str) -> KubeObject:
+    rules = [{"host": "a.example", "http": {"paths": [{"path": "/"}]}}]
+    return make("networking.k8s.io/v1/Ingress", name, spec={"rules": rules})
+
+
+def with_port(**port: Any) -> KubeObject:
+    return workload(container={"ports": [port]})
+
+
+def with_disk(replicas: int) -> list[KubeObject]:
+    volumes = [{"name": "disk", "persistentVolumeClaim": {"claimName": "disk"}}]
+    claim = make("v1/PersistentVolumeClaim", "disk", spec={"accessModes": ["ReadWriteOnce"]})
+    return [claim, workload(pod={"volumes": volumes}, replicas=replicas)]
+
+
+SCALED = workload(container=REQUESTS)
+CASES: dict[str, tuple[list[KubeObject], list[KubeObject], list[str]]] = {
+    "pods lose the label": ([API, service()], [RELABELED, service()], [EMPTY]),
+    "pods go": ([API, service()], [service()], [EMPTY]),
+    "both change": ([API, service()], [RELABELED, service(selector={"app": "backend"})], []),
+    "it had no pods": ([service()], [service(selector={"app": "other"})], []),
+    "label from a variable": ([API, service()], [API, service(selector={"app": "${APP}"})], []),
+    "pods of an operator": (
+        [API, service()],
+        [make("example.com/v1/Cache", "redis"), service(selector={"app": "redis"})],
+        ["note empty-selector"],
+    ),
+    "second backend": (
+        [API, service()],
+        [API, workload("worker", labels={"app": "api"}), service()],
+        ["note wider-selector"],
+    ),
+    "port name": ([API, service()], [with_port(name="main"), service()], [NO_PORT]),
+    "port number": (
+        [API, service(target=3000)],
+        [with_port(containerPort=4000), service(target=3000)],
+        [NO_PORT],
+    ),
+    "undeclared number": ([API, service(target=3000)], [with_port(), service(target=3000)], []),
+    "probe": (
+        [API],
+        [workload(container={"livenessProbe": {"httpGet": {"port": "x"}}})],
+        [NO_PORT],
+    ),
+    "budget loses pods": ([API, budget()], [RELABELED, budget()], [EMPTY]),
+    "budget outlives pods": ([API, budget()], [budget()], []),
+    "no room": (
+        [workload(replicas=5), budget(minAvailable="80%")],
+        [workload(replicas=4), budget(minAvailable="80%")],
+        [BLOCKED],
+    ),
+    "never had room": ([API, budget(minAvailable=1)], [API, budget(maxUnavailable=0)], []),
+    "room from an autoscaler": (
+        [SCALED, scaler(minReplicas=2)],
+        [SCALED, scaler(minReplicas=2), budget(minAvailable=1)],
+        [],
+    ),
+    "two budgets": ([API, budget()], [API, budget(), budget("second")], [BLOCKED]),
+    "request goes": ([SCALED, scaler()], [API, scaler()], ["breaks autoscaler"]),
+    "two autoscalers": ([SCALED, scaler()], [SCALED, scaler(), scaler("b")], ["breaks autoscaler"]),
+    "replicas go": ([workload(replicas=4)], [API], ["note replicas"]),
+    "replicas compete": (
+        [SCALED, scaler()],
+        [workload(container=REQUESTS, replicas=2), scaler()],
+        ["note replicas"],
+    ),
+    "no DNS": ([API], [API, policy("Egress")], ["note network-policy"]),
+    "DNS": (
+        [API],
+        [API, policy("Egress", egress=[{"ports": [{"port": 53, "protocol": "UDP"}]}])],
+        [],
+    ),
+    "first ingress policy": ([API], [API, policy("Ingress")], ["note network-policy"]),
+    "load balancer": ([service(type="LoadBalancer")], [service()], ["note lost-address"]),
+    "same route": ([route("a")], [route("a"), route("b")], ["note duplicate-route"]),
+    "unit": (
+        [API],
+        [workload(container={"resources": {"limits": {"memory": "64m"}}})],
+        ["breaks wrong-unit"],
+    ),
+    "one node": (with_disk(1), with_disk(2), ["note shared-claim"]),
+    "downtime": (
+        [API],
+        [workload(container=NEW_IMAGE, strategy={"type": "Recreate"})],
+        ["note downtime"],
+    ),
+    "paused": ([API], [workload(container=NEW_IMAGE, paused=True)], ["note no-restart"]),
+}
+
+
+@pytest.mark.parametrize(("before", "after", "expected"), CASES.values(), ids=CASES)
+def test_case(before: list[KubeObject], after: list[KubeObject], expected: list[str]) -> None:
+    assert summarize(find(before, after)) == expected
+
+
+@pytest.mark.parametrize(
+    ("after", "expected"),
+    [
+        (workload(container=ENV), "no-restart"),
+        (workload(container=ENV | {"imagePullPolicy": "IfNotPresent"}, replicas=2), "no-restart"),
+        (workload(container=ENV | NEW_IMAGE), "restart"),
+        (
+            workload(
+                container=ENV, metadata={"annotations": {"reloader.stakater.com/auto": "true"}}
+            ),
+            "restart",
+        ),
+    ],
+)
+def test_changed_config_needs_a_restart(after: KubeObject, expected: str) -> None:
+    findings = find([OLD, workload(container=ENV)], [NEW, after])
+    assert [item.check for item in findings] == [expected]
+
+
+def list_paths(value: Any, path: FieldPath = ()) -> list[FieldPath]:
+    children = (
+        value.items()
+        if isinstance(value, dict)
+        else enumerate(value)
+        if isinstance(value, list)
+        else ()
+    )
+    return [path, *(item for key, child in children for item in list_paths(child, (*path, key)))]
+
+
+@pytest.mark.parametrize("wrong", ["text", [{"a": []}]], ids=repr)
+def test_fields_of_any_type_are_tolerated(wrong: Any) -> None:
+    egress = [{"to": [{"podSelector": PODS}], "ports": [{"port": 53}]}]
+    objects = [
+        workload(container=ENV | REQUESTS, replicas=2),
+        *(
+            service(),
+            scaler(minReplicas=1),
+            budget(minAvailable=1),
+            policy("Egress", egress=egress),
+        ),
+    ]
+    for index, item in enumerate(objects):
+        for path in list_paths(item["spec"], ("spec",)):
+            find(
+                objects, [*objects[:index], replace_at(item, {path: wrong}), *objects[index + 1 :]]
+            )
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "words"),
+    [
+        (OLD, [], {("", "flags")}),
+        (OLD, [NEW | {"data": {}}], {("", "flags")}),
+        (OLD, [NEW], set()),
+        (API, [workload(container=NEW_IMAGE)], set()),
+        (API, [RELABELED], {("", "app", "api")}),
+        (service(), [service(selector={"app": "next"})], {("", "next")}),
+    ],
+)
+def test_other_sources_matter_only_if_something_is_lost(
+    before: KubeObject, after: list[KubeObject], words: set[tuple[str, ...]]
+) -> None:
+    assert list_search_words([(join([before]), join(after))]) == words

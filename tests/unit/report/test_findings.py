@@ -1,0 +1,124 @@
+"""Findings come first in every output, grouped over targets."""
+
+import json
+from collections.abc import Callable
+from dataclasses import replace
+from io import StringIO
+
+import pytest
+from rich.console import Console
+
+from foretell.model.commit import CommitReport
+from foretell.model.finding import Finding, Severity
+from foretell.model.plan import ResultId
+from foretell.model.result import Action, Kind, ResourceChange, Status
+from foretell.model.rollup import ResultState, TargetState
+from foretell.model.summary import Conclusion, PlanReport
+from foretell.model.verdict import judge_findings
+from foretell.report.document import encode_report, read_report
+from foretell.report.findings import list_finding_lines
+from foretell.report.html.files import render_plan_file
+from foretell.report.markdown.check import Level, make_commit_check, make_plan_check
+from foretell.report.markdown.comment import format_comment, format_commit_comment
+from foretell.report.terminal import print_report
+from tests.unit.report.golden_plans import Scenario, make_invocation, make_target
+
+FAILS = Finding(
+    Severity.FAILS, "immutable-field", "Job/ns/seed", "spec", "Job/seed: `spec` is fixed"
+)
+BREAKS = Finding(Severity.BREAKS, "missing-object", "Ingress/ns/edge", "", "Ingress/edge is lost")
+
+
+def restart(title: str) -> Finding:
+    return Finding(Severity.NOTE, "restart", title, "", f"{title} restarts")
+
+
+def target_with(name: str, *findings: Finding) -> TargetState:
+    change = ResourceChange("Job", "seed", Action.MODIFY, "ns", file="seed.yaml")
+    result = ResultState(
+        ResultId(name),
+        Kind("manifest"),
+        Status.COMPLETED,
+        True,
+        resources=(change,),
+        findings=findings,
+    )
+    return make_target("prod", name, make_invocation(result, verdicts=judge_findings([result])))
+
+
+def make_plan() -> PlanReport:
+    restarts = map(restart, ("Deployment/ns/a", "StatefulSet/ns/db", "Deployment/ns/b"))
+    targets = [
+        target_with("eu", *restarts, BREAKS, FAILS),
+        *(target_with(name, FAILS) for name in "ab"),
+    ]
+    return Scenario(targets).report()
+
+
+def print_to_text(report: CommitReport) -> str:
+    output = StringIO()
+    print_report(Console(file=output, width=200), report)
+    return output.getvalue()
+
+
+def test_lines_are_grouped_and_the_worst_come_first() -> None:
+    assert list(map(str, list_finding_lines(make_plan().targets))) == [
+        "Will fail on 3 clusters: Job/seed: `spec` is fixed (immutable-field)",
+        "Breaks on prod / eu: Ingress/edge is lost (missing-object)",
+        "Restarts 3 workloads on prod / eu, among them StatefulSet/db",
+    ]
+
+
+@pytest.mark.parametrize(
+    "render",
+    [
+        print_to_text,
+        render_plan_file,
+        format_commit_comment,
+        lambda report: format_comment(report.plans[0]),
+        lambda report: make_commit_check(report).summary,
+        lambda report: make_plan_check(report.plans[0]).summary,
+    ],
+)
+def test_output_starts_with_findings(render: Callable[[CommitReport], str]) -> None:
+    text = render(CommitReport.from_plan(make_plan()))
+    assert (
+        text.index("Will fail")
+        < text.index("Breaks")
+        < text.index("Restarts")
+        < text.index("modified")
+    )
+    assert "violation" not in text
+    assert "denied by" not in text.lower()
+
+
+@pytest.mark.parametrize(
+    ("finding", "exit_code", "conclusion", "level"),
+    [(FAILS, 3, Conclusion.FAILURE, Level.FAILURE), (BREAKS, 0, Conclusion.NEUTRAL, Level.WARNING)],
+)
+def test_only_fails_blocks(
+    finding: Finding, exit_code: int, conclusion: Conclusion, level: Level
+) -> None:
+    report = CommitReport.from_plan(Scenario([target_with("eu", finding)]).report())
+    assert (report.choose_exit_code(), report.conclusion) == (exit_code, conclusion)
+    first = make_commit_check(report).annotations[0]
+    assert (first.path, first.level, first.title) == ("seed.yaml", level, finding.check)
+
+
+def test_json_has_the_findings_of_each_target() -> None:
+    plan = make_plan()
+    document = json.loads(encode_report(plan))
+    assert list(document["targets"][0]["findings"][0]) == [
+        "severity",
+        "check",
+        "object",
+        "field",
+        "message",
+    ]
+    assert list_finding_lines(read_report(document).targets) == list_finding_lines(plan.targets)
+
+
+def test_message_cannot_add_markup() -> None:
+    finding = replace(BREAKS, message="<b>@all</b> `a``b` [x](y)\n# z")
+    comment = format_comment(Scenario([target_with("eu", finding)]).report())
+    assert "&lt;b&gt;@\u200ball&lt;/b&gt; `a` `b` \\[x\\](y) #\u200b z" in comment
