@@ -301,12 +301,6 @@ def count_denials(verdict: Verdict) -> int:
     return max(len(verdict.denials), 1) if verdict.status is VerdictStatus.DENIED else 0
 
 
-def count_rule_violations(targets: Iterable[TargetRollup]) -> int:
-    """Count the denials, without those that stand for findings."""
-    verdicts = (verdict for target in targets for verdict in target.verdicts)
-    return sum(count_denials(verdict) for verdict in verdicts if not verdict.is_finding)
-
-
 # Suggested selector
 
 

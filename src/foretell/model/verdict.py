@@ -183,8 +183,8 @@ def build_rule_input(
     """Return the input of policy rules. Each kind of result, such as `manifest`, is a key."""
     side = context.side
     return {
-        "findings": [asdict(item) | {"severity": item.severity.value} for item in findings],
         **{kind: _document_to_dict(document) for kind, document in kinds.items()},
+        "findings": [asdict(item) | {"severity": item.severity.value} for item in findings],
         "agent_type": context.agent.type,
         "deployment": dict(side.deployment),
         "environment": dict(side.environment),

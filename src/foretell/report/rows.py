@@ -43,7 +43,7 @@ from foretell.report.edits import (
     list_possible_images,
     list_shared_changes,
 )
-from foretell.report.findings import list_changes_without_failure
+from foretell.report.findings import is_breaking, is_failing, list_changes_without_failure
 from foretell.text.wording import format_count
 
 MAX_NAMES_PER_ROW = 4
@@ -118,7 +118,7 @@ def _make_target_details_cell(rollup: TargetRollup) -> Cell:
         )
         for change in changes
     ]
-    parts = [*limit_parts(parts, MAX_NAMES_PER_ROW), *_format_violation_count(rollup)]
+    parts = [*limit_parts(parts, MAX_NAMES_PER_ROW), *_list_alerts(rollup)]
     if is_partly_unknown(rollup):
         parts.append(CellPart("partly unknown"))
     if rollup.target.change:
@@ -129,9 +129,14 @@ def _make_target_details_cell(rollup: TargetRollup) -> Cell:
     return Cell(parts)
 
 
-def _format_violation_count(rollup: TargetRollup) -> list[CellPart]:
+def _list_alerts(rollup: TargetRollup) -> list[CellPart]:
     count = count_violations(rollup)
-    return [CellPart(format_count(count, "violation"), Style.ALERT)] if count else []
+    texts = (
+        "will fail" if is_failing(rollup) else "",
+        "breaks something" if is_breaking(rollup) else "",
+        format_count(count, "violation") if count else "",
+    )
+    return [CellPart(text, Style.ALERT) for text in texts if text]
 
 
 def _shorten_message(message: str) -> str:
@@ -172,7 +177,7 @@ def _make_edit_details_cell(edit: Edit) -> Cell:
         or describe_inputs(first)
     )
     title = [CellPart(_shorten_message(edit.title), note=note)] if has_title else []
-    return Cell([*title, *_format_violation_count(first)])
+    return Cell([*title, *_list_alerts(first)])
 
 
 def _make_edit_targets_cell(edit: Edit) -> Cell:
@@ -261,8 +266,8 @@ def describe_action(change: ResourceChange) -> str:
 
 
 def count_violations(rollup: TargetRollup) -> int:
-    """Return the number of denials for a target."""
-    return sum(map(count_denials, rollup.verdicts))
+    """Return the number of denials for a target, without those that stand for findings."""
+    return sum(count_denials(verdict) for verdict in rollup.verdicts if not verdict.is_finding)
 
 
 def list_notable_changes(rollup: TargetRollup) -> list[ResourceChange]:

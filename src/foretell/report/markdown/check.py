@@ -26,7 +26,6 @@ from foretell.model.summary import (
     PlanReport,
     Summary,
     choose_conclusion,
-    count_rule_violations,
     describe_changes,
     describe_unaffected,
     format_summary_line,
@@ -58,7 +57,7 @@ from foretell.report.markdown.truncation import (
     format_truncated_diff,
     render_within_budget,
 )
-from foretell.report.rows import collect_remarks
+from foretell.report.rows import collect_remarks, count_violations
 from foretell.text.wording import format_count, join_names, pluralize
 
 CHECK_LIMIT = 65_535
@@ -183,7 +182,7 @@ def _format_target_title(rollup: TargetRollup, summary: Summary) -> str:
     parts = [describe_changes(rollup)]
     if is_failing(rollup):
         parts.insert(0, "Will fail")
-    if count := count_rule_violations([rollup]):
+    if count := count_violations(rollup):
         parts.append(pluralize(count, "violation"))
     if summary.validation_errors:
         parts.append(f"{pluralize(summary.validation_errors, 'rule')} errored")

@@ -8,6 +8,7 @@ from typing import TypeVar
 from foretell.model.rollup import TargetRollup
 from foretell.model.summary import TargetCategory, classify_target
 from foretell.report.edits import MANY_TARGETS, Edit, describe_edits
+from foretell.report.findings import is_breaking, is_failing
 from foretell.report.markdown.escape import escape_inline, format_code
 from foretell.report.markdown.excerpts import compute_fair_share
 from foretell.report.markdown.truncation import join_lines_within_limit
@@ -165,7 +166,9 @@ def format_change_table(rows: Iterable[ChangeRow], total: int, budget: int) -> s
 def _rank_urgency(rollup: TargetRollup) -> tuple[bool, int]:
     """Return a sort key that puts targets with destructive changes or violations first."""
     is_destructive = any(change.action in DESTRUCTIVE_ACTIONS for change in rollup.resources)
-    is_urgent = is_destructive or count_violations(rollup) > 0
+    is_urgent = (
+        is_destructive or count_violations(rollup) > 0 or is_failing(rollup) or is_breaking(rollup)
+    )
     return (not is_urgent, _URGENCY_ORDER.index(classify_target(rollup)))
 
 

@@ -1,0 +1,106 @@
+"""Findings across the applications of a cluster, from the command line."""
+
+import json
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+import structlog
+
+from foretell.cli.app import run
+from tests.ci_jobs import Branches
+from tests.integration.system.test_git_changes import run_git
+from tests.real.gitops import URL, manifest
+
+INVENTORY = f"""
+jobAgents: [{{name: manifests, type: manifests}}]
+environments: [{{name: production}}]
+resources: [{{identifier: eu-1}}]
+deployments:
+  - name: Fleet
+    jobAgentConfig: {{path: cluster, applicationRows: true, repoAliases: ["{URL}"]}}
+"""
+SERVICE = manifest("Service", "cart", spec={"clusterIP": "10.0.0.1"})
+INGRESS = """\
+apiVersion: networking.k8s.io/v1
+kind: Ingress
+metadata: {name: edge}
+spec: {defaultBackend: {service: {name: cart}}}
+"""
+
+
+def application(name: str) -> str:
+    return manifest(
+        "Application",
+        name,
+        source={"repoURL": URL, "path": name},
+        destination={"name": "in-cluster", "namespace": "store"},
+        syncPolicy={"automated": {"prune": True}},
+    )
+
+
+FILES = {
+    "inventory.yaml": INVENTORY,
+    "cluster/apps.yaml": "".join(map(application, ("shop", "routes", "spare"))),
+    "shop/service.yaml": SERVICE,
+    "shop/config.yaml": manifest("ConfigMap", "shop"),
+    "routes/ingress.yaml": INGRESS,
+    "spare/config.yaml": manifest("ConfigMap", "spare"),
+}
+
+
+@pytest.fixture(autouse=True)
+def repository(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
+    monkeypatch.chdir(Branches(tmp_path / "fleet", FILES, {"a": ""}, {"b": ""}).folder)
+    monkeypatch.setenv("FORETELL_DATA_DIR", str(tmp_path / "data"))
+    monkeypatch.setenv("FORETELL_CACHE_DIR", str(tmp_path / "cache"))
+    yield
+    structlog.reset_defaults()
+
+
+def plan(capsys: pytest.CaptureFixture[str]) -> tuple[int, list[str]]:
+    code = run(["plan", "--local", "--base", "HEAD", "-o", "json"])
+    return code, [
+        f"{target['resourceName']}: {item['severity']} {item['check']} {item['object']}"
+        for target in json.loads(capsys.readouterr().out)["targets"]
+        for item in target["findings"]
+        if item["check"] != "not-checked"
+    ]
+
+
+def test_removal_breaks_an_unaffected_application(capsys: pytest.CaptureFixture[str]) -> None:
+    Path("shop/service.yaml").unlink()
+    assert plan(capsys) == (0, ["shop: breaks missing-object Ingress/store/edge"])
+
+
+def test_move_to_another_application_breaks_no_reference(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    Path("shop/service.yaml").rename("spare/service.yaml")
+    _, findings = plan(capsys)
+    assert not [text for text in findings if "missing-object" in text]
+
+
+def test_pull_request_cannot_turn_off_its_own_check(capsys: pytest.CaptureFixture[str]) -> None:
+    Path("inventory.yaml").write_text(INVENTORY + "checks: {immutable-field: off}\n")
+    Path("shop/service.yaml").write_text(SERVICE.replace("10.0.0.1", "10.0.0.2"))
+    assert plan(capsys) == (3, ["shop: fails immutable-field Service/store/cart"])
+
+
+def test_inventory_changes_a_severity(capsys: pytest.CaptureFixture[str]) -> None:
+    Path("inventory.yaml").write_text(INVENTORY + "checks: {missing-object: fails, restart: off}\n")
+    run_git(Path(), "commit", "-am", "Be strict")
+    Path("shop/service.yaml").unlink()
+    assert plan(capsys) == (3, ["shop: fails missing-object Ingress/store/edge"])
+
+
+def test_unknown_check_is_an_error(capsys: pytest.CaptureFixture[str]) -> None:
+    Path("inventory.yaml").write_text(INVENTORY + "checks: {restarts: off}\n")
+    assert run(["plan", "--local", "--base", "HEAD"]) == 1
+    assert "no check has this name" in capsys.readouterr().err
+
+
+def test_diff_exits_with_3_if_the_change_will_fail(capsys: pytest.CaptureFixture[str]) -> None:
+    Path("new.yaml").write_text(SERVICE.replace("10.0.0.1", "10.0.0.2"))
+    assert run(["diff", "shop/service.yaml", "new.yaml"]) == 3
+    assert capsys.readouterr().out.startswith("Will fail: Service/cart")
