@@ -5,6 +5,7 @@ from collections import Counter
 from collections.abc import Iterator, Mapping
 from typing import Any
 
+from foretell.kubernetes.argocd.application import RESOURCES_FINALIZER
 from foretell.kubernetes.argocd.clusters import has_cluster_generator
 from foretell.kubernetes.argocd.generators import GeneratorRunner, list_kinds
 from foretell.kubernetes.argocd.parameters import Parameters, SetTemplates
@@ -15,7 +16,6 @@ from foretell.kubernetes.sources.specs import ApplicationSet, NotRenderable, Ren
 from foretell.model.context import merge_config
 from foretell.text.yaml import dump
 
-_FINALIZER = "resources-finalizer.argocd.argoproj.io"
 _HOW_TO_LIST_CLUSTERS = (
     "Commit their cluster Secrets, or list them under `clusters` in the inventory"
 )
@@ -107,7 +107,7 @@ def _make_application(
     fields = rendered.get_map("template")
     metadata = fields.get_map("metadata").pick("name", "labels", "annotations", "finalizers")
     if not templates.spec.get_map("syncPolicy").get_bool("preserveResourcesOnDeletion"):
-        metadata.setdefault("finalizers", [_FINALIZER])
+        metadata.setdefault("finalizers", [RESOURCES_FINALIZER])
     application = Fields({"metadata": metadata, "spec": fields.get_map("spec").value})
     patch = Fields.parse(rendered.get_str("templatePatch"), "spec.templatePatch")
     return _apply_patch(application, patch)

@@ -20,7 +20,7 @@ from foretell.kubernetes.diff.identity import (
 )
 from foretell.kubernetes.diff.manifests import RawRender, parse_renders
 from foretell.kubernetes.diff.normalize import Normalizer
-from foretell.kubernetes.diff.releases import NOT_APPLIED, ReleaseObjects
+from foretell.kubernetes.diff.releases import ReleaseObjects
 from foretell.kubernetes.findings.pods import (
     POD_PATHS,
     format_field,
@@ -265,7 +265,7 @@ class Transition:
                 for side in (values.before, values.after)
             )
             change = ObjectChange(before, after, facts)
-            if facts.is_kept or NOT_APPLIED in facts.notes:
+            if facts.is_kept or not facts.is_applied:
                 yield change
             else:
                 self.changes.append(change)

@@ -1,0 +1,486 @@
+"""What each owner does with a change to one of its objects."""
+
+import json
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from typing import Any
+
+import pytest
+
+from foretell.kubernetes.argocd import owner as argo_rules
+from foretell.kubernetes.diff import Comparison, compare
+from foretell.kubernetes.diff.owners import Owners
+from foretell.kubernetes.diff.releases import APPLY, ChartVersion, ReleaseObjects
+from foretell.kubernetes.flux import owner as flux_rules
+from foretell.kubernetes.sources.objects import RenderedObject
+from foretell.model.impact import is_destructive
+from foretell.model.result import Impact
+from foretell.model.summary import count_changes, describe_counts
+from tests.canary import assert_absent
+
+Json = dict[str, Any]
+Side = Sequence[tuple[ReleaseObjects, Sequence[Json]]]
+
+FLUX, SYNC = "kustomize.toolkit.fluxcd.io/", "argocd.argoproj.io/sync-options"
+FINALIZER = "resources-finalizer.argocd.argoproj.io"
+KEEP = {"helm.sh/resource-policy": "keep"}
+PRUNE = {"prune": True}
+_READERS = {
+    "Kustomization": flux_rules.read_kustomization_rules,
+    "HelmRelease": flux_rules.read_helm_release_rules,
+    "Application": argo_rules.read_application_rules,
+    "ApplicationSet": argo_rules.read_application_set_rules,
+}
+
+
+def read_owner(kind: str, name: str = "web", finalizer: str = "", **spec: Any) -> ReleaseObjects:
+    text = json.dumps({"metadata": {"finalizers": [finalizer] if finalizer else []}, "spec": spec})
+    return _READERS[kind](RenderedObject("", kind, "ci", name, text), [])
+
+
+def flux(name: str = "web", **spec: Any) -> ReleaseObjects:
+    return read_owner("Kustomization", name, **PRUNE | spec)
+
+
+def helm(name: str = "web", chart: str = "web", **spec: Any) -> ReleaseObjects:
+    return replace(read_owner("HelmRelease", name, **spec), chart=ChartVersion(chart))
+
+
+def argo(
+    *options: str, automated: Json | None = PRUNE, finalizer: str = FINALIZER, **spec: Any
+) -> ReleaseObjects:
+    policy = {"automated": automated, "syncOptions": options}
+    return read_owner("Application", finalizer=finalizer, syncPolicy=policy, **spec)
+
+
+def argo_set(policy: str, finalizer: str = "") -> ReleaseObjects:
+    return read_owner(
+        "ApplicationSet", finalizer=finalizer, syncPolicy={"applicationsSync": policy}
+    )
+
+
+def claim(annotations: Mapping[str, str] | None = None, **spec: Any) -> Json:
+    metadata = {"name": "ledger", "namespace": "shop", "annotations": annotations or {}}
+    return {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata, "spec": spec}
+
+
+def settings(mode: str) -> Json:
+    metadata = {"name": "settings", "namespace": "other"}
+    return {"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": {"mode": mode}}
+
+
+NAMESPACE = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "shop"}}
+CRD = {
+    "apiVersion": "apiextensions.k8s.io/v1",
+    "kind": "CustomResourceDefinition",
+    "metadata": {"name": "lamps.acme.test"},
+    "spec": {"group": "acme.test", "names": {"kind": "Lamp"}},
+}
+
+
+def plan(current: Side, proposed: Side) -> Comparison:
+    releases = [
+        [replace(owner, text="\n---\n".join(map(json.dumps, objects))) for owner, objects in side]
+        for side in (current, proposed)
+    ]
+    before, after = ("\n---\n".join(release.text for release in side) for side in releases)
+    return compare(before, after, owners=Owners(releases[0], releases[1]))
+
+
+def describe(comparison: Comparison, name: str = "ledger") -> str:
+    """Return the effect on an object with its reason, such as `kept: prune: disabled`."""
+    changes = [change for change in comparison.changes if change.name == name]
+    return "".join(f"{change.effect}: {change.reason}".removesuffix(": ") for change in changes)
+
+
+@pytest.mark.parametrize(
+    ("owner", "annotations", "expected"),
+    [
+        (flux(), {}, "deleted"),
+        (flux(prune=False), {}, "kept: its Kustomization has prune: false"),
+        (
+            flux(prune=False, deletionPolicy="Delete"),
+            {},
+            "kept: its Kustomization has prune: false",
+        ),
+        (flux(deletionPolicy="Orphan"), {}, "deleted"),
+        (flux(suspend=True), {}, "not-applied: its Kustomization is suspended"),
+        (flux(), {f"{FLUX}prune": "Disabled"}, "kept: prune: disabled"),
+        (flux(), {f"{FLUX}reconcile": "disabled"}, "kept: reconcile: disabled"),
+        (flux(), {f"{FLUX}ssa": "Ignore"}, "kept: ssa: Ignore"),
+        (flux(), {f"{FLUX}ssa": "IfNotPresent", SYNC: "Prune=false", **KEEP}, "deleted"),
+        (helm(), {f"{FLUX}prune": "disabled"}, "deleted"),
+        (helm(), KEEP, "kept: resource-policy: keep"),
+        (helm(suspend=True), {}, "not-applied: its HelmRelease is suspended"),
+        (argo(), {SYNC: "Delete=false", f"{FLUX}prune": "disabled", **KEEP}, "deleted"),
+        (argo(automated={}), {}, "kept: until a manual sync prunes it"),
+        (argo(automated=None), {}, "kept: until a manual sync prunes it"),
+        (argo(automated={**PRUNE, "enabled": False}), {}, "kept: until a manual sync prunes it"),
+        (argo(), {SYNC: "Validate=false, Prune=false"}, "kept: Prune=false"),
+        (argo("Prune=false"), {}, "kept: Prune=false, since Argo CD 3.4"),
+        (argo("Prune=false"), {SYNC: "Prune=confirm"}, "deleted: after confirmation"),
+        (
+            argo(),
+            {"argocd.argoproj.io/compare-options": "IgnoreExtraneous"},
+            "deleted: at the next sync",
+        ),
+        (argo(), {"argocd.argoproj.io/hook": "PreSync"}, "kept: Argo CD doesn't prune hooks"),
+        (
+            replace(argo(), is_empty=True),
+            {},
+            "not-applied: nothing would be left, and allowEmpty is off",
+        ),
+        (replace(argo(automated={**PRUNE, "allowEmpty": True}), is_empty=True), {}, "deleted"),
+        (argo_set("create-update"), {}, "kept: applicationsSync: create-update"),
+        (argo_set("create-delete"), {SYNC: "Prune=false"}, "deleted"),
+    ],
+)
+def test_a_removed_object(owner: ReleaseObjects, annotations: Json, expected: str) -> None:
+    result = plan([(owner, [claim(annotations)])], [(owner, [])])
+    assert describe(result) == expected
+    assert result.has_changes
+    assert (result.changes[0].impact is Impact.DATA_LOSS) == expected.startswith("deleted")
+
+
+@pytest.mark.parametrize(
+    ("owner", "annotations", "expected"),
+    [
+        (flux(), {}, "deleted: its Kustomization is deleted"),
+        (flux(prune=False), {}, "kept: its Kustomization has prune: false"),
+        (flux(prune=False, deletionPolicy="Delete"), {}, "deleted: its Kustomization is deleted"),
+        (
+            flux(prune=False, deletionPolicy="WaitForTermination"),
+            {},
+            "deleted: its Kustomization is deleted",
+        ),
+        (flux(deletionPolicy="Orphan"), {}, "kept: its Kustomization has deletionPolicy: Orphan"),
+        (flux(suspend=True, deletionPolicy="Delete"), {}, "kept: its Kustomization is suspended"),
+        (flux(), {f"{FLUX}prune": "disabled"}, "kept: prune: disabled"),
+        (
+            helm(uninstall={"deletionPropagation": "orphan", "keepHistory": True}),
+            {},
+            "deleted: its HelmRelease is deleted",
+        ),
+        (helm(suspend=True), {}, "kept: its HelmRelease is suspended"),
+        (helm(), KEEP, "kept: resource-policy: keep"),
+        (argo(automated=None), {SYNC: "Prune=false"}, "deleted: its Application is deleted"),
+        (argo(finalizer=f"{FINALIZER}/background"), {}, "deleted: its Application is deleted"),
+        (argo(finalizer=f"{FINALIZER}/other"), {}, "kept: its Application has no finalizer"),
+        (argo(finalizer=""), {}, "kept: its Application has no finalizer"),
+        (argo(), {SYNC: "Delete=false"}, "kept: Delete=false"),
+        (argo(), {SYNC: "Delete=confirm"}, "deleted: after confirmation"),
+        (argo(), KEEP, "kept: resource-policy: keep"),
+        (argo_set("create-only"), {}, "deleted: its ApplicationSet is deleted"),
+        (argo_set("create-only", FINALIZER), {}, "kept: applicationsSync: create-only"),
+    ],
+)
+def test_a_deleted_or_renamed_owner(
+    owner: ReleaseObjects, annotations: Json, expected: str
+) -> None:
+    objects = [claim(annotations)]
+    assert describe(plan([(owner, objects)], [])) == expected
+    renamed = plan([(owner, objects)], [(replace(owner, owner="Owner/ci/new"), objects)])
+    if expected.startswith("kept"):
+        assert (renamed.changes, renamed.warnings) == ((), ())
+    else:
+        (change,) = renamed.changes
+        assert (change.effect, change.impact) == ("recreated", Impact.DATA_LOSS)
+        assert f"{owner.owner} can delete this before Owner/ci/new adopts" in renamed.warnings[0]
+
+
+def test_argo_cd_prunes_a_crd_but_keeps_it_if_the_application_is_deleted() -> None:
+    current = [(argo(), [CRD])]
+    assert [change.effect for change in plan(current, [(argo(), [])]).changes] == ["deleted"]
+    assert [change.effect for change in plan(current, []).changes] == ["kept"]
+
+
+IMMUTABLE: Json = {"storageClassName": "fast"}
+MUTABLE: Json = {"volumeAttributesClassName": "fast"}
+IGNORED = [{"kind": "Persistent*", "jsonPointers": ["/spec/storageClassName"]}]
+RESPECT = "RespectIgnoreDifferences=true"
+
+
+def flux_ignoring(**target: str) -> ReleaseObjects:
+    return flux(ignore=[{"paths": ["/spec/storageClassName"], "target": target}])
+
+
+@pytest.mark.parametrize(
+    ("owner", "annotations", "spec", "expected"),
+    [
+        (flux(), {}, IMMUTABLE, "updated"),
+        (flux(force=True), {}, MUTABLE, "updated"),
+        (flux(force=True), {}, IMMUTABLE, "recreated: its Kustomization has force: true"),
+        (flux(), {f"{FLUX}force": "Enabled"}, IMMUTABLE, "recreated: force: enabled"),
+        (
+            flux(force=True),
+            {f"{FLUX}ssa": "IfNotPresent"},
+            IMMUTABLE,
+            "not-applied: ssa: IfNotPresent",
+        ),
+        (flux(), {f"{FLUX}ssa": "Merge"}, MUTABLE, "updated"),
+        (flux(), {f"{FLUX}reconcile": "disabled"}, MUTABLE, "not-applied: reconcile: disabled"),
+        (flux_ignoring(), {}, IMMUTABLE, "not-applied: its Kustomization ignores these fields"),
+        (
+            flux_ignoring(kind="Persistent.*", annotationSelector="a in (1, 2),!b,c!=1"),
+            {"a": "2"},
+            IMMUTABLE,
+            "not-applied: its Kustomization ignores these fields",
+        ),
+        (flux_ignoring(kind="Persistent"), {}, IMMUTABLE, "updated"),
+        (flux_ignoring(name="("), {}, IMMUTABLE, "updated"),
+        (flux_ignoring(labelSelector="a=2"), {"a": "2"}, IMMUTABLE, "updated"),
+        (helm(upgrade={"force": True}), {}, IMMUTABLE, "updated"),
+        (helm(), {"helm.sh/hook": "pre-upgrade"}, MUTABLE, "updated"),
+        (
+            helm(upgrade={"disableHooks": True}),
+            {"helm.sh/hook": "pre-upgrade"},
+            MUTABLE,
+            "not-applied: hooks are disabled",
+        ),
+        (
+            helm(),
+            {"helm.sh/hook": "pre-install"},
+            MUTABLE,
+            "not-applied: the release is already installed",
+        ),
+        (argo(automated=None), {}, MUTABLE, "updated: at the next manual sync"),
+        (argo("Replace=true", "Force=true"), {}, IMMUTABLE, "updated"),
+        (argo(), {SYNC: "Force=true"}, MUTABLE, "updated"),
+        (argo(), {SYNC: "Force=true"}, IMMUTABLE, "recreated: Force=true"),
+        (argo("ServerSideApply=true"), {SYNC: "Force=true"}, IMMUTABLE, "updated"),
+        (
+            argo("Replace=true"),
+            {SYNC: "Force=true"},
+            MUTABLE,
+            "recreated: Force=true and Replace=true",
+        ),
+        (argo(), {"argocd.argoproj.io/hook": "Skip"}, MUTABLE, "not-applied: hook: Skip"),
+        (
+            argo(),
+            {"helm.sh/hook": "pre-install"},
+            MUTABLE,
+            "not-applied: a hook alone doesn't start a sync",
+        ),
+        (
+            argo(RESPECT, ignoreDifferences=IGNORED),
+            {},
+            IMMUTABLE,
+            "not-applied: its Application ignores these fields",
+        ),
+        (
+            argo(ignoreDifferences=IGNORED),
+            {},
+            IMMUTABLE,
+            "not-applied: ignored fields don't start a sync",
+        ),
+        (
+            argo(RESPECT, ignoreDifferences=[{**IGNORED[0], "group": "apps"}]),
+            {},
+            IMMUTABLE,
+            "updated",
+        ),
+        (
+            argo(RESPECT, ignoreDifferences=[{"kind": "*", "jsonPointers": ["/spec/*"]}]),
+            {},
+            IMMUTABLE,
+            "updated",
+        ),
+        (argo_set("create-delete"), {}, MUTABLE, "not-applied: applicationsSync: create-delete"),
+    ],
+)
+def test_an_edited_object(
+    owner: ReleaseObjects, annotations: Json, spec: Json, expected: str
+) -> None:
+    result = plan([(owner, [claim(annotations)])], [(owner, [claim(annotations, **spec)])])
+    assert describe(result) == expected
+    (change,) = result.changes
+    assert result.has_changes
+    assert "fast" in change.diff
+    assert change.is_refused == (expected == "updated" and spec is IMMUTABLE)
+    assert is_destructive(change) == expected.startswith("recreated")
+
+
+@pytest.mark.parametrize(
+    ("owner", "annotations", "spec", "expected"),
+    [
+        (argo(ignoreDifferences=IGNORED), {}, IMMUTABLE, "updated"),
+        (argo(), {"helm.sh/hook": "pre-install"}, MUTABLE, "updated"),
+        (argo(), {SYNC: "Force=true,Replace=true"}, {}, "recreated: Force=true and Replace=true"),
+        (argo("ApplyOutOfSyncOnly=true"), {SYNC: "Force=true,Replace=true"}, {}, ""),
+    ],
+)
+def test_a_sync_that_another_object_starts(
+    owner: ReleaseObjects, annotations: Json, spec: Json, expected: str
+) -> None:
+    current = [(owner, [claim(annotations), settings("slow")])]
+    proposed = [(owner, [claim(annotations, **spec), settings("fast")])]
+    assert describe(plan(current, proposed)) == expected
+    assert plan(current, current).changes == ()
+
+
+def test_an_update_leaves_out_the_ignored_fields() -> None:
+    owner = argo(RESPECT, ignoreDifferences=IGNORED)
+    (change,) = plan([(owner, [claim()])], [(owner, [claim(**IMMUTABLE, **MUTABLE)])]).changes
+    assert change.tags == ("not applied: spec.storageClassName",)
+    assert (change.effect, change.impact) == ("updated", Impact.CONFIGURATION)
+
+
+def test_an_object_that_becomes_a_hook_of_argo_cd_is_recreated() -> None:
+    hook = claim({"argocd.argoproj.io/hook": "PreSync"})
+    result = plan([(argo(), [claim()])], [(argo(), [hook])])
+    assert describe(result) == "recreated: it becomes a hook"
+
+
+def test_a_new_object_is_created_unless_it_is_skipped() -> None:
+    def add(annotations: Json) -> str:
+        return describe(plan([(flux(), [])], [(flux(), [claim(annotations)])]))
+
+    assert add({f"{FLUX}ssa": "IfNotPresent"}) == "created"
+    assert add({f"{FLUX}ssa": "Ignore"}) == "not-applied: ssa: Ignore"
+
+
+def test_flux_also_reads_labels() -> None:
+    labeled = claim()
+    labeled["metadata"]["labels"] = {f"{FLUX}prune": "disabled"}
+    assert describe(plan([(flux(), [labeled])], [(flux(), [])])) == "kept: prune: disabled"
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "expected", "without_new_files"),
+    [
+        (flux(), flux(prune=False), "deleted: pruning may be turned off too late", "kept"),
+        (flux(prune=False), flux(), "deleted", "deleted"),
+        (flux(), flux(suspend=True), "deleted", "not-applied"),
+        (flux(suspend=True), flux(), "deleted", "deleted"),
+    ],
+)
+def test_a_rule_that_changes_with_the_files_may_come_too_late(
+    before: ReleaseObjects, after: ReleaseObjects, expected: str, without_new_files: str
+) -> None:
+    assert describe(plan([(before, [claim()])], [(after, [])])) == expected
+    result = plan([(before, [claim()])], [(replace(after, has_changed_files=False), [])])
+    assert result.changes[0].effect == without_new_files
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "warning"),
+    [
+        (flux(suspend=True), flux(), "is resumed, and also applies all changes"),
+        (flux(), flux(suspend=True), "may apply this change before it's suspended"),
+        (argo(automated={}), argo(), "also deletes the objects that it has kept so far"),
+        (argo(automated=None), argo(automated=None), "applies its changes at the next manual sync"),
+    ],
+)
+def test_a_note_explains_the_owner(
+    before: ReleaseObjects, after: ReleaseObjects, warning: str
+) -> None:
+    result = plan([(before, [settings("slow")])], [(after, [settings("fast")])])
+    assert [warning in text for text in result.warnings] == [True]
+    assert (result.changes[0].effect, result.changes[0].tags) == ("updated", ())
+
+
+@pytest.mark.parametrize(
+    ("proposed", "expected"),
+    [
+        (helm(storageNamespace="state"), "recreated: the release's storage namespace changes"),
+        (helm(releaseName="store"), "recreated: the release's name changes"),
+        (helm(releaseName="web", targetNamespace="shop"), "recreated: the release's name changes"),
+        (helm(chart="store"), "recreated: the release's chart changes"),
+        (helm(chart="store", upgrade={"chartNameChangeStrategy": "InPlaceUpdate"}), ""),
+        (helm(chart=""), ""),
+        (helm(releaseName="web", targetNamespace="ci", storageNamespace="ci"), ""),
+        (helm(releaseName="store", suspend=True), ""),
+    ],
+)
+def test_flux_uninstalls_a_release_with_a_new_identity(
+    proposed: ReleaseObjects, expected: str
+) -> None:
+    assert describe(plan([(helm(), [claim()])], [(proposed, [claim()])])) == expected
+    assert describe(plan([(helm(), [claim(KEEP)])], [(proposed, [claim(KEEP)])])) == ""
+
+
+def test_a_new_helm_release_upgrades_the_release_that_a_suspended_one_leaves() -> None:
+    result = plan([(helm(suspend=True), [claim()])], [(helm("new", releaseName="web"), [])])
+    assert describe(result) == "deleted"
+
+
+def test_an_edited_chart_in_git_waits_for_a_new_version() -> None:
+    def edit(version: str, **chart: str) -> str:
+        spec = {"sourceRef": {"kind": "GitRepository"}, **chart}
+        owner = read_owner("HelmRelease", chart={"spec": spec})
+        before = replace(owner, chart=ChartVersion("web", "1", "a"))
+        after = replace(owner, chart=ChartVersion("web", version, "b"))
+        return describe(plan([(before, [claim()])], [(after, [claim(**MUTABLE)])]))
+
+    assert edit("1") == "updated: when the version in Chart.yaml changes"
+    assert edit("2") == edit("1", reconcileStrategy="Revision") == "updated"
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "expected"),
+    [
+        (flux("a"), flux("b"), "recreated: its old owner Kustomization/ci/a can delete it first"),
+        (flux("a"), flux("b", prune=False), "recreated"),
+        (flux("a", prune=False), flux("b"), ""),
+        (flux("a", suspend=True), flux("b"), ""),
+        (flux("a"), flux("b", suspend=True), "deleted"),
+        (helm("a"), argo(), "recreated"),
+    ],
+)
+def test_an_object_that_moves(old: ReleaseObjects, new: ReleaseObjects, expected: str) -> None:
+    effect = describe(plan([(old, [claim()]), (new, [])], [(old, []), (new, [claim()])]))
+    assert effect.startswith(expected)
+    assert bool(effect) == bool(expected)
+
+
+def test_two_owners_are_named() -> None:
+    one = [(flux("a"), [claim()]), (flux("b"), [])]
+    both = [(flux("a"), [claim()]), (flux("b"), [claim()])]
+    assert "Kustomization/ci/a and Kustomization/ci/b both deploy" in plan(one, both).warnings[-1]
+    assert describe(plan(both, one)).startswith("recreated: its old owner Kustomization/ci/b")
+
+
+def test_the_configured_path_yields_to_the_owner_that_deploys_it() -> None:
+    root, owner = ReleaseObjects(APPLY), flux(prune=False)
+    both = [(root, [claim()]), (owner, [claim()])]
+    assert describe(plan(both, [(root, []), (owner, [])])).startswith("kept")
+    assert describe(plan([(root, [claim()])], both)) == ""
+
+
+@pytest.mark.parametrize(
+    ("owner", "remaining", "expected"),
+    [
+        (flux(), [], "deleted: its Namespace is deleted"),
+        (flux(), [claim({f"{FLUX}prune": "disabled"})], "deleted: its Namespace is deleted"),
+        (argo("CreateNamespace=true"), [claim()], "recreated: its Namespace is deleted"),
+        (flux(prune=False), [claim({f"{FLUX}prune": "disabled"})], ""),
+    ],
+)
+def test_a_namespace_takes_its_objects_along(
+    owner: ReleaseObjects, remaining: list[Json], expected: str
+) -> None:
+    current = [NAMESPACE, *(remaining or [claim({f"{FLUX}prune": "disabled"})]), settings("slow")]
+    result = plan([(owner, current)], [(owner, [*remaining, settings("slow")])])
+    assert (describe(result), describe(result, "settings")) == (expected, "")
+
+
+def test_a_recreated_crd_takes_its_objects_along() -> None:
+    lamp = {"apiVersion": "acme.test/v1", "kind": "Lamp", "metadata": {"name": "desk"}}
+    result = plan([(flux("a"), [CRD]), (flux(), [lamp])], [(flux("b"), [CRD]), (flux(), [lamp])])
+    assert describe(result, "desk") == "recreated: its CRD is recreated"
+
+
+def test_changes_that_are_not_applied_have_their_own_count_and_tag() -> None:
+    owner = flux(suspend=True)
+    result = plan([(owner, [claim(), settings("slow")])], [(owner, [settings("fast")])])
+    assert describe_counts(count_changes(result.changes)) == "2 not applied"
+    assert result.changes[0].tags == ("not applied: its Kustomization is suspended",)
+    assert result.changes[0].owner == "Kustomization/ci/web"
+
+
+def test_a_recreated_secret_stays_masked() -> None:
+    canary = "canary-7f3e-secret"
+    secret = {**settings(""), "kind": "Secret", "data": {}, "stringData": {"password": canary}}
+    result = plan([(flux("a"), [secret])], [(flux("b"), [secret])])
+    assert result.changes[0].effect == "recreated"
+    assert_absent(canary, repr(result))
