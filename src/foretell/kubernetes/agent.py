@@ -164,9 +164,8 @@ async def compare_manifests(
         result = diff.result
         if not (diff_config.has_findings and result.unmasked):
             return diff
-        row = ComparedRow(
-            result.resources, result.unmasked, "", proposed.releases if proposed else ()
-        )
+        before, after = (side.releases if side else () for side in (current, proposed))
+        row = ComparedRow(result.resources, result.unmasked, "", after, before)
         cluster = ClusterInput([row], diff_config.settings, kube_version=kube_version)
         findings = await collect_findings(cluster, tools.isolation)
         return replace(diff, result=replace(result, findings=findings.get("", ())))

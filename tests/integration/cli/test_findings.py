@@ -44,6 +44,7 @@ FILES = {
     "cluster/apps.yaml": "".join(map(application, ("shop", "routes", "spare"))),
     "shop/service.yaml": SERVICE,
     "shop/config.yaml": manifest("ConfigMap", "shop"),
+    "shop/disk.yaml": manifest("PersistentVolumeClaim", "disk"),
     "routes/ingress.yaml": INGRESS,
     "spare/config.yaml": manifest("ConfigMap", "spare"),
 }
@@ -79,6 +80,21 @@ def test_move_to_another_application_breaks_no_reference(
     Path("shop/service.yaml").rename("spare/service.yaml")
     _, findings = plan(capsys)
     assert not [text for text in findings if "missing-object" in text]
+
+
+def test_second_owner(capsys: pytest.CaptureFixture[str]) -> None:
+    Path("spare/copy.yaml").write_text(FILES["shop/config.yaml"])
+    assert plan(capsys) == (0, ["spare: note several-owners ConfigMap/store/shop"])
+
+
+def test_claim_that_moves_can_lose_its_data(capsys: pytest.CaptureFixture[str]) -> None:
+    Path("shop/disk.yaml").rename("spare/disk.yaml")
+    assert plan(capsys) == (0, ["spare: note recreated PersistentVolumeClaim/store/disk"])
+
+
+def test_argo_cd_applies_client_side(capsys: pytest.CaptureFixture[str]) -> None:
+    Path("shop/config.yaml").write_text(manifest("ConfigMap", "shop", data={"a": "b " * 140_000}))
+    assert plan(capsys) == (3, ["shop: fails too-large ConfigMap/store/shop"])
 
 
 def test_pull_request_cannot_turn_off_its_own_check(capsys: pytest.CaptureFixture[str]) -> None:

@@ -431,3 +431,10 @@ async def test_only_a_random_function_needs_a_second_render(
     files["a.yaml"] = manifest("Values", "a", a=value)
     await planner.commit(files, {}, HelmAgent, plans_all=True, **config)
     assert count_runs(planner) == {"template": count}
+
+
+async def test_chart_that_drops_a_value_in_use(planner: Planner) -> None:
+    edits, values = {VALUES: "{a: chart, c: chart}"}, {"a": "x", "b": "x", "z": "x"}
+    done = await planner.commit(CHART, edits, HelmAgent, chart="charts/web", values=values)
+    messages = [item.message for item in done.results[0].findings if item.check == "unknown-values"]
+    assert messages == ["The chart web 1.0.0 no longer has the value `b`"]

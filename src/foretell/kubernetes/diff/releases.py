@@ -106,11 +106,17 @@ APPLY = Deployer(DeployTool.APPLY)
 
 @dataclass(frozen=True, slots=True)
 class ChartVersion:
-    """A release's chart. Only `name` is known of a chart that couldn't be pulled."""
+    """A release's chart. Only `name` is known of a chart that couldn't be pulled.
+
+    Of the paths of the values that the release sets, `known_values` are those that the chart has a
+    default for, and `unknown_values` the others.
+    """
 
     name: str = ""
     version: str = ""
     content_digest: str = ""
+    known_values: tuple[str, ...] = field(default=(), repr=False, compare=False)
+    unknown_values: tuple[str, ...] = field(default=(), repr=False, compare=False)
 
 
 @dataclass(frozen=True, slots=True)

@@ -20,7 +20,7 @@ from foretell.kubernetes.diff.identity import (
 )
 from foretell.kubernetes.diff.manifests import RawRender, parse_renders
 from foretell.kubernetes.diff.normalize import Normalizer
-from foretell.kubernetes.diff.releases import ReleaseObjects
+from foretell.kubernetes.diff.releases import APPLY, DeployTool, ReleaseObjects
 from foretell.kubernetes.findings.pods import (
     POD_PATHS,
     format_field,
@@ -29,31 +29,44 @@ from foretell.kubernetes.findings.pods import (
 )
 from foretell.model.finding import Check, Severity
 from foretell.model.inventory import COMPARE_ALL, CompareSettings
-from foretell.model.result import ResourceChange, Unmasked, format_object_title
+from foretell.model.result import Effect, ResourceChange, Unmasked, format_object_title
 from foretell.text.nested import FieldPath, get_at, get_field, get_map
 from foretell.text.wording import join_names
 
+_SYNC_OPTIONS = "argocd.argoproj.io/sync-options"
 _CLUSTER_SCOPED_KINDS = frozenset(kind for _, kind in CLUSTER_SCOPED)
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class ComparedRow:
     """The compared objects of one target in one cluster. `name` is the part's, or "".
 
-    `releases` are the proposed ones. If there are several, `owners` maps the title of each proposed
-    object to the `owner` of its release. Without a release, it's unknown who deploys an object.
+    `releases` are the proposed ones. Without a release, it's unknown who deploys an object.
     """
 
     changes: Sequence[ResourceChange]
     unmasked: Unmasked
     name: str = ""
     releases: Sequence[ReleaseObjects] = ()
-    owners: Mapping[str, str] = field(default_factory=dict)
+    current_releases: Sequence[ReleaseObjects] = ()
+
+    @property
+    def changes_owners(self) -> bool:
+        """Whether a release gets another chart or other objects, even if no object changes."""
+        before, after = (
+            [(release.chart, release.members) for release in side]
+            for side in (self.current_releases, self.releases)
+        )
+        return before != after
 
     def find_release(self, identity: Identity) -> ReleaseObjects | None:
         """Return the release that deploys a proposed object."""
-        owner = self.owners.get(identity.title)
-        return next((item for item in self.releases if owner in (None, item.owner)), None)
+        return self.releases[0] if len(self.releases) == 1 else self._by_member.get(identity)
+
+    @cached_property
+    def _by_member(self) -> Mapping[Identity, ReleaseObjects]:
+        releases = sorted(self.releases, key=lambda release: bool(release.owner))
+        return {identity: release for release in releases for identity in release.members or ()}
 
 
 @dataclass(frozen=True, slots=True)
@@ -110,7 +123,11 @@ class ClusterObject:
     @property
     def is_applied_client_side(self) -> bool | None:
         """Whether its deployer uses client-side apply, or None if that is unknown."""
-        return False if self.release and self.release.deployer.runs_helm else None
+        deployer = self.release.deployer if self.release else APPLY
+        if deployer.tool is not DeployTool.ARGO_CD:
+            return None if deployer.tool in (DeployTool.APPLY, DeployTool.UNKNOWN) else False
+        options = f"{deployer.sync_options} {self.annotations.get(_SYNC_OPTIONS)}"
+        return not any(option in options for option in ("ServerSideApply=true", "Replace=true"))
 
     @property
     def annotations(self) -> KubeObject:
@@ -200,11 +217,15 @@ class Snapshot:
 
 @dataclass(frozen=True, slots=True)
 class ObjectChange:
-    """A change that the deployer makes in the cluster. `facts` is what the report shows of it."""
+    """The change of one object. `facts` is what the report shows of it."""
 
     before: ClusterObject | None
     after: ClusterObject | None
     facts: ResourceChange
+
+    @property
+    def is_made(self) -> bool:
+        return self.facts.effect not in (Effect.KEPT, Effect.NOT_APPLIED)
 
 
 class Transition:
@@ -216,17 +237,14 @@ class Transition:
     def __init__(self, cluster: ClusterInput) -> None:
         self.input = cluster
         self.neighbors = parse_neighbors(cluster.neighbors)
-        self.changes: list[ObjectChange] = []
         before = [_read_object(item, row) for row in cluster.rows for item in row.unmasked.current]
         after = [_read_object(item, row) for row in cluster.rows for item in row.unmasked.proposed]
         self.declared = [*self.neighbors, *after]
         """The objects that the proposed manifests have."""
-        unapplied = [item for row in cluster.rows for item in self._read_changes(row)]
-        left = [change.before for change in unapplied if change.before]
-        skipped = {change.after.identity for change in unapplied if change.after}
-        after = [item for item in after if item.identity not in skipped]
         self.before = Snapshot((*self.neighbors, *before))
-        self.after = Snapshot((*self.neighbors, *left, *after))
+        changes = [change for row in cluster.rows for change in _read_changes(row)]
+        self.changes = [change for change in changes if change.is_made]
+        self.after = Snapshot(_apply_effects(self.declared, changes))
         sides = (item for change in self.changes for item in (change.before, change.after))
         self._changed = {item.identity for item in sides if item}
 
@@ -257,19 +275,6 @@ class Transition:
         moved = [(removed[str(item)], item) for item in self.added if str(item) in removed]
         return [*((old, new) for old, new, _ in self.updates), *moved]
 
-    def _read_changes(self, row: ComparedRow) -> Iterator[ObjectChange]:
-        """Add the row's changes to `changes`, except those that aren't made. Yield these."""
-        for facts, values in zip(row.changes, row.unmasked.changes, strict=True):
-            before, after = (
-                _read_object(side[0], row) if side else None
-                for side in (values.before, values.after)
-            )
-            change = ObjectChange(before, after, facts)
-            if facts.is_kept or not facts.is_applied:
-                yield change
-            else:
-                self.changes.append(change)
-
     @cached_property
     def updates(self) -> list[tuple[ClusterObject, ClusterObject, ResourceChange]]:
         """Both versions and the facts of each changed object that keeps its identity."""
@@ -285,6 +290,7 @@ class RawFinding:
     """A finding that isn't masked yet. `subject` is None if it's about no single object.
 
     It's reported for the row of `cause`, the changed object that leads to it, or else of `subject`.
+    A finding about no object can name its `row`.
     """
 
     severity: Severity
@@ -293,11 +299,38 @@ class RawFinding:
     field: str
     message: str
     cause: Identity | None = None
+    row: str | None = None
 
 
 def report_unchecked(reason: str, subject: Identity | None = None) -> RawFinding:
     """Return a note that says what wasn't checked and why, such as "Queue/orders has no CRD"."""
     return RawFinding(Severity.NOTE, Check.NOT_CHECKED, subject, "", reason)
+
+
+def _read_changes(row: ComparedRow) -> Iterator[ObjectChange]:
+    for facts, values in zip(row.changes, row.unmasked.changes, strict=True):
+        before, after = (
+            _read_object(side[0], row) if side else None for side in (values.before, values.after)
+        )
+        yield ObjectChange(before, None if facts.effect is Effect.DELETED else after, facts)
+
+
+def _apply_effects(
+    declared: Iterable[ClusterObject], changes: Iterable[ObjectChange]
+) -> Iterable[ClusterObject]:
+    """Return the objects that the cluster has after the deployment."""
+    objects = {item.identity: item for item in declared}
+    for change in changes:
+        before, after = change.before, change.after
+        if before and change.facts.effect is Effect.DELETED:
+            # If the same row declares it, its Namespace or CRD takes it along.
+            if (item := objects.get(before.identity)) and item.row is before.row:
+                del objects[before.identity]
+        elif before and not change.is_made:
+            objects[before.identity] = before
+        elif after and not change.is_made:
+            objects.pop(after.identity, None)
+    return objects.values()
 
 
 def _read_object(value: KubeObject, row: ComparedRow) -> ClusterObject:

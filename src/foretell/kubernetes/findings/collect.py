@@ -12,6 +12,6 @@ async def collect_findings(
     cluster: ClusterInput, isolation: Isolation
 ) -> Mapping[str, tuple[Finding, ...]]:
     """Return the masked findings of one cluster, by the name of the row that causes them."""
-    if not any(row.changes for row in cluster.rows):
+    if not any(row.changes or row.changes_owners for row in cluster.rows):
         return {}
     return await isolation.run(run_checks, cluster)

@@ -10,10 +10,10 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from typing import Any
 
+from foretell.kubernetes.diff.releases import DeployTool
 from foretell.kubernetes.findings.cluster import ClusterObject, RawFinding, Transition
 from foretell.kubernetes.findings.pods import is_unresolved
 from foretell.model.finding import Check, Severity
-from foretell.model.result import Action
 from foretell.text.nested import get_dotted, get_field, get_map, get_maps
 
 _MAX_DATA_BYTES = 1024**2
@@ -59,7 +59,7 @@ _REMOVED_APIS = {
 def check_immutable_fields(cluster: Transition) -> Iterator[RawFinding]:
     """Find updates of immutable fields, unless the deployer recreates the object."""
     for old, item, facts in cluster.updates:
-        if facts.action is not Action.MODIFY or item.is_hook or _asks_for_recreation(item):
+        if not facts.is_refused or item.is_hook or _asks_for_recreation(item):
             continue
         for path in facts.immutable_fields:
             message = f"{item}: `{path}` is immutable"
@@ -151,6 +151,8 @@ def check_release_size(cluster: Transition) -> Iterator[RawFinding]:
 
 def _asks_for_recreation(item: ClusterObject) -> bool:
     """Return whether an annotation makes some tool recreate an object whose deployer is unknown."""
+    if item.release and item.release.deployer.tool not in (DeployTool.APPLY, DeployTool.UNKNOWN):
+        return False  # the change's effect accounts for it
     options = str(item.annotations.get("argocd.argoproj.io/sync-options"))
     is_forced = str(item.annotations.get("kustomize.toolkit.fluxcd.io/force")).lower() == "enabled"
     return is_forced or "Force=true" in options

@@ -3,7 +3,15 @@
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence
 
-from foretell.kubernetes.findings import network, references, refusals, rollouts, scaling, selectors
+from foretell.kubernetes.findings import (
+    network,
+    references,
+    refusals,
+    releases,
+    rollouts,
+    scaling,
+    selectors,
+)
 from foretell.kubernetes.findings.cluster import ClusterInput, RawFinding, Snapshot, Transition
 from foretell.model.finding import Check, Finding, Severity, sort_findings
 from foretell.secrets.masking import Secrets, mask_credentials
@@ -56,6 +64,9 @@ CHECKS: Sequence[CheckFunction] = (
     _only_new(network.find_duplicate_routes),
     _only_new(rollouts.find_wrong_units),
     _only_new(rollouts.find_shared_claims),
+    releases.check_recreated_data,
+    releases.check_several_owners,
+    releases.check_unknown_values,
     rollouts.check_restarts,
     rollouts.check_stale_config,
 )
@@ -74,7 +85,9 @@ def _publish(findings: Sequence[RawFinding], cluster: Transition) -> dict[str, t
     by_row = defaultdict[str, list[Finding]](list)
     refused = {item.subject for item in findings if item.severity is Severity.FAILS}
     findings = [
-        item for item in findings if item.check not in _ROLLOUT_CHECKS or item.subject not in refused
+        item
+        for item in findings
+        if item.check not in _ROLLOUT_CHECKS or item.subject not in refused
     ]
     severities = dict(cluster.input.settings.checks)
     # One object can have the same problem in several fields.
@@ -99,8 +112,10 @@ def _make_mask(cluster: Transition) -> Callable[[str], str]:
 
 def _choose_row(finding: RawFinding, cluster: Transition) -> str:
     """Return the row of the cause or the subject, or else the first row that changes."""
+    if finding.row is not None:
+        return finding.row
     for identity in filter(None, (finding.cause, finding.subject)):
         item = cluster.after.objects.get(identity) or cluster.before.objects.get(identity)
         if item and item.row and cluster.is_changed(item):
             return item.row.name
-    return next(row.name for row in cluster.input.rows if row.changes)
+    return max(cluster.input.rows, key=lambda row: bool(row.changes)).name

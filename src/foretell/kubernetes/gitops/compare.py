@@ -212,7 +212,7 @@ class RowComparer:
             after = proposed and _select_objects(proposed, new, old, trees.left_out[-1], cluster)
             diff = await self.compare_objects(before, after, self.context, secrets)
             result = diff.results[0]
-            compared.add(cluster, row, result, after)
+            compared.add(cluster, row, result, before, after)
             if proposed and proposed.is_in_pull_request_repository:
                 result = _attach_source_files(result, row.sides[-1].objects, cluster)
             results.append(_tag_cluster(result, mask(cluster)))

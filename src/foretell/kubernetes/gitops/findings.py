@@ -24,13 +24,11 @@ class ComparedClusters:
     has_gaps: bool
     _rows: dict[str, list[ComparedRow]] = field(default_factory=lambda: defaultdict(list))
 
-    def add(self, cluster: str, row: Row, result: KindResult, proposed: Manifests | None) -> None:
-        """Remember the result for a row's objects in one cluster."""
+    def add(self, cluster: str, row: Row, result: KindResult, *sides: Manifests | None) -> None:
+        """Remember the result for a row's objects in one cluster, and its two sides."""
         assert result.unmasked, "a comparison of manifests has real values"
-        objects = row.sides[-1].objects
-        owners = {item.title: item.owners[-1] for item in objects if item.cluster == cluster}
-        releases = proposed.releases if proposed else ()
-        compared = ComparedRow(result.resources, result.unmasked, row.name, releases, owners)
+        before, after = (side.releases if side else () for side in sides)
+        compared = ComparedRow(result.resources, result.unmasked, row.name, after, before)
         self._rows[cluster].append(compared)
 
     async def add_findings(

@@ -10,7 +10,6 @@ from typing import TypeVar
 from foretell.engine.agent.errors import RendererError
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentError, AgentRejected
-from foretell.kubernetes.diff.releases import ChartVersion
 from foretell.kubernetes.helm.chart import Chart, ChartLoader, read_chart
 from foretell.kubernetes.helm.client import (
     MAX_OUTPUT_BYTES,
@@ -262,7 +261,7 @@ class SourceRenderer:
             )
         gaps = (_OUTDATED_DEPENDENCY,) if chart.may_deploy_other_dependencies else ()
         values = tuple(inputs.values_to_mask)
-        version = ChartVersion(chart.info.name, chart.info.version, chart.info.content_digest)
+        version = inputs.describe_chart()
         return RenderResult(
             documents, second_render, gaps, values, notes=tuple(notes), chart=version
         )

@@ -5,7 +5,7 @@ import json
 import os
 import re
 import tempfile
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import timedelta
 from functools import partial
@@ -15,6 +15,7 @@ from typing import Any
 from foretell.engine.agent.errors import RendererError, mask_quoted_secrets
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentRejected, AgentUnavailable, InvalidRequest
+from foretell.kubernetes.diff.releases import ChartVersion
 from foretell.kubernetes.helm.chart import (
     CLOCK_FUNCTION,
     LOW_ENTROPY_FUNCTION,
@@ -41,7 +42,7 @@ from foretell.system.network import Network
 from foretell.system.process import CompletedProcess
 from foretell.system.scratch import get_scratch_folder
 from foretell.system.tree import safe_join
-from foretell.text.nested import get_map, get_maps
+from foretell.text.nested import FieldPath, format_path, get_map, get_maps
 from foretell.text.yaml import load_documents
 
 _LOW_ENTROPY_RENDERS = 6
@@ -85,6 +86,14 @@ class HelmInputs:
         """Return the computed values, then the defaults of dependencies. All may have secrets."""
         return [self.computed_values, *self.chart.info.dependency_values]
 
+    def describe_chart(self) -> ChartVersion:
+        """Return the chart's version, and which of the given values it has defaults for."""
+        info = self.chart.info
+        paths = dict(_match_defaults(self.values, info.values, ()))
+        known = tuple(path for path, has_default in paths.items() if has_default)
+        unknown = tuple(path for path, has_default in paths.items() if not has_default)
+        return ChartVersion(info.name, info.version, info.content_digest, known, unknown)
+
     def digest(self, binary: HelmBinary) -> str:
         """Return the cache key for rendering these inputs with `binary`."""
         return digest(
@@ -104,6 +113,14 @@ class HelmInputs:
         """Return the notes for a new Helm release."""
         info = self.chart.info
         return [_FIRST_UPGRADE_NOTE] if info.reads_is_upgrade or info.reads_revision else []
+
+
+def _match_defaults(values: Any, defaults: Any, path: FieldPath) -> Iterator[tuple[str, bool]]:
+    """Yield the path of each value, and whether it has a default. An empty map takes any key."""
+    if isinstance(values, dict) and isinstance(defaults, dict) and (defaults or not path):
+        for key, value in values.items():
+            yield format_path((*path, str(key))), key in defaults
+            yield from _match_defaults(value, defaults.get(key), (*path, str(key)))
 
 
 @dataclass(frozen=True, slots=True)
