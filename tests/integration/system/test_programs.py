@@ -17,6 +17,7 @@ from structlog.testing import capture_logs
 from foretell.errors import InvalidRequest
 from foretell.system.programs import (
     HELM,
+    HELMFILE,
     KUSTOMIZE,
     OPA,
     PLATFORMS,
@@ -162,7 +163,7 @@ async def test_nothing_is_downloaded_for_a_platform_without_a_pin(
 
 def test_the_pinned_archives_have_the_pinned_versions() -> None:
     pins = read_pins()
-    assert set(pins) == {HELM.name, KUSTOMIZE.name, OPA.name, TOFU.name}
+    assert set(pins) == {HELM.name, HELMFILE.name, KUSTOMIZE.name, OPA.name, TOFU.name}
     for pin in pins.values():
         assert pin.archives
         assert all(a.file.startswith(f"{pin.package}-{pin.version}-") for a in pin.archives)

@@ -188,3 +188,17 @@ async def test_a_broken_helmfile_is_an_error(planner: Planner) -> None:
     done = await plan(planner, helmfile(release()), edits)
     assert "helmfile failed" in done.failure
     assert "prod.yaml" in done.failure
+
+
+async def test_a_hook_that_a_template_hides_does_not_run(planner: Planner, tmp_path: Path) -> None:
+    hook = {"events": ["{{ print `pre` `pare` }}"], "command": shutil.which("touch")}
+    edits = helmfile(release(), hooks=[{**hook, "args": [f"{tmp_path}/ran"]}])
+    done = await plan(planner, helmfile(release()), edits)
+    assert "permission denied" in done.message
+    assert not (tmp_path / "ran").exists()
+
+
+async def test_the_copy_has_no_executable_for_the_loader(planner: Planner) -> None:
+    files = {**helmfile(release()), "program": "\x7fELF"}
+    done = await plan(planner, files, {"web.yaml.gotmpl": 'a: {{ isFile "program" }}'})
+    assert "a: false" in done.results[0].proposed
