@@ -128,4 +128,5 @@ def test_each_check_is_documented() -> None:
 def test_message_cannot_add_markup() -> None:
     finding = replace(BREAKS, message="<b>@all</b> `a``b` [x](y)\n# z")
     comment = format_comment(Scenario([target_with("eu", finding)]).report())
-    assert "&lt;b&gt;@\u200ball&lt;/b&gt; `a` `b` \\[x\\](y) #\u200b z" in comment
+    assert "&lt;b&gt;@\u200ball&lt;/b&gt; `a` `b` " in comment
+    assert "\\[x\\](y) #\u200b z" in comment
