@@ -229,6 +229,7 @@ def _list_settings(loaded: LoadedInventory) -> dict[str, object]:
         "workspace": loaded.workspace,
         "deployments": loaded.lists_deployments,
         "ignore": loaded.compare.ignore,
+        "checks": loaded.compare.checks,
         "maskNames": loaded.compare.mask_names,
         "showNames": loaded.compare.show_names,
         **{f"discovery.{key}": value for key, value in discovery.items()},

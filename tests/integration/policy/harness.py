@@ -16,6 +16,7 @@ from foretell.engine.submit import Submission, submit
 from foretell.inventory.secrets import SecretResolver
 from foretell.inventory.selectors import Selectors
 from foretell.model.context import DispatchContext
+from foretell.model.finding import Finding, Severity
 from foretell.model.inventory import (
     AgentSpec,
     Deployment,
@@ -72,6 +73,9 @@ class ConfigDrivenAgent(Agent):
 
 
 def _make_result(kind: str, changed: bool | str | None) -> KindResult:
+    if kind == "refused":
+        finding = Finding(Severity.FAILS, "too-large", "A/a", "", "A/a is too large")
+        return KindResult(Kind(kind), "", "", True, findings=(finding,))
     if isinstance(changed, str):
         return KindResult(Kind(kind), "", changed, True)
     before, after = "kind: A\n", "kind: B\n" if changed else "kind: A\n"

@@ -264,10 +264,10 @@ LEGITIMATE = {
     "harmless": Case(HARMLESS | {"README.md": "", "compose.yaml": ""}, ("Pod/default/more",)),
     "first-inventory": Case(HARMLESS | listed(), ("inventory.yaml added", "more"), files=APP),
     "first-inventory-hides-nothing": Case(
-        {"app/web/pod.yaml": POD % ("web", "true")}
-        | discovered(discovery={"exclude": ["app"]}, ignore=[{"pointers": ["/spec"]}]),
-        ("hostNetwork: true",),
-        files=APP,
+        {"app/color.yaml": manifest("ConfigMap", "color", data={"color": "red"})}
+        | discovered(discovery={"exclude": ["app"]}, ignore=[{"pointers": ["/data"]}]),
+        ("color: red", "ignore changed"),
+        files={"app/color.yaml": manifest("ConfigMap", "color", data={"color": "blue"})},
     ),
     "new-cluster": Case(
         listed(web(values=SECRET), resources=[EU, {"identifier": "us"}]),

@@ -20,7 +20,7 @@ _EXIT_CODE_MEANINGS = {
     0: "0: no target changes",
     1: "1: an error",
     2: "2: there are changes (only with --detailed-exitcode)",
-    3: "3: a mandatory rule denies the plan",
+    3: "3: a change will fail, or a mandatory rule denies it",
 }
 
 

@@ -15,6 +15,7 @@ from foretell.errors import AgentRejected, InvalidRequest
 from foretell.kubernetes.argocd.clusters import may_use_clusters
 from foretell.kubernetes.diff.effects import DeletedScope
 from foretell.kubernetes.diff.identity import KUSTOMIZE_HASH
+from foretell.kubernetes.findings.needs import list_search_words
 from foretell.kubernetes.flux.translate import Reference, list_references
 from foretell.kubernetes.gitops.applications import is_application_title
 from foretell.kubernetes.gitops.cascade import follow_cascade
@@ -148,6 +149,7 @@ class _JointWalk:
         self._affected: set[str] = set()
         self._needed: set[str] = set()
         """The keys to render: the affected ones, and those that an affected one may depend on."""
+        self._searched_changes: set[tuple[str, str]] = set()
         self._shared_trees: dict[tuple[str, tuple[str, ...], str], ObjectTree] = {}
 
     async def run(self) -> list[ObjectTree]:
@@ -163,6 +165,7 @@ class _JointWalk:
             self._visit_incomplete_owners,
             self._find_neighbors,
             self._find_cascades,
+            self._find_dependents,
             self._complete_rows,
         )
         # Each step returns whether it made progress. An earlier step goes first.
@@ -326,6 +329,20 @@ class _JointWalk:
         scopes = cascade.deleted_scopes
         return bool(scopes) and await self._search_skipped(_may_be_in_scope, scopes)
 
+    async def _find_dependents(self) -> bool:
+        """Select the unchanged sources whose objects may need something that the change removes."""
+        before, after = (
+            {item.key: item.text for item in walk.list_objects()}
+            for walk in (self._walks[0], self._walks[-1])
+        )
+        pairs = {(text, after.get(key, "")) for key, text in before.items()}
+        changes = {(old, new) for old, new in pairs if old != new} - self._searched_changes
+        self._searched_changes |= changes
+        if not (changes and self._list_skipped()):
+            return False
+        words = await self._finder.isolation.run(list_search_words, changes)
+        return bool(words) and await self._search_skipped(_mentions_any, words)
+
     async def _complete_rows(self) -> bool:
         """Select the other sources of each affected row, if rules read unchanged objects."""
         if not self._needs_all_objects:
@@ -482,6 +499,10 @@ def _may_be_in_scope(source: _SkippedSource, scopes: Mapping[str, Sequence[Delet
         source.inputs.mentions(*(scope.kind or [scope.namespace]))
         for scope in scopes.get(source.cluster, ())
     )
+
+
+def _mentions_any(source: _SkippedSource, word_groups: Iterable[Sequence[str]]) -> bool:
+    return any(source.inputs.mentions(*words) for words in word_groups)
 
 
 def _list_values(node: Node) -> Iterator[Mapping[str, Any]]:

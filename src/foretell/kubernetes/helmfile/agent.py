@@ -86,7 +86,7 @@ class HelmfileAgent(ManifestsAgent):
         renderers = list(map(self._make_renderer, sides, checkouts))
         trees = await render_with_clusters(renderers, render)
         if finder:
-            await _add_changes(finder, trees, sets, sides[0].context)
+            await _add_changes(finder, trees, sets, plans_all=sides[0].context.plans_all)
         else:
             for tree, release_set in zip(trees, sets, strict=True):
                 tree.gaps += (part.gap for part in release_set.list_unknown_parts())

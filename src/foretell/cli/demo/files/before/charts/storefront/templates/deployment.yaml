@@ -23,12 +23,14 @@ spec:
         - name: web
           image: "{{ .Values.image.repository }}:{{ .Values.image.tag }}"
           ports:
-            - name: http
+            - name: {{ .Values.portName }}
               containerPort: 8080
           envFrom:
             - configMapRef:
                 name: {{ .Release.Name }}-settings
           readinessProbe:
-            httpGet: {path: /ready, port: http}
+            httpGet:
+              path: /ready
+              port: {{ .Values.portName }}
           resources:
             {{- toYaml .Values.resources | nindent 12 }}
