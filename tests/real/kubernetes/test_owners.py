@@ -115,6 +115,11 @@ CLAIM_CASES: dict[str, tuple[Files, Files, list[str]]] = {
         {"apps/child.yaml": flux("child", "other")},
         ["not-applied: the change of its Kustomization isn't applied"],
     ),
+    "removed from a suspended parent": (
+        {**NESTED, ROOT: flux("apps", "apps", suspend=True)},
+        {"apps/child.yaml": None},
+        ["not-applied: the change of its Kustomization isn't applied"],
+    ),
     "child of a suspended parent": (
         {**NESTED, "data/a.yaml": NAMESPACE, ROOT: flux("apps", "apps", suspend=True)},
         {"data/claim.yaml": None},
@@ -183,10 +188,11 @@ async def test_a_resumed_source_has_unknown_changes(planner: Planner) -> None:
     assert "Kustomization/default/web is resumed" in row.message
 
 
-async def test_the_changed_one_of_two_definitions_is_shown(planner: Planner) -> None:
-    root = application("a", "a") + application("b", "b")
-    files = {ROOT: root, "a/a.yaml": settings("slow"), "b/b.yaml": settings("other")}
-    done = await planner.commit(files, {"a/a.yaml": settings("fast")})
+@pytest.mark.parametrize("path", ["a", "cluster/a"])
+async def test_the_changed_one_of_two_definitions_is_shown(planner: Planner, path: str) -> None:
+    root = application("a", path) + application("b", "b")
+    files = {ROOT: root, f"{path}/a.yaml": settings("slow"), "b/b.yaml": settings("other")}
+    done = await planner.commit(files, {f"{path}/a.yaml": settings("fast")})
     assert [change.summary for change in done.results[0].resources] == ["mode slow → fast"]
     assert done.message == (
         "ConfigMap/default/settings: Application/default/a and Application/default/b both deploy "

@@ -91,7 +91,7 @@ class OwnerChange:
     def new_identity(self) -> str:
         """The part of the Helm release's identity that changes, such as "name", or ""."""
         before, after = (self.current or self.latest).identity, self.latest.identity
-        parts = ("name", *self.latest.deployer.reinstalls_for)
+        parts = ("namespace", "name", *self.latest.deployer.reinstalls_for)
         changed = (key for key in parts if before[key] and after[key] not in ("", before[key]))
         return next(changed, "")
 
@@ -262,10 +262,12 @@ def _give_up(case: ObjectCase, claim: Claim, manifest: KubeObject) -> Prediction
     """
     owner = claim.owner
     assert owner.current is not None
+    suspension = ""
     if owner.is_deleted:
         rules = claim.read_rules(owner.current.deployer, manifest)
         cause = f"its {owner.current.kind} is {owner.deletion}" if owner.current.owner else ""
         keep, reason = rules.no_cascade, rules.cascade_delay or cause
+        suspension = owner.current.hold
     elif owner.is_reinstalled:
         keep = claim.read_rules(owner.latest.deployer, manifest).no_cascade
         reason = f"the release's {owner.new_identity} changes"
@@ -274,12 +276,13 @@ def _give_up(case: ObjectCase, claim: Claim, manifest: KubeObject) -> Prediction
         rules = all_rules[-1]
         is_kept = all(item.no_prune for item in all_rules) and case.helm_move is not Effect.DELETED
         keep, reason = rules.no_prune if is_kept else "", rules.prune_delay or owner.delay
-        if not keep and owner.suspension:
-            return Prediction(Effect.NOT_APPLIED, owner.suspension)
+        suspension = owner.suspension
         if rules.no_prune and not all_rules[0].no_prune:
             reason = "pruning may be turned off too late"
     if keep:
         return Prediction(Effect.KEPT, keep)
+    if suspension:
+        return Prediction(Effect.NOT_APPLIED, suspension)
     if case.new_claims and all(other.owner is not owner for other in case.new_claims):
         title = owner.current.owner
         reason = f"its old owner {title}".rstrip() + " can delete it first"

@@ -270,15 +270,8 @@ def _describe_owner(owner: OwnerChange) -> Iterator[str]:
     if not (owner.current and owner.proposed):
         return
     before, after, title = owner.current, owner.proposed, owner.proposed.owner
-    if part := owner.new_identity:
-        subject = "the release" if part == "name" else f"the {part} of release {after.name}"
-        effect = "Flux uninstalls the old release, which deletes all its objects"
-        if not after.deployer.reinstalls_for:
-            effect = (
-                "Helm installs a second release, and refuses objects that the old one owns. "
-                "Uninstalling the old one deletes all its objects"
-            )
-        yield f"{subject} changes from {before.identity[part]} to {after.identity[part]}: {effect}"
+    if owner.new_identity:
+        yield _describe_new_identity(before, after, owner.new_identity)
     if after.is_recreated and not before.deployer.no_cascade:
         yield f"{title} is {owner.deletion}, which also deletes the objects that it deploys"
     if owner.is_resumed:
@@ -288,6 +281,20 @@ def _describe_owner(owner: OwnerChange) -> Iterator[str]:
     is_argo = after.deployer.tool in (DeployTool.ARGO_CD, DeployTool.APPLICATION_SET)
     if is_argo and before.deployer.no_prune and not after.deployer.no_prune:
         yield f"{title} starts to prune, and also deletes the objects that it has kept so far"
+
+
+def _describe_new_identity(before: ReleaseObjects, after: ReleaseObjects, part: str) -> str:
+    subject, old, new = "the release", before.name, after.name
+    if old == new:
+        subject = f"the {part} of release {after.name}"
+        old, new = before.identity[part], after.identity[part]
+    effect = "Flux uninstalls the old release, which deletes all its objects"
+    if not after.deployer.reinstalls_for:
+        effect = (
+            "Helm installs a second release, and refuses objects that the old one owns. "
+            "Uninstalling the old one deletes all its objects"
+        )
+    return f"{subject} changes from {old} to {new}: {effect}"
 
 
 def _describe_objects(predictions: Sequence[tuple[_OwnedObject, Prediction]]) -> Iterator[str]:

@@ -133,9 +133,9 @@ class ReleaseObjects:
     storage_namespace: str = ""
     chart: ChartVersion = ChartVersion()
 
-    # Facts about the change that the compared objects don't show. Only for the proposed side:
+    # Facts about the change that the compared objects don't show:
     hold: str = ""
-    """Why its changes don't reach the owner."""
+    """Why the change doesn't reach the owner. On the current side: why its deletion doesn't."""
     is_recreated: bool = False
     is_empty: bool = False
     has_changed_files: bool = True
@@ -152,8 +152,10 @@ class ReleaseObjects:
     @property
     def identity(self) -> dict[str, str]:
         """What identifies a Helm release. An unknown part is ""."""
+        namespace, _, name = self.name.rpartition("/")
         return {
-            "name": self.name,
+            "namespace": namespace,
+            "name": name,
             "storage namespace": self.storage_namespace,
             "chart": self.chart.name,
         }

@@ -86,6 +86,7 @@ def read_helm_release_rules(
     is_from_git = get_field(chart, "sourceRef", "kind") == "GitRepository"
     # See `ReleaseTargetChanged` in helm-controller's internal/action/verify.go.
     keeps_release = upgrade.get("chartNameChangeStrategy") == "InPlaceUpdate"
+    identity = ("namespace", "name", "storage namespace", *(() if keeps_release else ("chart",)))
     deployer = replace(
         read_crd_policies(spec),
         suspension=suspension,
@@ -95,7 +96,7 @@ def read_helm_release_rules(
         runs_upgrade_hooks=upgrade.get("disableHooks") is not True,
         takes_ownership=upgrade.get("disableTakeOwnership") is not True,
         ownership_hint="remove spec.upgrade.disableTakeOwnership",
-        reinstalls_for=("name", "storage namespace", *(() if keeps_release else ("chart",))),
+        reinstalls_for=identity,
         needs_new_chart_version=is_from_git and chart.get("reconcileStrategy") != "Revision",
     )
     namespace = spec.get("targetNamespace") or owner.namespace

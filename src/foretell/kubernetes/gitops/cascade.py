@@ -22,7 +22,7 @@ from foretell.kubernetes.diff.identity import CRD, NAMESPACE
 from foretell.kubernetes.diff.owners import remove_ignored_fields
 from foretell.kubernetes.diff.pairing import Pair
 from foretell.kubernetes.diff.releases import ReleaseObjects
-from foretell.kubernetes.gitops.follow import Node, ObjectTree
+from foretell.kubernetes.gitops.follow import ObjectTree
 from foretell.kubernetes.gitops.gaps import find_incomparable_objects
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.model.result import Effect
@@ -126,7 +126,7 @@ class _Follower:
         """Update `owners` from the top down, and then `scopes`."""
         for key, node in sorted(self._nodes.items(), key=lambda item: len(item[1].owners)):
             if node.owner:
-                self.owners[key] = self._follow(self._read_owner(key), node, node.owner)
+                self.owners[key] = self._follow(self._read_owner(key), node.owner)
         scopes = defaultdict[str, tuple[DeletedScope, ...]](tuple)
         for *_, item in self._old.values():
             if item.identity.group_kind in (NAMESPACE, CRD):
@@ -151,18 +151,12 @@ class _Follower:
             )
         return OwnerChange(before.release if before else None, proposed)
 
-    def _follow(self, owner: OwnerChange, node: Node, manifest: RenderedObject) -> OwnerChange:
+    def _follow(self, owner: OwnerChange, manifest: RenderedObject) -> OwnerChange:
         """Return the owner with the consequences of what happens to its own manifest."""
         prediction = self._decide(manifest.key)
         current, proposed = owner.current, owner.proposed
         if proposed is None:
-            assert current is not None
-            if prediction.effect in (Effect.DELETED, Effect.RECREATED):
-                return owner
-            has_moved = node.title in self._titles
-            reason = "its destination changes" if has_moved else f"its {current.kind} stays"
-            deployer = replace(current.deployer, no_cascade=reason)
-            return OwnerChange(replace(current, deployer=deployer), None)
+            return OwnerChange(self._follow_removal(owner.latest, prediction.effect), None)
         if prediction.effect is Effect.DELETED:
             hold = f"its {proposed.kind} is deleted"
             return OwnerChange(current, replace(proposed, is_recreated=True, hold=hold))
@@ -179,6 +173,16 @@ class _Follower:
             current, replace(proposed, deployer=replace(proposed.deployer, delay=delay))
         )
 
+    def _follow_removal(self, release: ReleaseObjects, effect: Effect) -> ReleaseObjects:
+        """Return an owner that leaves a cluster. `effect` is that on its own manifest."""
+        if effect in (Effect.DELETED, Effect.RECREATED):
+            return release
+        if effect is Effect.NOT_APPLIED:
+            return replace(release, hold=f"the change of its {release.kind} isn't applied")
+        has_moved = release.owner in self._titles
+        reason = "its destination changes" if has_moved else f"its {release.kind} stays"
+        return replace(release, deployer=replace(release.deployer, no_cascade=reason))
+
     def _list_changed_inputs(
         self, owner: OwnerChange, manifest: RenderedObject, prediction: Prediction
     ) -> Iterator[str]:
@@ -194,7 +198,7 @@ class _Follower:
             yield ""
         if release.has_changed_files:
             yield source_suspension
-        for item in self._references:
+        for item in self._references if owner.current else ():
             if item.cluster == manifest.cluster and item.name in manifest.text:
                 if self._decide(item.key).effect is Effect.NOT_APPLIED:
                     yield f"the change of {item.title} isn't applied"

@@ -165,8 +165,13 @@ def list_gaps_for_duplicate_objects(trees: Sequence[ObjectTree]) -> Iterator[Ren
 
 
 def _have_separate_owners(definitions: Sequence[RenderedObject]) -> bool:
-    """Return whether several Flux or Argo CD objects define the object, each of them once."""
-    return len({item.owners[-1] for item in definitions} - {""}) == len(definitions) > 1
+    """Return whether several Flux or Argo CD objects define the object, each of them once.
+
+    The configured path may repeat a definition, because one of these owners may deploy that path.
+    """
+    owned = [item for item in definitions if item.owners[-1]]
+    are_all_owned = {item.text for item in owned} == {item.text for item in definitions}
+    return are_all_owned and len({item.owners[-1] for item in owned}) == len(owned) > 1
 
 
 def _group_definitions(

@@ -384,7 +384,10 @@ def test_a_note_explains_the_owner(
     [
         (helm(storageNamespace="state"), "recreated: the release's storage namespace changes"),
         (helm(releaseName="store"), "recreated: the release's name changes"),
-        (helm(releaseName="web", targetNamespace="shop"), "recreated: the release's name changes"),
+        (
+            helm(releaseName="web", targetNamespace="shop"),
+            "recreated: the release's namespace changes",
+        ),
         (helm(chart="store"), "recreated: the release's chart changes"),
         (helm(chart="store", upgrade={"chartNameChangeStrategy": "InPlaceUpdate"}), ""),
         (helm(chart=""), ""),
