@@ -38,10 +38,9 @@ from foretell.kubernetes.ignore_rules import IgnoreRules, open_compare_options
 from foretell.kubernetes.inputs import InputFinder, encode
 from foretell.model.context import DispatchContext, Side
 from foretell.model.digest import Key, derive_key_with_id, digest
-from foretell.model.impact import is_destructive
 from foretell.model.inventory import CompareSettings
 from foretell.model.plan import JsonObject
-from foretell.model.result import Action, Done, Kind, KindResult, Outcome, join_notes
+from foretell.model.result import Done, Kind, KindResult, Outcome, join_notes
 from foretell.secrets.masking import Secrets
 from foretell.secrets.names import get_name_patterns
 from foretell.system.clock import PhaseTimer
@@ -56,10 +55,6 @@ TARGET_ADDED_NOTE = "the base revision doesn't have this target, so all objects 
 UNKNOWN_CURRENT_NOTE = "the deployed version is unknown, so all objects show as added"
 CURRENT_ERROR_PREFIX = "the current side: "
 _MAX_CACHED_INPUTS = 20_000
-_CONTENTS = {
-    "CustomResourceDefinition": "all its custom resources",
-    "Namespace": "all objects in that namespace",
-}
 
 
 @dataclass(frozen=True, slots=True)
@@ -274,18 +269,8 @@ def _diff_manifests(
         result = replace(result, has_changes=True)
     elif any(owner.is_resumed for owner in owners.changes):
         result = replace(result, has_changes=result.has_changes or None)
-    warnings = (*collect_warnings(comparison, diff_config.subject), *_describe_lost_objects(result))
+    warnings = collect_warnings(comparison, diff_config.subject)
     return ManifestDiff(result, tuple(map(secrets.mask_text, warnings)))
-
-
-def _describe_lost_objects(result: KindResult) -> list[str]:
-    """Warn about the objects that go with a CRD or a Namespace, even if no file defines them."""
-    return [
-        f"{'deleting' if change.action is Action.DELETE else 'replacing'} {change.name} also "
-        f"deletes {_CONTENTS[change.kind]}"
-        for change in result.resources
-        if change.kind in _CONTENTS and is_destructive(change)
-    ]
 
 
 @dataclass(frozen=True, slots=True)

@@ -31,7 +31,8 @@ def settings(mode: str) -> str:
 
 
 def flux(name: str, path: str, **spec: Any) -> str:
-    defaults = {"prune": True, "targetNamespace": "default"} if path != "data" else {"prune": True}
+    # The claim has its own namespace.
+    defaults = {"prune": True} if path == "data" else {"prune": True, "targetNamespace": "default"}
     return manifest("Kustomization", name, path=path, sourceRef=SOURCE, **defaults | spec)
 
 
@@ -79,6 +80,7 @@ def describe(done: Done, name: str) -> list[str]:
 DATA = {"data/claim.yaml": CLAIM, "other/a.yaml": manifest("Service", "a")}
 RELEASE = {**CHART, "chart/templates/claim.yaml": CLAIM, "apps/release.yaml": release()}
 NESTED = {**DATA, "apps/child.yaml": flux("child", "data"), "apps/a.yaml": settings("slow")}
+BOOTSTRAP = flux("flux-system", "cluster") + repository(suspend=True)
 CLAIM_CASES: dict[str, tuple[Files, Files, list[str]]] = {
     "storage namespace": (
         {**RELEASE, ROOT: flux("apps", "apps")},
@@ -129,6 +131,11 @@ CLAIM_CASES: dict[str, tuple[Files, Files, list[str]]] = {
         {**DATA, "data/a.yaml": NAMESPACE, ROOT: flux("web", "data") + repository(suspend=True)},
         {"data/claim.yaml": None},
         ["not-applied: its GitRepository is suspended"],
+    ),
+    "new path from a suspended bootstrap source": (
+        {**DATA, ROOT: BOOTSTRAP + flux("apps", "data")},
+        {ROOT: BOOTSTRAP + flux("apps", "other")},
+        ["not-applied: the change of its Kustomization isn't applied"],
     ),
     "new path in a suspended source": (
         {**DATA, ROOT: flux("web", "data") + repository(suspend=True)},

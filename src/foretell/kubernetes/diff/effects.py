@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from typing import Self
 
 from foretell.kubernetes.diff.identity import (
+    CLUSTER_SCOPED,
     CRD,
     NAMESPACE,
     GroupKind,
@@ -179,9 +180,9 @@ class DeletedScope:
         """Return whether the object is deleted with the scope."""
         if self.kind:
             return identity.group_kind == self.kind
-        # Kubernetes ignores the namespace of these cluster-scoped objects.
-        is_scope = identity.group_kind in (NAMESPACE, CRD)
-        return bool(self.namespace) and identity.namespace == self.namespace and not is_scope
+        # A cluster-scoped object may have a namespace by mistake.
+        is_namespaced = bool(identity.namespace) and identity.group_kind not in CLUSTER_SCOPED
+        return is_namespaced and identity.namespace == self.namespace
 
 
 def find_scope(scopes: Collection[DeletedScope], identity: Identity) -> DeletedScope | None:

@@ -66,9 +66,7 @@ def follow_cascade(
     """Return the effects on the owners. Without `changed_files`, any file may have changed."""
     follower = _Follower(current, proposed, changed_files)
     for _ in range(_MAX_ROUNDS):
-        scopes = follower.scopes
-        follower.run_round()
-        if follower.scopes == scopes:
+        if not follower.run_round():
             break
     owners = follower.owners
     before = {key: owner.current for key, owner in owners.items() if owner.current}
@@ -122,10 +120,11 @@ class _Follower:
         self.owners = {key: self._read_owner(key) for key in self._nodes}
         self.scopes: dict[str, tuple[DeletedScope, ...]] = {}
 
-    def run_round(self) -> None:
-        """Update `owners` from the top down, and then `scopes`."""
+    def run_round(self) -> bool:
+        """Update `owners` from the top down, and then `scopes`. Return whether one changed."""
+        previous = self._get_state()
         for key, node in sorted(self._nodes.items(), key=lambda item: len(item[1].owners)):
-            if node.owner:
+            if node.owner and node.owner.text:  # a release of a helmfile has no manifest
                 self.owners[key] = self._follow(self._read_owner(key), node.owner)
         scopes = defaultdict[str, tuple[DeletedScope, ...]](tuple)
         for *_, item in self._old.values():
@@ -136,6 +135,10 @@ class _Follower:
                 ):
                     scopes[item.cluster] += (scope,)
         self.scopes = dict(scopes)
+        return self._get_state() != previous
+
+    def _get_state(self) -> object:
+        return [(owner.current, owner.proposed) for owner in self.owners.values()], self.scopes
 
     def _read_owner(self, key: OwnerKey) -> OwnerChange:
         """Return an owner with the facts about its own objects."""
@@ -166,9 +169,8 @@ class _Follower:
         withheld = next(filter(None, inputs), "")
         if withheld and (all(inputs) or current is None):
             return OwnerChange(current, replace(proposed, hold=withheld))
-        delay = proposed.deployer.delay or (
-            f"in part: {withheld}" if withheld else prediction.reason
-        )
+        delay = f"only in part, because {withheld}" if withheld else prediction.reason
+        delay = proposed.deployer.delay or delay
         return OwnerChange(
             current, replace(proposed, deployer=replace(proposed.deployer, delay=delay))
         )

@@ -1,7 +1,6 @@
 """Compare two rendered trees row by row, and only the rows that can change."""
 
 import posixpath
-from collections import defaultdict
 from collections.abc import (
     Awaitable,
     Callable,
@@ -13,7 +12,7 @@ from collections.abc import (
 )
 from dataclasses import dataclass, field, replace
 from itertools import filterfalse
-from typing import Self
+from typing import Any, Self
 
 from foretell.engine.agent.errors import mask_errors
 from foretell.errors import AgentRejected
@@ -24,7 +23,6 @@ from foretell.kubernetes.agent import (
 )
 from foretell.kubernetes.diff.comparison import SCHEME
 from foretell.kubernetes.diff.effects import find_scope
-from foretell.kubernetes.diff.releases import ReleaseObjects
 from foretell.kubernetes.gitops.affected import ROOT_KEYS
 from foretell.kubernetes.gitops.applications import (
     CLUSTER_ROW,
@@ -33,6 +31,7 @@ from foretell.kubernetes.gitops.applications import (
     assign_gaps,
     divide_trees,
     list_applications,
+    list_releases,
     name_rows,
 )
 from foretell.kubernetes.gitops.findings import ComparedClusters
@@ -67,6 +66,8 @@ class TreeRender(Manifests):
 
     `render_without_variables` renders again, and leaves the given Flux variables unresolved.
     `changes` is set if the tree knows its changed files. `renderer` renders its sources.
+    `computed_inputs` has the settings and values of owners that aren't objects, by title. They're
+    shown if the owner can't be rendered.
     """
 
     config: FolderConfig = field(kw_only=True, repr=False)
@@ -76,6 +77,7 @@ class TreeRender(Manifests):
     notes: tuple[str, ...] = ()
     changes: Changes | None = None
     renderer: SourceRenderer | None = field(default=None, repr=False)
+    computed_inputs: Mapping[str, Mapping[str, Any]] = field(default_factory=dict, repr=False)
     render_without_variables: (
         Callable[[Mapping[str, Sequence[str]]], Awaitable["TreeRender"]] | None
     ) = field(default=None, repr=False)
@@ -247,13 +249,23 @@ class RowComparer:
             for render in (trees.current, trees.proposed)
         )
         files = {file for owner in owners for file in side.tree.changed_files.get(owner, ())}
-        if not files and before == after:  # otherwise, each row would collect all secrets
+        computed = {
+            owner: [
+                render.computed_inputs.get(owner, {}) if render else {}
+                for render in (trees.current, trees.proposed)
+            ]
+            for owner in sorted(owners)
+            if any(owner in render.computed_inputs for render in trees.sides)
+        }
+        # Otherwise, each row would collect all secrets.
+        if not (files or computed) and before == after:
             return KindResult(UNRENDERED, "", "", has_changes=None)
         unmasked = diff.results[0].unmasked
         inputs = ChangedInputs(
             roots=(side.changes.base, side.changes.head),
             files=files,
             configs=(before, after),
+            computed=computed,
             names=get_name_patterns(self.context.compare),
             secrets=secrets.union(unmasked.secrets if unmasked else ()),
             values=[values for _, values in side.tree.values],
@@ -334,27 +346,9 @@ def _select_objects(
         related=join_documents(
             (*filterfalse(is_compared, side.objects), *overwritten, *side.related)
         ),
-        releases=tuple(_list_releases(side, objects, cluster)),
+        releases=tuple(list_releases(side, objects, cluster)),
         deleted_scopes=render.tree.deleted_scopes.get(cluster, ()),
     )
-
-
-def _list_releases(
-    side: RowSide, objects: Iterable[RenderedObject], cluster: str
-) -> Iterator[ReleaseObjects]:
-    """Yield a row's releases in one cluster, each with its share of `objects`."""
-    groups = defaultdict[tuple[str, bool], list[RenderedObject]](list)
-    for item in objects:
-        groups[item.owners[-1], item.is_in_crds].append(item)
-    for release_cluster, release in side.releases:
-        if release_cluster == cluster:
-            templates, crds = groups[release.owner, False], groups[release.owner, True]
-            yield replace(
-                release,
-                text=join_documents(templates) if release.deployer.runs_helm else "",
-                crds_folder=join_documents(crds),
-                members=tuple(item.identity for item in (*templates, *crds)),
-            )
 
 
 def _list_gaps(trees: Sequence[ObjectTree]) -> Iterator[RenderGap]:

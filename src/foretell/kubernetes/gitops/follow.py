@@ -167,6 +167,10 @@ class Node:
         return 1 if self.spec.variable_errors else 0
 
 
+Start = DeploySpec | Sequence[Node]
+"""Where a walk starts: at the configured path, or at owners such as the releases of a helmfile."""
+
+
 class TreeWalk:
     """The state of a walk from one side's path through the Flux and Argo CD objects.
 
@@ -175,9 +179,11 @@ class TreeWalk:
     objects that it can refer to.
     """
 
-    def __init__(self, renderer: SourceRenderer, deploy_spec: DeploySpec) -> None:
+    def __init__(self, renderer: SourceRenderer, start: Start) -> None:
         self.renderer = renderer
-        self.nodes = [Node(None, deploy_spec, _make_root_release(deploy_spec))]
+        if isinstance(start, DeploySpec):
+            start = [Node(None, start, _make_root_release(start))]
+        self.nodes = [replace(node) for node in start]
         self.candidates: list[RenderedObject] = []
         self._unvisited: dict[tuple[str, str], RenderedObject] = {}
         self._visited: set[tuple[str, str]] = set()
@@ -254,19 +260,23 @@ class TreeWalk:
         return tree
 
 
-async def render_tree(renderer: SourceRenderer, deploy_spec: DeploySpec) -> ObjectTree:
+async def render_tree(renderer: SourceRenderer, start: Start) -> ObjectTree:
     """Return the objects of the spec, and everything that its Flux and Argo CD objects deploy.
 
     A source that can't be rendered is recorded in `gaps`. These errors are raised instead:
     AgentUnavailable from any source, and any ForetellError other than NotRenderable from the
-    sources of `deploy_spec` itself. Also raises AgentRejected if the tree is too large.
+    sources of the configured path. Also raises AgentRejected if the tree is too large.
     """
-    walk = TreeWalk(renderer, deploy_spec)
-    (root,) = walk.nodes
-    try:
-        walk.add_tree(root, await _render_spec(renderer, deploy_spec, root))
-    except NotRenderable as error:
-        return ObjectTree(gaps=[RenderGap(error.message)])
+    walk = TreeWalk(renderer, start)
+    if isinstance(start, DeploySpec):
+        (root,) = walk.nodes
+        try:
+            walk.add_tree(root, await _render_spec(renderer, start, root))
+        except NotRenderable as error:
+            return ObjectTree(gaps=[RenderGap(error.message)])
+    else:
+        async for node, tree in run_batches(partial(render_node, renderer), walk.nodes):
+            walk.add_tree(node, tree)
     while waiting := await walk.list_waiting():
         nodes = await walk.visit(min(node.rank for node in waiting))
         async for node, tree in run_batches(partial(render_node, renderer), nodes):
@@ -292,7 +302,8 @@ def _read_deploy_specs(
         cluster_objects = [item for item in objects if item.cluster == owner.cluster]
         release = ReleaseObjects(APPLY, owner=owner.title)
         try:
-            release = _RULE_READERS[owner.kind](owner, cluster_objects)
+            if read_rules := _RULE_READERS.get(owner.kind):
+                release = read_rules(owner, cluster_objects)
             readings.append(
                 (SPEC_READERS[owner.group, owner.kind](owner, cluster_objects), release)
             )
@@ -328,7 +339,8 @@ async def render_node(renderer: SourceRenderer, node: Node) -> ObjectTree:
     except AgentUnavailable:
         raise
     except ForetellError as error:
-        return ObjectTree(gaps=[_make_gap(node.owner, error)])
+        gap = _make_gap(node.owner, error)
+        return ObjectTree(gaps=[replace(gap, is_error=False) if node.spec.may_fail else gap])
 
 
 async def _render_source(renderer: SourceRenderer, source: SourceSpec) -> RenderResult:

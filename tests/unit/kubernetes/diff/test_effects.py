@@ -467,6 +467,11 @@ def test_a_namespace_takes_its_objects_along(
     assert (describe(result), describe(result, "settings")) == (expected, "")
 
 
+def test_a_namespace_leaves_cluster_scoped_objects() -> None:
+    volume = {**claim(), "kind": "PersistentVolume"}
+    assert describe(plan([(flux(), [NAMESPACE, volume])], [(flux(), [volume])])) == ""
+
+
 def test_a_recreated_crd_takes_its_objects_along() -> None:
     lamp = {"apiVersion": "acme.test/v1", "kind": "Lamp", "metadata": {"name": "desk"}}
     result = plan([(flux("a"), [CRD]), (flux(), [lamp])], [(flux("b"), [CRD]), (flux(), [lamp])])
