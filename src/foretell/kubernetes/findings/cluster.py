@@ -7,41 +7,66 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
+from typing import NamedTuple, Self
 
 from foretell.kubernetes.diff.identity import (
+    CLUSTER_SCOPED,
     GENERATED_SUFFIX,
     GroupKind,
     Identity,
     KubeObject,
     read_group_kind,
+    read_hook_phases,
 )
 from foretell.kubernetes.diff.manifests import RawRender, parse_renders
 from foretell.kubernetes.diff.normalize import Normalizer
-from foretell.kubernetes.diff.releases import ReleaseObjects
+from foretell.kubernetes.diff.releases import APPLY, DeployTool, ReleaseObjects
+from foretell.kubernetes.findings.pods import (
+    POD_PATHS,
+    format_field,
+    list_required_labels,
+    matches_selector,
+)
 from foretell.model.finding import Check, Severity
 from foretell.model.inventory import COMPARE_ALL, CompareSettings
-from foretell.model.result import ResourceChange, Unmasked, format_object_title
-from foretell.text.nested import get_map
+from foretell.model.result import Effect, ResourceChange, Unmasked, format_object_title
+from foretell.text.nested import FieldPath, get_at, get_field, get_map
+from foretell.text.wording import join_names
+
+_SYNC_OPTIONS = "argocd.argoproj.io/sync-options"
+_CLUSTER_SCOPED_KINDS = frozenset(kind for _, kind in CLUSTER_SCOPED)
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class ComparedRow:
     """The compared objects of one target in one cluster. `name` is the part's, or "".
 
-    `releases` are the proposed ones. If there are several, `owners` maps the title of each proposed
-    object to the `owner` of its release. Without a release, it's unknown who deploys an object.
+    `releases` are the proposed ones. Without a release, it's unknown who deploys an object.
     """
 
     changes: Sequence[ResourceChange]
     unmasked: Unmasked
     name: str = ""
     releases: Sequence[ReleaseObjects] = ()
-    owners: Mapping[str, str] = field(default_factory=dict)
+    current_releases: Sequence[ReleaseObjects] = ()
+
+    @property
+    def changes_owners(self) -> bool:
+        """Whether a release gets another chart or other objects, even if no object changes."""
+        before, after = (
+            [(release.chart, release.members) for release in side]
+            for side in (self.current_releases, self.releases)
+        )
+        return before != after
 
     def find_release(self, identity: Identity) -> ReleaseObjects | None:
         """Return the release that deploys a proposed object."""
-        owner = self.owners.get(identity.title)
-        return next((item for item in self.releases if owner in (None, item.owner)), None)
+        return self.releases[0] if len(self.releases) == 1 else self._by_member.get(identity)
+
+    @cached_property
+    def _by_member(self) -> Mapping[Identity, ReleaseObjects]:
+        releases = sorted(self.releases, key=lambda release: bool(release.owner))
+        return {identity: release for release in releases for identity in release.members or ()}
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,21 +84,99 @@ class ClusterInput:
     kube_version: str = ""
 
 
-@dataclass(frozen=True, eq=False)
-class ClusterObject:
-    """One version of an object. `row` is None for a neighbor."""
+class Address(NamedTuple):
+    """How a reference names an object. References rarely have the API group."""
 
-    identity: Identity
-    value: KubeObject = field(repr=False)
-    row: ComparedRow | None = field(default=None, repr=False)
+    kind: str
+    namespace: str
+    name: str
+
+    @classmethod
+    def to(cls, kind: str, namespace: str, name: str) -> Self:
+        """Return the address, without the namespace if the kind has none."""
+        return cls(kind, "" if kind in _CLUSTER_SCOPED_KINDS else namespace, name)
 
     def __str__(self) -> str:
-        return format_object_title(self.identity.kind, "", self.identity.name)
+        return format_object_title(self.kind, "", self.name)
+
+
+@dataclass(frozen=True)
+class ClusterObject:
+    """One version of an object. It equals its other version. `row` is None for a neighbor."""
+
+    identity: Identity
+    value: KubeObject = field(repr=False, compare=False)
+    row: ComparedRow | None = field(default=None, repr=False, compare=False)
+
+    def __str__(self) -> str:
+        return str(self.address)
+
+    @cached_property
+    def address(self) -> Address:
+        return Address.to(self.identity.kind, self.identity.namespace, self.identity.name)
 
     @property
     def release(self) -> ReleaseObjects | None:
         """The release that deploys the proposed version, if known."""
         return self.row.find_release(self.identity) if self.row else None
+
+    @property
+    def is_applied_client_side(self) -> bool | None:
+        """Whether its deployer uses client-side apply, or None if that is unknown."""
+        deployer = self.release.deployer if self.release else APPLY
+        if deployer.tool is not DeployTool.ARGO_CD:
+            return None if deployer.tool in (DeployTool.APPLY, DeployTool.UNKNOWN) else False
+        options = f"{deployer.sync_options} {self.annotations.get(_SYNC_OPTIONS)}"
+        return not any(option in options for option in ("ServerSideApply=true", "Replace=true"))
+
+    @property
+    def annotations(self) -> KubeObject:
+        return get_map(self.value, "metadata", "annotations")
+
+    @property
+    def is_hook(self) -> bool:
+        return bool(read_hook_phases(self.value))
+
+    @property
+    def pod_path(self) -> FieldPath:
+        """The path of a workload's pod template."""
+        return POD_PATHS[self.identity.group_kind]
+
+    @cached_property
+    def pod(self) -> KubeObject:
+        """A workload's pod template. It's empty for other objects."""
+        pod = get_at(self.value, self.pod_path) if self.identity.group_kind in POD_PATHS else None
+        return pod if isinstance(pod, dict) else {}
+
+    @cached_property
+    def selectable_labels(self) -> KubeObject:
+        """The labels of a workload's pods, or else those of the object."""
+        return get_map(self.pod or self.value, "metadata", "labels")
+
+    @property
+    def replicas(self) -> int | None:
+        replicas = get_field(self.value, "spec", "replicas")
+        return replicas if isinstance(replicas, int) else None
+
+    @property
+    def is_idle(self) -> bool:
+        """Whether it's scaled to 0, suspended, or only runs in `helm test`."""
+        is_test = any(phases.startswith("test") for phases in read_hook_phases(self.value))
+        return is_test or self.replicas == 0 or get_field(self.value, "spec", "suspend") is True
+
+    def report(
+        self,
+        severity: Severity,
+        check: Check,
+        path: FieldPath,
+        message: str,
+        cause: "ClusterObject | None" = None,
+    ) -> "RawFinding":
+        """Return a finding about the field at `path`."""
+        name = format_field(self.value, path)
+        return RawFinding(
+            severity, check, self.identity, name, message, cause.identity if cause else None
+        )
 
 
 class Snapshot:
@@ -81,22 +184,48 @@ class Snapshot:
 
     def __init__(self, objects: Iterable[ClusterObject]) -> None:
         self.objects = {item.identity: item for item in objects}
+        self.by_address = {item.address: item for item in self.objects.values()}
         self._by_kind = defaultdict[GroupKind, list[ClusterObject]](list)
+        self._by_label = defaultdict[tuple[str, ...], list[ClusterObject]](list)
         for item in self.objects.values():
             self._by_kind[item.identity.group_kind].append(item)
+            for key, value in item.selectable_labels.items():
+                self._by_label[str(key), str(value)].append(item)
 
     def list_kind(self, *kinds: GroupKind) -> list[ClusterObject]:
         """Return the objects of these kinds."""
         return [item for kind in kinds for item in self._by_kind.get(kind, ())]
 
+    def find(self, address: Address) -> ClusterObject | None:
+        """Return the object at an address. One that sets no namespace may be in any."""
+        return self.by_address.get(address) or self.by_address.get(address._replace(namespace=""))
+
+    def select(
+        self, namespace: str, selector: KubeObject, kinds: Sequence[GroupKind]
+    ) -> list[ClusterObject]:
+        """Return the objects of these kinds that a label selector in `namespace` selects."""
+        labels = list_required_labels(selector)
+        groups = [self._by_label.get((str(key), str(value)), []) for key, value in labels]
+        return [
+            item
+            for item in (min(groups, key=len) if groups else self.list_kind(*kinds))
+            if item.identity.group_kind in kinds
+            and (item.identity.namespace in ("", namespace) or not namespace)
+            and matches_selector(selector, item.selectable_labels)
+        ]
+
 
 @dataclass(frozen=True, slots=True)
 class ObjectChange:
-    """A change that the deployer makes in the cluster. `facts` is what the report shows of it."""
+    """The change of one object. `facts` is what the report shows of it."""
 
     before: ClusterObject | None
     after: ClusterObject | None
     facts: ResourceChange
+
+    @property
+    def is_made(self) -> bool:
+        return self.facts.effect not in (Effect.KEPT, Effect.NOT_APPLIED)
 
 
 class Transition:
@@ -107,29 +236,44 @@ class Transition:
 
     def __init__(self, cluster: ClusterInput) -> None:
         self.input = cluster
-        self.neighbors = _parse_neighbors(cluster.neighbors)
-        self.changes: list[ObjectChange] = []
+        self.neighbors = parse_neighbors(cluster.neighbors)
         before = [_read_object(item, row) for row in cluster.rows for item in row.unmasked.current]
         after = [_read_object(item, row) for row in cluster.rows for item in row.unmasked.proposed]
-        unapplied = [item for row in cluster.rows for item in self._read_changes(row)]
-        left = [change.before for change in unapplied if change.before]
-        skipped = {change.after.identity for change in unapplied if change.after}
-        after = [item for item in after if item.identity not in skipped]
+        self.declared = [*self.neighbors, *after]
+        """The objects that the proposed manifests have."""
         self.before = Snapshot((*self.neighbors, *before))
-        self.after = Snapshot((*self.neighbors, *left, *after))
+        changes = [change for row in cluster.rows for change in _read_changes(row)]
+        self.changes = [change for change in changes if change.is_made]
+        self.after = Snapshot(_apply_effects(self.declared, changes))
+        sides = (item for change in self.changes for item in (change.before, change.after))
+        self._changed = {item.identity for item in sides if item}
 
-    def _read_changes(self, row: ComparedRow) -> Iterator[ObjectChange]:
-        """Add the row's changes to `changes`, except those that aren't made. Yield these."""
-        for facts, values in zip(row.changes, row.unmasked.changes, strict=True):
-            before, after = (
-                _read_object(side[0], row) if side else None
-                for side in (values.before, values.after)
-            )
-            change = ObjectChange(before, after, facts)
-            if facts.is_kept or not facts.is_applied:
-                yield change
-            else:
-                self.changes.append(change)
+    def is_changed(self, item: ClusterObject) -> bool:
+        """Return whether the deployer creates, updates or deletes the object."""
+        return item.identity in self._changed
+
+    def list_lasting(self, *kinds: GroupKind) -> list[tuple[ClusterObject, ClusterObject]]:
+        """Return both versions of the objects of these kinds that exist before and after."""
+        old = self.before.objects
+        objects = self.after.list_kind(*kinds)
+        return [(old[item.identity], item) for item in objects if item.identity in old]
+
+    @cached_property
+    def added(self) -> list[ClusterObject]:
+        """The objects that exist only afterwards."""
+        return [item for key, item in self.after.objects.items() if key not in self.before.objects]
+
+    @cached_property
+    def removed(self) -> list[ClusterObject]:
+        """The objects that the change deletes."""
+        return [item for key, item in self.before.objects.items() if key not in self.after.objects]
+
+    @cached_property
+    def successors(self) -> list[tuple[ClusterObject, ClusterObject]]:
+        """Both versions of each object that is updated, or moves to another namespace."""
+        removed = {str(item): item for item in self.removed}
+        moved = [(removed[str(item)], item) for item in self.added if str(item) in removed]
+        return [*((old, new) for old, new, _ in self.updates), *moved]
 
     @cached_property
     def updates(self) -> list[tuple[ClusterObject, ClusterObject, ResourceChange]]:
@@ -146,6 +290,7 @@ class RawFinding:
     """A finding that isn't masked yet. `subject` is None if it's about no single object.
 
     It's reported for the row of `cause`, the changed object that leads to it, or else of `subject`.
+    A finding about no object can name its `row`.
     """
 
     severity: Severity
@@ -154,11 +299,38 @@ class RawFinding:
     field: str
     message: str
     cause: Identity | None = None
+    row: str | None = None
 
 
 def report_unchecked(reason: str, subject: Identity | None = None) -> RawFinding:
     """Return a note that says what wasn't checked and why, such as "Queue/orders has no CRD"."""
     return RawFinding(Severity.NOTE, Check.NOT_CHECKED, subject, "", reason)
+
+
+def _read_changes(row: ComparedRow) -> Iterator[ObjectChange]:
+    for facts, values in zip(row.changes, row.unmasked.changes, strict=True):
+        before, after = (
+            _read_object(side[0], row) if side else None for side in (values.before, values.after)
+        )
+        yield ObjectChange(before, None if facts.effect is Effect.DELETED else after, facts)
+
+
+def _apply_effects(
+    declared: Iterable[ClusterObject], changes: Iterable[ObjectChange]
+) -> Iterable[ClusterObject]:
+    """Return the objects that the cluster has after the deployment."""
+    objects = {item.identity: item for item in declared}
+    for change in changes:
+        before, after = change.before, change.after
+        if before and change.facts.effect is Effect.DELETED:
+            # If the same row declares it, its Namespace or CRD takes it along.
+            if (item := objects.get(before.identity)) and item.row is before.row:
+                del objects[before.identity]
+        elif before and not change.is_made:
+            objects[before.identity] = before
+        elif after and not change.is_made:
+            objects.pop(after.identity, None)
+    return objects.values()
 
 
 def _read_object(value: KubeObject, row: ComparedRow) -> ClusterObject:
@@ -168,6 +340,12 @@ def _read_object(value: KubeObject, row: ComparedRow) -> ClusterObject:
     return ClusterObject(identity, value, row)
 
 
-def _parse_neighbors(text: str) -> list[ClusterObject]:
+def join_objects(objects: Sequence[ClusterObject]) -> str:
+    """Name the first objects, and count the others."""
+    return join_names(list(map(str, objects)))
+
+
+def parse_neighbors(text: str) -> list[ClusterObject]:
+    """Parse a YAML stream of objects that belong to no compared row."""
     (render,) = parse_renders([RawRender(text, "the render", "")])
     return [ClusterObject(*item) for item in Normalizer().normalize_render(render).items()]

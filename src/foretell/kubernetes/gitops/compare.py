@@ -153,7 +153,11 @@ class RowComparer:
         affected = [row for row in rows.values() if trees.affect(row)]
         shared_secrets = await self._find_shared_secrets(trees, affected)
         diffs = dict.fromkeys(rows, UNAFFECTED)
-        compared = ComparedClusters(self.context.compare, trees.sides[-1].config.kube_version or "")
+        compared = ComparedClusters(
+            self.context.compare,
+            trees.sides[-1].config.kube_version or "",
+            has_gaps=bool(proposed and any(gap.lacks_objects for gap in proposed.tree.gaps)),
+        )
         for row in affected:
             secrets = placeholders.union(shared_secrets.get(row.name, ()))
             try:
@@ -210,7 +214,7 @@ class RowComparer:
             after = proposed and _select_objects(proposed, new, old, trees.left_out[-1], cluster)
             diff = await self.compare_objects(before, after, self.context, secrets)
             result = diff.results[0]
-            compared.add(cluster, row, result, after)
+            compared.add(cluster, row, result, before, after)
             if proposed and proposed.is_in_pull_request_repository:
                 result = _attach_source_files(result, row.sides[-1].objects, cluster)
             results.append(_tag_cluster(result, mask(cluster)))

@@ -8,6 +8,9 @@ metadata:
   annotations:
     storefront.example/region: {{ .Values.service.region }}
 spec:
+  {{- if .Values.service.headless }}
+  clusterIP: None
+  {{- end }}
   selector:
     {{- include "storefront.selector" . | nindent 4 }}
   ports:
