@@ -23,6 +23,7 @@ FILES = {
     "dev.yaml": "size: small",
     "web.yaml.gotmpl": "a: {{ .Values.size }}",
 }
+MIGRATE = "./migrate-{{ `{{ .Release.Name }}` }}.sh"
 LARGE = {"prod.yaml": "size: large"}
 
 
@@ -143,8 +144,8 @@ async def test_hooks_commands_and_backends_are_placeholders(
     [
         ({"web.yaml.gotmpl": '{{ if env "CI" }}a: {{ .Values.size }}{{ end }}'}, LARGE),
         (
-            helmfile(release(hooks=[{"events": ["postsync"], "command": "./migrate.sh"}])),
-            {"migrate.sh": "true"},
+            helmfile(release(hooks=[{"events": ["postsync"], "command": MIGRATE}])),
+            {"migrate-web.sh": "true"},
         ),
         ({"web.yaml.gotmpl": "a: ref+sops://keys.yaml#/a"}, {"keys.yaml": "a: 1"}),
         (

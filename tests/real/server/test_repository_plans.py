@@ -67,6 +67,7 @@ async def server(database: str, tmp_path: Path, real_program, monkeypatch) -> As
     github.add_app(77, "foretell", app_key(), owners=["acme"])
     settings = {
         "helm": real_program("helm4"),
+        "helmfile": real_program("helmfile"),
         "kustomize": real_program("kustomize"),
         "opa": real_program("opa"),
         "cache_dir": tmp_path / "server",
@@ -149,6 +150,14 @@ async def test_the_comment_is_that_of_a_pipeline(
     assert await asyncio.to_thread(run, ["plan", "--local", "--comment", *revisions]) == 0
     _, from_pipeline = server.github.comments.values()
     assert from_pipeline.body.partition("\n")[2] == comment
+
+
+async def test_it_plans_a_helmfile(server: Server, tmp_path) -> None:
+    helmfile = "releases: [{name: web, chart: charts/web, values: [{a: VALUE}]}]"
+    files = {**CHART, "helmfile.yaml": helmfile}
+    changes = {"helmfile.yaml": helmfile.replace("VALUE", "edited")}
+    comment, _ = await server.plan(Branches(tmp_path / "shop", files, changes, {"README.md": "a"}))
+    assert "a: edited" in comment
 
 
 async def test_a_repository_chooses_no_url_secret_program_or_rule(server: Server, tmp_path) -> None:

@@ -53,6 +53,7 @@ _RELEASE = AllowList(
 _RENDER_OPTION = re.compile(
     r"(?:^|\s)(?:-f|--(?:set|values|post-|no-hooks|skip-crds|re\w+-values))"
 )
+_RELEASE_FIELD = re.compile(r"\{\{ *+\.Release\.(Name|Namespace) *+\}\}")
 _PATH_FIELDS = ("jsonPatches", "strategicMergePatches", "transformers", "dependencies")
 _NOT_SHOWN = ("chartPath", "labels", "hooks", "secrets", "set", "setString", "setTemplate")
 
@@ -192,7 +193,15 @@ class _Translator:
         """Yield a part for the hooks of a state or a release, if it has any."""
         if hooks := fields.value.get("hooks"):
             reason = "a hook or its files changed, and a plan never runs hooks"
-            yield _make_part(reason, owner, hooks, self._find_paths(hooks))
+            texts = [
+                _RELEASE_FIELD.sub(lambda match: fields.get_str(match[1].lower()), text)
+                for text in find_strings(hooks)
+            ]
+            # helmfile evaluates a hook's templates only when it runs the hook.
+            values = (
+                self.state.fields.value.get("renderedvalues") if "Values" in str(texts) else None
+            )
+            yield _make_part(reason, owner, [hooks, values], self._find_paths(texts))
 
     def translate(self, own_fields: Fields) -> HelmfileRelease:
         """Return the release. If it isn't supported, it has an unknown part instead of a spec."""
