@@ -40,7 +40,8 @@ async def make_repository(folder: Path) -> DemoRepository:
     """Write the repository to `folder`, which must be empty or missing.
 
     The second release changes the image on all targets, except one whose image tag is pinned. It
-    also adds an autoscaler in production, which a rule denies. Raises InvalidRequest if git fails
+    also adds an autoscaler in production, which a rule denies, and renames a port there that the
+    Service needs. In staging, it changes an immutable field. Raises InvalidRequest if git fails
     or the folder isn't empty.
     """
     if folder.exists() and any(folder.iterdir()):

@@ -8,11 +8,20 @@ from collections.abc import Iterator
 from datetime import timedelta
 from typing import Annotated, Any, Literal
 
-from pydantic import AfterValidator, BaseModel, Field, field_serializer
+from pydantic import (
+    AfterValidator,
+    BaseModel,
+    BeforeValidator,
+    Field,
+    field_serializer,
+    field_validator,
+)
 from pydantic_core import PydanticCustomError
 
 from foretell.inventory.validation import STRICT, Duration, format_duration
+from foretell.model.finding import Check
 from foretell.model.inventory import IgnoreEntry
+from foretell.model.verdict import FINDINGS_POLICY
 
 SLUG = re.compile(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\Z")
 _MAX_NAME_LENGTH = 253  # a DNS name, the longest name that Kubernetes allows
@@ -100,12 +109,29 @@ class VariableModel(StrictModel):
     values: list[VariableValueModel] = []
 
 
+def _read_off(value: Any) -> Any:
+    return "off" if value is False else value  # YAML 1.1 reads `off` as false
+
+
+def _validate_check_name(name: str) -> str:
+    if name not in list(Check):
+        raise ValueError(f"no check has this name. The checks are {', '.join(Check)}")
+    return name
+
+
+CheckSeverities = dict[
+    Annotated[str, AfterValidator(_validate_check_name)],
+    Annotated[Literal["fails", "breaks", "note", "off"], BeforeValidator(_read_off)],
+]
+
+
 class PlanSettingsModel(StrictModel):
     enabled: bool | None = None
     timeout: Duration | None = None
     ignore: list[IgnoreModel] = []
     mask_names: list[Glob] = []
     show_names: list[Glob] = []
+    checks: CheckSeverities = {}
 
     @field_serializer("timeout")
     def _format_timeout(self, timeout: timedelta | None) -> str | None:
@@ -176,6 +202,13 @@ class PolicyModel(StrictModel):
     overrides: OverridesModel | None = None
     rules: list[PolicyRuleModel] = []
 
+    @field_validator("name")
+    @classmethod
+    def _reject_reserved_name(cls, name: str) -> str:
+        if name == FINDINGS_POLICY:
+            raise ValueError("the built-in checks use this name: choose another one")
+        return name
+
 
 class DeploymentOverrideModel(StrictModel):
     """Settings for a discovered deployment."""
@@ -205,6 +238,7 @@ class InventoryModel(StrictModel):
     ignore: list[IgnoreModel] = []
     mask_names: list[Glob] = []
     show_names: list[Glob] = []
+    checks: CheckSeverities = {}
     job_agents: list[AgentModel] = []
     environments: list[EnvironmentModel] = []
     resources: list[ResourceModel] = []

@@ -1,4 +1,5 @@
 replicas: 3
+portName: web
 settings:
   LOG_LEVEL: warning
 resources:
