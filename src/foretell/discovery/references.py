@@ -18,6 +18,7 @@ _GITOPS_KIND = re.compile(
 )
 _TOP_LEVEL_KIND = re.compile(r"(?m)^kind: *[\"']?(\w+)")
 _PATH_PATCH = re.compile(r"/spec/(?:source/|sources/\d+/)?path\b")
+_CLUSTERS_KEY = re.compile(r"\bclusters[\"']?:")
 _SCALAR = r"[\"']?+([^\s\"',\]}{\[]++)"
 _LIST_ITEM = re.compile(rf"(?:- |[\[,])\s{{0,80}}+{_SCALAR}(?<!:)(?![\"']?:)")
 _WORD = re.compile(r"(?:[:,\[] *+|- ++|[\"'])((?:\./)?\w[\w./*-]*+)(?![\"']?:)")
@@ -40,6 +41,7 @@ class GitOpsObject:
     other_paths: tuple[str, ...] = ()
     """Values files and components."""
     has_computed_path: bool = False
+    has_cluster_generator: bool = False
 
 
 def find_gitops_objects(text: str) -> Iterator[GitOpsObject]:
@@ -84,6 +86,7 @@ def _read_object(kind: str, document: str) -> GitOpsObject:
         paths=tuple(literal_paths),
         other_paths=tuple(_find_values_files_and_components(document, literal_paths)),
         has_computed_path=literal_paths != paths,
+        has_cluster_generator=kind == "ApplicationSet" and bool(_CLUSTERS_KEY.search(document)),
     )
 
 

@@ -310,7 +310,11 @@ def _share_cluster_secrets(
     """
     if not layout.cluster_secrets:
         return list(targets)
-    generators = {file for file in layout.gitops_objects if " clusters:" in layout.files.read(file)}
+    generators = {
+        file
+        for file, objects in layout.gitops_objects.items()
+        if any(item.has_cluster_generator for item in objects)
+    }
     hubs, secrets = set(), set()
     for target in targets:
         excluded = [f"{target.path}/{pattern}" for pattern in target.exclude]

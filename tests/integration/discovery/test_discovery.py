@@ -441,7 +441,7 @@ def test_jsonnet_programs_with_kubernetes_objects_are_targets(discover: Discover
 
 def test_a_clusters_generator_gets_the_secrets_of_other_targets(discover: Discover) -> None:
     secret = manifest("Secret", "a, labels: {argocd.argoproj.io/secret-type: cluster}")
-    generator = manifest("ApplicationSet", "all") + "generators:\n- clusters: {}"
+    generator = manifest("ApplicationSet", "all", generators=[{"clusters": {}}])
     files = {f"argocd/{name}/set.yaml": generator for name in ("dev", "prod")}
     files |= {f"secrets/{name}/a.yaml": secret for name in ("dev", "prod")}
     resources = discover(files).head.inventory.resources

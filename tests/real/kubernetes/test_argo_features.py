@@ -2,6 +2,7 @@
 
 import json
 from collections.abc import Callable
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -11,6 +12,7 @@ from foretell.kubernetes.argocd import go_templates
 from foretell.kubernetes.argocd.go_templates import GoTemplateJob
 from foretell.kubernetes.helm.client import HelmBinary, HelmClient, format_helm_error
 from foretell.model.inventory import CLUSTER_LABEL
+from foretell.system.sandbox import FunctionSandbox
 from tests.canary import assert_absent
 from tests.real.gitops import CANARY, CHART, DEPLOYMENT, URL, Planner, list_changes, manifest
 from tests.real.kubernetes.test_affected import README, assert_unaffected
@@ -144,6 +146,23 @@ async def test_the_config_can_name_the_clusters(planner: Planner, config: Any) -
     files = APP | {ROOT: cluster_set(PROD), "elsewhere/eu.yaml": cluster_secret("eu")}
     done = await planner.commit(files, SCALED, **config)
     assert (list_changes(done), done.message) == (["modify Deployment/shop/web"], "")
+
+
+async def test_broken_secrets_of_another_target_are_unknown(planner: Planner) -> None:
+    files = APP | {ROOT: cluster_set(PROD), "elsewhere/eu.yaml": cluster_secret("eu")}
+    done = await planner.commit(files, {"elsewhere/eu.yaml": "{"}, clusterSecrets=["elsewhere"])
+    assert (list_changes(done), done.results[0].has_changes, done.failure) == ([], None, "")
+
+
+async def test_each_step_can_run_in_the_sandbox_of_a_server(planner: Planner) -> None:
+    files = {
+        ROOT: cluster_set(PROD) + cluster_secret("eu") + application("chart", path="charts/web"),
+        "apps/web/a.jsonnet": "{apiVersion: 'v1', kind: 'Service', metadata: {name: 'web'}}",
+    }
+    async with FunctionSandbox(max_processes=1) as sandbox:
+        planner = replace(planner, tools=replace(planner.tools, isolation=sandbox))
+        done = await planner.commit({ROOT: ""}, CHART | files)
+    assert {"add ConfigMap/shop/chart", "add Service/shop/web"} <= set(list_changes(done))
 
 
 async def test_unknown_clusters_leave_the_local_one(planner: Planner) -> None:

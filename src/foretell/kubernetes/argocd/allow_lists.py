@@ -40,6 +40,7 @@ APPLICATION = AllowList(
     sourceHydrator=AllowList("drySource", irrelevant="hydrateTo syncSource"),
     syncPolicy=AllowList(
         "syncOptions",
+        # The Application's own diff shows a namespace's metadata. No source renders it.
         irrelevant="retry managedNamespaceMetadata",
         automated=AllowList("enabled prune allowEmpty", irrelevant="selfHeal"),
     ),

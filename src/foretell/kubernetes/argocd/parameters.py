@@ -14,7 +14,7 @@ from foretell.kubernetes.sources.fields import Fields
 from foretell.text.nested import map_strings
 
 Parameters = Mapping[str, Any]
-_PLAIN_PARAMETER = re.compile(r"\{\{([^{}]*)\}\}")
+_PLAIN_PARAMETER = re.compile(r"\{\{(.{0,500}?)\}\}", re.DOTALL)
 
 
 @dataclass(frozen=True, slots=True)

@@ -9,7 +9,6 @@ from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from fnmatch import fnmatchcase
-from typing import Any
 
 from foretell.errors import AgentRejected, ForetellError
 from foretell.kubernetes.argocd.allow_lists import SOURCE, describe_undeclared
@@ -17,6 +16,7 @@ from foretell.kubernetes.argocd.directory import read_directory
 from foretell.kubernetes.argocd.environment import UNKNOWN_REVISION, BuildEnvironment
 from foretell.kubernetes.argocd.helm_options import HelmOptions, locate_file
 from foretell.kubernetes.argocd.kustomize_options import read_kustomize_source
+from foretell.kubernetes.argocd.overrides import apply_overrides
 from foretell.kubernetes.argocd.steps import StepContext
 from foretell.kubernetes.helm.chart import read_packed_files
 from foretell.kubernetes.sources.fields import Fields
@@ -31,7 +31,6 @@ from foretell.kubernetes.sources.specs import (
     RenderGap,
     ToolSpec,
 )
-from foretell.model.context import merge_config
 from foretell.text.nested import find_strings, get_field, get_maps
 
 TOOLS = ("kustomize", "helm", "directory", "plugin")
@@ -145,7 +144,7 @@ class _SourceResolver:
         return ResolvedSource(tuple(programs), tuple(documents))
 
     def _apply_overrides(self) -> Fields:
-        """Return the options after the JSON merge patches in `.argocd-source*.yaml`."""
+        """Return the options after the overrides in `.argocd-source*.yaml`."""
         source = self._source
         # Outside of Argo CD's own namespace, an Application is called NAMESPACE_NAME.
         suffixes = (
@@ -157,8 +156,9 @@ class _SourceResolver:
         for name in (f".argocd-source{suffix}.yaml" for suffix in suffixes):
             if content := self._read_optional(name):
                 patch = Fields.parse(content, name)
-                self.gaps += describe_undeclared(SOURCE.check(patch))
-                options = _apply_merge_patch(options, patch.value)
+                named_fields = replace(patch, value=apply_overrides({}, patch.value))
+                self.gaps += describe_undeclared(SOURCE.check(named_fields))
+                options = apply_overrides(options, patch.value)
         return Fields(options, source.prefix)
 
     def _read_optional(self, name: str) -> bytes | None:
@@ -215,16 +215,3 @@ class _SourceResolver:
             self.gaps.append(RenderGap(reason, lacks_objects=False))
         if "KUBE_VERSION" in used and not self.environment.values.get("KUBE_VERSION"):
             raise NotRenderable("it uses $KUBE_VERSION. Set `kubeVersion` in the agent's config")
-
-
-def _apply_merge_patch(value: Mapping[str, Any], patch: Mapping[str, Any]) -> dict[str, Any]:
-    """Apply a JSON merge patch (RFC 7386). Unlike `merge_config`, keep the nulls in `value`."""
-    merged = dict(value)
-    for key, item in patch.items():
-        if item is None:
-            merged.pop(key, None)
-        elif isinstance(item, Mapping) and isinstance(merged.get(key), Mapping):
-            merged[key] = _apply_merge_patch(merged[key], item)
-        else:
-            merged[key] = merge_config(item) if isinstance(item, Mapping) else item
-    return merged

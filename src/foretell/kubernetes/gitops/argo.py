@@ -1,6 +1,7 @@
 """Render an ApplicationSet, or a source of an Application. Both take several steps."""
 
 from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import Any, TypeVar
@@ -33,7 +34,6 @@ from foretell.system.reads import Reads
 
 T = TypeVar("T")
 U = TypeVar("U")
-_MAX_ROUNDS = MAX_REMOTES
 
 
 async def render_application_set(renderer: SourceRenderer, source: ApplicationSet) -> RenderResult:
@@ -79,12 +79,18 @@ def add_plugins(renderer: SourceRenderer, source: ArgoSource) -> ArgoSource:
 class ArgoSteps:
     """Runs the steps of `argocd.steps`, and answers their requests.
 
-    `call(function, *args)` must run `function(reads, *args)` in the sandbox.
+    `call(function, *args)` must run `function(reads, *args)` in the sandbox. Unless it `fetches`,
+    a step can read only the planned revision.
     """
 
     def __init__(
-        self, renderer: SourceRenderer, call: Callable[..., Awaitable[Any]] | None = None
+        self,
+        renderer: SourceRenderer,
+        call: Callable[..., Awaitable[Any]] | None = None,
+        *,
+        fetches: bool = True,
     ) -> None:
+        self._fetches = fetches
         self._renderer, self._call = renderer, call or self._call_without_recording
         self._remote_count = 0
 
@@ -99,7 +105,7 @@ class ArgoSteps:
             location = source.location
             first = replace(location, path="") if isinstance(location, GitPath) else location
             answers = await self._answer([first])
-        for _ in range(_MAX_ROUNDS):
+        for _ in range(MAX_REMOTES):
             result: U | OpenRequests = await self._call(try_step, step, source, answers)
             if not isinstance(result, OpenRequests):
                 return result
@@ -120,10 +126,10 @@ class ArgoSteps:
         return tuple(answers)
 
     async def _fetch(self, remote: Remote | RemoteChart) -> Path | bytes | RenderGap | None:
-        fetched = await self._renderer.fetch_source(remote)
-        if isinstance(remote, GitPath) and isinstance(fetched, Path):
-            return None if self._renderer.is_in_planned_revision(remote) else fetched
-        return fetched
+        with suppress(NotRenderable):  # fetching reports it
+            if isinstance(remote, GitPath) and self._renderer.is_in_planned_revision(remote):
+                return None
+        return await self._renderer.fetch_source(remote) if self._fetches else RenderGap("")
 
     async def _render_templates(self, jobs: Sequence[GoTemplateJob]) -> Sequence[Sequence[str]]:
         renderer, run_isolated = self._renderer, self._renderer.tools.isolation.run

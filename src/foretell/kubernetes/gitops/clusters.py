@@ -7,6 +7,7 @@ rendered again until its clusters stay the same. The renders of its sources are 
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
 
+from foretell.errors import AgentRejected, InvalidRequest
 from foretell.kubernetes.argocd.clusters import (
     LOCAL_CLUSTER,
     may_define_cluster,
@@ -16,7 +17,7 @@ from foretell.kubernetes.argocd.clusters import (
 from foretell.kubernetes.gitops.follow import ObjectTree
 from foretell.kubernetes.gitops.gaps import find_incomparable_objects
 from foretell.kubernetes.gitops.render import SourceRenderer
-from foretell.kubernetes.sources.objects import RenderedObject, read_objects
+from foretell.kubernetes.sources.objects import read_objects
 from foretell.kubernetes.sources.specs import ArgoCluster, DeploySpec, Folder, GitPath, RenderGap
 from foretell.system.tree import safe_join
 
@@ -58,23 +59,27 @@ async def _find_clusters(
     """Return the clusters of one side. If several have the same name, the last one counts."""
     # A Secret isn't removed only because this side can't render its source.
     missing = sorted(find_incomparable_objects(other, tree), key=lambda item: item.key)
-    objects = (*await _render_secrets(renderer), *missing, *tree.objects)
-    secrets = list(filter(may_define_cluster, objects))
-    clusters = await renderer.tools.isolation.run(read_clusters, secrets)
+    secrets = list(filter(may_define_cluster, (*missing, *tree.objects)))
+    clusters = []
+    for path in renderer.config.cluster_secrets:
+        clusters += await _read_other_secrets(renderer, path)
+    clusters += await renderer.tools.isolation.run(read_clusters, secrets)
     configured = _list_configured(renderer)
     return configured + [cluster for cluster in clusters if cluster.server or not configured]
 
 
-async def _render_secrets(renderer: SourceRenderer) -> list[RenderedObject]:
-    """Return the objects at the paths in `clusterSecrets` that this side has."""
-    objects = []
-    for path in renderer.config.cluster_secrets:
-        if safe_join(renderer.root, path).exists():
-            output = await renderer.render(Folder(GitPath(path)))
-            objects += await renderer.tools.isolation.run(
-                read_objects, output.documents, DeploySpec((), "default")
-            )
-    return objects
+async def _read_other_secrets(renderer: SourceRenderer, path: str) -> list[ArgoCluster]:
+    """Return the clusters at a path of `clusterSecrets`, which this side may not have."""
+    unreadable, run_isolated = [ArgoCluster(path, "")], renderer.tools.isolation.run
+    try:
+        if not safe_join(renderer.root, path).exists():
+            return []
+        output = await renderer.render(Folder(GitPath(path)))
+        objects = await run_isolated(read_objects, output.documents, DeploySpec((), "default"))
+    except (AgentRejected, InvalidRequest):
+        return unreadable  # the target that deploys the path reports the error
+    clusters = await run_isolated(read_clusters, list(filter(may_define_cluster, objects)))
+    return clusters + unreadable if output.gaps else clusters
 
 
 def _doubt_local_cluster(tree: ObjectTree) -> ObjectTree:

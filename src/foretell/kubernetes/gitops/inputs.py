@@ -146,7 +146,9 @@ class SourceInspector:
 
         result = None
         with suppress(AgentRejected):
-            result = await ArgoSteps(self.renderer, call).run(step, source)
+            # An ApplicationSet is always rendered, so its repositories are fetched anyway.
+            steps = ArgoSteps(self.renderer, call, fetches=isinstance(source, ApplicationSet))
+            result = await steps.run(step, source)
         return inputs, result
 
     def _is_local(self, location: Remote) -> bool:

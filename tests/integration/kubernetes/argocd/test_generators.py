@@ -82,6 +82,7 @@ PROD = {"selector": {"matchLabels": {"stage": "prod"}}}
     ("generator", "name", "names"),
     [
         (listed({"a": "1", "values": {"b": "2"}}), "{{ a }}{{values.b}}{{c}}", "12{{c}}"),
+        (listed(A1), "{{{a}}}", "{{{a}}}"),
         (listed(A1, elementsYaml="[{a: x}, {a: 3}]"), "{{a}}", "1 x {{a}}"),
         (listed(A1, A2) | select("a", "NotIn", "1"), "{{a}}", "2"),
         (listed(A1, {"b": "2"}) | select("b", "DoesNotExist"), "{{a}}", "1"),

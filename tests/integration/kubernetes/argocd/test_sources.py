@@ -86,19 +86,19 @@ def test_the_tool_is_detected(tmp_path: Path, files: Files, source: Any, tools: 
     assert list(map(type, resolve(tmp_path, files, source).parts)) == tools
 
 
-def test_override_files_are_merge_patches(tmp_path: Path) -> None:
+def test_override_files_are_applied_in_order(tmp_path: Path) -> None:
+    own = set_parameter("2", forcestring=True) | {"namespace": None, "valuesObject": {"c": None}}
     files = {
         "app/.argocd-source.yaml": "{path: other, helm: {releaseName: all, namespace: all}}",
-        "app/.argocd-source-web.yaml": dump({"helm": set_parameter("2") | {"namespace": None}}),
+        "app/.argocd-source-web.yaml": dump({"helm": own}),
         "app/.argocd-source-other.yaml": "helm: {releaseName: other}",
     }
-    helm = set_parameter("1") | {"valuesObject": {"b": None}}
+    helm = {"parameters": [{"name": "x"}, {"name": "y"}], "valuesObject": {"b": None, "c": 1}}
     release = resolve_release(tmp_path, files, read_source(helm=helm))
-    assert (release.chart, release.name, release.namespace) == (GitPath("app", URL), "all", "shop")
-    assert ([item.text for item in release.assignments], release.values) == (
-        ["a=2"],
-        ({"b": None},),
-    )
+    assert (release.chart, release.name, release.namespace) == (GitPath("app", URL), "all", "all")
+    assert [(item.text, item.force_string) for item in release.assignments] == [("a=2", True)]
+    assert release.values == ({"b": None},)
+    assert resolve(tmp_path, {}, read_source()).gaps == ()
 
 
 @pytest.mark.parametrize(
