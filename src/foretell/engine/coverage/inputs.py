@@ -41,10 +41,7 @@ class InputType(StrEnum):
 
 
 FOLLOWED_TYPES = frozenset(
-    {
-        *(InputType.MANIFEST, InputType.HELM, InputType.KUSTOMIZE, InputType.JSONNET),
-        *(InputType.YAML, InputType.ENV),
-    }
+    {InputType.MANIFEST, InputType.HELM, InputType.KUSTOMIZE, InputType.YAML, InputType.ENV}
 )
 """A Kubernetes target can read such a file although its config doesn't name it."""
 

@@ -26,7 +26,7 @@ def apply_overrides(options: Any, patch: Any, fields: AllowList = SOURCE) -> Any
     merged = dict(options) if isinstance(options, Mapping) else {}
     names = {name.lower(): name for name in fields.names}
     for key, item in patch.items():
-        name = names.get(key.lower(), key)
+        name: str = names.get(key.lower()) or key
         if name == "valuesObject" and item is not None:
             merged[name] = _apply_merge_patch(merged.get(name), item)
         elif item is not None:
