@@ -88,7 +88,11 @@ def cluster_set(generator: Any, path: str = "apps/{{ .values.app }}", **spec: An
     destination = {"server": "{{ .server }}", "namespace": "shop"}
     template = {
         "metadata": {"name": "web-{{ .name }}"},
-        "spec": {"source": {"repoURL": URL, "path": path}, "destination": destination},
+        "spec": {
+            "source": {"repoURL": URL, "path": path},
+            "destination": destination,
+            "syncPolicy": {"automated": {}},
+        },
     }
     generators = [{"clusters": {"values": {"app": "{{ `web` }}"}, **generator}}]
     spec = {"generators": generators, "template": template, "goTemplate": True, **spec}

@@ -125,7 +125,7 @@ class _Follower:
     def run_round(self) -> None:
         """Update `owners` from the top down, and then `scopes`."""
         for key, node in sorted(self._nodes.items(), key=lambda item: len(item[1].owners)):
-            if node.owner:
+            if node.owner and node.owner.text:  # a release of a helmfile has no manifest
                 self.owners[key] = self._follow(self._read_owner(key), node, node.owner)
         scopes = defaultdict[str, tuple[DeletedScope, ...]](tuple)
         for *_, item in self._old.values():
