@@ -108,7 +108,7 @@ async def test_only_the_changed_source_is_rendered(planner: Planner) -> None:
     done = await planner.commit(FLEET, EDITED_CHART | README)
     assert list_changes(done) == ["modify ConfigMap/shop/chart"]
     assert (done.changed_files, done.failure) == ((VALUES,), "")
-    assert done.message == "the Application applies its changes at the next manual sync"
+    assert done.message == ""
     assert count_runs(planner) == {"template": 2}
 
 
