@@ -31,7 +31,8 @@ def application(name: str = "web", cluster: str = "in-cluster", **source: Any) -
     source = {"repoURL": "git@git.example.test:acme/fleet", "path": "base", **source}
     source = {"targetRevision": "1.0.0"} | source if "chart" in source else source
     destination = {"name": cluster, "namespace": "shop"}
-    return manifest("Application", name, source=source, destination=destination)
+    policy = {"automated": {}}
+    return manifest("Application", name, source=source, destination=destination, syncPolicy=policy)
 
 
 def application_set(generator: Any, name: str = "x", path: str = "base", **spec: Any) -> str:
