@@ -1,7 +1,6 @@
 """Compare two rendered trees row by row, and only the rows that can change."""
 
 import posixpath
-from collections import defaultdict
 from collections.abc import (
     Awaitable,
     Callable,
@@ -24,7 +23,6 @@ from foretell.kubernetes.agent import (
 )
 from foretell.kubernetes.diff.comparison import SCHEME
 from foretell.kubernetes.diff.effects import find_scope
-from foretell.kubernetes.diff.releases import ReleaseObjects
 from foretell.kubernetes.gitops.affected import ROOT_KEYS
 from foretell.kubernetes.gitops.applications import (
     CLUSTER_ROW,
@@ -33,6 +31,7 @@ from foretell.kubernetes.gitops.applications import (
     assign_gaps,
     divide_trees,
     list_applications,
+    list_releases,
     name_rows,
 )
 from foretell.kubernetes.gitops.findings import ComparedClusters
@@ -351,27 +350,9 @@ def _select_objects(
         related=join_documents(
             (*filterfalse(is_compared, side.objects), *overwritten, *side.related)
         ),
-        releases=tuple(_list_releases(side, objects, cluster)),
+        releases=tuple(list_releases(side, objects, cluster)),
         deleted_scopes=render.tree.deleted_scopes.get(cluster, ()),
     )
-
-
-def _list_releases(
-    side: RowSide, objects: Iterable[RenderedObject], cluster: str
-) -> Iterator[ReleaseObjects]:
-    """Yield a row's releases in one cluster, each with its share of `objects`."""
-    groups = defaultdict[tuple[str, bool], list[RenderedObject]](list)
-    for item in objects:
-        groups[item.owners[-1], item.is_in_crds].append(item)
-    for release_cluster, release in side.releases:
-        if release_cluster == cluster:
-            templates, crds = groups[release.owner, False], groups[release.owner, True]
-            yield replace(
-                release,
-                text=join_documents(templates) if release.deployer.runs_helm else "",
-                crds_folder=join_documents(crds),
-                members=tuple(item.identity for item in (*templates, *crds)),
-            )
 
 
 def _list_gaps(trees: Sequence[ObjectTree]) -> Iterator[RenderGap]:
