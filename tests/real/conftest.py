@@ -78,6 +78,12 @@ def real_program(request: pytest.FixtureRequest) -> Callable[[str], Path]:
 
 
 @pytest.fixture(scope="session")
+def find_real_program() -> Callable[[str], Path]:
+    """Return `real_program` for fixtures that outlive a test."""
+    return lambda name: _find(name, None)
+
+
+@pytest.fixture(scope="session")
 def debian_root() -> Path:
     """Return the root folder of a Debian with git and curl, and without Python.
 

@@ -141,6 +141,7 @@ PROGRAMS: Mapping[str, Program] = {
     "kubectl": _from_channel("kubectl", "version", "--client"),
     "etcd": _from_channel("etcd", "--version"),
     "kube-apiserver": _from_channel("kube-apiserver", "--version"),
+    "kube-controller-manager": _from_channel("kube-controller-manager", "--version"),
     "gitea": _from_channel("gitea", "--version"),
     # Later versions depend on a module by its local path, so a module proxy can't serve them.
     "argocd": Program(

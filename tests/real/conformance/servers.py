@@ -1,0 +1,90 @@
+"""Start the controllers that all scenarios share, on one API server."""
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from functools import partial
+from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+from threading import Thread
+
+import yaml
+
+from tests.real.api_server import GO_ENVIRONMENT, FindProgram, Kubernetes
+from tests.real.argo_server import ArgoCd, start_argo_cd
+from tests.real.conformance.scenario import KINDS
+
+
+@dataclass(frozen=True, slots=True)
+class Servers:
+    """The running servers. `archives_url` serves the files in the folder `archives`."""
+
+    kubernetes: Kubernetes
+    helm: Path
+    archives: Path
+    archives_url: str
+
+
+class _QuietHandler(SimpleHTTPRequestHandler):
+    def log_message(self, format: str, *args: object) -> None:
+        pass
+
+
+@contextmanager
+def start_servers(find: FindProgram, folder: Path) -> Iterator[Servers]:
+    """Start Argo CD, kustomize-controller and Kubernetes' garbage collector."""
+    archives = folder / "archives"
+    archives.mkdir()
+    handler = partial(_QuietHandler, directory=str(archives))
+    with (
+        start_argo_cd(find, folder, {}) as argo_cd,
+        ThreadingHTTPServer(("127.0.0.1", 0), handler) as server,
+    ):
+        _install_flux_crds(find("flux-crds"), argo_cd)
+        _start_controllers(find, argo_cd, folder)
+        Thread(target=server.serve_forever, daemon=True).start()
+        try:
+            url = f"http://127.0.0.1:{server.server_port}"
+            yield Servers(argo_cd.kubernetes, find("helm4"), archives, url)
+        finally:
+            server.shutdown()
+
+
+def _install_flux_crds(folder: Path, argo_cd: ArgoCd) -> None:
+    kubernetes = argo_cd.kubernetes
+    for name in ("source", "kustomize", "helm"):
+        text = (folder / f"{name}-controller.yaml").read_bytes()
+        documents = yaml.load_all(text, yaml.CSafeLoader)
+        kubernetes.apply(*(item for item in documents if item["kind"] == "CustomResourceDefinition"))
+    paths = [f"/apis/{version}/{plural}" for version, plural in KINDS.values() if "/" in version]
+    argo_cd.wait_until(lambda: all(kubernetes.http.get(path).is_success for path in paths))
+
+
+def _start_controllers(find: FindProgram, argo_cd: ArgoCd, folder: Path) -> None:
+    kubeconfig = str(argo_cd.kubernetes.kubeconfig)
+    argo_cd.processes.start(
+        "kustomize-controller",
+        [
+            str(find("kustomize-controller")),
+            "--metrics-addr=0",
+            "--health-addr=0",
+            "--concurrent=8",
+            # Otherwise, it may answer a request with the previous revision from its cache.
+            "--feature-gates=DirectSourceFetch=true",
+        ],
+        {**GO_ENVIRONMENT, "KUBECONFIG": kubeconfig, "TMPDIR": str(folder / "tmp")},
+    )
+    # Argo CD deletes in the foreground, which only the garbage collector can finish.
+    argo_cd.processes.start(
+        "kube-controller-manager",
+        [
+            str(find("kube-controller-manager")),
+            f"--kubeconfig={kubeconfig}",
+            "--controllers=garbage-collector-controller,namespace-controller",
+            "--leader-elect=false",
+            "--secure-port=0",
+            "--kube-api-qps=200",
+            "--feature-gates=WatchListClient=false",
+        ],
+        GO_ENVIRONMENT,
+    )

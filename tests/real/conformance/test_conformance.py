@@ -1,0 +1,182 @@
+"""Foretell plans each scenario, and the real controllers apply it. Both must do the same.
+
+The controllers work on several scenarios at once, while the tests plan one after another.
+"""
+
+import subprocess
+from collections.abc import Iterator, Mapping
+from concurrent.futures import Future, ThreadPoolExecutor
+from dataclasses import dataclass
+from pathlib import Path
+
+import pytest
+
+from foretell.cli.plan.local import LocalPlanOptions, plan_locally
+from foretell.model.commit import CommitReport
+from foretell.model.finding import Severity
+from foretell.model.result import UNRENDERED, Effect, ResourceChange, Status
+from foretell.system.settings import Settings, make_settings
+from foretell.text.nested import find_differences, get_map
+from tests.real.api_server import FindProgram
+from tests.real.argo_repository import GIT, Repository
+from tests.real.conformance import argo_scenarios, flux_scenarios, helm_scenarios
+from tests.real.conformance.controllers import ArgoController, Controller, FluxController
+from tests.real.conformance.scenario import KINDS, NS, URL, Json, Scenario
+from tests.real.conformance.servers import start_servers
+from tests.real.gitops import Files
+
+SCENARIOS: Mapping[str, tuple[type[Controller], Scenario]] = {
+    f"{prefix}-{name}": (controller, scenario)
+    for prefix, controller, scenarios in (
+        ("flux", FluxController, flux_scenarios.SCENARIOS),
+        ("helm", FluxController, helm_scenarios.SCENARIOS),
+        ("argo", ArgoController, argo_scenarios.SCENARIOS),
+    )
+    for name, scenario in scenarios.items()
+}
+CONCURRENCY = 8
+BOOKKEEPING = {
+    "app.kubernetes.io/managed-by",
+    "argocd.argoproj.io/tracking-id",
+    "kubectl.kubernetes.io/last-applied-configuration",
+    "kustomize.toolkit.fluxcd.io/name",
+    "kustomize.toolkit.fluxcd.io/namespace",
+    "meta.helm.sh/release-name",
+    "reconcile.fluxcd.io/requestedAt",
+}
+"""Labels and annotations that say who applied an object, and when."""
+
+
+@dataclass(frozen=True, slots=True)
+class Observation:
+    """The objects after each commit by title, and the controllers' errors for the second one."""
+
+    before: Mapping[str, Json]
+    after: Mapping[str, Json]
+    errors: list[str]
+
+    def list_effects(self) -> dict[str, Effect]:
+        titles = sorted({*self.before, *self.after})
+        effects = {title: self._find_effect(title) for title in titles}
+        return {title: effect for title, effect in effects.items() if effect is not Effect.NONE}
+
+    def _find_effect(self, title: str) -> Effect:
+        before, after = self.before.get(title), self.after.get(title)
+        if before is None or after is None:
+            return Effect.CREATED if after else Effect.DELETED
+        if before["metadata"]["uid"] != after["metadata"]["uid"]:
+            return Effect.RECREATED
+        return Effect.NONE if read_content(before) == read_content(after) else Effect.UPDATED
+
+
+def read_content(item: Json) -> Json:
+    """Return an object without the fields that only the cluster writes."""
+    metadata: Json = {"finalizers": item["metadata"].get("finalizers", [])}
+    for name in ("labels", "annotations"):
+        entries = get_map(item, "metadata", name).items()
+        metadata[name] = {key: value for key, value in entries if key not in BOOKKEEPING}
+    return {**item, "metadata": metadata, "status": None, "operation": None}
+
+
+@dataclass(frozen=True, slots=True)
+class Run:
+    """A scenario's repository, and what the controllers do with its two commits."""
+
+    folder: Path
+    base: str
+    head: str
+    observation: Observation
+
+
+def run_scenario(controller: Controller, scenario: Scenario) -> Run:
+    folder = controller.repository
+    folder.mkdir()
+    for command in (("init", "--quiet", "-b", "main"), ("remote", "add", "origin", controller.url)):
+        subprocess.run([*GIT, *command], cwd=folder, check=True)
+    base = commit(controller, scenario.files)
+    controller.bootstrap()
+    assert controller.deploy(base) == [], "the first commit must be valid"
+    before = controller.objects.read_all(KINDS)
+    head = commit(controller, scenario.edits)
+    errors = controller.deploy(head)
+    return Run(folder, base, head, Observation(before, controller.objects.read_all(KINDS), errors))
+
+
+def commit(controller: Controller, files: Files) -> str:
+    repository, namespace = Repository(controller.repository), controller.objects.namespace
+    for template, content in files.items():
+        name = template.replace(NS, namespace)
+        if content is None:
+            (repository.folder / name).unlink()
+        else:
+            repository.write(name, str(content).replace(URL, controller.url).replace(NS, namespace))
+    return repository.commit()
+
+
+@pytest.fixture(scope="module")
+def runs(
+    request: pytest.FixtureRequest,
+    find_real_program: FindProgram,
+    tmp_path_factory: pytest.TempPathFactory,
+) -> Iterator[Mapping[str, Future[Run]]]:
+    """Start the selected scenarios, each in a namespace of its name."""
+    folder = tmp_path_factory.mktemp("conformance")
+    selected = [
+        str(item.callspec.params["name"])
+        for item in request.session.items
+        if isinstance(item, pytest.Function) and item.path == request.path
+    ]
+    with start_servers(find_real_program, folder) as servers:
+        pool = ThreadPoolExecutor(CONCURRENCY)
+        futures = {}
+        for name in selected:
+            controller, scenario = SCENARIOS[name]
+            futures[name] = pool.submit(
+                run_scenario, controller(servers, name, folder / name), scenario
+            )
+        yield futures
+        pool.shutdown(cancel_futures=True)
+
+
+@pytest.fixture(scope="module")
+def settings(find_real_program: FindProgram, tmp_path_factory: pytest.TempPathFactory) -> Settings:
+    return make_settings(
+        helm=find_real_program("helm4"),
+        kustomize=find_real_program("kustomize"),
+        cache_dir=tmp_path_factory.mktemp("cache"),
+    )
+
+
+def list_changes(report: CommitReport) -> list[ResourceChange]:
+    return [change for target in report.targets for change in target.resources]
+
+
+def list_errors(report: CommitReport) -> list[str]:
+    findings = (finding for target in report.targets for finding in target.findings)
+    return [
+        *(target.message for target in report.targets if target.status is Status.ERRORED),
+        *(finding.message for finding in findings if finding.severity is Severity.FAILS),
+    ]
+
+
+@pytest.mark.parametrize("name", SCENARIOS)
+async def test_the_controllers_do_what_the_plan_says(
+    runs: Mapping[str, Future[Run]], settings: Settings, monkeypatch: pytest.MonkeyPatch, name: str
+) -> None:
+    run = runs[name].result()
+    monkeypatch.chdir(run.folder)
+    options = LocalPlanOptions(None, run.base, run.head)
+    report = await plan_locally(options, lambda *progress: None, settings)
+
+    observed, errors = run.observation, list_errors(report)
+    assert bool(errors) == bool(observed.errors), (errors, observed.errors)
+    predicted = {
+        change.title: change.effect
+        for change in list_changes(report)
+        if change.effect not in (Effect.NONE, Effect.KEPT, Effect.NOT_APPLIED)
+        and not change.is_refused
+    }
+    assert predicted == observed.list_effects()
+    if not errors:
+        assert [target.message for target in report.targets if target.has_changes is None] == []
+        assert UNRENDERED not in {item.kind for target in report.targets for item in target.results}
