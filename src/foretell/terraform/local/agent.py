@@ -4,7 +4,8 @@ import asyncio
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from datetime import timedelta
-from typing import Final
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
 
 import structlog
 
@@ -13,9 +14,9 @@ from foretell.engine.agent.interface import Agent, AgentTools
 from foretell.errors import AgentRejected, InvalidRequest
 from foretell.inventory.validation import FieldError
 from foretell.model.context import DispatchContext
-from foretell.model.digest import Key
+from foretell.model.digest import MIN_KEY_BYTES, Key
 from foretell.model.plan import InvocationId, JsonObject
-from foretell.model.result import Done, Leftovers, Outcome, join_notes
+from foretell.model.result import Done, Leftovers, Outcome, Unsupported, join_notes
 from foretell.model.secret_reference import read_secret_reference
 from foretell.secrets.names import get_name_patterns
 from foretell.system.clock import PhaseTimer
@@ -25,7 +26,13 @@ from foretell.terraform.local.config import CONFIG, TerraformConfig
 from foretell.terraform.local.providers import ProviderCache
 from foretell.terraform.local.running_plans import PlanSlots, RunningPlans
 from foretell.terraform.local.runs import StackRunner
-from foretell.terraform.local.side import PreparedSide, prepare_side, reject_forge_tokens
+from foretell.terraform.local.settings import TerraformSettings
+from foretell.terraform.local.side import (
+    PreparedSide,
+    prepare_side,
+    reject_forge_tokens,
+    reject_readable_plan_key,
+)
 from foretell.terraform.plan.approval import Scope, compute_approval, make_scope
 from foretell.terraform.plan.fingerprint import Fingerprint, make_fingerprint
 from foretell.terraform.plan.hash import EMPTY_HASH, choose_plan_key
@@ -36,6 +43,9 @@ from foretell.terraform.plan.stack_result import StackRun, add_stack_facts
 from foretell.terraform.repositories import Repositories
 from foretell.terraform.stack import Stack
 from foretell.text.nested import find_maps, get_map
+
+if TYPE_CHECKING:
+    from foretell.terraform.local.transfer import PlanTransfer
 
 _PROVIDER_RETENTION: Final = timedelta(days=14)
 _NESTED_KEYS: Final = ("repository", "backendConfig")
@@ -62,7 +72,13 @@ class TerraformAgent(Agent):
 
     async def plan(self, context: DispatchContext, state: JsonObject | None) -> Outcome:
         """Run the whole plan. Never returns Pending, because no other worker could resume it."""
-        with limit_local_attempts(context.attempt, is_local=self._tools.settings.trusted):
+        settings = self._tools.settings
+        folders = settings.get(TerraformSettings)
+        if settings.in_pipeline and folders.save_terraform:
+            return await self._save(context, self._open_transfer(folders.save_terraform))
+        if settings.in_pipeline and folders.load_terraform:
+            return await self._load(context, self._open_transfer(folders.load_terraform))
+        with limit_local_attempts(context.attempt, is_local=settings.is_local):
             return await self._plans.run(context.invocation_id, self._check_out_and_plan(context))
 
     async def abandon(self, context: DispatchContext, state: JsonObject | None) -> None:
@@ -97,28 +113,68 @@ class TerraformAgent(Agent):
         phases.begin("checkout")
         prepared = await prepare_side(context, context.side, self._tools)
         with mask_errors(prepared.config_secrets):
-            warnings = await self._check_isolation(context, prepared.config)
-            environment = await self._runner.make_environment(context, prepared)
-            stack = await self._runner.check_out(context, prepared)
-            phases.begin("queue")
-            async with self._slots.acquire():
-                phases.begin("plan")
-                run = await self._runner.run(context, prepared, stack, environment)
-                result = await self._make_result(context, prepared, stack, run)
+            warnings = await self._check_isolation(prepared.config)
+            stack, run = await self._run(context, prepared, phases)
+            result = await self._make_result(context, prepared, stack, run)
         return Done((result.result,), join_notes((*warnings, *result.notes)), phases.list_phases())
 
-    async def _check_isolation(
-        self, context: DispatchContext, config: TerraformConfig
-    ) -> list[str]:
+    async def _run(
+        self, context: DispatchContext, prepared: PreparedSide, phases: PhaseTimer
+    ) -> tuple[Stack, StackRun]:
+        environment = await self._runner.make_environment(context, prepared)
+        stack = await self._runner.check_out(context, prepared)
+        phases.begin("queue")
+        async with self._slots.acquire():
+            phases.begin("plan")
+            return stack, await self._runner.run(context, prepared, stack, environment)
+
+    async def _save(self, context: DispatchContext, transfer: "PlanTransfer") -> Unsupported:
+        """Run Terraform without the plan key, and save its plan or its error for another job."""
+        try:
+            with limit_local_attempts(context.attempt, is_local=True):
+                reject_readable_plan_key(context.side, self._tools.secrets)
+                prepared = await prepare_side(context, context.side, self._tools, ("planKey",))
+                with mask_errors(prepared.config_secrets):
+                    stack, run = await self._run(context, prepared, PhaseTimer(self._tools.clock))
+                    await asyncio.to_thread(transfer.save, context, stack, run)
+        except AgentRejected as error:
+            transfer.save_error(context, error.message)
+            raise
+        return Unsupported("the plan is saved for the job that comments")
+
+    async def _load(self, context: DispatchContext, transfer: "PlanTransfer") -> Done:
+        """Return the result of a saved plan. This job has none of Terraform's credentials."""
+        prepared = await prepare_side(context, context.side, self._tools, ("env", "backendConfig"))
+        with mask_errors(prepared.config_secrets):
+            stack = await self._runner.check_out(context, prepared)
+            run = await asyncio.to_thread(transfer.load, context, stack)
+            result = await self._make_result(context, prepared, stack, run)
+        return Done((result.result,), join_notes(result.notes))
+
+    def _open_transfer(self, folder: Path) -> "PlanTransfer":
+        from foretell.terraform.local.transfer import PlanTransfer  # slow to import
+
+        secret = self._tools.settings.get(TerraformSettings).transfer_key
+        key = secret.get_secret_value().encode() if secret else b""
+        if len(key) < MIN_KEY_BYTES:
+            raise AgentRejected(
+                f"FORETELL_TRANSFER_KEY is missing, or shorter than {MIN_KEY_BYTES} bytes. Create "
+                "one with `openssl rand -hex 32`, and set it in both jobs"
+            )
+        return PlanTransfer(folder.absolute(), key)
+
+    async def _check_isolation(self, config: TerraformConfig) -> list[str]:
         """Warn if Terraform can read Foretell's secrets. In a job that comments, raise instead."""
-        is_commenting = context.head is not None and context.revisions is not None
-        if is_commenting:
+        settings = self._tools.settings
+        if settings.in_pipeline:
             reject_forge_tokens(config)
         if await self._runner.can_isolate():
             return []
-        if is_commenting:
-            raise AgentRejected(f"{NOT_ISOLATED}. Run Terraform in a job of its own")
-        if not self._tools.settings.trusted:
+        if settings.in_pipeline:
+            raise AgentRejected(
+                f"{NOT_ISOLATED}. Run Terraform in a job of its own, with FORETELL_SAVE_TERRAFORM"
+            )
+        if not settings.is_local:
             _log.warning("terraform.not_isolated", reason=NOT_ISOLATED)
         return [NOT_ISOLATED] if config.plan_key is not None else []
 

@@ -2,13 +2,19 @@
 
 from pathlib import Path
 
-from pydantic import BaseModel
+from pydantic import BaseModel, SecretStr
 
 
 class TerraformSettings(BaseModel):
-    """The executable that the agent runs, and the variables that a server may pass to it."""
+    """The executable that the agent runs, its variables, and the job that runs it."""
 
     terraform: Path | None = None
     """The executable. Default: `terraform` on PATH, else `tofu`."""
     terraform_env: tuple[str, ...] = ()
     """Environment variables that a server may pass to the executable."""
+    save_terraform: Path | None = None
+    """In a CI job: only run Terraform, and save its plans in this folder."""
+    load_terraform: Path | None = None
+    """In a CI job: don't run Terraform, but read the plans that another job saved."""
+    transfer_key: SecretStr | None = None
+    """The key that saved plans are encrypted with. At least 32 bytes."""

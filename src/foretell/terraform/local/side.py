@@ -104,6 +104,18 @@ def reject_forge_tokens(config: TerraformConfig) -> None:
         )
 
 
+def reject_readable_plan_key(side: Side, secrets: SecretResolver) -> None:
+    """Raise AgentRejected if this job, which is meant to have no plan key, has it."""
+    try:
+        has_key = bool(secrets.resolve(side.agent_config.get("planKey")).secrets)
+    except AgentRejected:
+        has_key = False
+    if has_key:
+        raise AgentRejected(
+            "the job that runs Terraform has the plan key: pass it only to the job that comments"
+        )
+
+
 def _list_secret_files(side: Side) -> Iterator[Path]:
     """Yield the files of secret references, except those whose content Terraform gets anyway."""
     for value in find_maps([side.agent_config, side.variables, side.resource], ["backendConfig"]):

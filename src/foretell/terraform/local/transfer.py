@@ -1,0 +1,85 @@
+"""Carry Terraform's plans from a CI job without Foretell's secrets to the job that comments.
+
+A plan has unmasked secrets, and many people can download a job's artifacts, so each file is
+encrypted. The first job runs code of the pull request, so the second one trusts a file no more than
+any other output of Terraform.
+"""
+
+import os
+from dataclasses import asdict, dataclass, field, replace
+from pathlib import Path
+from typing import Final
+
+import msgspec
+from cryptography.exceptions import InvalidTag
+from cryptography.hazmat.primitives.ciphers.aead import AESGCM
+
+from foretell.errors import AgentRejected
+from foretell.model.context import DispatchContext, Version
+from foretell.model.digest import derive_key, digest
+from foretell.terraform.plan.stack_result import StackRun
+from foretell.terraform.stack import Stack
+
+_NONCE_BYTES: Final = 12
+_HINT: Final = "Run both jobs again, with the same options and FORETELL_TRANSFER_KEY"
+
+
+@dataclass(frozen=True, slots=True)
+class _SavedRun:
+    """A run and a digest of its stack, or else the message of its error."""
+
+    run: StackRun | None = None
+    stack: str = ""
+    error: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class PlanTransfer:
+    """A folder with one file for each target. `key` has at least 32 bytes."""
+
+    folder: Path
+    key: bytes = field(repr=False)
+
+    def save(self, context: DispatchContext, stack: Stack, run: StackRun) -> None:
+        """Write a target's plan."""
+        self._write(context, _SavedRun(run, digest("stack1", stack.scope)))
+
+    def save_error(self, context: DispatchContext, message: str) -> None:
+        """Write why a target has no plan. `load` raises that error."""
+        self._write(context, _SavedRun(error=message))
+
+    def load(self, context: DispatchContext, stack: Stack) -> StackRun:
+        """Return the plan of this very stack. Raises AgentRejected if there is none."""
+        file = self._get_path(context)
+        if not file.is_file():
+            raise AgentRejected(
+                f"the job that runs Terraform saved no plan for this target. {_HINT}"
+            )
+        content = file.read_bytes()
+        try:
+            nonce, encrypted = content[:_NONCE_BYTES], content[_NONCE_BYTES:]
+            decrypted = self._make_cipher().decrypt(nonce, encrypted, file.name.encode())
+            saved = msgspec.json.decode(decrypted, type=_SavedRun)
+        except (InvalidTag, ValueError, msgspec.DecodeError):
+            raise AgentRejected(f"cannot decrypt the saved plan. {_HINT}") from None
+        if saved.run is None:
+            raise AgentRejected(saved.error)
+        if saved.stack != digest("stack1", stack.scope):
+            raise AgentRejected(f"the stack's files changed since its plan was saved. {_HINT}")
+        return saved.run
+
+    def _write(self, context: DispatchContext, saved: _SavedRun) -> None:
+        file, nonce = self._get_path(context), os.urandom(_NONCE_BYTES)
+        content = msgspec.json.encode(saved)
+        file.write_bytes(nonce + self._make_cipher().encrypt(nonce, content, file.name.encode()))
+
+    def _make_cipher(self) -> AESGCM:
+        return AESGCM(derive_key(self.key, "plan transfer"))
+
+    def _get_path(self, context: DispatchContext) -> Path:
+        """Name the file after the target's configs, which are the same in both jobs."""
+        sides = [
+            side and asdict(replace(side, version=Version(""), source=None))
+            for side in (context.current, context.proposed)
+        ]
+        return self.folder / digest("plan", context.agent.name, sides).replace(":", "-")
