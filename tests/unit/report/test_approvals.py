@@ -1,0 +1,55 @@
+"""Where reports show approvals, and when they don't."""
+
+from dataclasses import replace
+from datetime import UTC, datetime
+
+import pytest
+
+from foretell.model.commit import CommitReport
+from foretell.model.override import Override, OverrideRequirement
+from foretell.model.rollup import aggregate_targets
+from foretell.model.summary import PlanReport
+from foretell.model.verdict import Verdict, VerdictStatus
+from foretell.report.document import encode_report
+from foretell.report.html.files import render_plan_file
+from foretell.report.markdown.comment import COMMENT_LIMIT, format_comment
+from tests.unit.report.test_markdown import make_report
+
+APPROVAL = f"p2:{'a' * 64}"
+DENIED = Verdict("p", "r", VerdictStatus.DENIED, override_requirement=OverrideRequirement("admin"))
+OVERRIDE = Override("alice", "reviewed", datetime(2026, 1, 1, tzinfo=UTC))
+
+
+def make_approved_report(count: int, *verdicts: Verdict, message: str = "") -> PlanReport:
+    report = make_report(count)
+    (invocation,) = report.targets[0].target.invocations
+    result = replace(invocation.results[0], approval=APPROVAL, content_hash=APPROVAL)
+    invocation = replace(invocation, results=(result,), verdicts=verdicts, message=message)
+    targets = [replace(rollup.target, invocations=(invocation,)) for rollup in report.targets]
+    return replace(report, targets=aggregate_targets(targets))
+
+
+@pytest.mark.parametrize(
+    ("verdict", "is_shown"),
+    [
+        (DENIED, False),
+        (replace(DENIED, status=VerdictStatus.ERRORED), False),
+        (replace(DENIED, mandatory=False), True),
+        (replace(DENIED, overrides=(OVERRIDE,)), True),
+    ],
+)
+def test_no_output_has_the_approval_of_a_blocked_target(verdict: Verdict, is_shown: bool) -> None:
+    report = make_approved_report(1, verdict)
+    page = render_plan_file(CommitReport.from_plan(report))
+    for output in (format_comment(report), encode_report(report).decode(), page):
+        assert (APPROVAL in output) is is_shown
+
+
+def test_approvals_end_the_comment_and_other_hashes_are_cut_short() -> None:
+    fake = f"p2:{'b' * 64}"
+    comment = format_comment(make_approved_report(500, message=f"{fake} {fake}: {fake.upper()}"))
+    report, approvals = comment.split("\n\n#### Approvals\n\n")
+    assert len(comment) <= COMMENT_LIMIT
+    assert "b" * 9 not in report.lower()
+    assert approvals.startswith(f"- production / cluster-0000: plan hash: {APPROVAL}\n")
+    assert approvals.endswith("more, which `--output json` lists")
