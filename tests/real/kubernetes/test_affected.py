@@ -107,7 +107,8 @@ async def test_an_unrelated_change_renders_and_pulls_nothing(planner: Planner) -
 async def test_only_the_changed_source_is_rendered(planner: Planner) -> None:
     done = await planner.commit(FLEET, EDITED_CHART | README)
     assert list_changes(done) == ["modify ConfigMap/shop/chart"]
-    assert (done.changed_files, done.message, done.failure) == ((VALUES,), "", "")
+    assert (done.changed_files, done.failure) == ((VALUES,), "")
+    assert done.message == "the Application applies its changes at the next manual sync"
     assert count_runs(planner) == {"template": 2}
 
 
