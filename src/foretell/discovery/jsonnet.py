@@ -3,10 +3,10 @@
 import posixpath
 from collections.abc import Iterator
 
-from foretell.discovery.files import RepositoryFiles, join
+from foretell.discovery.files import RepositoryFiles
 from foretell.kubernetes.jsonnet.program import list_imports
 from foretell.kubernetes.jsonnet.tanka import MAIN_FILE, PROJECT_FILES
-from foretell.text.paths import list_parents
+from foretell.text.paths import join, list_parents
 
 JSONNET_EXTENSIONS = (".jsonnet", ".libsonnet")
 

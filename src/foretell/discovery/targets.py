@@ -12,7 +12,7 @@ from dataclasses import dataclass, replace
 from enum import StrEnum
 
 from foretell.discovery.aliases import RepositoryAliases
-from foretell.discovery.files import RepositoryFiles, is_within, join, matches_any
+from foretell.discovery.files import RepositoryFiles, is_within
 from foretell.discovery.jsonnet import get_target_path
 from foretell.discovery.layout import RepositoryLayout, is_skipped
 from foretell.discovery.names import (
@@ -29,7 +29,7 @@ from foretell.discovery.roots import ReferenceGraph, Roots, ValuesFiles, list_in
 from foretell.discovery.values import EnvironmentFiles, find_values_files
 from foretell.inventory.load.schema import DiscoveryModel
 from foretell.kubernetes.jsonnet.tanka import MAIN_FILE
-from foretell.text.paths import list_parents
+from foretell.text.paths import join, list_parents, matches_any
 
 
 class Tool(StrEnum):

@@ -176,6 +176,10 @@ async def test_an_outdated_copy_beside_a_missing_dependency_makes_the_result_unk
     ):
         assert done.results[0].has_changes is has_changes
         assert "doesn't match its file:// source" in done.message
+    edits["web/templates/new.yaml"] = "{apiVersion: v1, kind: ConfigMap, metadata: {name: new}}"
+    context = planner.make_context(files, edits, chart="web")
+    changed, _ = await plan_until_done(HelmAgent(planner.tools), context)
+    assert changed.is_complete is not other_dependency
 
 
 NESTED = "dependencies: [{name: cache, version: 1.0.0}]\n"

@@ -24,7 +24,7 @@ from foretell.inventory.identity import make_workspace_id
 from foretell.model.context import AgentRef, DispatchContext, Side, Source, Version
 from foretell.model.inventory import Policy
 from foretell.model.plan import AgentId, InvocationId, PlanId, PlanRequest, WorkspaceId
-from foretell.model.result import KindResult
+from foretell.model.result import Done, KindResult
 from foretell.model.verdict import Verdict
 from foretell.system.ids import new_id
 from foretell.system.settings import Settings
@@ -73,15 +73,16 @@ class StackRules:
         """
         if self.gate is None:
             return []
+        done = Done((result,))
         if not self.targets:
             policies = [policy for policy in self.policies if not policy.selector]
-            return list(await self.gate.evaluate(policies, _make_unlisted_context(), [result]))
+            return list(await self.gate.evaluate(policies, _make_unlisted_context(), done))
         matching = [target for target in self.targets if target.may_use(backend, stack)]
         has_match = any(target.config for target in matching)
         return [
             verdict
             for target in (matching if has_match else self.targets)
-            for verdict in await self.gate.evaluate(self.policies, target.context, [result])
+            for verdict in await self.gate.evaluate(self.policies, target.context, done)
         ]
 
 

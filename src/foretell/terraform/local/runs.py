@@ -121,7 +121,7 @@ class StackRunner:
         confine: Callable[[Path], Confinement] | None = None
         if await self.can_isolate():
             # A writable home folder has files that this user's other programs run.
-            named = variables if settings.trusted else {**variables, "HOME": ""}
+            named = variables if settings.is_local else {**variables, "HOME": ""}
             private = *settings.private_paths, *prepared.secret_files
             source = context.side.source
             private += list_git_secrets(Path.cwd(), *([Path(source.repository)] if source else ()))
@@ -138,7 +138,7 @@ class StackRunner:
         settings = self.tools.settings
         configured = str(settings.get(TerraformSettings).terraform or "")
         executable = requested or configured
-        if not settings.trusted and executable not in ("", configured, *EXECUTABLE_NAMES):
+        if not settings.is_local and executable not in ("", configured, *EXECUTABLE_NAMES):
             raise AgentRejected(
                 f"bin: {executable} is not allowed: a server runs only the executable in "
                 f"FORETELL_TERRAFORM, or {' or '.join(EXECUTABLE_NAMES)} on its PATH"

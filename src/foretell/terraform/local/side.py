@@ -86,7 +86,7 @@ async def prepare_side(
     with mask_errors(resolved.secrets):
         config = CONFIG.read(resolved.value)
         settings, names = tools.settings, get_name_patterns(context.compare)
-        allowed = None if settings.trusted else settings.get(TerraformSettings).terraform_env
+        allowed = None if settings.is_local else settings.get(TerraformSettings).terraform_env
         env = select_env_variables(config.env, tools.secrets, allowed, names)
     for name, value in env.variables.items():
         if config.plan_key and config.plan_key in value:

@@ -44,6 +44,8 @@ BODIES: dict[InventoryKind, dict[str, Any]] = {
     InventoryKind.AGENT: {"type": "held", "config": {"token": {"env": "TOKEN"}}},
     InventoryKind.POLICY: {
         "overrides": {"role": "admin", "count": 2},
+        "onIncomplete": "warn",
+        "undeployedPaths": ["examples"],
         "rules": [{"planValidationOpa": {"name": "r", "rego": "package x"}}],
     },
 }
