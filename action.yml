@@ -16,6 +16,12 @@ inputs:
   token:
     description: A token that can write to pull requests and checks.
     default: ${{ github.token }}
+  save-terraform:
+    description: A folder. Only run Terraform, and save its plans there for a later job.
+    default: ""
+  load-terraform:
+    description: A folder with the plans of an earlier job. Terraform doesn't run in this one.
+    default: ""
 
 runs:
   using: composite
@@ -56,7 +62,9 @@ runs:
         hash=$(git hash-object --stdin <<< "$PYTHON $files")
         echo "key=foretell-${ImageOS:-$RUNNER_OS}-$RUNNER_ARCH-$hash" >> "$GITHUB_OUTPUT"
 
+    # The job that ran Terraform could have written to the cache.
     - id: cache
+      if: inputs.load-terraform == ''
       uses: actions/cache/restore@27d5ce7f107fe9357f9df03efb73ab90386fccae # v5.0.5
       with:
         path: ${{ runner.temp }}/foretell
@@ -110,6 +118,8 @@ runs:
         FILE: ${{ inputs.file }}
         DEPLOYMENT: ${{ inputs.deployment }}
         GITHUB_TOKEN: ${{ inputs.token }}
+        FORETELL_SAVE_TERRAFORM: ${{ inputs.save-terraform }}
+        FORETELL_LOAD_TERRAFORM: ${{ inputs.load-terraform }}
       run: |
         # The runner would read a line of a diff that starts with :: as a command.
         resume=$(head -c 32 /dev/urandom | git hash-object --stdin)

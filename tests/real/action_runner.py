@@ -72,8 +72,8 @@ class Runner:
             )
         self.steps.clear()
         for step in action["runs"]["steps"]:
-            name, _, value = step.get("if", "").partition(" != ")
-            if not name or context[name] != value.strip("'"):
+            name, operator, value = step.get("if", "always == ''").split()
+            if (context.get(name, "") == value.strip("'")) is (operator == "=="):
                 outputs = self._run_step(expand_expressions(step, context), variables)
                 context |= {f"steps.{step['id']}.outputs.{key}": outputs[key] for key in outputs}
 

@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
 
 from foretell.engine.agent.interface import Agents, AgentTools
-from foretell.engine.agent.registry import Registry
+from foretell.engine.agent.registry import GROUP, Registry
 from foretell.engine.in_memory import PlanRunner
 from foretell.engine.installation_key import read_installation_key
 from foretell.inventory.secrets import SecretResolver
@@ -20,6 +20,7 @@ from foretell.system.rate_limit import InMemoryRateLimiter, RateLimiter
 from foretell.system.sandbox import Isolation, ThreadIsolation
 from foretell.system.scratch import remove_leftovers
 from foretell.system.settings import Settings, make_agent_settings
+from foretell.system.settings.agents import find_entry_points
 from foretell.system.tree import make_private_folder
 
 
@@ -63,12 +64,13 @@ def find_installed_agents(settings: Settings) -> Agents:
 
 @asynccontextmanager
 async def open_runner(
-    settings: Settings, *, has_rules: bool, isolation: Isolation | None = None
+    settings: Settings, *, has_rules: bool, isolation: Isolation | None = None, only_agent: str = ""
 ) -> AsyncIterator[PlanRunner]:
     """Yield a `PlanRunner` for local plans, which need no server or database.
 
     OPA support is loaded only with `has_rules`, because it's slow to import. With `isolation`,
-    the repository's files aren't trusted, as on a server.
+    the repository's files aren't trusted, as on a server. With `only_agent`, the targets of other
+    types of agents are unsupported.
     """
     make_private_folder(settings.cache_dir)
     remove_leftovers(settings.cache_dir)
@@ -88,8 +90,9 @@ async def open_runner(
             from foretell.policy.opa import Opa
 
             validator = Opa(tools.programs)
+        installed = [point for point in find_entry_points(GROUP) if only_agent in ("", point.name)]
         yield PlanRunner(
-            agents=await stack.enter_async_context(Registry(tools)),
+            agents=await stack.enter_async_context(Registry(tools, installed)),
             validator=validator,
             selectors=Selectors(tools.isolation),
             clock=tools.clock,

@@ -73,6 +73,8 @@ class CiSystem:
     ]
     imitates: str = ""
     """The `env_var` of another system, which this system sets too."""
+    read_job: Callable[[Mapping[str, str]], CiJob] | None = None
+    """Reads the job's pull request without a token, for a job that only runs Terraform."""
 
 
 def require_env(environ: Mapping[str, str], name: str) -> str:

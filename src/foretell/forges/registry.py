@@ -11,7 +11,7 @@ from foretell.engine.store.reports import Reporter
 from foretell.errors import InvalidRequest
 from foretell.forges.github.client import Github
 from foretell.forges.github.reporter import GithubReporter, ReporterOptions
-from foretell.forges.pipeline import CiSystem, PullRequestClient
+from foretell.forges.pipeline import CiJob, CiSystem, PullRequestClient
 from foretell.model.digest import derive_key
 from foretell.system.settings import Settings
 
@@ -38,11 +38,23 @@ def open_pull_request(
 
     Raises InvalidRequest if this isn't a CI job for a pull request, or if there is no token.
     """
+    return _detect_ci_system(environ).open_pull_request(settings, environ)
+
+
+def read_job(environ: Mapping[str, str]) -> CiJob:
+    """Return the pull request of this CI job, which needs no token. Raises InvalidRequest."""
+    system = _detect_ci_system(environ)
+    if system.read_job is None:
+        raise InvalidRequest(f"in {system.name}, Terraform can't have a job of its own")
+    return system.read_job(environ)
+
+
+def _detect_ci_system(environ: Mapping[str, str]) -> CiSystem:
     systems = _list_ci_systems()
     detected = [system for system in systems if environ.get(system.env_var)]
     for system in detected:
         if not any(other.imitates == system.env_var for other in detected):
-            return system.open_pull_request(settings, environ)
+            return system
     *others, last = (system.name for system in systems)
     names = f"{', '.join(others)} and {last}"
     raise InvalidRequest(

@@ -80,12 +80,22 @@ def find_command(workflow: str) -> str:
 
 
 async def plan_pull_request(head: str) -> str:
-    """Run the command of the plan workflow, and return its comment."""
+    """Run the action's command in both jobs of the plan workflow, and return the comment."""
     github, event = make_github(head), Path("event.json")
     write_event(event, head)
     async with serve_github(github) as address:
-        variables = make_github_variables(address, event) | {"GITHUB_TOKEN": GITHUB_TOKEN}
-        await asyncio.to_thread(run_shell, find_command(PLAN_WORKFLOW), 0, **variables)
+        for job in yaml.safe_load(PLAN_WORKFLOW)["jobs"].values():
+            (step,) = (step for step in job["steps"] if "/foretell@" in step["uses"])
+            (name,) = step["with"]
+            variables = make_github_variables(address, event) | {
+                f"FORETELL_{name.upper().replace('-', '_')}": "plans",
+                "FORETELL_TRANSFER_KEY": "t" * 32,
+            }
+            if "pull-requests" in job["permissions"]:
+                variables |= {"GITHUB_TOKEN": GITHUB_TOKEN, "FORETELL_TERRAFORM": "/missing"}
+            unset = " ".join({"PLAN_KEY", "TF_VAR_password"} - set(step["env"]))
+            script = f"unset {unset}; foretell plan --local --comment"
+            await asyncio.to_thread(run_shell, script, 0, **variables)
     (comment,) = github.comments.values()
     assert_no_secret(comment.body)
     return comment.body

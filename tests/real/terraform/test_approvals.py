@@ -9,17 +9,27 @@ import subprocess
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 import structlog
+import yaml
 
 from foretell.cli.app import run
+from foretell.system.http_server import serve_app
 from foretell.terraform.apply import approved
 from foretell.terraform.local import runs
-from tests.ci_jobs import GITHUB_TOKEN, make_github, make_github_variables, write_event
+from tests.ci_jobs import (
+    GITHUB_TOKEN,
+    make_github,
+    make_github_variables,
+    make_gitlab_variables,
+    write_event,
+)
 from tests.e2e.program import FORETELL
 from tests.services.github import serve_github
+from tests.services.gitlab import FakeGitlab
 
 KEY = "canary-plan-key-" + "k" * 16
 HASH = re.compile(r"p2:[0-9a-f]{64}")
@@ -368,13 +378,7 @@ def test_an_apply_cannot_read_the_key_or_the_token(repo: Repository, tmp_path: P
     assert b"canary" not in loot.read_bytes()
 
 
-def test_the_inventory_cannot_pass_the_key(repo: Repository, monkeypatch) -> None:
-    monkeypatch.setenv("TF_VAR_alias", f"-{KEY}-")
-    repo.commit({"inventory.yaml": INVENTORY % "env: [TF_VAR_alias]"})
-    assert "TF_VAR_alias has the plan key" in repo.plan(code=1)["message"]
-
-
-def test_without_isolation_plan_and_apply_say_so(repo: Repository, monkeypatch) -> None:
+def test_without_isolation_plan_and_apply_warn(repo: Repository, monkeypatch) -> None:
     async def cannot_isolate() -> bool:
         return False
 
@@ -383,3 +387,31 @@ def test_without_isolation_plan_and_apply_say_so(repo: Repository, monkeypatch) 
     repo.commit({"infra/main.tf": resource("1")})
     assert "can't isolate Terraform" in repo.plan()["message"]
     assert "warning: this machine can't isolate Terraform" in repo.apply(repo.approve())
+
+
+def test_the_gitlab_component_keeps_terraform_from_the_secrets(repo: Repository) -> None:
+    _, jobs = yaml.safe_load_all(
+        (Path(__file__).parents[3] / "templates/terraform.yml").read_text()
+    )
+    base = repo.git("rev-parse", "HEAD")
+    repo.git("update-ref", "refs/remotes/origin/main", base)
+    head = repo.commit({"infra/main.tf": resource("1")})
+    gitlab = FakeGitlab(head)
+
+    async def run_job(name: str, *omitted: str) -> subprocess.CompletedProcess[str]:
+        async with serve_app(gitlab.app, "127.0.0.1", 0) as address:
+            branches: Any = SimpleNamespace(head=head, merge_base=base)
+            env = {**os.environ, **make_gitlab_variables(address, branches)}
+            env |= {"FORETELL_TRANSFER_KEY": "t" * 32, "PATH": f"{FORETELL.parent}:{env['PATH']}"}
+            env = {variable: value for variable, value in env.items() if variable not in omitted}
+            command = ["sh", "-ec", "\n".join(jobs[name]["script"])]
+            return await asyncio.to_thread(
+                subprocess.run, command, env=env, capture_output=True, text=True
+            )
+
+    assert "has Foretell's credentials" in asyncio.run(run_job("foretell-terraform")).stderr
+    first = asyncio.run(run_job("foretell-terraform", "PLAN_KEY", "FORETELL_GITLAB_TOKEN"))
+    assert first.stdout == "Saved 1 Terraform target for the job that comments.\n", first.stderr
+    assert asyncio.run(run_job("foretell")).returncode == 0
+    (note,) = gitlab.notes.values()
+    assert "1 added" in repo.apply(*HASH.findall(note["body"]))

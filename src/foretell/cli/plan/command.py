@@ -33,7 +33,9 @@ from foretell.errors import InvalidRequest
 from foretell.system.tree import WORKTREE
 
 if TYPE_CHECKING:
+    from foretell.cli.plan.local import LocalPlanOptions
     from foretell.cli.progress import ProgressCallback
+    from foretell.model.commit import CommitReport
     from foretell.model.summary import PlanReport
 
 
@@ -260,10 +262,7 @@ def plan(  # noqa: PLR0913 - a command's options are its parameters
                 plans_all=all,
             )
             if comment:
-                from foretell.cli.plan.comment import plan_pull_request
-
-                job_options = replace(local_options, base=base, head=head or "HEAD")
-                report = _run_with_progress(partial(plan_pull_request, job_options))
+                report = _plan_in_job(replace(local_options, base=base, head=head or "HEAD"))
             else:
                 report = _run_with_progress(partial(plan_locally, local_options))
         case PlanMode.ARGO_CD:
@@ -300,6 +299,16 @@ def plan(  # noqa: PLR0913 - a command's options are its parameters
         passed = code in (0, EXIT_CHANGES)
         asyncio.run(comment_on_pull_request(report, local_options, passed=passed))
     raise CommandExit(code)
+
+
+def _plan_in_job(options: "LocalPlanOptions") -> "CommitReport":
+    """Plan the pull request of a CI job. A job that only runs Terraform exits instead."""
+    from foretell.cli.plan import comment
+
+    if folder := comment.find_folder_for_terraform_plans():
+        typer.echo(_run_with_progress(partial(comment.save_terraform_plans, options, folder)))
+        raise CommandExit(0)
+    return _run_with_progress(partial(comment.plan_pull_request, options))
 
 
 def _print_show_command(report: "PlanReport", workspace: str, deployment: str) -> None:

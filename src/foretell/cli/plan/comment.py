@@ -14,7 +14,7 @@ from foretell.discovery.gate import PullRequestFiles, read_pull_request
 from foretell.discovery.revisions import find_inventory
 from foretell.errors import AgentRejected, Forbidden, InvalidRequest
 from foretell.forges.pipeline import CiJob, publish_report
-from foretell.forges.registry import open_pull_request
+from foretell.forges.registry import open_pull_request, read_job
 from foretell.model.commit import CommitReport
 from foretell.model.context import Source
 from foretell.system.git import Checkouts
@@ -24,6 +24,8 @@ from foretell.system.sandbox import FunctionSandbox, Isolation, reject_expensive
 from foretell.system.settings import Settings, make_agent_settings, read_settings
 from foretell.system.sources import Sources
 from foretell.system.tree import WORKTREE
+from foretell.terraform.local.settings import TerraformSettings
+from foretell.text.wording import pluralize
 
 
 async def plan_pull_request(options: LocalPlanOptions, progress: ProgressCallback) -> CommitReport:
@@ -34,6 +36,39 @@ async def plan_pull_request(options: LocalPlanOptions, progress: ProgressCallbac
         job = client.job
     async with FunctionSandbox() as sandbox:
         return await plan_job(job, options, progress, settings, sandbox)
+
+
+def find_folder_for_terraform_plans() -> Path | None:
+    """Return where this job saves Terraform's plans, if it runs Terraform for a later job."""
+    return make_agent_settings(read_settings(), trusted=False).get(TerraformSettings).save_terraform
+
+
+async def save_terraform_plans(
+    options: LocalPlanOptions, folder: Path, progress: ProgressCallback
+) -> str:
+    """Run only Terraform for the job's pull request, and return a summary for the log.
+
+    The later job reports the errors of targets. Raises ForetellError for other errors.
+    """
+    settings = read_settings()
+    configure_logging(settings)
+    tokens = (settings.github_token, settings.github_app_id, settings.gitlab_token)
+    if any(tokens):
+        raise InvalidRequest(
+            "this job runs Terraform, but has Foretell's credentials for the forge: pass them only "
+            "to the job that comments"
+        )
+    try:
+        folder.mkdir(parents=True, exist_ok=True)
+        (folder / "saved").touch()  # CI systems don't upload an empty folder
+    except OSError as error:
+        raise InvalidRequest(f"cannot write to {folder}: {error.strerror}") from error
+    async with FunctionSandbox() as sandbox:
+        options = replace(options, only_agent="terraform")
+        report = await plan_job(read_job(os.environ), options, progress, settings, sandbox)
+    saved = pluralize(len(list(folder.glob("plan-*"))), "Terraform target")
+    errors = f" {pluralize(report.summary.errored, 'target')} failed."
+    return f"Saved {saved} for the job that comments.{errors if report.summary.errored else ''}"
 
 
 async def plan_job(

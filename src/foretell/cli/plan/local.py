@@ -47,7 +47,8 @@ class LocalPlanOptions:
 
     An empty `deployment` plans all deployments, and `tag` defaults to the head's revision.
     `context_lines` is the number of unchanged lines around each change, or None for the default.
-    `pull_request` is passed to the agents, as on a server.
+    `pull_request` is passed to the agents, as on a server. With `only_agent`, only this type of
+    agent runs, and no rule.
     """
 
     inventory: Path | None
@@ -59,6 +60,7 @@ class LocalPlanOptions:
     policy_input_folder: Path | None = None
     pull_request: CommitRef | None = None
     plans_all: bool = False
+    only_agent: str = ""
 
 
 async def plan_locally(
@@ -102,10 +104,12 @@ async def plan_change(
     """Plan the change between the sources. With `isolation`, their files aren't trusted."""
     if options.policy_input_folder:
         _create_policy_input_folder(options.policy_input_folder)
-    (base, head), policies = sources, change.policies
+    (base, head), policies = sources, () if options.only_agent else change.policies
     tag = options.tag or head.revision or base.revision
     inputs = _select_deployment(change.all_inputs, options.deployment)
-    async with open_runner(settings, has_rules=bool(policies), isolation=isolation) as runner:
+    async with open_runner(
+        settings, has_rules=bool(policies), isolation=isolation, only_agent=options.only_agent
+    ) as runner:
         request = PlanRequest(tag, github=options.pull_request, plans_all=options.plans_all)
         plans = await run_plans(runner, change.workspace, request, inputs, policies, progress)
         if runner.validator:

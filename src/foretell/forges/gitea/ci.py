@@ -46,5 +46,9 @@ async def open_pull_request(
 
 # Forgejo's runner sets this variable too.
 CI_SYSTEM = CiSystem(
-    "Gitea or Forgejo Actions", "GITEA_ACTIONS", open_pull_request, imitates="GITHUB_ACTIONS"
+    "Gitea or Forgejo Actions",
+    "GITEA_ACTIONS",
+    open_pull_request,
+    imitates="GITHUB_ACTIONS",
+    read_job=read_workflow_job,
 )

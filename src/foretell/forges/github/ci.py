@@ -130,4 +130,6 @@ async def open_pull_request(
         yield GithubPullRequest(job, github, settings.github_check_prefix)
 
 
-CI_SYSTEM = CiSystem("GitHub Actions", "GITHUB_ACTIONS", open_pull_request)
+CI_SYSTEM = CiSystem(
+    "GitHub Actions", "GITHUB_ACTIONS", open_pull_request, read_job=read_workflow_job
+)

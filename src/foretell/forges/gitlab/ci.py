@@ -117,4 +117,4 @@ def _read_job(environ: Mapping[str, str]) -> CiJob:
     )
 
 
-CI_SYSTEM = CiSystem("GitLab CI/CD", "GITLAB_CI", open_merge_request)
+CI_SYSTEM = CiSystem("GitLab CI/CD", "GITLAB_CI", open_merge_request, read_job=_read_job)

@@ -186,7 +186,7 @@ class TerraformAgent(Agent):
         key = choose_plan_key(plan_key, tools.secret_key, context)
         rules = MaskingRules(get_name_patterns(context.compare), prepared.secrets | run.secrets)
         scope = None if plan_key is None else stack.scope
-        is_local = context.revisions is not None
+        is_local = context.revisions is not None  # a server doesn't plan a repository's Terraform
         read = await tools.isolation.run(_read_run, run, key, rules, scope, is_local=is_local)
         if read.fingerprint:
             arguments = read.result.result.approval, read.fingerprint, key.secret

@@ -121,7 +121,7 @@ class StackRunner:
         confine: Callable[[Path], Confinement] | None = None
         if await self.can_isolate():
             # A writable home folder has files that this user's other programs run.
-            named = variables if settings.is_local else {**variables, "HOME": ""}
+            named = variables if settings.trusted else {**variables, "HOME": ""}
             private = *settings.private_paths, *prepared.secret_files
             source = context.side.source
             private += list_git_secrets(Path.cwd(), *([Path(source.repository)] if source else ()))
@@ -142,6 +142,11 @@ class StackRunner:
             raise AgentRejected(
                 f"bin: {executable} is not allowed: a server runs only the executable in "
                 f"FORETELL_TERRAFORM, or {' or '.join(EXECUTABLE_NAMES)} on its PATH"
+            )
+        if settings.in_pipeline and "/" in executable and not executable.startswith("/"):
+            raise AgentRejected(
+                f"bin: {executable} is not allowed in a CI job, because a pull request can replace "
+                "a file of the checkout: use a name or an absolute path"
             )
         if executable == TOFU.name:  # download OpenTofu only if it was asked for by name
             executable = str(await self.tools.programs.find(TOFU))

@@ -1,0 +1,103 @@
+"""In a CI job, Terraform gets neither the plan key nor the forge's token."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from foretell.errors import AgentRejected
+from foretell.model.context import Source
+from foretell.model.result import Done, Outcome
+from foretell.system.settings import make_settings
+from foretell.terraform.local import runs
+from foretell.terraform.local.agent import TerraformAgent
+from foretell.testing.agents import agent_tools, make_context, make_side
+from tests.integration.terraform.local.test_faults import KEY, SECRET, write_fake
+
+CONFIG = {"repository": {"url": "."}, "env": ["VALUE"], "planKey": {"env": "KEY"}}
+
+
+@dataclass(frozen=True)
+class Jobs:
+    folder: Path
+
+    async def plan(
+        self, environ: Mapping[str, str], config: Mapping[str, Any] = CONFIG, **values: Any
+    ) -> Outcome:
+        values = {"terraform": self.folder / "bin/terraform", "transfer_key": "t" * 32, **values}
+        settings = make_settings(cache_dir=self.folder / "cache", **values)
+        async with agent_tools(settings, trusted=True, environ=environ) as tools:
+            tools = replace(tools, settings=replace(tools.settings, in_pipeline=True))
+            side = make_side(config, source=Source(str(self.folder / "tree"), ""))
+            context = make_context("terraform", current=None, proposed=side)
+            return await TerraformAgent(tools).plan(context, None)
+
+    async def save(self, **environ: str) -> Outcome:
+        return await self.plan(environ, save_terraform=self.folder / "plans")
+
+    async def load(self, **values: Any) -> Outcome:
+        folder = self.folder / "plans"
+        return await self.plan({"KEY": KEY}, load_terraform=folder, terraform="/missing", **values)
+
+
+@pytest.fixture
+def jobs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Jobs:
+    """Return the jobs of a machine without isolation."""
+
+    async def cannot_isolate() -> bool:
+        return False
+
+    monkeypatch.setattr(runs, "can_isolate", cannot_isolate)
+    write_fake(tmp_path / "bin")
+    for name in ("tree", "plans"):
+        (tmp_path / name).mkdir()
+    return Jobs(tmp_path)
+
+
+@pytest.mark.parametrize(
+    ("config", "message"),
+    [
+        ({}, "can't isolate Terraform.* Run Terraform in a job of its own"),
+        ({"env": ["GITHUB_TOKEN"]}, "GITHUB_TOKEN not allowed in a job that comments"),
+        ({"env": ["ALIAS"]}, "ALIAS has the plan key"),
+    ],
+)
+async def test_a_job_that_comments_does_not_expose_its_secrets(
+    jobs: Jobs, config: dict[str, Any], message: str
+) -> None:
+    environ = {"VALUE": SECRET, "KEY": KEY, "ALIAS": f"-{KEY}-", "GITHUB_TOKEN": "token"}
+    with pytest.raises(AgentRejected, match=message):
+        await jobs.plan(environ, {**CONFIG, **config})
+    assert not (jobs.folder / "bin/calls").exists()
+
+
+async def test_the_second_job_reads_only_the_plan_of_its_own_files(jobs: Jobs) -> None:
+    with pytest.raises(AgentRejected, match="saved no plan"):
+        await jobs.load()
+    await jobs.save(VALUE=SECRET)
+    (file,) = (jobs.folder / "plans").iterdir()
+    assert b"secrets" not in file.read_bytes()
+    outcome = await jobs.load()
+    assert isinstance(outcome, Done)
+    assert outcome.results[0].approval
+    assert SECRET not in repr(outcome)
+    for key, message in (("x" * 32, "cannot decrypt"), ("x", "shorter than 32 bytes")):
+        with pytest.raises(AgentRejected, match=message):
+            await jobs.load(transfer_key=key)
+    (jobs.folder / "tree/main.tf").touch()
+    with pytest.raises(AgentRejected, match="files changed since its plan was saved"):
+        await jobs.load()
+
+
+async def test_the_second_job_reports_the_error_of_the_first(jobs: Jobs) -> None:
+    for job in (jobs.save(VALUE=SECRET, KEY=KEY), jobs.load()):
+        with pytest.raises(AgentRejected, match="the job that runs Terraform has the plan key"):
+            await job
+
+
+async def test_no_program_of_the_checkout_runs(jobs: Jobs) -> None:
+    config = {"repository": {"url": "."}, "bin": "./tofu"}
+    with pytest.raises(AgentRejected, match="a pull request can replace"):
+        await jobs.plan({}, config, save_terraform=jobs.folder / "plans")
