@@ -78,6 +78,16 @@ def make_staging_dir(parent: Path, prefix: str = ".") -> Iterator[Path]:
         os.close(lock_fd)
 
 
+@contextmanager
+def make_program_tmp_dir() -> Iterator[Path]:
+    """Yield a program's TMPDIR. Its path is short, because sockets allow only 103 bytes."""
+    folder = Path(tempfile.mkdtemp(prefix="", dir=get_scratch_folder()))
+    try:
+        yield folder
+    finally:
+        process_tree.remove_folder(folder)
+
+
 def remove_leftovers(cache_dir: Path | None = None) -> None:
     """Remove the temporary folders that this user's dead processes left behind."""
     _remove_abandoned_folders(Path(tempfile.gettempdir()), f"{_PREFIX}*")

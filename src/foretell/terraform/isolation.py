@@ -72,18 +72,21 @@ def confine_apply(
 
 
 def confine_plan(
-    folder: Path, environment: Mapping[str, str], private: Iterable[Path], needed: Iterable[Path]
+    folders: Iterable[Path],
+    environment: Mapping[str, str],
+    private: Iterable[Path],
+    needed: Iterable[Path],
 ) -> Confinement:
     """Like `confine_apply`, but Terraform can write only to its own and to temporary folders.
 
     Folders that `environment` names are writable too, because credential helpers update theirs.
     """
-    confinement = confine_apply([folder], environment, private, needed)
+    confinement = confine_apply(folders, environment, private, needed)
     writable = _list_paths([tempfile.gettempdir(), *_TEMPORARY_FOLDERS, *environment.values()])
     return replace(
         confinement,
         read_only=(Path("/"), *confinement.read_only),
-        writable=(folder, *filter(os.path.isdir, writable)),
+        writable=(*confinement.writable, *filter(os.path.isdir, writable)),
     )
 
 

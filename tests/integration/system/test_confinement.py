@@ -31,7 +31,7 @@ async def test_a_plan_sees_only_its_own_part_of_a_private_folder(tmp_path: Path)
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / name).write_text(f"{name} ")
     cache = tmp_path / "cache"
-    confinement = confine_plan(cache / "own", {}, [cache, tmp_path / "key"], [cache / "tool"])
+    confinement = confine_plan([cache / "own"], {}, [cache, tmp_path / "key"], [cache / "tool"])
     undo = f"umount -l {cache} {tmp_path}/key; unshare -Urm umount -l {cache}"
     read = "cat a ../other/a ../tool ../../key ../../public"
     paths = f"new ../new ../tool {sys.prefix}/x {Path.home()}/x /proc/sys/kernel/core_pattern"

@@ -7,13 +7,14 @@ from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass, field, replace
 from pathlib import Path
+from secrets import token_hex
 from typing import Final
 
 from foretell.errors import InvalidRequest
 from foretell.model.result import KindResult
 from foretell.model.verdict import Verdict
 from foretell.system.agent_settings import AgentSettings
-from foretell.system.scratch import make_staging_dir
+from foretell.system.scratch import make_program_tmp_dir, make_staging_dir
 from foretell.terraform.apply.masking import Masker
 from foretell.terraform.apply.operations import (
     RootModule,
@@ -51,7 +52,6 @@ from foretell.terraform.stack import DATA_DIR, Stack
 
 Judge = Callable[[KindResult, Backend], Awaitable[Sequence[Verdict]]]
 """Evaluates the rules on a plan's result. The backend tells the targets of one stack apart."""
-_BACKEND_OVERRIDE: Final = "foretell_override.tf"
 _WORKSPACES: Final = "terraform.tfstate.d"
 
 
@@ -96,12 +96,13 @@ async def apply_approved(
         return ApplyOutcome(make_result(apply.request.operation, error), differences)
     with ExitStack() as cleanup:
         work = cleanup.enter_context(make_staging_dir(settings.cache_dir / "terraform" / "applies"))
-        root = _prepare_root_module(apply, work)
+        tmp = cleanup.enter_context(make_program_tmp_dir())
+        root = _prepare_root_module(apply, work, tmp)
         cleanup.callback(_keep_errored_state, root.folder, apply.folder)
         if await can_isolate():
             private = *settings.private_paths, *apply.private_files, *list_git_secrets(apply.folder)
             confinement = confine_apply(
-                (work, apply.folder), apply.environment, private, [apply.executable]
+                (work, tmp, apply.folder), apply.environment, private, [apply.executable]
             )
             root = replace(root, confinement=confinement)
         else:
@@ -111,9 +112,8 @@ async def apply_approved(
         return ApplyOutcome(await runner.execute(), reviewer.differences, reviewer.refused_plan)
 
 
-def _prepare_root_module(apply: ApprovedApply, work: Path) -> RootModule:
-    (work / "tmp").mkdir()
-    folder, environment = apply.folder, {**apply.environment, "TMPDIR": str(work / "tmp")}
+def _prepare_root_module(apply: ApprovedApply, work: Path, tmp: Path) -> RootModule:
+    folder, environment = apply.folder, {**apply.environment, "TMPDIR": str(tmp)}
     if apply.stack:
         folder, environment["TF_DATA_DIR"] = apply.stack.copy_to(work / "tree"), DATA_DIR
         workspace = Path(_WORKSPACES, environment.get("TF_WORKSPACE", ""))
@@ -170,8 +170,8 @@ class _ApprovalReviewer:
         backend = self.installation.backend
         if not backend.type:
             block = f'terraform {{\n  backend "{LOCAL_BACKEND}" {{}}\n}}\n'
-            (terraform.folder / _BACKEND_OVERRIDE).unlink(missing_ok=True)
-            (terraform.folder / _BACKEND_OVERRIDE).write_text(block)
+            # A fixed name could be that of an approved file.
+            (terraform.folder / f"{token_hex(8)}_override.tf").write_text(block)
         paths = {"path": "terraform.tfstate", "workspace_dir": _WORKSPACES, **backend.settings}
         config = (f"{name}={self.apply.folder / path}" for name, path in paths.items())
         await replace(terraform, log=lambda _: None).init(config, "-reconfigure")

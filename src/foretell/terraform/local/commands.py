@@ -22,7 +22,7 @@ from foretell.terraform.driver import (
 )
 from foretell.terraform.hcl import format_backend_config
 from foretell.terraform.installation import read_backend, read_lineage
-from foretell.terraform.local.running_plans import WorkingDirectory
+from foretell.terraform.local.running_plans import FOLDER_VARIABLE, WorkingDirectory
 from foretell.terraform.plan.approval import Backend, Installation
 from foretell.terraform.plan.parse import parse
 from foretell.terraform.plan.redaction import MaskingRules, collect_secrets
@@ -59,8 +59,8 @@ class PlanEnvironment:
     """How the commands of a plan run.
 
     `variables` are those that the config's `env` passes to Terraform. `timeout` limits all commands
-    together. `mask` masks secrets in messages. `confine` returns the confinement for a folder, and
-    is None if this machine has no isolation.
+    together. `mask` masks secrets in messages. `confine` returns the confinement for its folders,
+    and is None if this machine has no isolation.
     """
 
     cli: TerraformCli
@@ -68,7 +68,7 @@ class PlanEnvironment:
     variables: Mapping[str, str] = field(repr=False)
     mask: Callable[[str], str]
     secret_names: SecretNames
-    confine: Callable[[Path], Confinement] | None
+    confine: Callable[[Sequence[Path]], Confinement] | None
 
 
 class PlanCommands:
@@ -85,12 +85,13 @@ class PlanCommands:
             **environment.variables,
             "GIT_SSH_COMMAND": "ssh -o BatchMode=yes",
             "TMPDIR": str(folder.tmp),
+            FOLDER_VARIABLE: str(folder.root),
             # Relative, because it's part of `path.module`, which must be the same in each plan.
             "TF_DATA_DIR": DATA_DIR,
         }
         limits = make_read_only_limits(environment.timeout)
         if environment.confine:
-            limits = replace(limits, confinement=environment.confine(folder.root))
+            limits = replace(limits, confinement=environment.confine([folder.root, folder.tmp]))
         self._terraform = Terraform((str(self.cli.path),), folder.module, variables, limits)
 
     async def init(self, backend: Mapping[str, Any], providers: Path | None) -> None:
@@ -190,7 +191,7 @@ class PlanCommands:
         return make_error(
             command,
             failure.output,
-            {folder.module: "", folder.root / "tree": "", folder.root: ""},
+            {folder.tmp: "", folder.module: "", folder.root / "tree": "", folder.root: ""},
             lambda text: secrets.mask_text(self._mask(text)),
             self._secret_names,
         )

@@ -15,7 +15,7 @@ from urllib.parse import quote
 from foretell.errors import AgentRejected
 from foretell.model.plan import InvocationId
 from foretell.system import process_tree
-from foretell.system.scratch import OWNER_LOCK_FILE, make_staging_dir
+from foretell.system.scratch import OWNER_LOCK_FILE, make_program_tmp_dir, make_staging_dir
 from foretell.terraform.stack import CONFIGURATION_SUFFIXES, DATA_DIR, Stack
 
 MEMORY_PER_PLAN_BYTES: Final = 1024**3
@@ -23,7 +23,8 @@ MEMORY_PER_PLAN_BYTES: Final = 1024**3
 _PLANS_PER_CORE: Final = 2  # plans wait for APIs half of the time
 _MEMINFO: Final = Path("/proc/meminfo")
 _CGROUP: Final = Path("/sys/fs/cgroup")
-_TMP_DIR: Final = "tmp"
+FOLDER_VARIABLE: Final = "FORETELL_PLAN_FOLDER"
+"""Marks the processes of a plan. Its value is the plan's folder."""
 _STOP_FILE: Final = "stop"
 T = TypeVar("T")
 STOP_POLL_INTERVAL: Final = timedelta(seconds=1)
@@ -94,21 +95,18 @@ def _read_container_free_bytes() -> int | None:
 class WorkingDirectory:
     """The folder of one plan, deleted afterward. It contains secrets in clear text.
 
-    `module` is the root module. It is writable, because `init` writes its lock file there.
+    `module` is the root module. It is writable, because `init` writes its lock file there. `tmp` is
+    `TMPDIR`, where providers create their sockets.
     """
 
     root: Path
     module: Path
+    tmp: Path
 
     @property
     def data_dir(self) -> Path:
         """`TF_DATA_DIR`: providers, modules and the backend's configuration, with its secrets."""
         return self.module / DATA_DIR
-
-    @property
-    def tmp(self) -> Path:
-        """`TMPDIR`. The variable also identifies the processes of this plan."""
-        return self.root / _TMP_DIR
 
     @property
     def home(self) -> Path:
@@ -143,9 +141,9 @@ def create_working_directory(base_dir: Path, name: str, stack: Stack) -> Iterato
     This process holds a file lock in the folder, so that other processes can tell that the folder
     is in use.
     """
-    with make_staging_dir(base_dir, prefix=f"{name}-") as root:
-        directory = WorkingDirectory(root, stack.copy_to(root / "tree"))
-        for folder in (directory.data_dir, directory.home, directory.plugin_cache, directory.tmp):
+    with make_staging_dir(base_dir, prefix=f"{name}-") as root, make_program_tmp_dir() as tmp:
+        directory = WorkingDirectory(root, stack.copy_to(root / "tree"), tmp)
+        for folder in (directory.data_dir, directory.home, directory.plugin_cache):
             folder.mkdir()
         yield directory
 
@@ -165,7 +163,7 @@ def remove_if_orphaned(root: Path, *, request_stop: bool = True) -> bool:
         return False
     except FileNotFoundError:
         return False
-    process_tree.kill_by_env_var("TMPDIR", str(root / _TMP_DIR))
+    process_tree.kill_by_env_var(FOLDER_VARIABLE, str(root))
     process_tree.remove_folder(root)
     return not root.exists()
 

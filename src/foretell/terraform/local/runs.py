@@ -4,7 +4,7 @@ import asyncio
 import filecmp
 import posixpath
 import shutil
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
@@ -118,7 +118,7 @@ class StackRunner:
         """Find the executable, and decide what it can see."""
         cli, variables = await self._find_cli(prepared.config.bin), prepared.variables
         settings, names = self.tools.settings, get_name_patterns(context.compare)
-        confine: Callable[[Path], Confinement] | None = None
+        confine: Callable[[Sequence[Path]], Confinement] | None = None
         if await self.can_isolate():
             # A writable home folder has files that this user's other programs run.
             named = variables if settings.trusted else {**variables, "HOME": ""}

@@ -89,7 +89,7 @@ def _describe_state(plan: ParsedPlan, run: StackRun) -> Iterator[str]:
     if is_state_empty(plan) and any("create" in change.actions for change in plan.changes):
         empty_state_note = (
             f"the state of workspace {backend.workspace} is empty, so everything looks new. If "
-            "these resources exist, check `workspace` and backendConfig"
+            "these resources exist, check workspace and backendConfig"
         )
         yield empty_state_note if backend.type else _NO_BACKEND_NOTE
 

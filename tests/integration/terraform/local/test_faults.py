@@ -26,6 +26,7 @@ from foretell.system.scratch import OWNER_ENV_VAR
 from foretell.system.settings import make_settings
 from foretell.terraform import driver
 from foretell.terraform.local.agent import TerraformAgent
+from foretell.terraform.local.running_plans import FOLDER_VARIABLE
 from foretell.terraform.settings import TerraformRepositorySettings
 from foretell.testing.agents import (
     AgentCase,
@@ -103,7 +104,7 @@ class TerraformHarness:
         processes = []
         for file in Path("/proc").glob("[0-9]*/environ"):
             with suppress(OSError):
-                if f"TMPDIR={self.cache}".encode() in file.read_bytes():
+                if f"{FOLDER_VARIABLE}={self.cache}".encode() in file.read_bytes():
                     processes.append(int(file.parent.name))
         return processes
 
@@ -171,11 +172,12 @@ async def test_each_command_runs_without_input_locks_or_shared_data(
         assert call["stdin"] == ""
         assert call["env"]["TF_INPUT"] == "0"
         assert call["env"]["VALUE"] == SECRET
-        folder_names = {"HOME", "TMPDIR"}
+        folder_names = {"HOME", FOLDER_VARIABLE}
         folder_names |= {"TF_PLUGIN_CACHE_DIR"} if command == "init" else set()
         other_names = {OWNER_ENV_VAR, "PATH", "LANG", "LC_CTYPE", "VALUE", "TF_IN_AUTOMATION"}
         other_names |= {"TF_INPUT", "CHECKPOINT_DISABLE", "GIT_TERMINAL_PROMPT", "GIT_SSH_COMMAND"}
         assert call["env"].pop("TF_DATA_DIR") == ".terraform"
+        assert len(call["env"].pop("TMPDIR") + "/plugin0123456789") <= 103, "a provider's socket"
         assert set(call["env"]) <= folder_names | other_names
         assert all(call["env"][name].startswith(str(harness.cache)) for name in folder_names)
 
@@ -330,9 +332,9 @@ async def test_a_sweep_deletes_the_new_folder_of_a_killed_worker(harness: Terraf
 
 async def test_abandoning_kills_the_program_of_a_killed_worker(harness: TerraformHarness) -> None:
     folder = harness.cache / "terraform" / "plans" / "i-1-abc"
-    (folder / "tmp").mkdir(parents=True)
+    folder.mkdir(parents=True)
     (folder / "lock").touch()
-    plan_env = {"TMPDIR": str(folder / "tmp")}
+    plan_env = {FOLDER_VARIABLE: str(folder)}
     orphan, unrelated = (subprocess.Popen(["sleep", "600"], env=env) for env in (plan_env, {}))
     try:
         await harness.agent.abandon(
