@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Final
 
 from foretell.model.digest import digest
-from foretell.terraform.plan.approval import DEFAULT_WORKSPACE, Backend, Installation
+from foretell.terraform.plan.approval import DEFAULT_WORKSPACE, StackSetup, StateBackend
 from foretell.terraform.stack import CONFIGURATION_SUFFIXES, digest_folder
 
 LOCK_FILE: Final = ".terraform.lock.hcl"
@@ -18,10 +18,10 @@ _LINEAGE: Final = re.compile(rb'"lineage":\s*"([\w-]+)"')
 _STATE_HEADER_BYTES: Final = 1024
 
 
-def read_installation(module: Path, data_dir: Path, workspace: str | None) -> Installation:
+def read_installation(module: Path, data_dir: Path, workspace: str | None) -> StackSetup:
     """Return what `init` has set up. Call it before `plan`, whose code can change the files."""
     downloads = data_dir / "modules"
-    return Installation(
+    return StackSetup(
         read_backend(data_dir, workspace),
         _read_provider_locks(module / LOCK_FILE),
         {path.name: digest("module1", digest_folder(path)) for path in downloads.glob("*/")},
@@ -29,15 +29,15 @@ def read_installation(module: Path, data_dir: Path, workspace: str | None) -> In
     )
 
 
-def read_backend(data_dir: Path, workspace: str | None) -> Backend:
+def read_backend(data_dir: Path, workspace: str | None) -> StateBackend:
     """Return the backend that `init` has recorded in the data folder, with its set values."""
     workspace = workspace or DEFAULT_WORKSPACE
     try:
         backend = json.loads(_read_text(data_dir / "terraform.tfstate"))["backend"]
         settings = {name: value for name, value in backend["config"].items() if value is not None}
-        return Backend(str(backend["type"]), settings, workspace)
+        return StateBackend(str(backend["type"]), settings, workspace)
     except (ValueError, LookupError, TypeError, AttributeError):
-        return Backend(workspace=workspace)
+        return StateBackend(workspace=workspace)
 
 
 def read_lineage(plan_file: Path) -> str:

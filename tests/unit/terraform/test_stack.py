@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from foretell.terraform.installation import LOCK_FILE, read_installation
-from foretell.terraform.plan.approval import Backend, Installation, compute_approval, make_scope
+from foretell.terraform.plan.approval import StackSetup, StateBackend, compute_approval, make_scope
 from foretell.terraform.stack import read_stack
 from tests.unit.terraform.plan.plan_samples import KEY, change, plan
 
@@ -79,24 +79,24 @@ def test_an_approval_covers_the_installation_but_no_credentials() -> None:
         change("a.b", "delete"), prior_state={"values": {"root_module": {"resources": resources}}}
     )
 
-    def approve(installation: Installation, lineage: str = "") -> str:
+    def approve(installation: StackSetup, lineage: str = "") -> str:
         return compute_approval(deletion, KEY, make_scope(deletion, {}, installation, lineage))
 
     installations = [
-        Installation(),
-        Installation(Backend(workspace="production")),
-        Installation(Backend("s3", {"key": "a"})),
-        Installation(Backend("s3", {"key": "b"})),
-        Installation(providers={"aws": ["1.0"]}),
-        Installation(modules={"vpc": "digest"}),
+        StackSetup(),
+        StackSetup(StateBackend(workspace="production")),
+        StackSetup(StateBackend("s3", {"key": "a"})),
+        StackSetup(StateBackend("s3", {"key": "b"})),
+        StackSetup(providers={"aws": ["1.0"]}),
+        StackSetup(modules={"vpc": "digest"}),
     ]
-    assert len({*map(approve, installations), approve(Installation(), "other")}) == 7
-    writer = Installation(Backend("s3", {"key": "a", "role_arn": "writer"}))
+    assert len({*map(approve, installations), approve(StackSetup(), "other")}) == 7
+    writer = StackSetup(StateBackend("s3", {"key": "a", "role_arn": "writer"}))
     assert approve(writer) == approve(installations[2])
 
 
 def test_reads_provider_locks_and_downloaded_modules(tmp_path: Path) -> None:
-    def read(version: str, *checksums: str) -> Installation:
+    def read(version: str, *checksums: str) -> StackSetup:
         hashes = "".join(f'    "{checksum}",\n' for checksum in checksums)
         lock = f'provider "a/b/c" {{\n  version     = "{version}"\n  hashes = [\n{hashes}  ]\n}}'
         (tmp_path / LOCK_FILE).write_text(lock)

@@ -31,7 +31,7 @@ from foretell.system.settings import Settings
 from foretell.system.tree import WORKTREE, safe_join
 from foretell.terraform.local.agent import TerraformAgent
 from foretell.terraform.local.config import TerraformConfig
-from foretell.terraform.plan.approval import DEFAULT_WORKSPACE, Backend
+from foretell.terraform.plan.approval import DEFAULT_WORKSPACE, StateBackend
 from foretell.terraform.stack import Stack
 
 
@@ -42,7 +42,7 @@ class StackTarget:
     context: DispatchContext
     config: TerraformConfig | None
 
-    def may_use(self, backend: Backend, stack: Stack | None) -> bool:
+    def may_use(self, backend: StateBackend, stack: Stack | None) -> bool:
         """Return whether the target's config agrees with the inputs of an apply."""
         if self.config is None or stack is None:
             return True
@@ -65,7 +65,7 @@ class StackRules:
     gate: PolicyGate | None = None
 
     async def evaluate(
-        self, stack: Stack | None, result: KindResult, backend: Backend
+        self, stack: Stack | None, result: KindResult, backend: StateBackend
     ) -> list[Verdict]:
         """Return the verdicts for the targets that agree with the apply, or else for all targets.
 

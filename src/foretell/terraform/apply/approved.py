@@ -30,9 +30,9 @@ from foretell.terraform.installation import read_backend, read_installation, rea
 from foretell.terraform.isolation import NOT_ISOLATED, can_isolate, confine_apply, list_git_secrets
 from foretell.terraform.plan.approval import (
     LOCAL_BACKEND,
-    Backend,
-    Installation,
     Scope,
+    StackSetup,
+    StateBackend,
     compute_approval,
     make_scope,
     select_file_scope,
@@ -50,7 +50,7 @@ from foretell.terraform.plan.programs import find_provisioned_changes
 from foretell.terraform.plan.result import make_plan_result
 from foretell.terraform.stack import DATA_DIR, Stack
 
-Judge = Callable[[KindResult, Backend], Awaitable[Sequence[Verdict]]]
+Judge = Callable[[KindResult, StateBackend], Awaitable[Sequence[Verdict]]]
 """Evaluates the rules on a plan's result. The backend tells the targets of one stack apart."""
 _WORKSPACES: Final = "terraform.tfstate.d"
 
@@ -136,7 +136,7 @@ class _ApprovalReviewer:
     masker: Masker
     log: Callable[[str], None]
     cache_dir: Path
-    installation: Installation = field(default_factory=Installation)
+    installation: StackSetup = field(default_factory=StackSetup)
     refused_plan: ParsedPlan | None = None
     differences: Sequence[str] = ()
 

@@ -23,7 +23,7 @@ from foretell.terraform.driver import (
 from foretell.terraform.hcl import format_backend_config
 from foretell.terraform.installation import read_backend, read_lineage
 from foretell.terraform.local.running_plans import FOLDER_VARIABLE, WorkingDirectory
-from foretell.terraform.plan.approval import Backend, Installation
+from foretell.terraform.plan.approval import StackSetup, StateBackend
 from foretell.terraform.plan.parse import parse
 from foretell.terraform.plan.redaction import MaskingRules, collect_secrets
 from foretell.terraform.plan.stack_result import StackRun
@@ -114,7 +114,7 @@ class PlanCommands:
 
     async def find_backend(
         self, config: Mapping[str, Any], workspace: str | None
-    ) -> Backend | None:
+    ) -> StateBackend | None:
         """Return the backend, or None if `init` can't set it up. Downloads nothing."""
         options = "-get=false", f"-plugin-dir={self.folder.plugin_cache}"
         try:
@@ -139,7 +139,7 @@ class PlanCommands:
             raise self._explain(failure) from failure
 
     async def plan(
-        self, var_files: Sequence[str], installation: Installation, *, destroy: bool = False
+        self, var_files: Sequence[str], installation: StackSetup, *, destroy: bool = False
     ) -> StackRun:
         """Run `plan` and `show`. A failed plan is an error even if it wrote a plan file."""
         options = [f"-var-file={name}" for name in var_files] + (["-destroy"] if destroy else [])

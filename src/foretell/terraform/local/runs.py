@@ -24,7 +24,7 @@ from foretell.terraform.local.providers import ProviderCache
 from foretell.terraform.local.running_plans import RunningPlans, WorkingDirectory
 from foretell.terraform.local.settings import TerraformSettings
 from foretell.terraform.local.side import PreparedSide, prepare_side
-from foretell.terraform.plan.approval import Backend
+from foretell.terraform.plan.approval import StateBackend
 from foretell.terraform.plan.stack_result import BaseComparison, StackRun
 from foretell.terraform.repositories import Repositories, RepositoryLocation
 from foretell.terraform.stack import Stack, read_stack
@@ -83,7 +83,7 @@ class StackRunner:
         head: PreparedSide,
         stack: Stack,
         environment: PlanEnvironment,
-        backend: Backend,
+        backend: StateBackend,
     ) -> tuple[BaseComparison, frozenset[str]]:
         """Return where the current side has its state, and the secrets of that side's config."""
         if context.current is None or context.proposed is None:
@@ -155,14 +155,14 @@ class StackRunner:
         )
 
 
-def _find_state(stack: Stack, backend: Backend) -> Path | None:
+def _find_state(stack: Stack, backend: StateBackend) -> Path | None:
     """Return the state's file, if the backend keeps it in the repository."""
     name = backend.relative_state_path
     file = safe_join(stack.tree, posixpath.join(stack.module, name)) if name else None
     return file if file and file.is_file() else None
 
 
-def _copy_state(stack: Stack, backend: Backend, folder: WorkingDirectory) -> None:
+def _copy_state(stack: Stack, backend: StateBackend, folder: WorkingDirectory) -> None:
     """Copy a state from the repository. Earlier, `init` would move it to any other backend."""
     if file := _find_state(stack, backend):
         name = posixpath.join(stack.module, backend.relative_state_path)
@@ -171,7 +171,7 @@ def _copy_state(stack: Stack, backend: Backend, folder: WorkingDirectory) -> Non
         shutil.copyfile(file, copy)
 
 
-def _differs_in_state(base: Stack, head: Stack, backend: Backend) -> bool:
+def _differs_in_state(base: Stack, head: Stack, backend: StateBackend) -> bool:
     before, after = _find_state(base, backend), _find_state(head, backend)
     if before is None or after is None:
         return before != after

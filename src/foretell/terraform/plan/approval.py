@@ -30,7 +30,7 @@ Scope = Mapping[str, Any]
 
 
 @dataclass(frozen=True, slots=True)
-class Backend:
+class StateBackend:
     """Where a stack keeps its state. `type` is "" if the configuration has no backend block."""
 
     type: str = ""
@@ -56,14 +56,14 @@ class Backend:
 
 
 @dataclass(frozen=True, slots=True)
-class Installation:
+class StackSetup:
     """What `init` has set up.
 
     `providers` has the version and checksums of each provider. `modules` has a digest of each
     downloaded module. `has_removed_provisioner` says whether a `removed` block may have one.
     """
 
-    backend: Backend = field(default_factory=Backend)
+    backend: StateBackend = field(default_factory=StateBackend)
     providers: Mapping[str, Sequence[str]] = field(default_factory=dict)
     modules: Mapping[str, str] = field(default_factory=dict)
     has_removed_provisioner: bool = False
@@ -85,7 +85,7 @@ def select_file_scope(scope: Mapping[str, str]) -> dict[str, str]:
 
 
 def make_scope(
-    plan: ParsedPlan, file_scope: Scope, installation: Installation, lineage: str
+    plan: ParsedPlan, file_scope: Scope, installation: StackSetup, lineage: str
 ) -> Scope:
     """Return a whole scope. `lineage` is the id of the plan's state, or "" if it's unknown.
 

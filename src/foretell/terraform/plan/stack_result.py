@@ -7,7 +7,7 @@ from typing import Final
 from foretell.model.impact import assess_change
 from foretell.model.result import PLAN_KIND, Action, ChangeValues, KindResult, ResourceChange
 from foretell.secrets.masking import Secrets
-from foretell.terraform.plan.approval import Backend, Installation, is_state_empty
+from foretell.terraform.plan.approval import StackSetup, StateBackend, is_state_empty
 from foretell.terraform.plan.plan import ParsedPlan
 from foretell.terraform.plan.programs import (
     find_external_programs,
@@ -36,7 +36,7 @@ class BaseComparison:
     state is a file in git, which differs between the revisions.
     """
 
-    backend: Backend | None = None
+    backend: StateBackend | None = None
     is_unreadable: bool = False
     is_state_edited: bool = False
 
@@ -51,7 +51,7 @@ class StackRun:
 
     exit_code: int
     document: bytes = field(repr=False)
-    installation: Installation
+    installation: StackSetup
     lineage: str
     base: BaseComparison = field(default_factory=BaseComparison)
     secrets: frozenset[str] = field(default=frozenset(), repr=False)
@@ -94,7 +94,7 @@ def _describe_state(plan: ParsedPlan, run: StackRun) -> Iterator[str]:
         yield empty_state_note if backend.type else _NO_BACKEND_NOTE
 
 
-def _describe_programs(plan: ParsedPlan, installation: Installation) -> Iterator[str]:
+def _describe_programs(plan: ParsedPlan, installation: StackSetup) -> Iterator[str]:
     changes = find_provisioned_changes(
         plan, has_removed_provisioner=installation.has_removed_provisioner
     )
@@ -111,13 +111,13 @@ def _describe_programs(plan: ParsedPlan, installation: Installation) -> Iterator
             yield f"{label}: {join_names(addresses, _MAX_NAMES)}"
 
 
-def _compare_backends(base: Backend, head: Backend) -> list[str]:
+def _compare_backends(base: StateBackend, head: StateBackend) -> list[str]:
     """Return the names of the settings that differ."""
     old, new = ({**side.settings, **side.location} for side in (base, head))
     return sorted(name for name in old.keys() | new.keys() if old.get(name) != new.get(name))
 
 
-def _format_backend(backend: Backend, changed_names: list[str]) -> str:
+def _format_backend(backend: StateBackend, changed_names: list[str]) -> str:
     """Return the location, and the names of the changed credentials without their values."""
     location = backend.location
     lines = [f"{name} = {dump_canonical(value)}\n" for name, value in sorted(location.items())]

@@ -1,6 +1,6 @@
 """What a result says about programs, the backend and the state."""
 
-from foretell.terraform.plan.approval import Backend, Installation
+from foretell.terraform.plan.approval import StackSetup, StateBackend
 from foretell.terraform.plan.plan import ParsedPlan
 from foretell.terraform.plan.redaction import DEFAULT_RULES
 from foretell.terraform.plan.result import PlanResult, make_plan_result
@@ -8,8 +8,8 @@ from foretell.terraform.plan.stack_result import BaseComparison, StackRun, add_s
 from tests.unit.terraform.plan.plan_samples import change, plan
 
 
-def describe(parsed: ParsedPlan, base: BaseComparison, backend: Backend) -> PlanResult:
-    run = StackRun(0, b"", Installation(backend), "", base)
+def describe(parsed: ParsedPlan, base: BaseComparison, backend: StateBackend) -> PlanResult:
+    run = StackRun(0, b"", StackSetup(backend), "", base)
     return add_stack_facts(make_plan_result(parsed), parsed, run, DEFAULT_RULES)
 
 
@@ -22,7 +22,7 @@ def test_names_the_programs_of_all_modules() -> None:
     module = {"module_calls": {"m": {"module": {"resources": blocks}}}}
     deletion = {**change("module.m.a.moved[1]", "delete"), "previous_address": "a.old[1]"}
     parsed = plan(deletion, configuration={"root_module": module})
-    assert describe(parsed, BaseComparison(), Backend()).notes == (
+    assert describe(parsed, BaseComparison(), StateBackend()).notes == (
         "provisioners may run during the apply: module.m.a.moved",
         "provisioners run when a later plan creates or destroys: module.m.a.idle",
         "programs run during each plan: module.m.data.external.a",
@@ -31,7 +31,9 @@ def test_names_the_programs_of_all_modules() -> None:
 
 def test_a_changed_backend_shows_no_credentials() -> None:
     old, new = (
-        Backend("http", {"address": f"https://me:canary-{n}@{n}.test", "password": f"canary-{n}"})
+        StateBackend(
+            "http", {"address": f"https://me:canary-{n}@{n}.test", "password": f"canary-{n}"}
+        )
         for n in ("old", "new")
     )
     described = describe(plan(), BaseComparison(old), new)
@@ -43,8 +45,8 @@ def test_a_changed_backend_shows_no_credentials() -> None:
 
 def test_another_workspace_is_a_change_and_an_unreadable_base_is_unknown() -> None:
     for base, has_changes in (
-        (BaseComparison(Backend()), False),
-        (BaseComparison(Backend(workspace="scratch")), True),
+        (BaseComparison(StateBackend()), False),
+        (BaseComparison(StateBackend(workspace="scratch")), True),
         (BaseComparison(is_unreadable=True), None),
     ):
-        assert describe(plan(), base, Backend()).result.has_changes is has_changes
+        assert describe(plan(), base, StateBackend()).result.has_changes is has_changes
