@@ -77,6 +77,20 @@ async def test_an_override_unblocks_and_is_shown_in_every_report(
     assert "1 violation, 1 overridden" in format_comment(after)
 
 
+async def test_a_finding_blocks_until_it_is_overridden(
+    harness: PolicyHarness, api: PolicyApi
+) -> None:
+    rule = PolicyRule("sees", "package main\nwarn contains input.findings[0].check\ndeny := set()")
+    await harness.save_inventory(["eu-1"], make_policy("guard", rule))
+    plan = await harness.run_plan({"kinds": {"eu-1": {"manifest": True, "refused": True}}})
+    assert get_exit_code_and_conclusion(plan) == (3, Conclusion.FAILURE)
+    assert plan.targets[0].verdicts[-1].warnings == ("too-large",)
+    assert (await api.override(plan, "kim", rule="too-large")).status_code == 201
+    after, _ = await api.get_plan(plan)
+    assert get_exit_code_and_conclusion(after) == (0, Conclusion.NEUTRAL)
+    assert "A/a is too large (too-large, overridden by kim" in format_comment(after)
+
+
 async def test_the_stored_report_has_the_override(harness: PolicyHarness, api: PolicyApi) -> None:
     """Comments and checks use the report, whereas the API serves the stored document."""
     plan = await plan_targets(harness, make_overridable_policy("admin"))

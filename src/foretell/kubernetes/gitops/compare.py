@@ -13,7 +13,7 @@ from collections.abc import (
 )
 from dataclasses import dataclass, field, replace
 from itertools import filterfalse
-from typing import Self
+from typing import Any, Self
 
 from foretell.engine.agent.errors import mask_errors
 from foretell.errors import AgentRejected
@@ -67,6 +67,8 @@ class TreeRender(Manifests):
 
     `render_without_variables` renders again, and leaves the given Flux variables unresolved.
     `changes` is set if the tree knows its changed files. `renderer` renders its sources.
+    `computed_inputs` has the settings and values of owners that aren't objects, by title. They're
+    shown if the owner can't be rendered.
     """
 
     config: FolderConfig = field(kw_only=True, repr=False)
@@ -76,6 +78,7 @@ class TreeRender(Manifests):
     notes: tuple[str, ...] = ()
     changes: Changes | None = None
     renderer: SourceRenderer | None = field(default=None, repr=False)
+    computed_inputs: Mapping[str, Mapping[str, Any]] = field(default_factory=dict, repr=False)
     render_without_variables: (
         Callable[[Mapping[str, Sequence[str]]], Awaitable["TreeRender"]] | None
     ) = field(default=None, repr=False)
@@ -151,7 +154,11 @@ class RowComparer:
         affected = [row for row in rows.values() if trees.affect(row)]
         shared_secrets = await self._find_shared_secrets(trees, affected)
         diffs = dict.fromkeys(rows, UNAFFECTED)
-        compared = ComparedClusters(self.context.compare, trees.sides[-1].config.kube_version or "")
+        compared = ComparedClusters(
+            self.context.compare,
+            trees.sides[-1].config.kube_version or "",
+            has_gaps=bool(proposed and any(gap.lacks_objects for gap in proposed.tree.gaps)),
+        )
         for row in affected:
             secrets = placeholders.union(shared_secrets.get(row.name, ()))
             try:
@@ -208,7 +215,7 @@ class RowComparer:
             after = proposed and _select_objects(proposed, new, old, trees.left_out[-1], cluster)
             diff = await self.compare_objects(before, after, self.context, secrets)
             result = diff.results[0]
-            compared.add(cluster, row, result, after)
+            compared.add(cluster, row, result, before, after)
             if proposed and proposed.is_in_pull_request_repository:
                 result = _attach_source_files(result, row.sides[-1].objects, cluster)
             results.append(_tag_cluster(result, mask(cluster)))
@@ -247,13 +254,23 @@ class RowComparer:
             for render in (trees.current, trees.proposed)
         )
         files = {file for owner in owners for file in side.tree.changed_files.get(owner, ())}
-        if not files and before == after:  # otherwise, each row would collect all secrets
+        computed = {
+            owner: [
+                render.computed_inputs.get(owner, {}) if render else {}
+                for render in (trees.current, trees.proposed)
+            ]
+            for owner in sorted(owners)
+            if any(owner in render.computed_inputs for render in trees.sides)
+        }
+        # Otherwise, each row would collect all secrets.
+        if not (files or computed) and before == after:
             return KindResult(UNRENDERED, "", "", has_changes=None)
         unmasked = diff.results[0].unmasked
         inputs = ChangedInputs(
             roots=(side.changes.base, side.changes.head),
             files=files,
             configs=(before, after),
+            computed=computed,
             names=get_name_patterns(self.context.compare),
             secrets=secrets.union(unmasked.secrets if unmasked else ()),
             values=[values for _, values in side.tree.values],

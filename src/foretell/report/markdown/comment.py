@@ -1,6 +1,6 @@
 """Format the comment on a pull request, within GitHub's limit.
 
-If the comment is too long, diffs are shortened or left out first. Table rows and findings are left
+If the comment is too long, diffs are shortened or left out first. Table rows and remarks are left
 out next. The comment says how much is missing.
 """
 
@@ -30,11 +30,12 @@ from foretell.report.files import (
 )
 from foretell.report.headline import build_commit_headline, format_headline
 from foretell.report.markdown.escape import escape_inline, format_code
+from foretell.report.markdown.findings import format_findings
 from foretell.report.markdown.table import (
     format_change_table,
-    format_finding_lists,
     format_highlights,
     format_list_within_limit,
+    format_remark_lists,
     format_subject,
     format_target_table,
     join_target_names,
@@ -48,11 +49,11 @@ from foretell.report.markdown.truncation import (
 from foretell.report.rows import (
     VIOLATIONS,
     CellPart,
-    Finding,
+    Remark,
     Section,
     Style,
-    abbreviate_findings,
-    collect_findings,
+    abbreviate_remarks,
+    collect_remarks,
 )
 from foretell.text.wording import format_count
 
@@ -61,8 +62,8 @@ COMMENT_LIMIT = 65_536
 RESERVED_DIFF_COUNT = 20
 """If the table of targets doesn't fit in full, it's cut further to fit up to this many diffs."""
 MAX_ALERT_TARGETS = 3
-MAX_ALERT_FINDINGS = 3
-"""The box at the top names the rules or objects of a kind of finding if there are no more."""
+MAX_ALERT_REMARKS = 3
+"""The box at the top names the rules or objects of a kind of remark if there are no more."""
 MAX_TITLE_TARGETS = 2
 SELECTOR_LIMIT = 500
 """The maximum number of characters shown of the plan's environment and resource selectors."""
@@ -91,7 +92,7 @@ def format_comment(
     """
     return _format_comment(
         select_affected(report.targets),
-        list(_format_above_table(report)),
+        list(_format_above_table(report, limit // 8)),
         list(_format_below_table(report)),
         limit,
         footer or _format_show_command(report),
@@ -132,30 +133,30 @@ def _format_comment(
     approvals = _format_approvals(targets, limit // 3)
     limit -= len(approvals)
     longest_footer = describe_omitted_diffs(estimate_diff_count(targets)) + footer
-    sections = collect_findings(targets)
+    sections = collect_remarks(targets)
     alert = _format_alert(targets, sections)
     # The alert can be dropped if it doesn't fit, because the summary line has the same counts.
     named: set[str] = set()
     if alert and len("\n\n".join([*above_table, alert, *below_table, longest_footer])) < limit:
         above_table.append(alert)
-        named = {item.subject for section in sections for item in _list_alert_findings(section)}
+        named = {item.subject for section in sections for item in _list_alert_remarks(section)}
     budget = limit - len("\n\n".join([*above_table, *below_table, longest_footer])) - 1
     edits = group_edits(targets)
     groups, charts = group_diffs(edits), None
     if files is not None:
         charts = count_charts(edits, files)
-        sections = abbreviate_findings(sections, len(targets))
+        sections = abbreviate_remarks(sections, len(targets))
         groups = abbreviate_groups(groups, len(targets))
     if highlights := format_highlights(edits, budget // 4, charts, named):
         above_table.append(highlights)
         budget -= len(highlights) + len("\n\n")
-    findings = list(format_finding_lists(sections, budget // 2))
-    budget -= sum(len(text) + len("\n\n") for text in findings)
+    remarks = list(format_remark_lists(sections, budget // 2))
+    budget -= sum(len(text) + len("\n\n") for text in remarks)
     diffs = [_make_collapsible(group) for group in groups]
     # If the table must be truncated anyway, leave room for the most important diffs.
     reserved = min(sum(diff.measure() for diff in diffs[:RESERVED_DIFF_COUNT]), budget // 4)
     table = format_target_table(targets, edits, budget - len("\n\n"), reserved) if edits else ""
-    overview = "\n\n".join(part for part in [*above_table, table, *below_table, *findings] if part)
+    overview = "\n\n".join(part for part in [*above_table, table, *below_table, *remarks] if part)
     text = abbreviate_plan_hashes(append_diffs_within_limit(overview, diffs, limit, footer))
     return text + approvals
 
@@ -191,7 +192,7 @@ def estimate_diff_count(targets: Iterable[TargetRollup]) -> int:
 
 
 def format_commit_introduction(report: CommitReport, budget: int) -> Iterator[str]:
-    """Yield the headline, the version, failures and the files that aren't covered.
+    """Yield the headline, the version, findings, failures and the files that aren't covered.
 
     The lists have at most `budget` characters together.
     """
@@ -201,6 +202,9 @@ def format_commit_introduction(report: CommitReport, budget: int) -> Iterator[st
     sha = report.github.sha if report.github else ""
     commit = f" **Commit:** {_format_short_sha(sha)}" if sha not in ("", report.tag) else ""
     yield f"**{label}:** {name} **Version:** {escape_inline(report.tag)}{commit}"
+    if findings := format_findings(report.targets, budget // 2):
+        yield findings
+        budget -= len(findings)
     messages = [
         CellPart(f"{'Failed' if plan.status is PlanStatus.FAILED else 'Warning'}: {message}")
         for plan, message in report.list_plan_messages()
@@ -231,7 +235,7 @@ def format_commit_totals(report: CommitReport, budget: int) -> Iterator[str]:
             yield text
 
 
-def _format_above_table(report: PlanReport) -> Iterator[str]:
+def _format_above_table(report: PlanReport, findings_budget: int) -> Iterator[str]:
     """Yield the paragraphs above the table: title, version, link, selectors and any failure."""
     yield _TITLE
     name, tag = escape_inline(report.deployment_name), escape_inline(report.tag)
@@ -240,6 +244,8 @@ def _format_above_table(report: PlanReport) -> Iterator[str]:
         timestamp = report.created_at.strftime("%Y-%m-%d %H:%M UTC")
         title += f" **Commit:** {_format_short_sha(report.github.sha)} at {timestamp}"
     yield title
+    if findings := format_findings(report.targets, findings_budget):
+        yield findings
     if report.url:
         yield f"[Review this plan in Foretell]({report.url})"
     selectors = (report.environment_selector, report.resource_selector)
@@ -297,7 +303,7 @@ def _make_collapsible(group: DiffGroup) -> CollapsibleDiff:
 
 
 def _format_alert(targets: Sequence[TargetRollup], sections: Sequence[Section]) -> str:
-    """Return a `[!CAUTION]` box that counts the most important findings and names their targets.
+    """Return a `[!CAUTION]` box that counts the most important remarks and names their targets.
 
     Returns "" if there are no blocking violations, errors or destructive changes.
     """
@@ -317,30 +323,30 @@ def _format_alert_lines(
         for verdict in rollup.verdicts:
             if verdict.status is VerdictStatus.ERRORED:
                 rule_errors.append(name)
-            elif verdict.blocks:
+            elif verdict.blocks and not verdict.is_finding:
                 violations += [name] * count_denials(verdict)
         if rollup.status is Status.ERRORED and rollup.settled:
             target_errors.append(name)
-    denials = next((_list_alert_findings(s) for s in sections if s.title == VIOLATIONS), [])
+    denials = next((_list_alert_remarks(s) for s in sections if s.title == VIOLATIONS), [])
     yield from _format_alert_line(len(violations), "blocking violation", "", violations, denials)
     yield from _format_alert_line(len(rule_errors), "rule", " errored", rule_errors)
     yield from _format_alert_line(len(target_errors), "target", " errored", target_errors)
     for section in sections:
         if suffix := _ALERT_SUFFIXES.get(section.title):
-            target_names = (name for names in section.findings.values() for name in names)
+            target_names = (name for names in section.remarks.values() for name in names)
             yield from _format_alert_line(
-                len(section.findings),
+                len(section.remarks),
                 "resource",
                 suffix,
                 target_names,
-                _list_alert_findings(section),
+                _list_alert_remarks(section),
             )
 
 
-def _list_alert_findings(section: Section) -> list[Finding]:
-    """Return the blocking or destructive findings of a section, or [] if there are too many."""
-    findings = [finding for finding in section.findings if finding.severity == "denied"]
-    return findings if len(findings) <= MAX_ALERT_FINDINGS else []
+def _list_alert_remarks(section: Section) -> list[Remark]:
+    """Return the blocking or destructive remarks of a section, or [] if there are too many."""
+    remarks = [remark for remark in section.remarks if remark.severity == "denied"]
+    return remarks if len(remarks) <= MAX_ALERT_REMARKS else []
 
 
 def _format_alert_line(
@@ -348,19 +354,19 @@ def _format_alert_line(
     noun: str,
     suffix: str,
     target_names: Iterable[str],
-    findings: Sequence[Finding] = (),
+    remarks: Sequence[Remark] = (),
 ) -> Iterator[str]:
     """Yield a line such as `**2 rules errored** on production / eu`, unless `count` is 0.
 
-    A list of `findings` follows the line.
+    A list of `remarks` follows the line.
     """
     if count:
         names = join_target_names(list(dict.fromkeys(target_names)), MAX_ALERT_TARGETS)
         lines = [f"**{format_count(count, noun)}{suffix}** on {names}"]
-        for finding in findings:
-            note = f" ({escape_inline(finding.note)})" if finding.note else ""
-            message = f": {escape_inline(finding.message)}" if finding.message else ""
-            lines.append(f"- {format_subject(finding)}{note}{message}")
+        for remark in remarks:
+            note = f" ({escape_inline(remark.note)})" if remark.note else ""
+            message = f": {escape_inline(remark.message)}" if remark.message else ""
+            lines.append(f"- {format_subject(remark)}{note}{message}")
         yield "\n".join(lines)
 
 
@@ -368,6 +374,7 @@ def format_comparison_comment(report: TargetReport, limit: int = COMMENT_LIMIT) 
     """Return the Markdown of `foretell diff`: counts, notes, a table of objects and their diffs."""
     paragraphs = [
         f"**{escape_inline(report.headline)}**",
+        format_findings([report.target], limit // 8),
         "\n".join(f"- {escape_inline(note)}" for note in report.list_notes(MAX_NOTES)),
         format_highlights(report.edits, limit // 8, count_charts(report.edits)),
     ]

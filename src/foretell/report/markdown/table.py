@@ -1,4 +1,4 @@
-"""Format tables and lists of findings in Markdown, with as many rows as fit."""
+"""Format tables and lists of remarks in Markdown, with as many rows as fit."""
 
 from collections import Counter
 from collections.abc import Container, Iterable, Iterator, Sequence
@@ -8,6 +8,7 @@ from typing import TypeVar
 from foretell.model.rollup import TargetRollup
 from foretell.model.summary import TargetCategory, classify_target
 from foretell.report.edits import MANY_TARGETS, Edit, describe_edits
+from foretell.report.findings import is_breaking, is_failing
 from foretell.report.markdown.escape import escape_inline, format_code
 from foretell.report.markdown.excerpts import compute_fair_share
 from foretell.report.markdown.truncation import join_lines_within_limit
@@ -19,7 +20,7 @@ from foretell.report.rows import (
     CellPart,
     ChangeRow,
     Column,
-    Finding,
+    Remark,
     Section,
     Style,
     count_violations,
@@ -33,7 +34,7 @@ MAX_CHANGE_ROWS = 200
 """The maximum number of rows in a table of changes, which leaves room for the diffs."""
 MAX_EDIT_ROWS = 20
 MAX_LISTED_TARGETS = 20
-"""The maximum number of targets listed for one finding. The table lists all of them."""
+"""The maximum number of targets listed for one remark. The table lists all of them."""
 MIN_ROW_LENGTH = 16
 """No row of a target has fewer characters. This limits how many rows are worth formatting."""
 
@@ -165,17 +166,19 @@ def format_change_table(rows: Iterable[ChangeRow], total: int, budget: int) -> s
 def _rank_urgency(rollup: TargetRollup) -> tuple[bool, int]:
     """Return a sort key that puts targets with destructive changes or violations first."""
     is_destructive = any(change.action in DESTRUCTIVE_ACTIONS for change in rollup.resources)
-    is_urgent = is_destructive or count_violations(rollup) > 0
+    is_urgent = (
+        is_destructive or count_violations(rollup) > 0 or is_failing(rollup) or is_breaking(rollup)
+    )
     return (not is_urgent, _URGENCY_ORDER.index(classify_target(rollup)))
 
 
-def format_finding_lists(sections: Sequence[Section], budget: int) -> Iterator[str]:
+def format_remark_lists(sections: Sequence[Section], budget: int) -> Iterator[str]:
     """Yield each section with as many of its lines as fit, and a count of the others.
 
     Each section gets a fair share of `budget` characters, so a long list can't crowd out the rest.
     """
     lists = {
-        f"**{section.title}**\n": [_format_finding_line(*item) for item in section.findings.items()]
+        f"**{section.title}**\n": [_format_remark_line(*item) for item in section.remarks.items()]
         for section in sections
     }
     lengths = [len("\n".join([header, *lines]) + "\n\n") for header, lines in lists.items()]
@@ -187,20 +190,20 @@ def format_finding_lists(sections: Sequence[Section], budget: int) -> Iterator[s
             yield text
 
 
-def _format_finding_line(finding: Finding, target_names: Sequence[str]) -> str:
-    """Format a finding as a list item: `- **rule** on production / eu: message`."""
+def _format_remark_line(remark: Remark, target_names: Sequence[str]) -> str:
+    """Format a remark as a list item: `- **rule** on production / eu: message`."""
     label = join_target_names(target_names)
-    if finding.subject:
-        note = f" ({escape_inline(finding.note)})" if finding.note else ""
-        label = f"{format_subject(finding)}{note} on {label}"
-    return f"- {label}: {escape_inline(finding.message)}" if finding.message else f"- {label}"
+    if remark.subject:
+        note = f" ({escape_inline(remark.note)})" if remark.note else ""
+        label = f"{format_subject(remark)}{note} on {label}"
+    return f"- {label}: {escape_inline(remark.message)}" if remark.message else f"- {label}"
 
 
-def format_subject(finding: Finding) -> str:
-    """Return the name of a finding's object as code, or that of its rule in bold."""
-    if finding.is_object:
-        return format_code(finding.subject)
-    return f"**{escape_inline(finding.subject)}**"
+def format_subject(remark: Remark) -> str:
+    """Return the name of a remark's object as code, or that of its rule in bold."""
+    if remark.is_object:
+        return format_code(remark.subject)
+    return f"**{escape_inline(remark.subject)}**"
 
 
 def join_target_names(target_names: Sequence[str], limit: int = MAX_LISTED_TARGETS) -> str:

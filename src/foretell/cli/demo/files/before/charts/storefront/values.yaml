@@ -2,6 +2,7 @@ image:
   repository: registry.example.com/storefront
   tag: latest
 replicas: 1
+portName: http
 settings: {}
 resources:
   requests: {cpu: 100m, memory: 128Mi}
@@ -13,3 +14,4 @@ autoscaling:
   targetCPUUtilizationPercentage: 70
 service:
   region: none
+  headless: false

@@ -1,0 +1,4 @@
+settings:
+  LOG_LEVEL: info
+service:
+  headless: true
