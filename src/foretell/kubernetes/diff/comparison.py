@@ -12,7 +12,7 @@ from foretell.kubernetes.diff.pairing import Pair, pair_objects
 from foretell.kubernetes.diff.secret_values import is_redacted_by_server
 from foretell.kubernetes.diff.sides import Sides, read_sides
 from foretell.model.digest import Key, digest_with_key
-from foretell.model.impact import raise_impact
+from foretell.model.impact import is_destructive, raise_impact
 from foretell.model.result import (
     Action,
     ChangeValues,
@@ -30,6 +30,11 @@ from foretell.text.wording import pluralize
 SCHEME = "k1"
 """The scheme of the content hash: an HMAC over the proposed objects, sorted by identity."""
 _NEW_TARGET_NOTE = "new target"
+_CONTENTS = {
+    "CustomResourceDefinition": "all its custom resources",
+    "Namespace": "all objects in that namespace",
+}
+"""What is deleted with an object of each kind, even if no file defines it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -272,4 +277,8 @@ def collect_warnings(comparison: Comparison, subject: str) -> Sequence[str]:
         warnings.append(f"{subject} renders no objects on either side")
     if comparison.deletes_everything:
         warnings.append(f"{subject} no longer renders any objects: everything is deleted")
+    for change in filter(is_destructive, comparison.changes):
+        if contents := _CONTENTS.get(change.kind):
+            verb = "deleting" if change.action is Action.DELETE else "replacing"
+            warnings.append(f"{verb} {change.name} also deletes {contents}")
     return warnings

@@ -5,13 +5,13 @@ the objects that it deploys, except for those of nested applications that have a
 """
 
 from collections import Counter, defaultdict
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 from foretell.kubernetes.diff.releases import ReleaseObjects
 from foretell.kubernetes.gitops.follow import SPEC_READERS, ObjectTree
-from foretell.kubernetes.sources.objects import RenderedObject
+from foretell.kubernetes.sources.objects import RenderedObject, join_documents
 from foretell.kubernetes.sources.specs import RenderGap
 from foretell.text.wording import shorten
 
@@ -158,6 +158,24 @@ def _add_nested(
     for owner, values in tree.values:
         for name in names_by_title[owner] or [CLUSTER_ROW]:
             sides[name].values.append(values)
+
+
+def list_releases(
+    side: RowSide, objects: Iterable[RenderedObject], cluster: str
+) -> Iterator[ReleaseObjects]:
+    """Yield a row's releases in one cluster, each with its share of `objects`."""
+    groups = defaultdict[tuple[str, bool], list[RenderedObject]](list)
+    for item in objects:
+        groups[item.owners[-1], item.is_in_crds].append(item)
+    for release_cluster, release in side.releases:
+        if release_cluster == cluster:
+            templates, crds = groups[release.owner, False], groups[release.owner, True]
+            yield replace(
+                release,
+                text=join_documents(templates) if release.deployer.runs_helm else "",
+                crds_folder=join_documents(crds),
+                members=tuple(item.identity for item in (*templates, *crds)),
+            )
 
 
 def _list_row_names(item: RenderedObject, row_names: Mapping[str, str]) -> list[str]:
