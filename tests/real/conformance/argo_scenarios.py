@@ -26,7 +26,7 @@ FINALIZER = "resources-finalizer.argocd.argoproj.io"
 
 def make_policy(*options: str, **automated: bool) -> Json:
     """Return a policy that syncs and prunes automatically, and doesn't retry."""
-    policy = {"automated": {"prune": True, **automated}, "retry": {"limit": 0}}
+    policy = {"automated": {"prune": True, **automated}, "retry": {}}
     return {**policy, "syncOptions": list(options)} if options else policy
 
 
@@ -132,7 +132,7 @@ SCENARIOS = {
     # Pruning and deletion
     "prune": edit({**APP, **PROTECTED}, {**MIXED_EDITS, **dict.fromkeys(PROTECTED)}),
     "no-prune": edit(APP, MIXED_EDITS, syncPolicy=make_policy(prune=False)),
-    "manual-sync": edit(APP, MIXED_EDITS, syncPolicy={"retry": {"limit": 0}}),
+    "manual-sync": edit(APP, MIXED_EDITS, syncPolicy={"retry": {}}),
     "emptied": edit({**APP, "app/README.md": "Text"}, dict.fromkeys(APP)),
     "allow-empty": edit(
         {**APP, "app/README.md": "Text"}, dict.fromkeys(APP), syncPolicy=make_policy(allowEmpty=True)

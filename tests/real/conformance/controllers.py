@@ -9,7 +9,6 @@ import subprocess
 from abc import ABC, abstractmethod
 from hashlib import sha256
 from itertools import count
-from pathlib import Path
 from typing import ClassVar
 
 import yaml
@@ -28,15 +27,11 @@ class Controller(ABC):
     owner_kinds: ClassVar[tuple[str, ...]]
     field_manager: ClassVar[str]
 
-    def __init__(self, servers: Servers, namespace: str, repository: Path) -> None:
+    def __init__(self, servers: Servers, namespace: str) -> None:
         self.servers = servers
         self.objects = LiveObjects(servers.kubernetes, namespace)
-        self.repository = repository
-
-    @property
-    @abstractmethod
-    def url(self) -> str:
-        """The repository's URL in manifests."""
+        self.repository = servers.folder / namespace
+        self.url = f"{servers.git_url}/{namespace}"
 
     @abstractmethod
     def reconcile(self, owner: Json, revision: str) -> str:
@@ -82,10 +77,6 @@ class ArgoController(Controller):
     owner_kinds = ("Application", "ApplicationSet")
     field_manager = "argocd-controller"
 
-    @property
-    def url(self) -> str:
-        return f"file://{self.repository}"
-
     def reconcile(self, owner: Json, revision: str) -> str:
         if owner["kind"] == "ApplicationSet":
             return self._refresh_set(owner)
@@ -93,9 +84,12 @@ class ArgoController(Controller):
         if application and "automated" not in get_map(application, "spec", "syncPolicy"):
             self.objects.patch(owner, {"operation": {"sync": {}}})
             application = self.objects.wait_for(owner, _is_idle)
+        if application and _get_operation(application) != _get_operation(owner):
+            # Argo CD refreshes after a sync. That must not fetch the next commit out of turn.
+            application = self._refresh(owner)
         if application is None:
             return ""
-        operation = get_map(application, "status", "operationState")
+        operation = _get_operation(application)
         if operation.get("phase") in ("Failed", "Error"):
             return str(operation["message"])
         kinds = ("ComparisonError", "InvalidSpecError")
@@ -124,9 +118,12 @@ def _has_annotation(item: Json, key: str) -> bool:
     return key in get_map(item, "metadata", "annotations")
 
 
+def _get_operation(application: Json) -> Json:
+    return get_map(application, "status", "operationState")
+
+
 def _is_idle(application: Json) -> bool:
-    phase = get_field(application, "status", "operationState", "phase")
-    return "operation" not in application and phase != "Running"
+    return "operation" not in application and _get_operation(application).get("phase") != "Running"
 
 
 class FluxController(Controller):
@@ -139,17 +136,13 @@ class FluxController(Controller):
     owner_kinds = ("Kustomization",)
     field_manager = "kustomize-controller"
 
-    def __init__(self, servers: Servers, namespace: str, repository: Path) -> None:
-        super().__init__(servers, namespace, repository)
+    def __init__(self, servers: Servers, namespace: str) -> None:
+        super().__init__(servers, namespace)
         self._requests = count()
         self._releases: set[str] = set()
 
-    @property
-    def url(self) -> str:
-        return f"https://git.example.test/{self.objects.namespace}"
-
     def deploy(self, revision: str) -> list[str]:
-        archive = self.servers.archives / f"{revision}.tar.gz"
+        archive = self.servers.folder / f"{revision}.tar.gz"
         command = ["git", "archive", f"--output={archive}", f"{revision}^{{tree}}"]
         subprocess.run(command, cwd=self.repository, check=True)
         return [*super().deploy(revision), *filter(None, self._run_releases())]
@@ -169,9 +162,9 @@ class FluxController(Controller):
         name = f"{revision}.tar.gz"
         artifact = {
             "path": name,
-            "url": f"{self.servers.archives_url}/{name}",
+            "url": f"{self.servers.files_url}/{name}",
             "revision": f"main@sha1:{revision}",
-            "digest": f"sha256:{sha256((self.servers.archives / name).read_bytes()).hexdigest()}",
+            "digest": f"sha256:{sha256((self.servers.folder / name).read_bytes()).hexdigest()}",
             "lastUpdateTime": "2026-01-01T00:00:00Z",
         }
         metadata = {"name": source, "namespace": self.objects.namespace}

@@ -13,16 +13,18 @@ import yaml
 from tests.real.api_server import GO_ENVIRONMENT, FindProgram, Kubernetes
 from tests.real.argo_server import ArgoCd, start_argo_cd
 from tests.real.conformance.scenario import KINDS
+from tests.real.git_server import serve_git
 
 
 @dataclass(frozen=True, slots=True)
 class Servers:
-    """The running servers. `archives_url` serves the files in the folder `archives`."""
+    """The running servers. In `folder`, `git_url` serves repositories, and `files_url` files."""
 
     kubernetes: Kubernetes
     helm: Path
-    archives: Path
-    archives_url: str
+    folder: Path
+    git_url: str
+    files_url: str
 
 
 class _QuietHandler(SimpleHTTPRequestHandler):
@@ -33,11 +35,12 @@ class _QuietHandler(SimpleHTTPRequestHandler):
 @contextmanager
 def start_servers(find: FindProgram, folder: Path) -> Iterator[Servers]:
     """Start Argo CD, kustomize-controller and Kubernetes' garbage collector."""
-    archives = folder / "archives"
-    archives.mkdir()
-    handler = partial(_QuietHandler, directory=str(archives))
+    served = folder / "served"
+    served.mkdir()
+    handler = partial(_QuietHandler, directory=str(served))
     with (
         start_argo_cd(find, folder, {}) as argo_cd,
+        serve_git(served) as git_url,
         ThreadingHTTPServer(("127.0.0.1", 0), handler) as server,
     ):
         _install_flux_crds(find("flux-crds"), argo_cd)
@@ -45,7 +48,7 @@ def start_servers(find: FindProgram, folder: Path) -> Iterator[Servers]:
         Thread(target=server.serve_forever, daemon=True).start()
         try:
             url = f"http://127.0.0.1:{server.server_port}"
-            yield Servers(argo_cd.kubernetes, find("helm4"), archives, url)
+            yield Servers(argo_cd.kubernetes, find("helm4"), served, git_url, url)
         finally:
             server.shutdown()
 

@@ -16,7 +16,8 @@ from foretell.model.commit import CommitReport
 from foretell.model.finding import Severity
 from foretell.model.result import UNRENDERED, Effect, ResourceChange, Status
 from foretell.system.settings import Settings, make_settings
-from foretell.text.nested import find_differences, get_map
+from foretell.text.diff.fields import LocatedValue, find_field_changes
+from foretell.text.nested import get_map
 from tests.real.api_server import FindProgram
 from tests.real.argo_repository import GIT, Repository
 from tests.real.conformance import argo_scenarios, flux_scenarios, helm_scenarios
@@ -59,6 +60,12 @@ class Observation:
         titles = sorted({*self.before, *self.after})
         effects = {title: self._find_effect(title) for title in titles}
         return {title: effect for title, effect in effects.items() if effect is not Effect.NONE}
+
+    def list_new_values(self, title: str) -> dict[str, object]:
+        """Return the new value of each changed field of an object, by path."""
+        before, after = (read_content(side[title]) for side in (self.before, self.after))
+        fields = find_field_changes(LocatedValue(before), LocatedValue(after))
+        return {field.path: field.new for field in fields}
 
     def _find_effect(self, title: str) -> Effect:
         before, after = self.before.get(title), self.after.get(title)
@@ -132,7 +139,7 @@ def runs(
         for name in selected:
             controller, scenario = SCENARIOS[name]
             futures[name] = pool.submit(
-                run_scenario, controller(servers, name, folder / name), scenario
+                run_scenario, controller(servers, name), scenario
             )
         yield futures
         pool.shutdown(cancel_futures=True)
@@ -170,13 +177,17 @@ async def test_the_controllers_do_what_the_plan_says(
 
     observed, errors = run.observation, list_errors(report)
     assert bool(errors) == bool(observed.errors), (errors, observed.errors)
-    predicted = {
-        change.title: change.effect
+    changes = [
+        change
         for change in list_changes(report)
         if change.effect not in (Effect.NONE, Effect.KEPT, Effect.NOT_APPLIED)
         and not change.is_refused
-    }
-    assert predicted == observed.list_effects()
+    ]
+    assert {change.title: change.effect for change in changes} == observed.list_effects()
+    for change in changes:
+        if change.effect is Effect.UPDATED and change.kind != "Secret":
+            new_values = {field.path: field.new for field in change.fields}
+            assert new_values == observed.list_new_values(change.title), change.title
     if not errors:
         assert [target.message for target in report.targets if target.has_changes is None] == []
         assert UNRENDERED not in {item.kind for target in report.targets for item in target.results}

@@ -145,9 +145,10 @@ def _read_argo_rules(deployer: Deployer, manifest: KubeObject) -> ObjectRules:
         return ObjectRules(no_apply="hook: Skip", no_prune="hook: Skip", no_cascade="hook: Skip")
     is_hook = bool(hook_types) or _get_annotation(manifest, _HELM_HOOK) not in ("", "crd-install")
     kind = read_group_kind(manifest)
+    no_prune = "Argo CD doesn't prune hooks" if is_hook else find("Prune", "false")
     no_cascade = find("Delete", "false")
-    if kind == CRD:
-        no_cascade = "Argo CD doesn't delete CRDs with an Application"
+    if kind == CRD:  # it gets no tracking annotation, so no Application owns it
+        no_prune = no_cascade = "Argo CD doesn't delete CRDs"
     elif "keep" in _split_annotation(manifest, _RESOURCE_POLICY):
         no_cascade = _KEEP
     prune_delay = "after confirmation" if find("Prune", "confirm") else ""
@@ -158,7 +159,7 @@ def _read_argo_rules(deployer: Deployer, manifest: KubeObject) -> ObjectRules:
     is_server_side = bool(find("ServerSideApply", "true"))
     is_replaced = forces and replaces and kind not in (CRD, NAMESPACE)
     return ObjectRules(
-        no_prune="Argo CD doesn't prune hooks" if is_hook else find("Prune", "false"),
+        no_prune=no_prune,
         no_cascade=no_cascade,
         prune_delay=prune_delay,
         cascade_delay="after confirmation" if find("Delete", "confirm") else "",
