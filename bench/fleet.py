@@ -53,7 +53,7 @@ class _Bench:
             (home / name).chmod(0o700)
         env = {"HOME": str(home), "PATH": f"{home}{os.pathsep}{os.environ['PATH']}"}
         foretell = Path(sys.executable).with_name("foretell")
-        options = ("--local", "--base", "main", "--head", branch, "-o", "json")
+        options = ("--local", "--no-validate", "--base", "main", "--head", branch, "-o", "json")
         usage = _measure([str(foretell), "plan", *options], repository, env)
         assert _count_changed_targets(json.loads(usage.output)) == changes, usage.output[:2000]
         return usage, Counter(log.read_text().split())

@@ -41,7 +41,14 @@ def run() -> Iterable[Line]:
     with tempfile.TemporaryDirectory(prefix="foretell-bench-") as folder:
         _make_repository(folder)
         helm: Command = [program, "template", "web", f"{folder}/chart"]
-        plan: Command = [FORETELL, "plan", "--local", "--file", f"{folder}/inventory.yaml"]
+        plan: Command = [
+            FORETELL,
+            "plan",
+            "--local",
+            "--no-validate",
+            "--file",
+            f"{folder}/inventory.yaml",
+        ]
         yield _compare("startup.plan-one-chart", plan, [helm, helm], 5)
 
 

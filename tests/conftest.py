@@ -31,6 +31,9 @@ _database_numbers = count(1)
 for _name in ("GIT_DIR", "GIT_WORK_TREE", "GIT_INDEX_FILE", "GIT_COMMON_DIR"):
     os.environ.pop(_name, None)
 
+# An API server takes seconds to start. Only its own tests turn it on.
+os.environ["FORETELL_VALIDATE_OBJECTS"] = "false"
+
 # Shells start background jobs with SIGINT ignored. The programs that tests interrupt inherit that.
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
     signal.signal(signal.SIGINT, signal.default_int_handler)

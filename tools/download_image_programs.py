@@ -1,4 +1,4 @@
-"""Download the pinned helm, kustomize and opa for the container image.
+"""Download the pinned programs for the container image.
 
 Usage: python tools/download_image_programs.py CHANNEL FOLDER
 """
@@ -7,12 +7,20 @@ import asyncio
 import sys
 from pathlib import Path
 
-from foretell.system.programs import HELM, KUSTOMIZE, OPA, download_executable, read_pins
+from foretell.system.programs import (
+    ETCD,
+    HELM,
+    KUBE_APISERVER,
+    KUSTOMIZE,
+    OPA,
+    download_executable,
+    read_pins,
+)
 
 
 async def main(channel: str, folder: str) -> None:
     pins = read_pins()
-    for name in (HELM.name, KUSTOMIZE.name, OPA.name):
+    for name in (HELM.name, KUSTOMIZE.name, OPA.name, KUBE_APISERVER.name, ETCD.name):
         await download_executable(channel, pins[name].get_archive(), Path(folder, name))
 
 

@@ -15,7 +15,15 @@ from rattler import Gateway, RepoDataRecord
 
 from foretell.system.programs import PLATFORMS, Archive, Pin, read_pins
 
-IGNORED_DEPENDENCIES = {"__glibc", "__osx", "libgcc", "git", "kubernetes-helm", "kubernetes-node"}
+IGNORED_DEPENDENCIES = {
+    "__glibc",
+    "__osx",
+    "libgcc",
+    "libgcc-ng",
+    "git",
+    "kubernetes-helm",
+    "kubernetes-node",
+}
 """Only one executable is unpacked. It may need what every system has, but no other libraries.
 
 `kubernetes-node` contains other executables, which the API server doesn't run. Foretell needs `git`

@@ -125,7 +125,11 @@ class Installation:
         environment = {
             name: os.environ[name] for name in ("PATH", "HOME", "TMPDIR") if name in os.environ
         }
-        defaults = {"FORETELL_DATA_DIR": str(self.data_folder), "FORETELL_LOG_FORMAT": "json"}
+        defaults = {
+            "FORETELL_DATA_DIR": str(self.data_folder),
+            "FORETELL_LOG_FORMAT": "json",
+            "FORETELL_VALIDATE_OBJECTS": "false",
+        }
         return {**environment, **defaults, **self.env, **settings}
 
     def read_postmaster_pid(self) -> int:

@@ -3,7 +3,6 @@
 import json
 import os
 import secrets
-import subprocess
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
@@ -11,6 +10,7 @@ from typing import Any
 
 import httpx
 
+from foretell.system.api_server import make_etcd_command, prepare_api_server
 from tests.real.processes import Processes, find_free_ports
 
 FindProgram = Callable[[str], Path]
@@ -90,10 +90,16 @@ def _make_reference(kind: str, name: str) -> dict[str, Any]:
 
 def start_kubernetes(find: FindProgram, processes: Processes, folder: Path) -> Kubernetes:
     """Start etcd and kube-apiserver, and wait until the API server is ready."""
-    client_port, peer_port, port = find_free_ports(3)
-    _start_etcd(find("etcd"), processes, folder, client_port, peer_port)
-    token = secrets.token_urlsafe(16)
-    _start_api_server(find("kube-apiserver"), processes, folder, (client_port, port), token)
+    (port,), token = find_free_ports(1), secrets.token_urlsafe(16)
+    processes.start("etcd", make_etcd_command(find("etcd")), GO_ENVIRONMENT)
+    command = prepare_api_server(find("kube-apiserver"), folder, port, "alice", token)
+    options = (
+        "--service-cluster-ip-range=10.0.0.0/24",
+        "--authorization-mode=RBAC",
+        # The controller that creates service accounts doesn't run here.
+        "--disable-admission-plugins=ServiceAccount",
+    )
+    processes.start("kube-apiserver", [*command, *options], GO_ENVIRONMENT)
     address = f"https://127.0.0.1:{port}"
     kubeconfig = folder / "kubeconfig"
     kubeconfig.write_text(json.dumps(_make_kubeconfig(address, token)))
@@ -110,60 +116,6 @@ def start_kubernetes(find: FindProgram, processes: Processes, folder: Path) -> K
 
     processes.wait_until("kube-apiserver", is_ready)
     return Kubernetes(address, kubeconfig, http)
-
-
-def _start_etcd(
-    etcd: Path, processes: Processes, folder: Path, client_port: int, peer_port: int
-) -> None:
-    client_url, peer_url = f"http://127.0.0.1:{client_port}", f"http://127.0.0.1:{peer_port}"
-    processes.start(
-        "etcd",
-        [
-            str(etcd),
-            f"--data-dir={folder / 'etcd'}",
-            f"--listen-client-urls={client_url}",
-            f"--advertise-client-urls={client_url}",
-            f"--listen-peer-urls={peer_url}",
-            f"--initial-advertise-peer-urls={peer_url}",
-            f"--initial-cluster=default={peer_url}",
-            "--unsafe-no-fsync",
-        ],
-        GO_ENVIRONMENT,
-    )
-
-
-def _start_api_server(
-    program: Path, processes: Processes, folder: Path, ports: tuple[int, int], token: str
-) -> None:
-    etcd_port, port = ports
-    key = folder / "service-accounts.key"
-    subprocess.run(["openssl", "genrsa", "-out", key, "2048"], check=True, capture_output=True)
-    tokens = folder / "tokens.csv"
-    tokens.write_text(f'{token},alice,alice,"system:masters"\n')
-    tokens.chmod(0o600)
-    processes.start(
-        "kube-apiserver",
-        [
-            str(program),
-            f"--etcd-servers=http://127.0.0.1:{etcd_port}",
-            "--service-cluster-ip-range=10.0.0.0/24",
-            "--bind-address=127.0.0.1",
-            f"--secure-port={port}",
-            # The default reconciler rejects a loopback address.
-            "--endpoint-reconciler-type=none",
-            f"--cert-dir={folder / 'certificates'}",
-            "--service-account-issuer=https://kubernetes.default.svc",
-            f"--service-account-key-file={key}",
-            f"--service-account-signing-key-file={key}",
-            f"--token-auth-file={tokens}",
-            "--authorization-mode=RBAC",
-            # This feature needs a newer etcd than the channel has.
-            "--feature-gates=WatchList=false",
-            # The controller that creates service accounts doesn't run here.
-            "--disable-admission-plugins=ServiceAccount",
-        ],
-        GO_ENVIRONMENT,
-    )
 
 
 def _make_kubeconfig(address: str, token: str) -> Object:

@@ -223,6 +223,15 @@ def kubernetes() -> Iterator[Kubernetes]:
 
 
 @pytest.fixture(scope="session")
+def api_server_programs(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """Return a folder for KUBEBUILDER_ASSETS."""
+    folder = tmp_path_factory.mktemp("assets")
+    for name in ("etcd", "kube-apiserver"):
+        (folder / name).symlink_to(_find(name, None))
+    return folder
+
+
+@pytest.fixture(scope="session")
 def cluster() -> Iterator[Cluster]:
     """Start an API server with the operator's CRDs and roles, but without the operator."""
     with start_cluster(lambda name: _find(name, None)) as started:

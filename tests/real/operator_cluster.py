@@ -22,6 +22,7 @@ from foretell.operator.client.client import API_VERSIONS, Object
 from foretell.operator.client.config import Context, load_context
 from foretell.operator.manifests import render_manifests
 from foretell.operator.scope import decode_secret_data, make_owner_reference
+from foretell.system.api_server import CERTIFICATE_FILE
 from foretell.system.clock import SystemClock
 from tests.real.api_server import FindProgram, Kubernetes, start_kubernetes
 from tests.real.operator_pod import run_container
@@ -197,7 +198,7 @@ class Cluster:
         return json.loads(message)
 
     def _write_kubeconfig(self, name: str, token: str) -> Path:
-        authority = str(self.folder / "certificates/apiserver.crt")
+        authority = str(self.folder / CERTIFICATE_FILE)
         server = {"server": self.api.address, "certificate-authority": authority}
         config = {
             "clusters": [{"name": "test", "cluster": server}],

@@ -39,7 +39,9 @@ def test_the_user_is_not_root_and_can_only_write_to_tmp(image: Image) -> None:
 
 def test_it_plans_a_chart_and_evaluates_rules_without_downloads(image: Image) -> None:
     assert "FORETELL_DOWNLOAD_PROGRAMS=false" in image.config["Env"]
-    assert "denied by two-replicas" in run(image, *image.config["Entrypoint"], "demo")
+    report = run(image, *image.config["Entrypoint"], "demo")
+    assert "denied by two-replicas" in report
+    assert "only the built-in checks ran" not in report
 
 
 def test_it_has_kustomize_and_ssh(image: Image) -> None:
@@ -62,7 +64,7 @@ def test_python_compiles_no_module_at_startup(image: Image) -> None:
 
 def test_it_stays_small(image: Image) -> None:
     usage = subprocess.check_output(["du", "--summarize", "--bytes", image.root], text=True)
-    assert int(usage.split()[0]) < 450_000_000
+    assert int(usage.split()[0]) < 573_300_000
 
 
 def test_the_runner_has_every_library_that_it_may_import(image: Image) -> None:

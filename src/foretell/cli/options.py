@@ -32,6 +32,12 @@ WorkspaceOption = Annotated[
         "--workspace", "-w", envvar="FORETELL_WORKSPACE", help="The workspace's slug or id."
     ),
 ]
+ValidateOption = Annotated[
+    bool,
+    typer.Option(
+        "--validate/--no-validate", help="Let a private kube-apiserver judge the changed objects."
+    ),
+]
 ContextLinesOption = Annotated[
     int | None,
     typer.Option(min=0, help="Unchanged lines around each change.", show_default="3"),

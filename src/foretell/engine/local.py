@@ -13,6 +13,7 @@ from foretell.inventory.secrets import SecretResolver
 from foretell.inventory.selectors import Selectors
 from foretell.inventory.template import Templates
 from foretell.model.digest import MIN_KEY_BYTES
+from foretell.system.api_server import ApiServers
 from foretell.system.clock import Clock, SystemClock
 from foretell.system.memory_cache import MemoryCache
 from foretell.system.programs import Programs
@@ -38,16 +39,18 @@ def make_tools(
     read the user's files and environment, and they parse content in this process.
     """
     trusted = isolation is None
+    programs = Programs(settings, on_server=not trusted)
     return AgentTools(
         clock=clock or SystemClock(),
         secrets=SecretResolver(os.environ, None if trusted else settings.secret_roots),
         templates=templates,
         cache=MemoryCache(),
         isolation=isolation or ThreadIsolation(),
-        programs=Programs(settings, on_server=not trusted),
+        programs=programs,
         rate_limiter=rate_limiter,
         secret_key=secret_key,
         settings=make_agent_settings(settings, trusted=trusted),
+        api_servers=ApiServers(programs) if settings.validate_objects else None,
     )
 
 
@@ -58,17 +61,23 @@ def find_installed_agents(settings: Settings) -> Agents:
 
 
 @asynccontextmanager
-async def open_runner(settings: Settings, *, has_rules: bool) -> AsyncIterator[PlanRunner]:
+async def open_runner(
+    settings: Settings, *, has_rules: bool, validates: bool = True
+) -> AsyncIterator[PlanRunner]:
     """Yield a `PlanRunner` for local plans, which need no server or database.
 
-    OPA support is loaded only with `has_rules`, because it's slow to import.
+    OPA support is loaded only with `has_rules`, because it's slow to import. Without `validates`,
+    no API server starts, whatever the settings say.
     """
+    if not validates:
+        settings = settings.model_copy(update={"validate_objects": False})
     make_private_folder(settings.cache_dir)
     remove_leftovers(settings.cache_dir)
     secret_key = read_installation_key(settings)
     async with AsyncExitStack() as stack:
         templates = await stack.enter_async_context(Templates())
         tools = make_tools(settings, templates, InMemoryRateLimiter(), secret_key)
+        stack.push_async_callback(tools.aclose)
         validator = None
         if has_rules:
             from foretell.policy.opa import Opa

@@ -166,8 +166,13 @@ async def compare_manifests(
             return diff
         before, after = (side.releases if side else () for side in (current, proposed))
         row = ComparedRow(result.resources, result.unmasked, "", after, before)
-        cluster = ClusterInput([row], diff_config.settings, kube_version=kube_version)
-        findings = await collect_findings(cluster, tools.isolation)
+        cluster = ClusterInput(
+            [row],
+            diff_config.settings,
+            kube_version=kube_version,
+            placeholders=diff_config.placeholders,
+        )
+        findings = await collect_findings(cluster, tools.isolation, tools.api_servers)
         return replace(diff, result=replace(result, findings=findings.get("", ())))
 
     if not diff_config.use_cache:

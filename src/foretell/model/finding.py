@@ -18,6 +18,8 @@ class Severity(StrEnum):
 class Check(StrEnum):
     """The name of a check. docs/reference/findings.md has a section for each."""
 
+    REFUSED = "refused"
+    REFUSED_PODS = "refused-pods"
     IMMUTABLE_FIELD = "immutable-field"
     REMOVED_API = "removed-api"
     TOO_LARGE = "too-large"

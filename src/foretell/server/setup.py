@@ -1,7 +1,7 @@
 """Set up the store, the agents and the API for a server and its workers."""
 
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import aclosing, asynccontextmanager
 from dataclasses import dataclass, replace
 
 from foretell.discovery.pull_requests import PullRequestReader
@@ -79,6 +79,7 @@ async def open_backend(settings: Settings) -> AsyncIterator[Backend]:
             settings, templates, store.rate_limiter, key, clock=store.clock, isolation=isolation
         )
         async with (
+            aclosing(tools),
             Registry(tools) as agents,
             open_github(settings, store.rate_limiter, store.clock) as github,
         ):

@@ -88,6 +88,8 @@ class HttpOptions:
     max_bytes: int = 256 * 1024 * 1024
     network: Network = UNRESTRICTED
     """The servers that the client may connect to."""
+    uses_proxy: bool = True
+    """Whether variables such as HTTPS_PROXY apply."""
     transport: Any = None
     """For tests: an httpx transport instead of the network."""
 
@@ -121,6 +123,7 @@ class HttpClient:
             ),
             verify=verify,
             transport=transport,
+            trust_env=self._options.uses_proxy,
         )
 
     async def __aenter__(self) -> Self:

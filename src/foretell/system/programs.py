@@ -6,6 +6,7 @@ SHA-256, so neither the channel nor a mirror has to be trusted. See ADR 22.
 
 import asyncio
 import hashlib
+import os
 import platform
 import re
 import sys
@@ -39,11 +40,15 @@ _URL: Final = re.compile(r"\b\w++://[^\s)]+")
 
 @dataclass(frozen=True, slots=True)
 class Program:
-    """`name` is the executable. `alternatives` are used if they're on PATH and `name` isn't."""
+    """`name` is the executable. `alternatives` are used if they're on PATH and `name` isn't.
+
+    `folder_variable` is an environment variable with a folder that is searched before PATH.
+    """
 
     name: str
     advice: str
     alternatives: tuple[str, ...] = ()
+    folder_variable: str = ""
 
 
 HELM: Final = Program("helm", "Install helm 3.17 or newer on PATH, or set FORETELL_HELM")
@@ -55,6 +60,10 @@ KUSTOMIZE: Final = Program(
 )
 OPA: Final = Program("opa", "Install opa 1.0 or newer on PATH, or set FORETELL_OPA")
 TOFU: Final = Program("tofu", "Install OpenTofu on PATH")
+KUBE_APISERVER, ETCD = (
+    Program(name, "Install it on PATH, or set KUBEBUILDER_ASSETS", (), "KUBEBUILDER_ASSETS")
+    for name in ("kube-apiserver", "etcd")
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -107,18 +116,25 @@ class Programs:
         self._lock = asyncio.Lock()
         self._failures: dict[Program, tuple[float, str]] = {}
 
-    async def find(self, program: Program) -> Path:
-        """Return the executable. Raises InvalidRequest if it's missing and can't be downloaded."""
+    async def find(self, program: Program, variant: str = "") -> Path:
+        """Return the executable. Raises InvalidRequest if it's missing and can't be downloaded.
+
+        `variant` is the version to download if it's pinned too, such as `1.32`.
+        """
         if configured := self._paths.get(program):
             return configured
+        folder = os.environ.get(program.folder_variable)
+        if folder and (installed := search_path(os.path.join(folder, program.name))):
+            return installed
         for name in (program.name, *program.alternatives):
             if installed := search_path(name):
                 return installed
-        return await self.find_pinned(program)
+        return await self.find_pinned(program, variant)
 
-    async def find_pinned(self, program: Program) -> Path:
+    async def find_pinned(self, program: Program, variant: str = "") -> Path:
         """Return the pinned version from the cache, or download it. Raises InvalidRequest."""
-        pin = read_pins(self._pins_file)[program.name]
+        pins = read_pins(self._pins_file)
+        pin = pins.get(f"{program.name}-{variant}") or pins[program.name]
         path = (
             self._settings.cache_dir / "programs" / f"{program.name}-{pin.version}" / program.name
         )

@@ -16,8 +16,10 @@ from structlog.testing import capture_logs
 
 from foretell.errors import InvalidRequest
 from foretell.system.programs import (
+    ETCD,
     HELM,
     HELMFILE,
+    KUBE_APISERVER,
     KUSTOMIZE,
     OPA,
     PLATFORMS,
@@ -163,7 +165,8 @@ async def test_nothing_is_downloaded_for_a_platform_without_a_pin(
 
 def test_the_pinned_archives_have_the_pinned_versions() -> None:
     pins = read_pins()
-    assert set(pins) == {HELM.name, HELMFILE.name, KUSTOMIZE.name, OPA.name, TOFU.name}
+    programs = (ETCD, HELM, HELMFILE, KUBE_APISERVER, KUSTOMIZE, OPA, TOFU)
+    assert {name.partition("-1.")[0] for name in pins} == {program.name for program in programs}
     for pin in pins.values():
         assert pin.archives
         assert all(a.file.startswith(f"{pin.package}-{pin.version}-") for a in pin.archives)

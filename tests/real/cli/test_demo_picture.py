@@ -24,6 +24,7 @@ def run_demo(helm: Path, data_folder: str) -> list[Text]:
     process = subprocess.run(
         [FORETELL, "demo"],
         env={
+            "FORETELL_VALIDATE_OBJECTS": "false",
             "PATH": os.environ["PATH"],
             "FORETELL_HELM": str(helm),
             "FORETELL_DATA_DIR": data_folder,

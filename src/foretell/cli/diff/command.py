@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+from contextlib import aclosing, nullcontext
 from dataclasses import dataclass, replace
 from enum import StrEnum
 from itertools import islice
@@ -18,7 +19,7 @@ from foretell.cli.diff.sources import (
     read_revision,
     read_side,
 )
-from foretell.cli.options import CommandExit
+from foretell.cli.options import CommandExit, ValidateOption
 from foretell.cli.output import write, write_json
 from foretell.errors import InvalidRequest, NotFound
 from foretell.kubernetes.diff import CompareOptions, Comparison, compare
@@ -49,8 +50,10 @@ from foretell.report.terminal import (
     print_table,
 )
 from foretell.secrets.names import SecretNames
+from foretell.system.api_server import ApiServers
 from foretell.system.git import Checkouts
 from foretell.system.git.changes import get_outdated_branch_warning
+from foretell.system.programs import Programs
 from foretell.system.sandbox import ThreadIsolation
 from foretell.system.tree import WORKTREE, find_work_tree
 from foretell.text.invisible import escape_invisible
@@ -221,6 +224,7 @@ def diff(  # noqa: PLR0913 - a command's options are its parameters
     line_numbers: Annotated[
         bool, typer.Option("--line-numbers", help="Number the lines of side-by-side output.")
     ] = False,
+    validate: ValidateOption = True,
     detailed_exitcode: Annotated[
         bool,
         typer.Option("--detailed-exitcode", help="Exit with 2 if there are or may be changes."),
@@ -249,7 +253,8 @@ def diff(  # noqa: PLR0913 - a command's options are its parameters
         context=context_lines,
     )
     comparison, side_names = asyncio.run(_read_and_compare(request, options))
-    report = make_target_report(comparison, asyncio.run(_check(comparison, options)))
+    findings = asyncio.run(_check(comparison, options, validate=validate))
+    report = make_target_report(comparison, findings)
     write_comparison(report, side_names, DisplayOptions(output, context_lines, full, line_numbers))
     raise CommandExit(
         choose_exit_code(PlanStatus.COMPLETED, report.summary, detailed=detailed_exitcode)
@@ -290,11 +295,22 @@ async def _read_and_compare(
     return replace(comparison, warnings=warnings), (before.name, after.name)
 
 
-async def _check(comparison: Comparison, options: CompareOptions) -> tuple[Finding, ...]:
+async def _check(
+    comparison: Comparison, options: CompareOptions, *, validate: bool
+) -> tuple[Finding, ...]:
     assert comparison.unmasked, "a comparison has real values"
     settings = CompareSettings(mask_names=options.names.mask, show_names=options.names.show)
     cluster = ClusterInput([ComparedRow(comparison.changes, comparison.unmasked)], settings)
-    return (await collect_findings(cluster, ThreadIsolation())).get("", ())
+    servers = _make_api_servers() if validate and comparison.changes else None
+    async with aclosing(servers) if servers else nullcontext():
+        return (await collect_findings(cluster, ThreadIsolation(), servers)).get("", ())
+
+
+def _make_api_servers() -> ApiServers | None:
+    from foretell.system.settings import read_settings  # slow to import
+
+    settings = read_settings()
+    return ApiServers(Programs(settings)) if settings.validate_objects else None
 
 
 async def _read_sides(request: DiffRequest) -> tuple[DiffSide, DiffSide]:

@@ -60,6 +60,7 @@ class ArgoPlanOptions:
     deployment: str = ""
     ca_file: str = ""
     context_lines: int | None = None
+    validates: bool = True
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,7 +91,7 @@ async def plan_argo_cd(options: ArgoPlanOptions, progress: ProgressCallback) -> 
     if not all_inputs:
         return CommitReport(options.sha, ())
     request = PlanRequest(tag=options.sha, metadata={BASE_BRANCH: options.branch})
-    async with open_runner(settings, has_rules=False) as runner:
+    async with open_runner(settings, has_rules=False, validates=options.validates) as runner:
         # Pipelines are often killed, so delete the temporary Applications of earlier runs.
         await runner.sweep(inventories.proposed.inventory.agents)
         workspace = inventories.proposed.workspace

@@ -24,6 +24,7 @@ from foretell.cli.options import (
     Server,
     ServerOption,
     TokenOption,
+    ValidateOption,
     WorkspaceOption,
     require_options,
 )
@@ -55,6 +56,7 @@ _MODES_BY_OPTION: Final = {
     "all": (PlanMode.LOCAL,),
     "comment": (PlanMode.LOCAL,),
     "policy_input": (PlanMode.LOCAL,),
+    "validate": (PlanMode.LOCAL, PlanMode.ARGO_CD),
     "workspace": (PlanMode.SERVER,),
     "tag": (PlanMode.SERVER, PlanMode.LOCAL),
     "repo": (PlanMode.SERVER, PlanMode.ARGO_CD),
@@ -175,6 +177,7 @@ def plan(  # noqa: PLR0913 - a command's options are its parameters
             metavar="FOLDER", help="Write the policy input of each target to this folder."
         ),
     ] = None,
+    validate: ValidateOption = True,
     workspace: WorkspaceOption = "",
     tag: Annotated[str, typer.Option(help="The version's tag.")] = "",
     repo: Annotated[
@@ -256,6 +259,7 @@ def plan(  # noqa: PLR0913 - a command's options are its parameters
                 context_lines,
                 policy_input,
                 plans_all=all,
+                validates=validate,
             )
             if comment:
                 from foretell.cli.plan.comment import with_pull_request
@@ -266,7 +270,7 @@ def plan(  # noqa: PLR0913 - a command's options are its parameters
             from foretell.cli.plan.argocd import ArgoPlanOptions, plan_argo_cd
 
             argo_options = ArgoPlanOptions(
-                argocd, repo, sha, base, target_branch, deployment, ca_file, context_lines
+                argocd, repo, sha, base, target_branch, deployment, ca_file, context_lines, validate
             )
             report = _run_with_progress(lambda progress: plan_argo_cd(argo_options, progress))
         case PlanMode.SERVER:

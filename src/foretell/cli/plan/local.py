@@ -56,6 +56,7 @@ class LocalPlanOptions:
     policy_input_folder: Path | None = None
     pull_request: CommitRef | None = None
     plans_all: bool = False
+    validates: bool = True
 
 
 async def plan_locally(
@@ -80,7 +81,9 @@ async def plan_locally(
     all_inputs = inventories.make_plan_inputs(base.source, head.source)
     selected_inputs = _select_deployment(all_inputs, options.deployment)
     policies = inventories.merge_policies()
-    async with open_runner(settings, has_rules=bool(policies)) as runner:
+    async with open_runner(
+        settings, has_rules=bool(policies), validates=options.validates
+    ) as runner:
         workspace = inventories.head.workspace
         request = PlanRequest(tag, github=options.pull_request, plans_all=options.plans_all)
         plans = await run_plans(runner, workspace, request, selected_inputs, policies, progress)

@@ -18,6 +18,7 @@ from foretell.model.result import (
     Outcome,
 )
 from foretell.system.agent_settings import AgentSettings
+from foretell.system.api_server import ApiServers
 from foretell.system.clock import Clock
 from foretell.system.memory_cache import MemoryCache
 from foretell.system.programs import Programs
@@ -102,7 +103,7 @@ class AgentTools:
     """The tools that every agent gets.
 
     `secret_key` is the installation's secret key of at least 32 bytes, to derive keys from
-    (`model.digest`).
+    (`model.digest`). `api_servers` is None if validation is turned off.
     """
 
     clock: Clock
@@ -114,3 +115,9 @@ class AgentTools:
     rate_limiter: RateLimiter
     secret_key: bytes = field(repr=False)
     settings: AgentSettings
+    api_servers: ApiServers | None = None
+
+    async def aclose(self) -> None:
+        """Stop the programs that the tools have started."""
+        if self.api_servers:
+            await self.api_servers.aclose()

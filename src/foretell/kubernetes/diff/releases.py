@@ -93,6 +93,8 @@ class Deployer:
     reinstalls_for: tuple[str, ...] = ()
     """The parts of `ReleaseObjects.identity` whose change makes it uninstall the old release."""
     needs_new_chart_version: bool = False
+    is_server_side: bool = False
+    """Whether it's known to be Helm 4, which uses server-side apply."""
 
     @property
     def runs_helm(self) -> bool:

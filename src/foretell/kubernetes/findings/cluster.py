@@ -30,6 +30,8 @@ from foretell.kubernetes.findings.pods import (
 from foretell.model.finding import Check, Severity
 from foretell.model.inventory import COMPARE_ALL, CompareSettings
 from foretell.model.result import Effect, ResourceChange, Unmasked, format_object_title
+from foretell.secrets.masking import Secrets
+from foretell.secrets.names import get_name_patterns
 from foretell.text.nested import FieldPath, get_at, get_field, get_map
 from foretell.text.wording import join_names
 
@@ -75,6 +77,7 @@ class ClusterInput:
 
     `neighbors` is a YAML stream of other objects in the cluster, which don't change. `has_gaps`
     means that a source that may change couldn't be rendered. `kube_version` is "" if unknown.
+    `placeholders` stand for secrets.
     """
 
     rows: Sequence[ComparedRow]
@@ -82,6 +85,7 @@ class ClusterInput:
     neighbors: str = field(default="", repr=False)
     has_gaps: bool = False
     kube_version: str = ""
+    placeholders: frozenset[str] = frozenset()
 
 
 class Address(NamedTuple):
@@ -257,6 +261,16 @@ class Transition:
         old = self.before.objects
         objects = self.after.list_kind(*kinds)
         return [(old[item.identity], item) for item in objects if item.identity in old]
+
+    @cached_property
+    def secrets(self) -> Secrets:
+        """The values that no finding may show."""
+        values = (value for row in self.input.rows for value in row.unmasked.secrets)
+        secrets = Secrets(get_name_patterns(self.input.settings), values)
+        for item in self.neighbors:
+            if item.identity.kind == "Secret":
+                secrets.collect(item.value)
+        return secrets
 
     @cached_property
     def added(self) -> list[ClusterObject]:

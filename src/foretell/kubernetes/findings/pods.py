@@ -3,6 +3,7 @@
 Source: the Kubernetes docs, "Labels and Selectors" and "Workload Management".
 """
 
+import re
 from collections.abc import Iterator, Mapping
 from typing import Any
 
@@ -29,6 +30,11 @@ _CONTROLLER_LABELS = (
     "controller-uid",
 )
 """The ends of the labels that controllers add to pods."""
+_UNRESOLVED = re.compile(r"\$[{(]|\$[A-Z_]{2}|\{\{|ENC\[|ref\+\w{1,20}://|<(?!nil>|no value>)\w")
+"""A variable, a template, an encrypted value, a reference of vals, or a placeholder in brackets.
+
+Go's templates print `<nil>` and `<no value>` for a missing value, and the cluster gets these too.
+"""
 
 
 def list_containers(pod: KubeObject) -> Iterator[tuple[FieldPath, KubeObject]]:
@@ -69,7 +75,7 @@ def _matches_expression(expression: KubeObject, labels: Mapping[str, Any]) -> bo
 
 def is_unresolved(value: Any) -> bool:
     """Return whether a value has a variable or a placeholder, so that its real text is unknown."""
-    return any(mark in text for text in find_strings(value) for mark in ("${", "<", "{{", "ENC["))
+    return any(map(_UNRESOLVED.search, find_strings(value)))
 
 
 def format_field(value: KubeObject, path: FieldPath) -> str:

@@ -15,6 +15,7 @@ from foretell.kubernetes.findings.cluster import ClusterObject, RawFinding, Tran
 from foretell.kubernetes.findings.pods import is_unresolved
 from foretell.model.finding import Check, Severity
 from foretell.text.nested import get_dotted, get_field, get_map, get_maps
+from foretell.text.versions import read_minor_version
 
 _MAX_DATA_BYTES = 1024**2
 _MAX_ANNOTATION_BYTES = 256 * 1024
@@ -59,7 +60,7 @@ _REMOVED_APIS = {
 def check_immutable_fields(cluster: Transition) -> Iterator[RawFinding]:
     """Find updates of immutable fields, unless the deployer recreates the object."""
     for old, item, facts in cluster.updates:
-        if not facts.is_refused or item.is_hook or _asks_for_recreation(item):
+        if not facts.is_refused or item.is_hook or asks_for_recreation(item):
             continue
         for path in facts.immutable_fields:
             message = f"{item}: `{path}` is immutable"
@@ -71,17 +72,16 @@ def check_immutable_fields(cluster: Transition) -> Iterator[RawFinding]:
 
 def check_removed_apis(cluster: Transition) -> Iterator[RawFinding]:
     """Find objects that start to use an API which Kubernetes has removed."""
-    _, _, minor = cluster.input.kube_version.partition(".")
-    minor = minor.partition(".")[0]
+    minor = read_minor_version(cluster.input.kube_version)
     known = {_read_type(item) for item in cluster.before.objects.values()}
     for item in (change.after for change in cluster.changes if change.after):
         removal = _REMOVED_APIS.get(_read_type(item))
-        if removal is None or (minor.isdecimal() and int(minor) < removal):
+        if removal is None or (minor and minor < removal):
             continue
         old = cluster.before.objects.get(item.identity)
         if old is None or _read_type(old) != _read_type(item):
             # If the cluster's version is unknown, other objects with this API show that it's old.
-            is_certain = minor.isdecimal() or _read_type(item) not in known
+            is_certain = minor is not None or _read_type(item) not in known
             api_version = item.value["apiVersion"]
             message = f"{item} uses `{api_version}`, which Kubernetes 1.{removal} has removed"
             severity = Severity.FAILS if is_certain else Severity.NOTE
@@ -149,7 +149,7 @@ def check_release_size(cluster: Transition) -> Iterator[RawFinding]:
             yield changed.report(severity, Check.TOO_LARGE, (), message)
 
 
-def _asks_for_recreation(item: ClusterObject) -> bool:
+def asks_for_recreation(item: ClusterObject) -> bool:
     """Return whether an annotation makes some tool recreate an object whose deployer is unknown."""
     if item.release and item.release.deployer.tool not in (DeployTool.APPLY, DeployTool.UNKNOWN):
         return False  # the change's effect accounts for it

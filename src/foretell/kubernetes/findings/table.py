@@ -13,9 +13,10 @@ from foretell.kubernetes.findings import (
     selectors,
 )
 from foretell.kubernetes.findings.cluster import ClusterInput, RawFinding, Snapshot, Transition
+from foretell.kubernetes.findings.validation.trial import Validation
+from foretell.kubernetes.findings.validation.verdicts import list_verdicts
 from foretell.model.finding import Check, Finding, Severity, sort_findings
-from foretell.secrets.masking import Secrets, mask_credentials
-from foretell.secrets.names import get_name_patterns
+from foretell.secrets.masking import mask_credentials
 
 CheckFunction = Callable[[Transition], Iterable[RawFinding]]
 _ROLLOUT_CHECKS = (Check.RESTART, Check.DOWNTIME)
@@ -72,16 +73,24 @@ CHECKS: Sequence[CheckFunction] = (
 )
 
 
-def run_checks(cluster: ClusterInput) -> dict[str, tuple[Finding, ...]]:
-    """Return the masked findings by the name of their row."""
+def run_checks(
+    cluster: ClusterInput, validation: Validation | None = None
+) -> dict[str, tuple[Finding, ...]]:
+    """Return the masked findings by the name of their row, with those of the API server."""
     transition = Transition(cluster)
-    return _publish([finding for check in CHECKS for finding in check(transition)], transition)
+    findings = [finding for check in CHECKS for finding in check(transition)]
+    if validation:
+        findings = [*list_verdicts(transition, validation, findings), *findings]
+    return _publish(findings, transition)
 
 
 def _publish(findings: Sequence[RawFinding], cluster: Transition) -> dict[str, tuple[Finding, ...]]:
     if not findings:
         return {}
-    mask = _make_mask(cluster)
+
+    def mask(text: str) -> str:
+        return mask_credentials(cluster.secrets.mask_title(text))
+
     by_row = defaultdict[str, list[Finding]](list)
     refused = {item.subject for item in findings if item.severity is Severity.FAILS}
     findings = [
@@ -99,15 +108,6 @@ def _publish(findings: Sequence[RawFinding], cluster: Transition) -> dict[str, t
             Finding(severity, raw.check.value, *map(mask, texts))
         )
     return {name: sort_findings(items) for name, items in by_row.items()}
-
-
-def _make_mask(cluster: Transition) -> Callable[[str], str]:
-    values = (value for row in cluster.input.rows for value in row.unmasked.secrets)
-    secrets = Secrets(get_name_patterns(cluster.input.settings), values)
-    for item in cluster.neighbors:
-        if item.identity.kind == "Secret":
-            secrets.collect(item.value)
-    return lambda text: mask_credentials(secrets.mask_title(text))
 
 
 def _choose_row(finding: RawFinding, cluster: Transition) -> str:

@@ -261,7 +261,13 @@ class ManifestsAgent(ManifestAgent[FolderConfig]):
         if current and proposed:
             current, proposed = await self._align_sides(current, proposed)
         current, proposed = await self._follow_owners(current, proposed)
-        comparer = RowComparer(self.tools.isolation, super().compare_sides, self.subject, context)
+        comparer = RowComparer(
+            self.tools.isolation,
+            self.tools.api_servers,
+            super().compare_sides,
+            self.subject,
+            context,
+        )
         return await comparer.compare(current, proposed, placeholders)
 
     async def _follow_owners(

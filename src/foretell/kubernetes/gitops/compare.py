@@ -57,6 +57,7 @@ from foretell.model.digest import digest
 from foretell.model.result import UNRENDERED, KindResult, Unmasked
 from foretell.secrets.masking import Secrets
 from foretell.secrets.names import get_name_patterns
+from foretell.system.api_server import ApiServers
 from foretell.system.reads import Changes
 from foretell.system.sandbox import Isolation
 
@@ -138,6 +139,7 @@ class RowComparer:
     """Compares two trees. `compare_objects` compares the objects of one row in one cluster."""
 
     isolation: Isolation
+    api_servers: ApiServers | None
     compare_objects: Callable[
         [Manifests | None, Manifests | None, DispatchContext, frozenset[str]], Awaitable[TargetDiff]
     ]
@@ -158,6 +160,8 @@ class RowComparer:
             self.context.compare,
             trees.sides[-1].config.kube_version or "",
             has_gaps=bool(proposed and any(gap.lacks_objects for gap in proposed.tree.gaps)),
+            placeholders=placeholders,
+            api_servers=self.api_servers,
         )
         for row in affected:
             secrets = placeholders.union(shared_secrets.get(row.name, ()))

@@ -12,6 +12,7 @@ from foretell.kubernetes.sources.objects import join_documents
 from foretell.model.finding import Finding, sort_findings
 from foretell.model.inventory import CompareSettings
 from foretell.model.result import KindResult
+from foretell.system.api_server import ApiServers
 from foretell.system.sandbox import Isolation
 
 
@@ -22,6 +23,8 @@ class ComparedClusters:
     settings: CompareSettings
     kube_version: str
     has_gaps: bool
+    placeholders: frozenset[str]
+    api_servers: ApiServers | None
     _rows: dict[str, list[ComparedRow]] = field(default_factory=lambda: defaultdict(list))
 
     def add(self, cluster: str, row: Row, result: KindResult, *sides: Manifests | None) -> None:
@@ -41,8 +44,11 @@ class ComparedClusters:
         for name, compared in self._rows.items():
             text = join_documents(item for item in neighbors if item.cluster == name)
             version = "" if name else self.kube_version
-            cluster = ClusterInput(compared, self.settings, text, self.has_gaps, version)
-            for row_name, items in (await collect_findings(cluster, isolation)).items():
+            cluster = ClusterInput(
+                compared, self.settings, text, self.has_gaps, version, self.placeholders
+            )
+            by_row = await collect_findings(cluster, isolation, self.api_servers)
+            for row_name, items in by_row.items():
                 findings[row_name] += items
         return {name: _add_to_diff(diff, findings[name]) for name, diff in diffs.items()}
 

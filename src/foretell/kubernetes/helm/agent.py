@@ -25,7 +25,7 @@ from foretell.kubernetes.agent import (
 )
 from foretell.kubernetes.diff import collect_secrets
 from foretell.kubernetes.diff.comparison import SCHEME
-from foretell.kubernetes.diff.releases import HELM, ReleaseObjects, split_crds_folder
+from foretell.kubernetes.diff.releases import HELM, Deployer, ReleaseObjects, split_crds_folder
 from foretell.kubernetes.helm.chart import ChartLoader
 from foretell.kubernetes.helm.client import get_helm, pull_chart
 from foretell.kubernetes.helm.config import CONFIG, ChartReference, HelmConfig, make_chart_reference
@@ -91,6 +91,7 @@ class ChartRender(Manifests):
     """Warnings, for example that the last upgrade of the live release failed."""
     placeholders: Mapping[str, MaskedSecret] = field(default_factory=dict, repr=False)
     """The secret for each placeholder in the render."""
+    deployer: Deployer = HELM
 
 
 @dataclass(frozen=True, slots=True)
@@ -245,6 +246,7 @@ class HelmAgent(ManifestAgent[HelmConfig]):
             notes=rendered.notes if is_upgrade else tuple(inputs.list_install_notes()),
             placeholders=side.placeholders,
             values=inputs.computed_values,
+            deployer=replace(HELM, is_server_side=not binary.is_version_3),
         )
 
     def reads_live_state(self, config: JsonObject) -> bool:
@@ -451,7 +453,7 @@ def _prepare_comparison(side: ChartRender | None) -> ChartRender | None:
     """Add the release, and the defaults of dependencies, so that their secrets are masked."""
     if side is None:
         return None
-    release = ReleaseObjects(HELM, side.text, namespace=side.namespace)
+    release = ReleaseObjects(side.deployer, side.text, namespace=side.namespace)
     if side.inputs is None:
         return replace(side, releases=(release,))
     release = replace(

@@ -164,6 +164,8 @@ class ProgramSettings(_SettingsGroup):
     download_programs: bool = True
     program_channel: NonEmptyStr = "conda-forge"
     """The name of the channel, or the URL of a mirror."""
+    validate_objects: bool = True
+    """Whether a private kube-apiserver judges changed objects."""
 
 
 _DEFAULT_LIMITS = PlanLimits()

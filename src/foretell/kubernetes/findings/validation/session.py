@@ -1,0 +1,185 @@
+"""Run a trial: store the current objects, apply the proposed ones, and remove them all again."""
+
+import asyncio
+from collections.abc import Collection, Sequence
+from dataclasses import replace
+
+from foretell.errors import ForetellError, Unavailable
+from foretell.kubernetes.diff.identity import CRD, NAMESPACE, GroupKind, KubeObject, read_group_kind
+from foretell.kubernetes.findings.validation.client import (
+    POLL_SECONDS,
+    TrialClient,
+    get_namespace,
+    is_accepted,
+)
+from foretell.kubernetes.findings.validation.markers import make_marker, make_object
+from foretell.kubernetes.findings.validation.stand_ins import make_pod
+from foretell.kubernetes.findings.validation.trial import (
+    DEFINITIONS,
+    LIMIT_RANGE,
+    POD_GUARDS,
+    POLICIES,
+    POLICY,
+    POLICY_BINDING,
+    QUOTA,
+    SERVICE,
+    STORAGE_CLASS,
+    StepResult,
+    Trial,
+    TrialResult,
+    TrialStep,
+)
+from foretell.model.digest import digest
+from foretell.system.api_server import ApiServer, ApiServers, CannotStart
+from foretell.system.http import Response
+from foretell.text.exact_json import dumps
+
+_TIMEOUT_SECONDS = 240
+_GUARDS = (*POD_GUARDS, *POLICIES)
+
+
+async def run_trial(servers: ApiServers, trial: Trial) -> TrialResult:
+    """Return the result of a trial, or of an equal one.
+
+    Raises CannotStart, or Unavailable if two servers in a row fail during the trial.
+    """
+
+    async def run_once() -> TrialResult:
+        async with servers.borrow(trial.kube_version) as server:
+            try:
+                async with asyncio.timeout(_TIMEOUT_SECONDS):
+                    return await _Session(server, trial.steps).run()
+            except TimeoutError as error:
+                raise Unavailable(f"it didn't finish within {_TIMEOUT_SECONDS} s") from error
+            except ForetellError as error:
+                raise Unavailable("it stopped responding") from error
+
+    async def run_twice() -> TrialResult:
+        try:
+            return await run_once()
+        except CannotStart:
+            raise
+        except Unavailable as crash:
+            try:
+                return await run_once()
+            except CannotStart:
+                raise crash from None
+
+    content = dumps([[step.before, step.after, step.is_context] for step in trial.steps])
+    key = digest("trial", trial.kube_version, content)
+    return await servers.results.get_or_create(key, run_twice)
+
+
+class _Session:
+    """One trial on a server that no one else uses."""
+
+    def __init__(self, server: ApiServer, steps: Sequence[TrialStep]) -> None:
+        self._server, self._steps = server, steps
+        self._client = TrialClient(server)
+        self._namespaces: dict[str, Response] = {}
+        self._failures: dict[int, StepResult] = {}
+
+    async def run(self) -> TrialResult:
+        """Return the result, and leave the server empty."""
+        kinds = {read_group_kind(step.after or step.before or {}) for step in self._steps}
+        others = kinds - {*DEFINITIONS, *_GUARDS}
+        await self._store(DEFINITIONS)
+        await self._store([QUOTA])  # to count the current objects
+        await self._wait_for_caches(kinds & {CRD, QUOTA})
+        await self._store(others)
+        await self._store([LIMIT_RANGE])  # the current objects may be older than other guards
+        await self._apply(DEFINITIONS)
+        await self._apply(POD_GUARDS)
+        for step in self._steps:
+            await self._create_namespace(step.after or step.before or {})
+        await self._wait_for_caches({NAMESPACE} | (kinds & {*DEFINITIONS, *POD_GUARDS}))
+        await self._store(POLICIES)
+        await self._apply(POLICIES)
+        await self._wait_for_caches({POLICY} if kinds.issuperset(POLICIES) else ())
+        await self._apply(others)
+        # A Service may need a port that a later one gives up. Deployers try again too.
+        await self._apply([SERVICE], only=set(self._failures))
+        await self._remove_all(kinds)
+        return TrialResult(self._server.version, self._failures)
+
+    async def _store(self, kinds: Collection[GroupKind]) -> None:
+        """Store the current versions. One that is refused makes the proposed one a new object."""
+        for value in (step.before for step in self._steps):
+            if not value or read_group_kind(value) not in kinds or await self._prepare(value):
+                continue
+            if not is_accepted(await self._client.apply(value)):
+                await self._client.apply_client_side(value)
+
+    async def _apply(
+        self, kinds: Collection[GroupKind], only: Collection[int] | None = None
+    ) -> None:
+        for index, step in enumerate(self._steps):
+            is_due = not step.is_context and (only is None or index in only)
+            if is_due and step.after and read_group_kind(step.after) in kinds:
+                self._failures.pop(index, None)
+                result = await self._prepare(step.after) or await self._judge(step.after)
+                if result != StepResult():
+                    self._failures[index] = result
+
+    async def _prepare(self, value: KubeObject) -> StepResult | None:
+        """Create the object's namespace. Return why the object can't be sent, or None."""
+        if answer := await self._client.find_missing_api(value):
+            return StepResult(answer)
+        response = await self._create_namespace(value)
+        if response is None or is_accepted(response):
+            return None
+        error = _read_body(response).replace("metadata.name", "metadata.namespace")
+        return StepResult(server_side=error, client_side=error)
+
+    async def _create_namespace(self, value: KubeObject) -> Response | None:
+        name = get_namespace(value)
+        if not await self._client.is_namespaced(value):
+            return None
+        if name not in self._namespaces and f"/api/v1/namespaces/{name}" not in self._client.stored:
+            self._namespaces[name] = await self._client.apply(make_object("v1", "Namespace", name))
+        return self._namespaces.get(name)
+
+    async def _judge(self, value: KubeObject) -> StepResult:
+        result = StepResult()
+        if not is_accepted(response := await self._client.apply(value)):
+            fallback = await self._client.apply_client_side(value)
+            warnings = fallback.headers.get("warning", "")
+            result = StepResult(server_side=_read_body(response), warnings=warnings)
+            if not is_accepted(fallback):
+                return replace(result, client_side=_read_body(fallback))
+        pod = make_pod(value)
+        if pod and not is_accepted(response := await self._client.create(pod, dry_run=True)):
+            return replace(result, pod=_read_body(response))
+        return result
+
+    async def _wait_for_caches(self, kinds: Collection[GroupKind]) -> None:
+        """Wait until admission has seen all changes of these kinds."""
+        client = TrialClient(self._server)  # markers stay on the server
+        # While its cache is empty, admission reads the first quota or range from the storage.
+        for kind in (*kinds, *(kind for kind in kinds if kind in POD_GUARDS)):
+            marker = make_marker(kind, next(self._server.numbers))
+            for value in marker.objects:
+                if await client.find_missing_api(value):
+                    return  # an old server has no admission policies
+                await client.apply(value)
+            while True:
+                response = await client.apply(marker.probe, dry_run=True)
+                if marker.text in _read_body(response) + response.headers.get("warning", ""):
+                    break
+                await asyncio.sleep(POLL_SECONDS)
+            if kind == STORAGE_CLASS:
+                await client.remove(next(reversed(client.stored)))
+
+    async def _remove_all(self, kinds: set[GroupKind]) -> None:
+        """Remove the policies first, because they can deny the removal of other objects."""
+        for path, value in list(self._client.stored.items()):
+            if read_group_kind(value) in POLICIES:
+                await self._client.remove(path)
+        await self._wait_for_caches({POLICY} if kinds & {POLICY, POLICY_BINDING} else ())
+        for path in reversed(list(self._client.stored)):
+            await self._client.remove(path)
+        await self._wait_for_caches(kinds & {*POD_GUARDS})
+
+
+def _read_body(response: Response) -> str:
+    return response.body.decode(errors="replace")

@@ -1,0 +1,243 @@
+"""Start a private Kubernetes API server: kube-apiserver and etcd, without controllers or nodes.
+
+etcd listens on a Unix socket in a private folder. kube-apiserver listens on the loopback address,
+needs a random token, and can't open TCP connections to others. See ADR 34.
+"""
+
+import asyncio
+import itertools
+import secrets
+import socket
+import tempfile
+from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
+from dataclasses import dataclass, field, replace
+from datetime import timedelta
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+from foretell.errors import ForetellError, Unavailable
+from foretell.system.memory_cache import MemoryCache
+from foretell.system.output import tail
+from foretell.system.process import CompletedProcess, Limits, run
+from foretell.system.programs import ETCD, KUBE_APISERVER, Programs
+from foretell.system.scratch import get_scratch_folder
+from foretell.text.versions import KUBE_VERSION, read_minor_version
+
+if TYPE_CHECKING:
+    from foretell.system.http import HttpClient
+
+CERTIFICATE_FILE: Final = "certificates/apiserver.crt"
+_KEY_FILE: Final = "certificates/apiserver.key"
+_ETCD_URL: Final = "unix://etcd:0"
+"""A socket in the working directory. etcd 3.4 needs a name that looks like a host and a port."""
+_LIMITS: Final = Limits(
+    timeout=timedelta(days=1),
+    memory_bytes=2 * 1024**3,
+    output_bytes=32 * 1024**2,
+    network=True,
+    grace_period=timedelta(0),
+)
+_START_SECONDS: Final = 120
+_POLL_SECONDS: Final = 0.1
+_MAX_RUNNING: Final = 2
+"""How many versions run at the same time. Each takes about 300 MB."""
+_DISABLED_PLUGINS: Final = (
+    # These call the URLs that manifests name.
+    "MutatingAdmissionWebhook",
+    "ValidatingAdmissionWebhook",
+    # These need objects or controllers that a real cluster has, and a repository often hasn't.
+    "ServiceAccount",
+    "Priority",
+    "RuntimeClass",
+    "DefaultIngressClass",
+    "StorageObjectInUseProtection",
+)
+_PRIVATE_OPTIONS: Final = (
+    f"--disable-admission-plugins={','.join(_DISABLED_PLUGINS)}",
+    "--anonymous-auth=false",
+    "--service-cluster-ip-range=10.0.0.0/16,fd00::/112",
+    "--allow-privileged",
+    # A cluster may have turned on any beta feature.
+    "--feature-gates=AllBeta=true",
+    "--runtime-config=api/beta=true",
+    # These save CPU time.
+    "--watch-cache=false",
+    "--enable-priority-and-fairness=false",
+    "--etcd-count-metric-poll-period=0",
+    "--profiling=false",
+)
+
+
+class CannotStart(Unavailable):
+    """The programs are missing, or don't start. No manifest has reached them."""
+
+
+def make_etcd_command(program: Path) -> list[str]:
+    """Return the command for an etcd that keeps its data and its socket in its working folder."""
+    peer_url = "unix://etcd-peer:0"
+    return [
+        str(program),
+        "--data-dir=etcd",
+        f"--listen-client-urls={_ETCD_URL}",
+        f"--advertise-client-urls={_ETCD_URL}",
+        f"--listen-peer-urls={peer_url}",
+        f"--initial-advertise-peer-urls={peer_url}",
+        f"--initial-cluster=default={peer_url}",
+        "--unsafe-no-fsync",
+    ]
+
+
+def prepare_api_server(program: Path, folder: Path, port: int, user: str, token: str) -> list[str]:
+    """Make `user` an administrator, and return the command to run in `folder`, next to etcd."""
+    tokens = folder / "tokens.csv"
+    tokens.touch(0o600)
+    tokens.write_text(f"{token},{user},{user},system:masters\n")
+    return [
+        str(program),
+        f"--etcd-servers={_ETCD_URL}",
+        "--bind-address=127.0.0.1",
+        "--advertise-address=127.0.0.1",
+        f"--secure-port={port}",
+        "--endpoint-reconciler-type=none",  # the default rejects a loopback address
+        "--cert-dir=certificates",
+        # The server generates this key for its certificate before it reads it for these options.
+        f"--service-account-key-file={_KEY_FILE}",
+        f"--service-account-signing-key-file={_KEY_FILE}",
+        "--service-account-issuer=https://kubernetes.default.svc",
+        f"--token-auth-file={tokens}",
+        "--feature-gates=WatchList=false",  # it needs a newer etcd than the pinned one
+    ]
+
+
+@dataclass(frozen=True, slots=True)
+class ApiServer:
+    """A running server. `version` is like `1.34.3`. `numbers` never repeats a number.
+
+    `api_versions` has those of each built-in API group, such as `{"apps": ["apps/v1"]}`.
+    """
+
+    version: str
+    api_versions: Mapping[str, Sequence[str]]
+    http: "HttpClient"
+    numbers: Iterator[int] = field(default_factory=lambda: itertools.count(1))
+
+
+class ApiServers:
+    """Starts a server when it's first needed, and lends it to one user at a time.
+
+    `results` is a cache for what users found out.
+    """
+
+    def __init__(self, programs: Programs) -> None:
+        self.results = MemoryCache(max_results=4096)
+        self._programs = programs
+        self._lock = asyncio.Lock()
+        self._running: dict[Path, tuple[ApiServer, AsyncExitStack]] = {}
+
+    @asynccontextmanager
+    async def borrow(self, kube_version: str) -> AsyncIterator[ApiServer]:
+        """Yield the server for a version of Kubernetes, or else for the one that is available.
+
+        Leave it as you found it. If the block raises, the server is stopped. Raises CannotStart.
+        """
+        async with self._lock:
+            try:
+                variant = f"1.{read_minor_version(kube_version)}"
+                program = await self._programs.find(KUBE_APISERVER, variant)
+                if program not in self._running:
+                    await self._start(program, await self._programs.find(ETCD))
+            except ForetellError as error:
+                raise CannotStart(error.message) from error
+            try:
+                yield self._running[program][0]
+            except BaseException:
+                await self._stop(program)
+                raise
+
+    async def aclose(self) -> None:
+        """Stop all servers, and delete their data."""
+        for program in list(self._running):
+            await self._stop(program)
+
+    async def _start(self, program: Path, etcd: Path) -> None:
+        if len(self._running) >= _MAX_RUNNING:
+            await self._stop(next(iter(self._running)))
+        stack = AsyncExitStack()
+        self._running[program] = await stack.enter_async_context(_serve(program, etcd)), stack
+
+    async def _stop(self, program: Path) -> None:
+        if running := self._running.pop(program, None):
+            await running[1].aclose()
+
+
+@asynccontextmanager
+async def _serve(program: Path, etcd: Path) -> AsyncIterator[ApiServer]:
+    async with AsyncExitStack() as stack:
+        folder = Path(stack.enter_context(tempfile.TemporaryDirectory(dir=get_scratch_folder())))
+        port, token = _find_free_port(), secrets.token_urlsafe()
+        server = [*prepare_api_server(program, folder, port, "foretell", token), *_PRIVATE_OPTIONS]
+        limits = replace(_LIMITS, allowed_port=port)
+        tasks = [
+            asyncio.create_task(run(command, limits=limits, cwd=folder, env={"GOGC": "150"}))
+            for command in (make_etcd_command(etcd), server)
+        ]
+        stack.push_async_callback(_cancel, tasks)
+        connecting = asyncio.create_task(_connect(folder, port, token, stack))
+        try:
+            await asyncio.wait(
+                [connecting, *tasks], timeout=_START_SECONDS, return_when=asyncio.FIRST_COMPLETED
+            )
+        finally:
+            await _cancel([connecting])
+        for name, task in zip((ETCD.name, KUBE_APISERVER.name), tasks, strict=True):
+            if task.done():
+                raise Unavailable(_describe_exit(name, task.result()))
+        if connecting.cancelled():
+            raise Unavailable(f"kube-apiserver wasn't ready after {_START_SECONDS} s")
+        yield connecting.result()
+
+
+async def _connect(folder: Path, port: int, token: str, stack: AsyncExitStack) -> ApiServer:
+    """Wait until the server is ready."""
+    from foretell.system.http import HttpClient, HttpOptions, RetryPolicy  # slow to import
+
+    while not (folder / _KEY_FILE).exists():
+        await asyncio.sleep(_POLL_SECONDS)
+    options = HttpOptions(
+        headers={"Authorization": f"Bearer {token}", "Accept-Encoding": "identity"},
+        secrets=frozenset({token}),
+        ca_file=str(folder / CERTIFICATE_FILE),
+        retry_policy=RetryPolicy(attempts=1),
+        uses_proxy=False,
+    )
+    http = await stack.enter_async_context(HttpClient(f"https://127.0.0.1:{port}", options))
+    while True:
+        with suppress(Unavailable):
+            if (await http.request("GET", "/readyz")).body == b"ok":
+                break
+        await asyncio.sleep(_POLL_SECONDS)
+    version = (await http.request("GET", "/version")).json()["gitVersion"]
+    match = KUBE_VERSION.match(version)
+    api_versions = {"": ["v1"]} | {
+        group["name"]: [item["groupVersion"] for item in group["versions"]]
+        for group in (await http.request("GET", "/apis")).json()["groups"]
+    }
+    return ApiServer((match[0] if match else version).removeprefix("v"), api_versions, http)
+
+
+def _describe_exit(name: str, process: CompletedProcess) -> str:
+    last_line = tail(process.stderr, 300).strip().rpartition("\n")[2]
+    return f"{name} exited with code {process.returncode} at its start: {last_line}".rstrip(": ")
+
+
+async def _cancel(tasks: Sequence[asyncio.Task[object]]) -> None:
+    for task in tasks:
+        task.cancel()
+    await asyncio.gather(*tasks, return_exceptions=True)
+
+
+def _find_free_port() -> int:
+    with socket.socket() as probe:
+        probe.bind(("127.0.0.1", 0))
+        return int(probe.getsockname()[1])

@@ -1,0 +1,372 @@
+"""The private API server judges changes. All tests share one server."""
+
+import asyncio
+import base64
+import json
+import socket
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from foretell.kubernetes.diff import CompareOptions, compare
+from foretell.kubernetes.diff.releases import HELM, Deployer, DeployTool, ReleaseObjects
+from foretell.kubernetes.findings.cluster import ClusterInput, ComparedRow
+from foretell.kubernetes.findings.collect import collect_findings
+from foretell.model.finding import Check, Finding
+from foretell.system.api_server import ApiServers
+from foretell.system.programs import Programs
+from foretell.system.sandbox import FunctionSandbox, Isolation, ThreadIsolation
+from foretell.system.settings import Settings
+from tests.real.gitops import CANARY
+
+Object = dict[str, Any]
+CHECKS = (Check.REFUSED, Check.REFUSED_PODS, Check.NOT_CHECKED, Check.IMMUTABLE_FIELD)
+ADMISSION = "admissionregistration.k8s.io/v1"
+
+
+def make(api_version: str, kind: str, name: str, meta: Object | None = None, **body: Any) -> Object:
+    metadata = {"name": name, "namespace": "zoo", **(meta or {})}
+    return {"apiVersion": api_version, "kind": kind, "metadata": metadata, **body}
+
+
+def web(
+    name: str = "web", pod: Object | None = None, replicas: Any = 1, **container: Any
+) -> Object:
+    labels = {"app": name}
+    containers = [{"name": "app", "image": "app:1", **container}]
+    template = {"metadata": {"labels": labels}, "spec": {"containers": containers, **(pod or {})}}
+    spec = {"replicas": replicas, "selector": {"matchLabels": labels}, "template": template}
+    return make("apps/v1", "Deployment", name, spec=spec)
+
+
+def job(image: str, meta: Object | None = None) -> Object:
+    pod = {"restartPolicy": "Never", "containers": [{"name": "app", "image": image}]}
+    return make("batch/v1", "Job", "feed", meta, spec={"template": {"spec": pod}})
+
+
+def service(name: str, node_port: int | None = None, **spec: Any) -> Object:
+    ports = [{"port": 80, "nodePort": node_port}]
+    return make("v1", "Service", name, spec={"type": "NodePort", "ports": ports, **spec})
+
+
+def claim(size: str, name: str = "disk", **spec: Any) -> Object:
+    spec |= {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": size}}}
+    return make("v1", "PersistentVolumeClaim", name, spec=spec)
+
+
+def namespace(level: str) -> Object:
+    return make("v1", "Namespace", "zoo", {"labels": {"pod-security.kubernetes.io/enforce": level}})
+
+
+def crd(properties: Object, **spec: Any) -> Object:
+    schema = {
+        "type": "object",
+        "properties": {"spec": {"type": "object", "properties": properties}},
+    }
+    versions = [
+        {
+            "name": name,
+            "served": True,
+            "storage": name == "v1",
+            "schema": {"openAPIV3Schema": schema},
+        }
+        for name in ("v1", "v2")
+    ]
+    spec |= {"group": "zoo.test", "scope": "Namespaced", "versions": versions}
+    spec["names"] = {"kind": "Cage", "plural": "cages"}
+    return make("apiextensions.k8s.io/v1", "CustomResourceDefinition", "cages.zoo.test", spec=spec)
+
+
+def cage(version: str = "v1", **spec: Any) -> Object:
+    return make(f"zoo.test/{version}", "Cage", "lions", spec=spec)
+
+
+def policy(resource: str, **validation: str) -> list[Object]:
+    rule = {key: ["*"] for key in ("apiGroups", "apiVersions", "operations")}
+    spec = {
+        "matchConstraints": {"resourceRules": [rule | {"resources": [resource]}]},
+        "validations": [validation],
+    }
+    binding = {"policyName": "keeper", "validationActions": ["Deny"]}
+    return [
+        make(ADMISSION, "ValidatingAdmissionPolicy", "keeper", spec=spec),
+        make(ADMISSION, "ValidatingAdmissionPolicyBinding", "keeper", spec=binding),
+    ]
+
+
+@dataclass(frozen=True)
+class Judge:
+    runner: asyncio.Runner
+    servers: ApiServers
+
+    def find(
+        self,
+        before: Sequence[Object],
+        after: Sequence[Object],
+        deployer: Deployer | None = None,
+        isolation: Isolation | None = None,
+        **facts: Any,
+    ) -> list[Finding]:
+        texts = ("\n---\n".join(map(json.dumps, side)) for side in (before, after))
+        comparison = compare(next(texts), next(texts), CompareOptions())
+        assert comparison.unmasked
+        releases = [ReleaseObjects(deployer)] if deployer else []
+        row = ComparedRow(comparison.changes, comparison.unmasked, "", releases)
+        cluster = ClusterInput([row], **facts)
+        rows = self.runner.run(
+            collect_findings(cluster, isolation or ThreadIsolation(), self.servers)
+        )
+        return [item for item in rows.get("", ()) if item.check in CHECKS]
+
+    def expect(self, before: Any, after: Any, expected: Sequence[str], **options: Any) -> None:
+        """Each expected text is a severity, and a part of the message."""
+        findings = self.find(before, after, **options)
+        assert len(findings) == len(expected), findings
+        for finding, text in zip(findings, expected, strict=True):
+            severity, _, part = text.partition(" ")
+            assert (finding.severity, part in finding.message) == (severity, True), finding
+
+
+@pytest.fixture(scope="module")
+def judge(api_server_programs: Path) -> Iterator[Judge]:
+    with asyncio.Runner() as runner, pytest.MonkeyPatch.context() as patch:
+        patch.setenv("KUBEBUILDER_ASSETS", str(api_server_programs))
+        patch.setenv("HTTPS_PROXY", "http://127.0.0.1:9")
+        servers = ApiServers(Programs(Settings(download_programs=False)))
+        yield Judge(runner, servers)
+        runner.run(servers.aclose())
+
+
+def memory(request: str, limit: str = "1Gi") -> Object:
+    return {"requests": {"memory": request}, "limits": {"memory": limit}}
+
+
+def quota(**hard: str) -> Object:
+    return make("v1", "ResourceQuota", "share", spec={"hard": hard})
+
+
+PRIVILEGED = {"privileged": True}
+SIZE = {"size": {"type": "integer", "maximum": 5}}
+FIXED = make("storage.k8s.io/v1", "StorageClass", "fixed", provisioner="zoo.test/disk")
+RANGE = make("v1", "LimitRange", "cap", spec={"limits": [{"type": "Container", "max": {"cpu": 1}}]})
+FORCE = {"annotations": {"kustomize.toolkit.fluxcd.io/force": "enabled"}}
+ROLE = {"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": "elsewhere"}
+ELSEWHERE = {"serviceAccountName": "a", "priorityClassName": "b", "runtimeClassName": "c"}
+CASES: dict[str, tuple[list[Object], list[Object], list[str]]] = {
+    "invalid": (
+        [web()],
+        [web(resources=memory("2Gi"))],
+        ["fails `spec.template.spec.containers[app].resources.requests`: invalid value"],
+    ),
+    "unknown field hides nothing": (
+        [web()],
+        [web(prots=[1], imagePullPolicy="never")],
+        ["fails imagePullPolicy`: unsupported", "fails [app].prots`: unknown field"],
+    ),
+    "wrong type": ([], [web(env=[{"name": "N", "value": 1}])], ["fails env[N].value`: expected"]),
+    "wrong kind": ([], [web() | {"apiVersion": "v1"}], ["fails `v1` has no kind `Deployment`"]),
+    "wrong namespace": (
+        [],
+        [make("v1", "ConfigMap", "a", {"namespace": "Zoo"})],
+        ["fails `metadata.namespace`"],
+    ),
+    "built-in check has it": ([job("a")], [job("b")], ["fails `spec.template` is immutable"]),
+    "recreated": ([job("a", FORCE)], [job("b", FORCE)], []),
+    "old problem": ([web(resources=memory("2Gi"))], [web(resources=memory("3Gi"))], []),
+    "old unknown field": ([web(a=1, b=1)], [web(a=1, b=1, c=1)], ["fails [app].c`: unknown"]),
+    "problem of a peer": (
+        [service("a", 80)],
+        [service("a", 80), service("b", 81)],
+        ["note The current Service/a has this problem too"],
+    ),
+    "port in use": (
+        [service("a", 30001)],
+        [service("a", 30001), service("b", 30001)],
+        ["fails already allocated"],
+    ),
+    "port is handed over": (
+        [service("a", 30001), service("b", 30002)],
+        [service("a", 30002), service("b", 30003)],
+        [],
+    ),
+    "any address range": ([], [service("dns", clusterIP="172.20.0.10")], []),
+    "objects that the cluster has": (
+        [],
+        [web(pod=ELSEWHERE), make(f"{ROLE['apiGroup']}/v1", "RoleBinding", "a", roleRef=ROLE)],
+        [],
+    ),
+    "claim grows": ([claim("1Gi")], [claim("2Gi")], []),
+    "claim can't grow": (
+        [FIXED, claim("1Gi", storageClassName="fixed")],
+        [FIXED, claim("2Gi", storageClassName="fixed")],
+        ["fails must support resize"],
+    ),
+    "namespace gets stricter": (
+        [namespace("privileged"), web(securityContext=PRIVILEGED)],
+        [namespace("baseline"), web(securityContext=PRIVILEGED)],
+        ["fails Deployment/web can't create pods: violates PodSecurity"],
+    ),
+    "namespace gets laxer": (
+        [namespace("baseline"), web()],
+        [namespace("privileged"), web(securityContext=PRIVILEGED)],
+        [],
+    ),
+    "limit range": ([web()], [RANGE, web(resources={"limits": {"cpu": 2}})], ["fails maximum cpu"]),
+    "quota counts": (
+        [quota(persistentvolumeclaims="1"), claim("1Gi")],
+        [quota(persistentvolumeclaims="1"), claim("1Gi"), claim("1Gi", "more")],
+        ["fails exceeded quota: share"],
+    ),
+    "custom resource": (
+        [crd(SIZE), cage(size=1)],
+        [crd(SIZE), cage(size=9)],
+        ["fails `spec.size`"],
+    ),
+    "CRD changes too": ([crd({}), cage()], [crd(SIZE), cage(size=1)], []),
+    "no CRD": ([cage(size=1)], [cage(size=9)], ["note Cage/lions: no CRD"]),
+    "prerelease API": (
+        [],
+        [make(f"{ADMISSION}alpha9", "MutatingAdmissionPolicy", "a")],
+        ["note doesn't serve"],
+    ),
+    "variable": ([web()], [web(replicas="${COUNT}")], ["note values are unresolved"]),
+    "variable in a quantity": ([], [web(resources=memory("${A}"))], ["note are unresolved"]),
+    "variable in a script": (
+        [],
+        [web(args=["cd ${HOME}"], resources=memory("1GB"))],
+        ["fails quantities must match"],
+    ),
+    "encrypted": (
+        [],
+        [make("v1", "Secret", "key", data={"a": "ENC[AES256_GCM,data:x]"}, sops={"version": "3"})],
+        ["note Secret/key is encrypted"],
+    ),
+    "Secret isn't JSON": (
+        [],
+        [
+            make(
+                "v1",
+                "Secret",
+                "pull",
+                type="kubernetes.io/dockerconfigjson",
+                stringData={".dockerconfigjson": "user=me"},
+            )
+        ],
+        ["fails .dockerconfigjson"],
+    ),
+}
+
+
+@pytest.mark.parametrize("name", CASES)
+def test_verdict(judge: Judge, name: str) -> None:
+    judge.expect(*CASES[name])
+
+
+@pytest.mark.parametrize(
+    ("deployer", "severity"),
+    [
+        (HELM, "note"),
+        (Deployer(is_server_side=True), "fails"),
+        (Deployer(DeployTool.FLUX), "note"),
+        (Deployer(DeployTool.ARGO_CD), "note"),
+        (Deployer(DeployTool.ARGO_CD, sync_options=("ServerSideApply=true",)), "fails"),
+    ],
+)
+def test_deployer_decides_about_an_unknown_field(
+    judge: Judge, deployer: Deployer, severity: str
+) -> None:
+    judge.expect([web()], [web(prots=[1])], [f"{severity} unknown field"], deployer=deployer)
+
+
+def test_a_newer_cluster_may_know_the_field(judge: Judge) -> None:
+    expected = ["note Your cluster is newer", "note because kube-apiserver 1.34.3 judged"]
+    judge.expect([web()], [web(prots=[1])], expected, kube_version="1.99.0")
+
+
+def test_a_placeholder_is_not_judged(judge: Judge) -> None:
+    after, placeholders = [web(imagePullPolicy="c3RhbmQ=")], frozenset({"c3RhbmQ="})
+    judge.expect([web()], after, ["note unresolved"], placeholders=placeholders)
+
+
+def test_policy_denies_and_is_gone_afterwards(judge: Judge) -> None:
+    rules = policy("deployments", expression="object.spec.replicas < 3", message="too many")
+    judge.expect([*rules, web()], [*rules, web(replicas=3)], ["fails denied request: too many"])
+    judge.expect([web()], [web(replicas=4)], [])
+
+
+def test_messages_have_no_secrets(judge: Judge) -> None:
+    password = f'{CANARY}"\n<'
+    env = [{"name": "DB_PASSWORD", "value": password}]
+    secret = make("v1", "Secret", "key", stringData={"a": password})
+    schema = crd({"password": {"type": "string", "enum": ["none"]}})
+    pod = make("v1", "Pod", "solo", spec=web()["spec"]["template"]["spec"])
+    before = [schema, pod, web("typed"), web("whole", env=env)]
+    after = [
+        schema,
+        cage(password="xq7"),
+        secret | {"data": {"b": CANARY}},
+        pod | {"spec": web(env=env)["spec"]["template"]["spec"]},
+        web("typed", env=[{"name": "API_TOKEN", "value": 918273645546}]),
+        web("whole", env=env, ports="many", workingDir=1),
+        web("copy", imagePullPolicy=password),
+    ]
+    findings = judge.find(before, after)
+    assert len({item.object for item in findings if item.severity == "fails"}) == 6
+    for text in (CANARY, base64.b64encode(CANARY.encode()).decode()[:16], "918273645546", "xq7"):
+        assert text not in repr(findings)
+
+
+def test_manifests_open_no_connection(judge: Judge) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        port = listener.getsockname()[1]
+        client = {"url": f"https://127.0.0.1:{port}"}
+        rule = {key: ["*"] for key in ("apiGroups", "apiVersions", "operations", "resources")}
+        webhook = {"name": "a.zoo.test", "clientConfig": client, "rules": [rule]}
+        versions = {"admissionReviewVersions": ["v1"], "sideEffects": "None"}
+        conversion = {"clientConfig": client, "conversionReviewVersions": ["v1"]}
+        backend = {"name": "out", "namespace": "zoo", "port": port}
+        api = {"group": "a.test", "version": "v1", "groupPriorityMinimum": 1, "versionPriority": 1}
+        after = [
+            make(ADMISSION, "ValidatingWebhookConfiguration", "a", webhooks=[webhook | versions]),
+            make(
+                "v1", "Service", "out", spec={"type": "ExternalName", "externalName": "localhost"}
+            ),
+            make(
+                "apiregistration.k8s.io/v1",
+                "APIService",
+                "v1.a.test",
+                spec=api | {"service": backend},
+            ),
+            crd(SIZE, conversion={"strategy": "Webhook", "webhook": conversion}),
+            cage("v2", size=1),
+            service("out/proxy"),
+        ]
+        judge.expect([], after, ["fails Service/out/proxy: `metadata.name`"])
+        listener.setblocking(False)
+        with pytest.raises(BlockingIOError):
+            listener.accept()
+
+
+def test_equal_edits_in_other_namespaces_need_no_server(judge: Judge) -> None:
+    def move(item: Object) -> Object:
+        return item | {"metadata": item["metadata"] | {"namespace": "farm"}}
+
+    before, after = web(), web(resources=memory("5Gi"))
+    judge.find([before], [after])
+    offline = ApiServers(Programs(Settings(download_programs=False)))
+    offline.results = judge.servers.results
+    with pytest.MonkeyPatch.context() as patch:
+        patch.delenv("KUBEBUILDER_ASSETS")
+        (finding,) = Judge(judge.runner, offline).find([move(before)], [move(after)])
+    assert (finding.severity, finding.object) == ("fails", "Deployment/farm/web")
+
+
+def test_it_works_with_the_sandbox_of_a_server(judge: Judge) -> None:
+    sandbox = FunctionSandbox()
+    try:
+        judge.expect(*CASES["invalid"], isolation=sandbox)
+    finally:
+        judge.runner.run(sandbox.aclose())
