@@ -4,9 +4,10 @@ import posixpath
 import re
 from collections.abc import Callable, Iterator
 
-from foretell.discovery.files import RepositoryFiles, join
+from foretell.discovery.files import RepositoryFiles
 from foretell.discovery.names import PathNames, read_names
 from foretell.discovery.references import find_helmfile_paths, simplify
+from foretell.text.paths import join
 
 DEFAULT_ENVIRONMENT = "default"
 _PATH = re.compile(r"(^|/)helmfile[^/]*(/[^/]+)?\.ya?ml(\.gotmpl)?$")

@@ -9,7 +9,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 
-from foretell.engine.agent.interface import Agent, Agents
+from foretell.engine.agent.interface import Agent, Agents, describe_missing_agent
 from foretell.engine.parts import list_parts
 from foretell.engine.store.interface import Store, Tx
 from foretell.engine.store.rows import FinalStatus, Job, PlannedPart, Step
@@ -51,7 +51,7 @@ async def invoke(
     response = await run_attempt(agents, clock, invocation)
     verdicts: Sequence[Verdict] = ()
     parts = list_parts(invocation.context, response) if isinstance(response, Done) else []
-    if isinstance(response, Done) and invocation.has_policies:
+    if invocation.has_policies and not isinstance(response, Requeue):
         async with store.begin() as tx:
             policies = await tx.list_policies(invocation.context.workspace_id)
         verdicts, parts = await gate.evaluate_outcome(policies, invocation.context, response, parts)
@@ -87,6 +87,8 @@ async def _save_response(
                 await tx.insert_parts(invocation.target_id, invocation.id, parts, now)
         case FinalStatus():
             is_saved = await tx.save_final_status(invocation.id, response, now)
+            if is_saved and verdicts:
+                await tx.insert_verdicts(invocation.id, verdicts, now)
     if is_saved:
         await tx.enqueue([next_job])
     return is_saved
@@ -100,11 +102,7 @@ async def run_attempt(agents: Agents, clock: Clock, invocation: Invocation) -> A
     """
     agent = agents.find(invocation.context.agent.type)
     if agent is None:
-        installed = ", ".join(agents.list_types()) or "none"
-        message = (
-            f"no agent of type {invocation.context.agent.type!r} is installed. Change the job "
-            f"agent's `type`, or install its plug-in. Installed: {installed}"
-        )
+        message = describe_missing_agent(invocation.context.agent.type, agents)
         return FinalStatus(Status.UNSUPPORTED, "", message)
     if failure := _make_status_if_stopped_or_overdue(invocation, clock.now()):
         await abandon_invocation(agents, invocation)

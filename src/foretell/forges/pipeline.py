@@ -36,7 +36,7 @@ class CiJob:
     ref: CommitRef
     """The pull request, and its head when the job was triggered."""
     base: str
-    """A git revision of the branch to merge into."""
+    """A git revision of the tip of the branch to merge into, or "" for the default branch."""
     url: str
     """The page with the job's log."""
     pipeline_sha: str = ""
@@ -73,6 +73,8 @@ class CiSystem:
     ]
     imitates: str = ""
     """The `env_var` of another system, which this system sets too."""
+    read_job: Callable[[Mapping[str, str]], CiJob] | None = None
+    """Reads the job's pull request without a token, for a job that only runs Terraform."""
 
 
 def require_env(environ: Mapping[str, str], name: str) -> str:

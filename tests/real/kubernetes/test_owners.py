@@ -31,7 +31,8 @@ def settings(mode: str) -> str:
 
 
 def flux(name: str, path: str, **spec: Any) -> str:
-    defaults = {"prune": True, "targetNamespace": "default"} if path != "data" else {"prune": True}
+    # The claim has its own namespace.
+    defaults = {"prune": True} if path == "data" else {"prune": True, "targetNamespace": "default"}
     return manifest("Kustomization", name, path=path, sourceRef=SOURCE, **defaults | spec)
 
 
@@ -79,6 +80,7 @@ def describe(done: Done, name: str) -> list[str]:
 DATA = {"data/claim.yaml": CLAIM, "other/a.yaml": manifest("Service", "a")}
 RELEASE = {**CHART, "chart/templates/claim.yaml": CLAIM, "apps/release.yaml": release()}
 NESTED = {**DATA, "apps/child.yaml": flux("child", "data"), "apps/a.yaml": settings("slow")}
+BOOTSTRAP = flux("flux-system", "cluster") + repository(suspend=True)
 CLAIM_CASES: dict[str, tuple[Files, Files, list[str]]] = {
     "storage namespace": (
         {**RELEASE, ROOT: flux("apps", "apps")},
@@ -115,6 +117,11 @@ CLAIM_CASES: dict[str, tuple[Files, Files, list[str]]] = {
         {"apps/child.yaml": flux("child", "other")},
         ["not-applied: the change of its Kustomization isn't applied"],
     ),
+    "removed from a suspended parent": (
+        {**NESTED, ROOT: flux("apps", "apps", suspend=True)},
+        {"apps/child.yaml": None},
+        ["not-applied: the change of its Kustomization isn't applied"],
+    ),
     "child of a suspended parent": (
         {**NESTED, "data/a.yaml": NAMESPACE, ROOT: flux("apps", "apps", suspend=True)},
         {"data/claim.yaml": None},
@@ -124,6 +131,11 @@ CLAIM_CASES: dict[str, tuple[Files, Files, list[str]]] = {
         {**DATA, "data/a.yaml": NAMESPACE, ROOT: flux("web", "data") + repository(suspend=True)},
         {"data/claim.yaml": None},
         ["not-applied: its GitRepository is suspended"],
+    ),
+    "new path from a suspended bootstrap source": (
+        {**DATA, ROOT: BOOTSTRAP + flux("apps", "data")},
+        {ROOT: BOOTSTRAP + flux("apps", "other")},
+        ["not-applied: the change of its Kustomization isn't applied"],
     ),
     "new path in a suspended source": (
         {**DATA, ROOT: flux("web", "data") + repository(suspend=True)},
@@ -183,10 +195,11 @@ async def test_a_resumed_source_has_unknown_changes(planner: Planner) -> None:
     assert "Kustomization/default/web is resumed" in row.message
 
 
-async def test_the_changed_one_of_two_definitions_is_shown(planner: Planner) -> None:
-    root = application("a", "a") + application("b", "b")
-    files = {ROOT: root, "a/a.yaml": settings("slow"), "b/b.yaml": settings("other")}
-    done = await planner.commit(files, {"a/a.yaml": settings("fast")})
+@pytest.mark.parametrize("path", ["a", "cluster/a"])
+async def test_the_changed_one_of_two_definitions_is_shown(planner: Planner, path: str) -> None:
+    root = application("a", path) + application("b", "b")
+    files = {ROOT: root, f"{path}/a.yaml": settings("slow"), "b/b.yaml": settings("other")}
+    done = await planner.commit(files, {f"{path}/a.yaml": settings("fast")})
     assert [change.summary for change in done.results[0].resources] == ["mode slow → fast"]
     assert done.message == (
         "ConfigMap/default/settings: Application/default/a and Application/default/b both deploy "

@@ -24,14 +24,14 @@ from foretell.inventory.identity import make_workspace_id
 from foretell.model.context import AgentRef, DispatchContext, Side, Source, Version
 from foretell.model.inventory import Policy
 from foretell.model.plan import AgentId, InvocationId, PlanId, PlanRequest, WorkspaceId
-from foretell.model.result import KindResult
+from foretell.model.result import Done, KindResult
 from foretell.model.verdict import Verdict
 from foretell.system.ids import new_id
 from foretell.system.settings import Settings
 from foretell.system.tree import WORKTREE, safe_join
 from foretell.terraform.local.agent import TerraformAgent
 from foretell.terraform.local.config import TerraformConfig
-from foretell.terraform.plan.approval import DEFAULT_WORKSPACE, Backend
+from foretell.terraform.plan.approval import DEFAULT_WORKSPACE, StateBackend
 from foretell.terraform.stack import Stack
 
 
@@ -42,7 +42,7 @@ class StackTarget:
     context: DispatchContext
     config: TerraformConfig | None
 
-    def may_use(self, backend: Backend, stack: Stack | None) -> bool:
+    def may_use(self, backend: StateBackend, stack: Stack | None) -> bool:
         """Return whether the target's config agrees with the inputs of an apply."""
         if self.config is None or stack is None:
             return True
@@ -65,7 +65,7 @@ class StackRules:
     gate: PolicyGate | None = None
 
     async def evaluate(
-        self, stack: Stack | None, result: KindResult, backend: Backend
+        self, stack: Stack | None, result: KindResult, backend: StateBackend
     ) -> list[Verdict]:
         """Return the verdicts for the targets that agree with the apply, or else for all targets.
 
@@ -73,15 +73,16 @@ class StackRules:
         """
         if self.gate is None:
             return []
+        done = Done((result,))
         if not self.targets:
             policies = [policy for policy in self.policies if not policy.selector]
-            return list(await self.gate.evaluate(policies, _make_unlisted_context(), [result]))
+            return list(await self.gate.evaluate(policies, _make_unlisted_context(), done))
         matching = [target for target in self.targets if target.may_use(backend, stack)]
         has_match = any(target.config for target in matching)
         return [
             verdict
             for target in (matching if has_match else self.targets)
-            for verdict in await self.gate.evaluate(self.policies, target.context, [result])
+            for verdict in await self.gate.evaluate(self.policies, target.context, done)
         ]
 
 

@@ -81,6 +81,8 @@ async def plan_argo_cd(options: ArgoPlanOptions, progress: ProgressCallback) -> 
     Raises ForetellError if Argo CD or the repository can't be read.
     """
     settings = read_settings()
+    if not options.validates:
+        settings = settings.model_copy(update={"validate_objects": False})
     configure_logging(settings)
     options = await _fill_defaults_from_git(options, Checkouts(settings.cache_dir / "checkouts"))
     inventories = await _read_inventories(options)
@@ -91,7 +93,7 @@ async def plan_argo_cd(options: ArgoPlanOptions, progress: ProgressCallback) -> 
     if not all_inputs:
         return CommitReport(options.sha, ())
     request = PlanRequest(tag=options.sha, metadata={BASE_BRANCH: options.branch})
-    async with open_runner(settings, has_rules=False, validates=options.validates) as runner:
+    async with open_runner(settings, has_rules=False) as runner:
         # Pipelines are often killed, so delete the temporary Applications of earlier runs.
         await runner.sweep(inventories.proposed.inventory.agents)
         workspace = inventories.proposed.workspace

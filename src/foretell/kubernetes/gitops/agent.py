@@ -63,7 +63,7 @@ class ManifestsAgent(ManifestAgent[FolderConfig]):
         {
             *("allowedSources", "apiVersions", "applicationRows", "branch", "exclude", "follow"),
             *("helm", "images", "kubeVersion", "kustomization", "namespace"),
-            *("path", "repoAliases", "substitute", "timeout"),
+            *("path", "repoAliases", "revision", "substitute", "timeout"),
             *("clusters", "clusterSecrets", "plugins"),
         }
     )
@@ -111,7 +111,7 @@ class ManifestsAgent(ManifestAgent[FolderConfig]):
 
         async def render(renderers: Sequence[SourceRenderer]) -> list[ObjectTree]:
             starts = list(zip(renderers, specs, strict=True))
-            return await render_affected(finder, starts, plans_all=sides[0][0].context.plans_all)
+            return await render_affected(finder, starts, sides[0][0].context)
 
         trees = await render_with_clusters([self._make_renderer(*side) for side in sides], render)
         return [

@@ -302,7 +302,8 @@ def _read_deploy_specs(
         cluster_objects = [item for item in objects if item.cluster == owner.cluster]
         release = ReleaseObjects(APPLY, owner=owner.title)
         try:
-            release = _RULE_READERS[owner.kind](owner, cluster_objects)
+            if read_rules := _RULE_READERS.get(owner.kind):
+                release = read_rules(owner, cluster_objects)
             readings.append(
                 (SPEC_READERS[owner.group, owner.kind](owner, cluster_objects), release)
             )

@@ -76,18 +76,17 @@ class HelmfileAgent(ManifestsAgent):
         if any(item.has_failed for item in sets):
             sets = _keep_only_failures(sets)
         sets, notes = _mark_abandoned(sets, is_removed=proposed is None)
-        plans_all = sides[0].context.plans_all
 
         async def render(renderers: Sequence[SourceRenderer]) -> list[ObjectTree]:
             starts = list(zip(renderers, _make_nodes(sets), strict=True))
             if finder:
-                return await render_affected(finder, starts, plans_all=plans_all)
+                return await render_affected(finder, starts, sides[0].context)
             return [await render_tree(*start) for start in starts]
 
         renderers = list(map(self._make_renderer, sides, checkouts))
         trees = await render_with_clusters(renderers, render)
         if finder:
-            await _add_changes(finder, trees, sets, plans_all=plans_all)
+            await _add_changes(finder, trees, sets, plans_all=sides[0].context.plans_all)
         else:
             for tree, release_set in zip(trees, sets, strict=True):
                 tree.gaps += (part.gap for part in release_set.list_unknown_parts())

@@ -4,7 +4,7 @@ import asyncio
 import filecmp
 import posixpath
 import shutil
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
@@ -24,7 +24,7 @@ from foretell.terraform.local.providers import ProviderCache
 from foretell.terraform.local.running_plans import RunningPlans, WorkingDirectory
 from foretell.terraform.local.settings import TerraformSettings
 from foretell.terraform.local.side import PreparedSide, prepare_side
-from foretell.terraform.plan.approval import Backend
+from foretell.terraform.plan.approval import StateBackend
 from foretell.terraform.plan.stack_result import BaseComparison, StackRun
 from foretell.terraform.repositories import Repositories, RepositoryLocation
 from foretell.terraform.stack import Stack, read_stack
@@ -83,7 +83,7 @@ class StackRunner:
         head: PreparedSide,
         stack: Stack,
         environment: PlanEnvironment,
-        backend: Backend,
+        backend: StateBackend,
     ) -> tuple[BaseComparison, frozenset[str]]:
         """Return where the current side has its state, and the secrets of that side's config."""
         if context.current is None or context.proposed is None:
@@ -118,7 +118,7 @@ class StackRunner:
         """Find the executable, and decide what it can see."""
         cli, variables = await self._find_cli(prepared.config.bin), prepared.variables
         settings, names = self.tools.settings, get_name_patterns(context.compare)
-        confine: Callable[[Path], Confinement] | None = None
+        confine: Callable[[Sequence[Path]], Confinement] | None = None
         if await self.can_isolate():
             # A writable home folder has files that this user's other programs run.
             named = variables if settings.trusted else {**variables, "HOME": ""}
@@ -138,10 +138,15 @@ class StackRunner:
         settings = self.tools.settings
         configured = str(settings.get(TerraformSettings).terraform or "")
         executable = requested or configured
-        if not settings.trusted and executable not in ("", configured, *EXECUTABLE_NAMES):
+        if not settings.is_local and executable not in ("", configured, *EXECUTABLE_NAMES):
             raise AgentRejected(
                 f"bin: {executable} is not allowed: a server runs only the executable in "
                 f"FORETELL_TERRAFORM, or {' or '.join(EXECUTABLE_NAMES)} on its PATH"
+            )
+        if settings.in_pipeline and "/" in executable and not executable.startswith("/"):
+            raise AgentRejected(
+                f"bin: {executable} is not allowed in a CI job, because a pull request can replace "
+                "a file of the checkout: use a name or an absolute path"
             )
         if executable == TOFU.name:  # download OpenTofu only if it was asked for by name
             executable = str(await self.tools.programs.find(TOFU))
@@ -150,14 +155,14 @@ class StackRunner:
         )
 
 
-def _find_state(stack: Stack, backend: Backend) -> Path | None:
+def _find_state(stack: Stack, backend: StateBackend) -> Path | None:
     """Return the state's file, if the backend keeps it in the repository."""
     name = backend.relative_state_path
     file = safe_join(stack.tree, posixpath.join(stack.module, name)) if name else None
     return file if file and file.is_file() else None
 
 
-def _copy_state(stack: Stack, backend: Backend, folder: WorkingDirectory) -> None:
+def _copy_state(stack: Stack, backend: StateBackend, folder: WorkingDirectory) -> None:
     """Copy a state from the repository. Earlier, `init` would move it to any other backend."""
     if file := _find_state(stack, backend):
         name = posixpath.join(stack.module, backend.relative_state_path)
@@ -166,7 +171,7 @@ def _copy_state(stack: Stack, backend: Backend, folder: WorkingDirectory) -> Non
         shutil.copyfile(file, copy)
 
 
-def _differs_in_state(base: Stack, head: Stack, backend: Backend) -> bool:
+def _differs_in_state(base: Stack, head: Stack, backend: StateBackend) -> bool:
     before, after = _find_state(base, backend), _find_state(head, backend)
     if before is None or after is None:
         return before != after

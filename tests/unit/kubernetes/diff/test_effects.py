@@ -384,7 +384,10 @@ def test_a_note_explains_the_owner(
     [
         (helm(storageNamespace="state"), "recreated: the release's storage namespace changes"),
         (helm(releaseName="store"), "recreated: the release's name changes"),
-        (helm(releaseName="web", targetNamespace="shop"), "recreated: the release's name changes"),
+        (
+            helm(releaseName="web", targetNamespace="shop"),
+            "recreated: the release's namespace changes",
+        ),
         (helm(chart="store"), "recreated: the release's chart changes"),
         (helm(chart="store", upgrade={"chartNameChangeStrategy": "InPlaceUpdate"}), ""),
         (helm(chart=""), ""),
@@ -462,6 +465,11 @@ def test_a_namespace_takes_its_objects_along(
     current = [NAMESPACE, *(remaining or [claim({f"{FLUX}prune": "disabled"})]), settings("slow")]
     result = plan([(owner, current)], [(owner, [*remaining, settings("slow")])])
     assert (describe(result), describe(result, "settings")) == (expected, "")
+
+
+def test_a_namespace_leaves_cluster_scoped_objects() -> None:
+    volume = {**claim(), "kind": "PersistentVolume"}
+    assert describe(plan([(flux(), [NAMESPACE, volume])], [(flux(), [volume])])) == ""
 
 
 def test_a_recreated_crd_takes_its_objects_along() -> None:

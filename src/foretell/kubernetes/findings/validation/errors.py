@@ -27,7 +27,7 @@ _SCHEMA_ERROR = re.compile(r"failed to create typed patch object \([^)]*+\): (?:
 _PREFIX = re.compile(
     rf"^[\w.-]++ {_QUOTED} is forbidden: |^\w++ in version {_QUOTED} cannot be handled as a \w++: "
 )
-_SEGMENT = re.compile(rf"\[(?:[^\]\"]|{_QUOTED})*+\]|[^.\[]++")
+_SEGMENT = re.compile(rf"\[(?:[^\]\"]|{_QUOTED})*+\]?|[^.\[]++")
 _LIST_KEY = re.compile(rf"\b(\w++)=({_QUOTED}|[^,\]]*+)")
 _VARIABLE_PARTS = re.compile(rf"{_QUOTED}|\d++")
 

@@ -63,7 +63,8 @@ class Candidate:
         may_be_gone = get_field(old.value, "spec", "ttlSecondsAfterFinished") is not None
         is_replaced = self.facts is not None and self.facts.action is Action.REPLACE
         is_forced = asks_for_recreation(new)
-        if deployer := new.release and new.release.deployer:
+        if release := new.release:
+            deployer = release.deployer
             is_forced = bool(read_object_rules(deployer, new.value).force)
             if respects_ignored_fields(deployer) and any(
                 list_ignore_rules(deployer, new.value, {})
