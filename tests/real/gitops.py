@@ -52,6 +52,7 @@ _API_VERSIONS = {
     "HelmRepository": "source.toolkit.fluxcd.io/v1",
     "Kustomization": "kustomize.toolkit.fluxcd.io/v1",
     "OCIRepository": "source.toolkit.fluxcd.io/v1",
+    "ResourceSet": "fluxcd.controlplane.io/v1",
 }
 
 

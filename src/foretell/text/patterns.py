@@ -3,7 +3,9 @@
 The syntax is that of RE2: https://github.com/google/re2/wiki/Syntax.
 """
 
+import re
 from collections.abc import Callable
+from fnmatch import fnmatchcase
 
 import re2
 
@@ -11,6 +13,7 @@ _OPTIONS = re2.Options()
 _OPTIONS.log_errors = False
 _OPTIONS.never_capture = True
 _OPTIONS.max_mem = 1024**2
+_GLOB_ESCAPE = re.compile(r"\\(?:([*?[])|(.))")
 
 
 def has_match(text: str, pattern: str) -> bool:
@@ -25,3 +28,10 @@ def make_matcher(pattern: str) -> Callable[[str], bool]:
     except re2.error as error:
         raise ValueError(error.args[0].decode(errors="replace")) from error
     return lambda text: regex.search(text) is not None
+
+
+def matches_glob(text: str, glob: str) -> bool:
+    """Return whether the text matches a pattern of Go's `path.Match`. `*` also matches `/`."""
+    if "\\" in glob:
+        glob = _GLOB_ESCAPE.sub(lambda match: match[2] or f"[{match[1]}]", glob)
+    return fnmatchcase(text, glob.replace("[^", "[!"))

@@ -18,9 +18,9 @@ from foretell.kubernetes.argocd.environment import UNKNOWN_REVISION, BuildEnviro
 from foretell.kubernetes.argocd.helm_options import HelmOptions, locate_file
 from foretell.kubernetes.argocd.kustomize_options import read_kustomize_source
 from foretell.kubernetes.argocd.steps import StepContext
-from foretell.kubernetes.helm.chart import read_packed_files
+from foretell.kubernetes.helm.chart import read_chart_files
 from foretell.kubernetes.sources.fields import Fields
-from foretell.kubernetes.sources.folders import RepositoryReader, find_kustomization, is_chart
+from foretell.kubernetes.sources.folders import RepositoryReader, is_chart
 from foretell.kubernetes.sources.objects import YamlDocument
 from foretell.kubernetes.sources.specs import (
     ArgoSource,
@@ -101,7 +101,7 @@ class _SourceResolver:
         self.gaps: list[RenderGap] = []
         location = source.location
         if isinstance(location, RemoteChart):
-            self._packed_files = read_packed_files(context.ask(location))
+            self._packed_files = read_chart_files(context.ask(location))
             revision = location.version
         else:
             self._reader = context.open_repository(location)
@@ -182,7 +182,7 @@ class _SourceResolver:
         if isinstance(location, RemoteChart) or reader is None:
             return "helm"
         folder = reader.find(location.path)
-        if find_kustomization(folder):
+        if reader.find_kustomization(folder):
             return "kustomize"
         return "helm" if is_chart(folder) else "directory"
 

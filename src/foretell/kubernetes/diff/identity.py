@@ -75,17 +75,32 @@ CLUSTER_SCOPED: frozenset[GroupKind] = frozenset(
         "resource.k8s.io": "DeviceClass ResourceSlice",
         "scheduling.k8s.io": "PriorityClass",
         "cert-manager.io": "ClusterIssuer",
-        "external-secrets.io": "ClusterSecretStore ClusterExternalSecret",
+        "cilium.io": "CiliumBGPAdvertisement CiliumBGPClusterConfig CiliumBGPPeerConfig"
+        " CiliumClusterwideNetworkPolicy CiliumL2AnnouncementPolicy CiliumLoadBalancerIPPool",
+        "external-secrets.io": "ClusterSecretStore ClusterExternalSecret ClusterPushSecret",
         "gateway.networking.k8s.io": "GatewayClass",
+        "karpenter.k8s.aws": "EC2NodeClass",
         "karpenter.sh": "NodePool NodeClaim",
-        "kyverno.io": "ClusterPolicy",
+        "keda.sh": "ClusterTriggerAuthentication",
+        "kyverno.io": "ClusterPolicy ClusterCleanupPolicy",
+        "pkg.crossplane.io": "Configuration DeploymentRuntimeConfig Function Provider",
+        "security.openshift.io": "SecurityContextConstraints",
         "snapshot.storage.k8s.io": "VolumeSnapshotClass VolumeSnapshotContent",
         "storage.k8s.io": "StorageClass CSIDriver CSINode VolumeAttachment VolumeAttributesClass",
+        "templates.gatekeeper.sh": "ConstraintTemplate",
+        "trust.cert-manager.io": "Bundle",
+        "user.openshift.io": "Group User",
     }.items()
     for kind in kinds.split()
 )
 """Kinds without a namespace: those of `kubectl api-resources --namespaced=false`, and custom kinds
 that many clusters have. The scope of other kinds comes from the CRDs in the manifests."""
+
+_NAMESPACED_GROUPS = re.compile(
+    r"|apps|autoscaling|batch|policy|(?:coordination|discovery|networking)\.k8s\.io"
+    r"|rbac\.authorization\.k8s\.io|[a-z]++\.toolkit\.fluxcd\.io|fluxcd\.controlplane\.io"
+)
+"""The groups of Kubernetes and Flux in which each kind has a namespace or is in CLUSTER_SCOPED."""
 
 _MIGRATED_GROUPS = {
     **dict.fromkeys(("Deployment", "DaemonSet", "ReplicaSet"), "apps"),
@@ -105,6 +120,11 @@ def read_group_kind(manifest: Mapping[str, Any]) -> GroupKind:
     if group == "extensions":
         group = _MIGRATED_GROUPS.get(kind, group)
     return group, kind
+
+
+def is_namespaced(kind: GroupKind) -> bool:
+    """Return whether a kind is known to have a namespace, without its CRD."""
+    return kind not in CLUSTER_SCOPED and bool(_NAMESPACED_GROUPS.fullmatch(kind[0]))
 
 
 def read_crd_scopes(manifests: Iterable[Mapping[str, Any]]) -> dict[GroupKind, bool]:

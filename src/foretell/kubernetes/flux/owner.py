@@ -123,8 +123,9 @@ def read_crd_policies(spec: Spec) -> Deployer:
 
     def read(action: str) -> CrdPolicy:
         # Flux's docs say that upgrades default to Skip, but its `crdPolicyOrDefault` uses Create.
+        default = CrdPolicy.SKIP if get_field(spec, action, "skipCRDs") else CrdPolicy.CREATE
         try:
-            return CrdPolicy(get_field(spec, action, "crds") or CrdPolicy.CREATE)
+            return CrdPolicy(get_field(spec, action, "crds") or default)
         except ValueError:
             expected = ", ".join(CrdPolicy)
             raise AgentRejected(f"spec.{action}.crds: expected one of {expected}") from None

@@ -3,7 +3,6 @@
 docs/adr/0023-render-only-what-a-commit-can-affect.md explains why each shortcut is safe.
 """
 
-import posixpath
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
@@ -15,14 +14,20 @@ from foretell.errors import AgentRejected, InvalidRequest
 from foretell.kubernetes.argocd.clusters import may_use_clusters
 from foretell.kubernetes.diff.effects import DeletedScope
 from foretell.kubernetes.diff.identity import KUSTOMIZE_HASH
-from foretell.kubernetes.flux.translate import Reference, list_references
+from foretell.kubernetes.flux.references import SECRET_KINDS, Reference
 from foretell.kubernetes.gitops.cascade import follow_cascade
 from foretell.kubernetes.gitops.follow import Node, ObjectTree, TreeWalk, render_node, run_batches
 from foretell.kubernetes.gitops.inputs import SourceInspector
+from foretell.kubernetes.gitops.placeholders import find_variables_to_hide
 from foretell.kubernetes.gitops.render import SourceRenderer
 from foretell.kubernetes.inputs import InputFinder, Inputs, encode, read_input
-from foretell.kubernetes.sources.objects import RenderedObject
-from foretell.kubernetes.sources.specs import ArgoSource, DeploySpec, Release, RenderGap
+from foretell.kubernetes.sources.specs import (
+    ArgoSource,
+    DeploySpec,
+    Release,
+    RenderGap,
+    ResourceSet,
+)
 from foretell.model.digest import digest
 from foretell.model.inventory import CLUSTER_LABEL
 from foretell.secrets.names import SecretNames, get_name_patterns
@@ -55,44 +60,23 @@ async def render_affected(
     AgentRejected if a tree is too large. All other errors become gaps.
     """
     trees = await _JointWalk(finder, [TreeWalk(*side) for side in sides], plans_all).run()
-    # A variable that only one side resolves would look like a change: see `_align_variables`.
-    unresolved = list(map(_find_variables_to_leave_unresolved, trees, reversed(trees)))
-    if not any(unresolved):
+    if not (hidden := find_variables_to_hide(trees[0], trees[-1])):
         return trees
-    walks = [
-        TreeWalk(replace(renderer, unresolved_variables=names), spec)
-        for (renderer, spec), names in zip(sides, unresolved, strict=True)
-    ]
+    walks = [TreeWalk(replace(side, unresolved_variables=hidden), spec) for side, spec in sides]
     aligned = await _JointWalk(finder, walks, plans_all).run()
     for tree, first in zip(aligned, trees, strict=True):
         tree.values += first.values  # mask the secrets of both renders
     return aligned
 
 
-def _find_variables_to_leave_unresolved(
-    tree: ObjectTree, other: ObjectTree
-) -> dict[str, list[str]]:
-    """Return the variables that `other` can't resolve, for owners that resolve some in `tree`."""
-    return {
-        title: names
-        for title, values in tree.values
-        if (names := other.unresolved_variables.get(title)) is not None
-        and (title not in tree.unresolved_variables or not values.keys().isdisjoint(names))
-    }
-
-
 @dataclass(eq=False, slots=True)
 class _Entry:
-    """A node of one side. Nodes with the same `key` render the same if they read the same files.
-
-    `references` are the objects that its spec names, if some of them couldn't be read.
-    """
+    """A node of one side. Nodes with the same `key` render the same if they read the same files."""
 
     walk: TreeWalk
     node: Node
     key: str
     inputs: Inputs
-    references: Sequence[Reference] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -123,9 +107,6 @@ class _JointWalk:
     def __init__(self, finder: InputFinder, walks: Sequence[TreeWalk], plans_all: bool) -> None:
         self._finder, self._changes, self._walks = finder, finder.changes, walks
         self._plans_all = plans_all or len(walks) == 1
-        self._source_ignore_files = [
-            path for path in finder.changes.files if posixpath.basename(path) == ".sourceignore"
-        ]
         self._settings = {
             walk: encode(walk.renderer.config.model_dump(exclude=ROOT_KEYS)) for walk in walks
         }
@@ -152,6 +133,7 @@ class _JointWalk:
         )
         # Each step returns whether it made progress. An earlier step goes first.
         while True:
+            self._entries = [entry for entry in self._entries if not entry.node.is_discarded]
             for step in steps:
                 if await step():
                     break
@@ -160,22 +142,19 @@ class _JointWalk:
 
     async def _add_entries(self, walk: TreeWalk, nodes: Sequence[Node]) -> None:
         inspector = SourceInspector(self._finder, walk.renderer)
-        incomplete = [node for node in nodes if node.rank]
-        found = dict(zip(incomplete, await self._list_references(walk, incomplete), strict=True))
         charts = {Reference.to(item): item for item in walk.candidates if item.kind == "HelmChart"}
         for node in nodes:
-            spec, owner, references = node.spec, node.owner, found.get(node, [])
+            spec, owner = node.spec, node.owner
             if isinstance(spec, DeploySpec):
                 identity, inputs = encode(spec), await inspector.find_inputs(spec)
             else:
                 assert owner is not None, "the config is always a spec"
                 identity = encode((spec, owner.text))
-                inputs = await inspector.find_possible_inputs(owner)
-                for reference in charts.keys() & references:
-                    inputs |= await inspector.find_possible_inputs(charts[reference])
+                inputs = await inspector.find_possible_inputs(owner, walk.candidates)
+                for chart in map(charts.__getitem__, charts.keys() & node.references):
+                    inputs |= await inspector.find_possible_inputs(chart, walk.candidates)
             key = digest("node", self._settings[walk], node.cluster, node.title, identity)
-            inputs = self._add_source_ignore(inputs) if owner else inputs
-            self._add_entry(_Entry(walk, node, key, inputs, references))
+            self._add_entry(_Entry(walk, node, key, inputs))
 
     def _add_entry(self, entry: _Entry) -> None:
         self._input_bytes += entry.inputs.estimate_bytes()
@@ -186,12 +165,6 @@ class _JointWalk:
             self._mark_affected([entry.key])
         elif self._may_deploy_files(entry):
             self._needed.add(entry.key)
-
-    def _add_source_ignore(self, inputs: Inputs) -> Inputs:
-        """Add the changed `.sourceignore` files in the folders above the inputs."""
-        folders = inputs.paths | {""} if inputs.paths and self._source_ignore_files else set()
-        files = (path for path in self._source_ignore_files if posixpath.dirname(path) in folders)
-        return inputs | Inputs(frozenset(files))
 
     def _reads_changes(self, entry: _Entry) -> bool:
         inputs, changes = entry.inputs, self._changes
@@ -204,14 +177,6 @@ class _JointWalk:
         follows = entry.walk.renderer.config.follow
         return follows and any(map(entry.inputs.mentions, _LINKS_TO_FILES))
 
-    async def _list_references(
-        self, walk: TreeWalk, nodes: Sequence[Node]
-    ) -> list[list[Reference]]:
-        owners = [node.owner for node in nodes if node.owner]
-        if not owners:
-            return []
-        return await self._finder.isolation.run(list_references, owners, walk.candidates)
-
     async def _render_needed(self) -> bool:
         """Render the needed nodes of one side. The other side then reuses the unchanged ones."""
         entries = [entry for entry in self._list_skipped() if entry.key in self._needed]
@@ -220,8 +185,8 @@ class _JointWalk:
             entry.walk.add_tree(entry.node, tree)
             owner = entry.node.owner
             lacks_objects = any(gap.lacks_objects for gap in tree.gaps)
-            if lacks_objects and owner and owner.kind == "ApplicationSet":
-                # The Applications that it failed to generate would read files too.
+            if lacks_objects and owner and owner.kind in ("ApplicationSet", "ResourceSet"):
+                # The owners that it failed to generate would read files too.
                 inspector = SourceInspector(self._finder, entry.walk.renderer)
                 entry.inputs |= await inspector.find_possible_inputs(owner)
                 self._mark_affected([entry.key] if self._reads_changes(entry) else [])
@@ -250,12 +215,18 @@ class _JointWalk:
         return len(self._entries) > count
 
     async def _find_missing_references(self) -> bool:
-        """Select the skipped sources that may define an object that a waiting owner needs."""
+        """Select the skipped sources that may define an object that an owner needs.
+
+        A Secret is only worth the search if its user is rendered.
+        """
         missing = set[Reference]()
         for walk in self._walks:
-            found = await self._list_references(walk, await walk.list_waiting())
-            defined = set(map(Reference.to, walk.candidates))
-            missing |= {item for items in found for item in items} - defined
+            waiting = (item for node in await walk.list_waiting() for item in node.references)
+            references = {item for item in waiting if item.kind != "Secret"}
+            for entry in self._entries:
+                if entry.walk is walk and entry.key in self._needed:
+                    references.update(entry.node.references)
+            missing |= references - walk.defined
         return bool(missing) and await self._search_skipped(_may_provide_any, missing)
 
     async def _find_cluster_secrets(self) -> bool:
@@ -284,15 +255,17 @@ class _JointWalk:
         objects = before | after
         changed = {key: objects[key, text] for key, text in before.keys() ^ after.keys()}
         added_or_removed = {key for key, _ in before} ^ {key for key, _ in after}
-        # A Secret isn't read, so it can change without a change in the specs that name it.
-        references = set(map(_to_reference, changed.values()))
-        users = (entry.key for entry in self._entries if references.intersection(entry.references))
+        # An object that can't be read can change without a change in the specs that name it.
+        references = set(map(Reference.to, changed.values()))
+        users = (
+            item.key for item in self._entries if references.intersection(item.node.references)
+        )
         if self._mark_affected(users):
             return True
         by_name = defaultdict[str, list[tuple[Reference, bool]]](list)
         for key, item in changed.items():
             name, is_added_or_removed = KUSTOMIZE_HASH.sub("", item.name), key in added_or_removed
-            for reference in {Reference.to(item), _to_reference(item)}:
+            for reference in {Reference.to(item), replace(Reference.to(item), kind=item.kind)}:
                 by_name[name].append((reference, is_added_or_removed))
         return bool(by_name) and await self._search_skipped(_is_neighbor, by_name)
 
@@ -365,17 +338,7 @@ class _JointWalk:
         """Return one side's tree, without the gaps and notes of unaffected sources."""
         entries = [entry for entry in self._entries if entry.walk is walk]
         unaffected = {entry.node for entry in entries if entry.key not in self._affected}
-        tree = walk.build_tree(silent=unaffected)
-        variable_errors = {
-            node.title: node.spec.variable_errors
-            for node in unaffected
-            if isinstance(node.spec, DeploySpec)
-        }
-        for node in (entry.node for entry in entries if entry.node not in unaffected):
-            if node.owner and "${" in node.owner.text:  # its parent's gap now matters
-                reasons = variable_errors.get(node.owner.owners[-1], ())
-                tree.gaps += (RenderGap(text, node.title, lacks_objects=False) for text in reasons)
-        return tree
+        return walk.build_tree(silent=unaffected)
 
     async def _read_skipped_values(
         self, skipped: Sequence[_Entry]
@@ -400,12 +363,6 @@ class _JointWalk:
         return values
 
 
-def _to_reference(item: RenderedObject) -> Reference:
-    """Return how a spec names the object. An ExternalSecret, for example, stands for its Secret."""
-    reference = Reference.to(item)
-    return replace(reference, kind="Secret") if item.kind.endswith("Secret") else reference
-
-
 def _select_sources(
     sources: Mapping[str, _SkippedSource],
     is_needed: Callable[[_SkippedSource, T], bool],
@@ -420,8 +377,10 @@ def _may_provide_any(source: _SkippedSource, references: Iterable[Reference]) ->
 
 def _may_provide(source: _SkippedSource, reference: Reference) -> bool:
     kind, namespace, name = reference.kind, reference.namespace, reference.name
-    if kind == "Secret" or reference.cluster != source.cluster:
+    if reference.cluster != source.cluster:
         return False
+    if kind == "Secret":
+        return any(source.may_define(other, namespace, name) for other in SECRET_KINDS)
     if source.inputs.has_remote_files:
         return True
     if kind == "ConfigMap":
@@ -464,6 +423,8 @@ def _list_values(node: Node) -> Iterator[Mapping[str, Any]]:
     for source in node.spec.sources:
         if isinstance(source, ArgoSource):
             yield source.options
+        elif isinstance(source, ResourceSet):
+            yield from source.inputs
         elif isinstance(source, Release):
             yield from (layer for layer in source.values if isinstance(layer, Mapping))
 

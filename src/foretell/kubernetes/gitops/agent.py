@@ -1,15 +1,11 @@
 """The agents `kustomize` and `manifests`: see docs/agents/kustomize.md."""
 
 import asyncio
-import os
-import posixpath
 from collections.abc import (
-    Iterable,
     Mapping,
     Sequence,
 )
 from dataclasses import replace
-from pathlib import Path
 
 from foretell.engine.agent.errors import mask_errors
 from foretell.engine.agent.interface import AgentTools
@@ -32,12 +28,13 @@ from foretell.kubernetes.gitops.gaps import (
     find_incomparable_objects,
 )
 from foretell.kubernetes.gitops.installs import render_installs
+from foretell.kubernetes.gitops.placeholders import find_variables_to_hide, list_placeholder_gaps
+from foretell.kubernetes.gitops.refusals import resolve_refusals
 from foretell.kubernetes.gitops.render import SharedRenderState, SourceRenderer
 from foretell.kubernetes.inputs import InputFinder
 from foretell.kubernetes.kustomize.kustomization import parse_image
 from foretell.kubernetes.sources.config import FolderConfig, make_config_reader
 from foretell.kubernetes.sources.fields import Fields
-from foretell.kubernetes.sources.folders import RepositoryReader
 from foretell.kubernetes.sources.specs import (
     DeploySpec,
     Folder,
@@ -210,16 +207,12 @@ class ManifestsAgent(ManifestAgent[FolderConfig]):
                 f"both versions are rendered from {checkout.name} as it is now: to see "
                 "what changes in the files, set repoURL and a revision such as {{ version.tag }}"
             )
-        gitops_deployed_files = {item.file for item in tree.objects if any(item.owners)}
         return TreeRender(
             text="",
             name=checkout.name,
             config=config,
             tree=tree,
             is_in_pull_request_repository=_is_in_pull_request_repository(side),
-            source_ignore_digest=await self.tools.isolation.run(
-                _hash_source_ignore, checkout.root, gitops_deployed_files
-            ),
             notes=tuple(sorted(notes)),
             renderer=self._make_renderer(side, checkout),
         )
@@ -285,15 +278,18 @@ class ManifestsAgent(ManifestAgent[FolderConfig]):
         self, current: TreeRender, proposed: TreeRender
     ) -> tuple[TreeRender, TreeRender]:
         """Remove the differences that exist only because one side couldn't be fully rendered."""
+        hidden = find_variables_to_hide(current.tree, proposed.tree)
         current, proposed = await await_both_sides(
-            _align_variables(current, proposed), _align_variables(proposed, current)
+            _hide_variables(current, hidden), _hide_variables(proposed, hidden)
         )
-        before, after = current.tree, proposed.tree
+        before, after, notes = resolve_refusals(current.tree, proposed.tree)
+        after = replace(after, gaps=[*after.gaps, *list_placeholder_gaps(before, after)])
         incomparable = find_incomparable_objects(before, after)
         incomparable |= find_incomparable_objects(after, before)
         if incomparable:
             after = await self.tools.isolation.run(align_references, before, after, incomparable)
-        return current, replace(proposed, tree=after)
+        proposed = replace(proposed, tree=after, notes=(*proposed.notes, *notes))
+        return replace(current, tree=before), proposed
 
 
 class KustomizeAgent(ManifestsAgent):
@@ -317,25 +313,10 @@ def _is_in_pull_request_repository(side: ConfiguredSide[FolderConfig]) -> bool:
     return isinstance(url, Url) and url.repository == name
 
 
-def _hash_source_ignore(root: Path, names: Iterable[str]) -> str:
-    """Return a digest of the `.sourceignore` files that apply to the files in `names`."""
-    reader = RepositoryReader(root.resolve())
-    folders = {folder for name in names for folder in Path(posixpath.normpath(name)).parents}
-    paths = (reader.root / folder / ".sourceignore" for folder in sorted(folders))
-    existing = list(filter(os.path.lexists, paths))
-    return digest("ignore", list(map(reader.relative_path, existing)), *map(reader.read, existing))
-
-
-async def _align_variables(side: TreeRender, other: TreeRender) -> TreeRender:
-    """Render `side` again, without substituting the Flux variables that `other` can't resolve.
-
-    Otherwise, the diff would show a change between `${NAME}` on one side and its value on the
-    other, although the value may be the same.
-    """
-    unresolved_variables = other.tree.unresolved_variables
-    is_aligned = not unresolved_variables or unresolved_variables == side.tree.unresolved_variables
-    if is_aligned or side.render_without_variables is None:
+async def _hide_variables(side: TreeRender, hidden: Mapping[str, Sequence[str]]) -> TreeRender:
+    """Render `side` again, with placeholders for these Flux variables."""
+    if not hidden or side.render_without_variables is None:
         return side
-    aligned = await side.render_without_variables(unresolved_variables)
+    aligned = await side.render_without_variables(hidden)
     values = [*side.tree.values, *aligned.tree.values]  # mask the secrets of both renders
     return replace(aligned, tree=replace(aligned.tree, values=values))

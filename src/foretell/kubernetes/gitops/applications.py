@@ -10,7 +10,8 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from foretell.kubernetes.diff.releases import ReleaseObjects
-from foretell.kubernetes.gitops.follow import SPEC_READERS, ObjectTree
+from foretell.kubernetes.gitops.follow import ObjectTree
+from foretell.kubernetes.gitops.readers import SPEC_READERS
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.specs import RenderGap
 from foretell.text.wording import shorten

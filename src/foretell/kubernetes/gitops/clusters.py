@@ -16,7 +16,8 @@ from foretell.kubernetes.argocd.clusters import (
 from foretell.kubernetes.gitops.follow import ObjectTree
 from foretell.kubernetes.gitops.gaps import find_incomparable_objects
 from foretell.kubernetes.gitops.render import SourceRenderer
-from foretell.kubernetes.sources.objects import RenderedObject, read_objects
+from foretell.kubernetes.sources.objects import RenderedObject
+from foretell.kubernetes.sources.reading import read_objects
 from foretell.kubernetes.sources.specs import ArgoCluster, DeploySpec, Folder, GitPath, RenderGap
 from foretell.system.tree import safe_join
 
@@ -71,9 +72,9 @@ async def _render_secrets(renderer: SourceRenderer) -> list[RenderedObject]:
     for path in renderer.config.cluster_secrets:
         if safe_join(renderer.root, path).exists():
             output = await renderer.render(Folder(GitPath(path)))
-            objects += await renderer.tools.isolation.run(
-                read_objects, output.documents, DeploySpec((), "default")
-            )
+            spec = DeploySpec((), "default")
+            read = await renderer.tools.isolation.run(read_objects, output.documents, spec)
+            objects += read.objects
     return objects
 
 

@@ -72,7 +72,6 @@ class TreeRender(Manifests):
     config: FolderConfig = field(kw_only=True, repr=False)
     tree: ObjectTree = field(default_factory=ObjectTree)
     is_in_pull_request_repository: bool = False
-    source_ignore_digest: str = ""
     notes: tuple[str, ...] = ()
     changes: Changes | None = None
     renderer: SourceRenderer | None = field(default=None, repr=False)
@@ -284,11 +283,6 @@ def _make_rows(
         row_names = name_rows(applications, mask)
     rows = divide_trees(sides, row_names, listed)
     assign_gaps(rows, list(_list_gaps(sides)), inherit=bool(context.part))
-    if len({side.source_ignore_digest for side in trees.sides}) > 1:
-        for row in rows.values():
-            row.gaps.append(
-                RenderGap("a .sourceignore file changed, and only Flux can evaluate it")
-            )
     if context.part:
         del rows[CLUSTER_ROW]
     return rows

@@ -1,59 +1,52 @@
 """Render a folder, and everything that its Flux and Argo CD objects deploy."""
 
 import asyncio
+import posixpath
+from collections import defaultdict
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any, TypeVar
 
 from foretell.errors import AgentRejected, AgentUnavailable, ForetellError
-from foretell.kubernetes.argocd import owner as argo_rules
-from foretell.kubernetes.argocd import translate as argo
 from foretell.kubernetes.argocd.clusters import add_clusters
 from foretell.kubernetes.diff.effects import DeletedScope
 from foretell.kubernetes.diff.releases import APPLY, ChartVersion, ReleaseObjects
-from foretell.kubernetes.flux import owner as flux_rules
-from foretell.kubernetes.flux import translate as flux
+from foretell.kubernetes.flux.references import Reference, can_be_referenced
 from foretell.kubernetes.gitops.argo import render_application_set, render_argo_source
+from foretell.kubernetes.gitops.flux import render_resource_set, render_with_includes
+from foretell.kubernetes.gitops.readers import SPEC_READERS, OwnerReading, make_gap, read_owners
 from foretell.kubernetes.gitops.render import SourceRenderer, check_render_size
+from foretell.kubernetes.inputs import encode
 from foretell.kubernetes.sources.objects import (
     RenderedObject,
     RenderResult,
     YamlDocument,
-    find_unresolved_variables,
-    read_objects,
 )
+from foretell.kubernetes.sources.reading import read_objects
 from foretell.kubernetes.sources.specs import (
     ApplicationSet,
     ArgoSource,
     DeploySpec,
+    Folder,
     NotRenderable,
+    Placeholder,
     Release,
     RemoteChart,
     RenderGap,
+    ResourceSet,
     SourceSpec,
-    Variables,
+    find_includes,
 )
 from foretell.model.digest import digest
 
-SPEC_READERS = {
-    ("kustomize.toolkit.fluxcd.io", "Kustomization"): flux.read_kustomization,
-    ("helm.toolkit.fluxcd.io", "HelmRelease"): flux.read_helm_release,
-    ("argoproj.io", "Application"): argo.read_application,
-    ("argoproj.io", "ApplicationSet"): argo.read_application_set,
-}
-_RULE_READERS = {
-    "Kustomization": flux_rules.read_kustomization_rules,
-    "HelmRelease": flux_rules.read_helm_release_rules,
-    "ResourceSet": flux_rules.read_resource_set_rules,
-    "Application": argo_rules.read_application_rules,
-    "ApplicationSet": argo_rules.read_application_set_rules,
-}
 _BATCH_SIZE = 8
 """How many Flux or Argo CD objects have their sources rendered at the same time."""
 _MAX_DEPTH = 20
 T = TypeVar("T")
-_Reading = tuple[DeploySpec | RenderGap, ReleaseObjects]
+_Key = tuple[str, str]
+"""The cluster and the text of an owner."""
 
 
 @dataclass(slots=True)
@@ -65,8 +58,10 @@ class ObjectTree:
 
     `values` has pairs of an owner's title and its Helm values or Flux variables. `generators` has
     pairs of an owner's title and the name of a ConfigMap or Secret generator.
-    `unresolved_variables` maps the title of a Flux Kustomization to the variables whose values only
-    the cluster knows. `nodes` has each owner by its title and the cluster of its objects.
+    `variable_sources` maps an owner's title and a variable that it uses to the objects that hide
+    the value. `placeholder_charts` has the placeholders in an owner's chart, and a digest of its
+    inputs. `synced_by` is the Flux Kustomization that deploys the configured path, if there is one.
+    `nodes` has each owner by its title and the cluster of its objects.
     `deleted_scopes` has the Namespaces and CRDs that the change deletes, by cluster.
 
     If the plan compares two revisions, both trees have the same `unchanged_owners` and
@@ -82,7 +77,11 @@ class ObjectTree:
     gaps: list[RenderGap] = field(default_factory=list)
     values: list[tuple[str, Mapping[str, Any]]] = field(default_factory=list, repr=False)
     generators: list[tuple[str, str]] = field(default_factory=list)
-    unresolved_variables: dict[str, list[str]] = field(default_factory=dict)
+    variable_sources: dict[tuple[str, str], str] = field(default_factory=dict)
+    placeholder_charts: dict[tuple[str, str], tuple[tuple[Placeholder, ...], str]] = field(
+        default_factory=dict, repr=False
+    )
+    synced_by: str = ""
     nodes: dict[tuple[str, str], "Node"] = field(default_factory=dict, repr=False)
     chart: ChartVersion | None = None
     """The chart of one node's Helm release."""
@@ -99,7 +98,8 @@ class ObjectTree:
         self.gaps += other.gaps
         self.values += other.values
         self.generators += other.generators
-        self.unresolved_variables |= other.unresolved_variables
+        self.variable_sources |= other.variable_sources
+        self.placeholder_charts |= other.placeholder_charts
         self.notes |= other.notes
 
     def remove_objects(self, keys: Collection[tuple[str, ...]]) -> None:
@@ -118,13 +118,18 @@ class Node:
     """What one owner deploys. `owner` is None for the configured path.
 
     `spec` is a gap if the owner can't be read. `release` has its rules, without objects. `tree` is
-    None until the sources are rendered.
+    None until the sources are rendered. `references` are as in `OwnerReading`. A node is discarded
+    if its owner, or one above it, has to be read again. If an owner deploys the node's own path,
+    that owner's objects replace the node's.
     """
 
     owner: RenderedObject | None
     spec: DeploySpec | RenderGap
     release: ReleaseObjects
     tree: ObjectTree | None = None
+    references: Sequence[Reference] = ()
+    is_discarded: bool = False
+    replaced_by: str = ""
 
     @property
     def title(self) -> str:
@@ -161,70 +166,118 @@ class Node:
 
     @property
     def rank(self) -> int:
-        """0 for a complete spec, 1 for one that lacks variables, and 2 for an unreadable one."""
+        """0 for a complete spec, 1 for one that lacks references, and 2 for an unreadable one."""
         if isinstance(self.spec, RenderGap):
             return 2
-        return 1 if self.spec.variable_errors else 0
+        return 1 if self.spec.lacks_references else 0
 
 
 class TreeWalk:
     """The state of a walk from one side's path through the Flux and Argo CD objects.
 
     An owner may refer to a GitRepository or ConfigMap that another owner deploys. So it waits, and
-    its spec is read again, until no owner with a more complete spec is left. `candidates` are the
-    objects that it can refer to.
+    its spec is read again, until no owner with a more complete spec is left. If the object appears
+    even later, the owner is visited again. `candidates` are the objects that it can refer to, and
+    `defined` has the references to them.
     """
 
     def __init__(self, renderer: SourceRenderer, deploy_spec: DeploySpec) -> None:
         self.renderer = renderer
         self.nodes = [Node(None, deploy_spec, _make_root_release(deploy_spec))]
         self.candidates: list[RenderedObject] = []
-        self._unvisited: dict[tuple[str, str], RenderedObject] = {}
-        self._visited: set[tuple[str, str]] = set()
+        self.defined: set[Reference] = set()
+        self._unvisited: dict[_Key, RenderedObject] = {}
+        self._visited: dict[_Key, Node] = {}
+        self._parents: dict[_Key, Node] = {}
+        self._lacking = defaultdict[Reference, list[Node]](list)
         self._waiting: list[Node] | None = []
         self._size_bytes = 0
 
     def add_tree(self, node: Node, tree: ObjectTree) -> None:
         """Add the render of a node. Raises AgentRejected if the side gets too large."""
+        if node.is_discarded:
+            return
         node.tree = tree
         self._size_bytes += tree.measure_bytes()
         check_render_size(self._size_bytes)
+        outdated: list[Node] = []
         for item in tree.objects if self.renderer.config.follow else ():
             key = item.cluster, item.text
-            if flux.can_be_referenced(item):
+            if can_be_referenced(item):
                 self.candidates.append(item)
+                self.defined.add(Reference.to(item))
+                outdated += self._lacking.pop(Reference.to(item), ())
                 self._waiting = None
             elif (item.group, item.kind) in SPEC_READERS and key not in self._visited:
-                self._unvisited[key] = item
+                self._unvisited[key], self._parents[key] = item, node
                 self._waiting = None
+        for other in outdated:
+            if other.owner and not other.is_discarded:
+                self._discard(other)
+                self._unvisited[_get_key(other)] = other.owner
+
+    def _discard(self, node: Node) -> None:
+        node.is_discarded = True
+        self.nodes.remove(node)
+        del self._visited[_get_key(node)]
+        self._forget_objects(node)
+
+    def _forget_objects(self, node: Node, kept: _Key | None = None) -> None:
+        """Undo `add_tree`, except for the candidates and the owner `kept`."""
+        if node.tree and not node.replaced_by:
+            self._size_bytes -= node.tree.measure_bytes()
+        for key in [key for key, parent in self._parents.items() if parent is node and key != kept]:
+            del self._parents[key]
+            self._unvisited.pop(key, None)
+            if key in self._visited:
+                self._discard(self._visited[key])
 
     async def list_waiting(self) -> list[Node]:
         """Return a node for each owner that hasn't been visited, with its spec as of now."""
         if self._waiting is None and self._unvisited:
             owners, renderer = list(self._unvisited.values()), self.renderer
-            texts = (
-                [(item.cluster, item.text) for item in items] for items in (owners, self.candidates)
+            # A reading depends on an object's placeholders and on who applies it.
+            inputs = (
+                [(x.cluster, x.text, x.owners[-1], encode(x.placeholders)) for x in items]
+                for items in (owners, self.candidates)
             )
-            specs = await renderer.tools.cache.get_or_create(
-                digest("specs", *texts),
-                lambda: renderer.tools.isolation.run(_read_deploy_specs, owners, self.candidates),
+            readings = await renderer.tools.cache.get_or_create(
+                digest("specs", *inputs),
+                lambda: renderer.tools.isolation.run(read_owners, owners, self.candidates),
             )
-            self._waiting = list(map(self._make_node, owners, specs))
+            nodes = list(map(self._make_node, owners, readings))
+            for node in nodes:
+                parent = self._parents.get(_get_key(node))
+                if parent and not parent.replaced_by and self._replaces(node, parent):
+                    self._forget_objects(parent, kept=_get_key(node))
+                    parent.replaced_by = node.title
+            self._waiting = [node for node in nodes if _get_key(node) in self._unvisited]
         return self._waiting or []
 
-    def _make_node(self, owner: RenderedObject, reading: _Reading) -> Node:
-        spec, release = reading
-        unresolved_names = self.renderer.unresolved_variables.get(owner.title)
-        if isinstance(spec, DeploySpec) and spec.variables and unresolved_names is not None:
-            values = {
-                key: text
-                for key, text in spec.variables.values.items()
-                if key not in unresolved_names
-            }
-            spec = replace(spec, variables=Variables(values))
+    def _make_node(self, owner: RenderedObject, reading: OwnerReading) -> Node:
+        spec, hidden = reading.spec, self.renderer.unresolved_variables.get(owner.title)
+        if isinstance(spec, DeploySpec) and spec.variables and hidden:
+            spec = replace(spec, variables=replace(spec.variables, hidden=tuple(hidden)))
         if isinstance(spec, DeploySpec) and self.renderer.clusters is not None:
             spec = add_clusters(spec, self.renderer.clusters, owner)
-        return Node(owner, spec, release)
+        return Node(owner, spec, reading.release, references=reading.references)
+
+    def _replaces(self, node: Node, parent: Node) -> bool:
+        """Return whether a Flux Kustomization deploys the very folder that it was found in.
+
+        Flux is bootstrapped that way. Only its own render has its variables and patches.
+        """
+        match node.spec, parent.spec:
+            case DeploySpec((Folder(location),)), DeploySpec((Folder() as folder,)) as spec:
+                has_options = folder.overrides or folder.exclude or spec.variables
+            case _:
+                return False
+        is_same = parent.title == node.title if parent.owner else not has_options
+        if not is_same or location.path != posixpath.normpath(folder.location.path):
+            return False
+        with suppress(NotRenderable):
+            return node.cluster == parent.cluster and self.renderer.is_in_planned_revision(location)
+        return False
 
     async def visit(self, max_rank: int) -> list[Node]:
         """Move the waiting nodes up to this rank to `nodes`, and return them."""
@@ -232,26 +285,35 @@ class TreeWalk:
         ready = [node for node in waiting if node.rank <= max_rank]
         self._waiting = [node for node in waiting if node.rank > max_rank]
         self.nodes += ready
-        for key in ((node.owner.cluster, node.owner.text) for node in ready if node.owner):
-            self._visited.add(key)
-            del self._unvisited[key]
+        for node in ready:
+            self._visited[_get_key(node)] = node
+            del self._unvisited[_get_key(node)]
+            for reference in set(node.references) - self.defined:
+                self._lacking[reference].append(node)
         return ready
 
     def list_objects(self) -> list[RenderedObject]:
         """Return the objects that are rendered so far."""
-        return [item for node in self.nodes if node.tree for item in node.tree.objects]
+        trees = (node.tree for node in self.nodes if node.tree and not node.replaced_by)
+        return [item for tree in trees for item in tree.objects]
 
     def build_tree(self, silent: Collection[Node] = ()) -> ObjectTree:
         """Return the rendered nodes as one tree. The `silent` ones cause no gap or note."""
-        tree = ObjectTree()
+        tree = ObjectTree(synced_by=self.nodes[0].replaced_by)
         # The last definition of an object wins, so the order must not depend on the walk.
         for node in sorted(self.nodes, key=lambda node: (len(node.owners), node.owners)):
             tree.nodes[node.cluster, node.title] = node.without_tree()
-            if (part := node.tree) and node in silent:
+            part = None if node.replaced_by else node.tree
+            if part and node in silent:
                 tree.extend(replace(part, second_render=part.objects, gaps=[], notes=set()))
             elif part:
                 tree.extend(part)
         return tree
+
+
+def _get_key(node: Node) -> _Key:
+    assert node.owner
+    return node.owner.cluster, node.owner.text
 
 
 async def render_tree(renderer: SourceRenderer, deploy_spec: DeploySpec) -> ObjectTree:
@@ -284,23 +346,6 @@ async def run_batches(
             yield pair
 
 
-def _read_deploy_specs(
-    owners: Sequence[RenderedObject], objects: Sequence[RenderedObject]
-) -> list[_Reading]:
-    readings: list[_Reading] = []
-    for owner in owners:
-        cluster_objects = [item for item in objects if item.cluster == owner.cluster]
-        release = ReleaseObjects(APPLY, owner=owner.title)
-        try:
-            release = _RULE_READERS[owner.kind](owner, cluster_objects)
-            readings.append(
-                (SPEC_READERS[owner.group, owner.kind](owner, cluster_objects), release)
-            )
-        except ForetellError as error:
-            readings.append((_make_gap(owner, error), release))
-    return readings
-
-
 def _find_helm_release(deploy_spec: DeploySpec) -> Release | None:
     releases = (source for source in deploy_spec.sources if isinstance(source, Release))
     return next((release for release in releases if release.deployer.runs_helm), None)
@@ -312,13 +357,6 @@ def _make_root_release(deploy_spec: DeploySpec) -> ReleaseObjects:
     return ReleaseObjects(APPLY)
 
 
-def _make_gap(owner: RenderedObject | None, error: ForetellError) -> RenderGap:
-    """Record why the sources of an owner couldn't be rendered."""
-    # An object with an unresolved `${variable}` may be valid once Flux substitutes it.
-    is_error = not (isinstance(error, NotRenderable) or (owner and "${" in owner.text))
-    return RenderGap(str(error), owner.title if owner else "", is_error=is_error)
-
-
 async def render_node(renderer: SourceRenderer, node: Node) -> ObjectTree:
     """Render the sources of one owner. Errors except AgentUnavailable become gaps."""
     if isinstance(node.spec, RenderGap):
@@ -328,7 +366,8 @@ async def render_node(renderer: SourceRenderer, node: Node) -> ObjectTree:
     except AgentUnavailable:
         raise
     except ForetellError as error:
-        return ObjectTree(gaps=[_make_gap(node.owner, error)])
+        gap = make_gap(node.owner, error, has_placeholders=bool(node.spec.placeholders))
+        return ObjectTree(gaps=[gap])
 
 
 async def _render_source(renderer: SourceRenderer, source: SourceSpec) -> RenderResult:
@@ -338,6 +377,10 @@ async def _render_source(renderer: SourceRenderer, source: SourceSpec) -> Render
                 return await render_application_set(renderer, source)
             case ArgoSource():
                 return await render_argo_source(renderer, source)
+            case ResourceSet():
+                return await render_resource_set(renderer, source)
+            case Folder() | Release() if location := find_includes(source):
+                return await render_with_includes(renderer, source, location)
             case _:
                 return await renderer.render(source)
     except NotRenderable as error:
@@ -352,6 +395,9 @@ async def _render_spec(renderer: SourceRenderer, deploy_spec: DeploySpec, node: 
     async def read_owned_objects(
         documents: Sequence[YamlDocument], affixes: tuple[str, ...]
     ) -> list[RenderedObject]:
+        read = await renderer.tools.isolation.run(read_objects, documents, deploy_spec)
+        tree.gaps += (replace(gap, owner=title) for gap in read.refusals)
+        tree.variable_sources |= {(title, name): x for name, x in read.variable_sources.items()}
         return [
             replace(
                 item,
@@ -360,12 +406,11 @@ async def _render_spec(renderer: SourceRenderer, deploy_spec: DeploySpec, node: 
                 file=item.file or file,
                 name_affixes=affixes,
             )
-            for item in await renderer.tools.isolation.run(read_objects, documents, deploy_spec)
+            for item in read.objects
         ]
 
-    gaps = [RenderGap(reason, title, lacks_objects=False) for reason in deploy_spec.variable_errors]
-    gaps += (replace(gap, owner=title) for gap in deploy_spec.gaps)
-    tree = ObjectTree(gaps=gaps)
+    gaps = [replace(gap, owner=title) for gap in deploy_spec.gaps]
+    tree = ObjectTree(gaps=gaps, notes=set(deploy_spec.notes))
     if deploy_spec.variables:
         tree.values.append((title, deploy_spec.variables.values))
     for source in deploy_spec.sources:
@@ -380,7 +425,10 @@ async def _render_spec(renderer: SourceRenderer, deploy_spec: DeploySpec, node: 
         tree.remove_objects({item.key for item in objects})  # in Argo CD, the last source wins
         tree.extend(ObjectTree(objects, second_render, gaps, values, generators, notes=notes))
         tree.chart = output.chart
+        if output.chart and (placeholders := deploy_spec.placeholders):
+            inputs = digest("chart", output.chart.content_digest, output.values)
+            tree.placeholder_charts[cluster, title] = placeholders, inputs
+            sources = {item.source for item in placeholders if item.text}
+            tree.notes |= {f"a chart gets a placeholder for a value from {x}" for x in sources}
         check_render_size(tree.measure_bytes())
-    if deploy_spec.variable_errors:
-        tree.unresolved_variables[title] = find_unresolved_variables(tree.objects)
     return tree

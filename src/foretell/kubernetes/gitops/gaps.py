@@ -22,6 +22,7 @@ def find_incomparable_objects(tree: ObjectTree, other: ObjectTree) -> set[Render
     generators = _find_replaced_generators(tree, other) | _find_replaced_generators(other, tree)
     other_keys = {item.key for item in other.objects}
     other_texts = {item.text for item in other.objects}
+    refused = {gap.owner for gap in (*tree.gaps, *other.gaps) if gap.check and gap.lacks_objects}
 
     def has_replaced_generator(item: RenderedObject) -> bool:
         # Kustomize adds prefixes, suffixes and a hash to the generator's name.
@@ -34,6 +35,7 @@ def find_incomparable_objects(tree: ObjectTree, other: ObjectTree) -> set[Render
         for item in (*tree.objects, *tree.second_render)
         if (item.key not in other_keys and not incomplete_owners.isdisjoint(item.owners))
         or (item.text not in other_texts and has_replaced_generator(item))
+        or (item.text not in other_texts and not refused.isdisjoint(item.owners))
     }
 
 

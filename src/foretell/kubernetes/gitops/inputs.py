@@ -11,13 +11,15 @@ from foretell.kubernetes.argocd import translate as argo
 from foretell.kubernetes.argocd.application_set import record_generator_inputs
 from foretell.kubernetes.argocd.source import find_parts, list_named_paths
 from foretell.kubernetes.argocd.steps import StepContext
-from foretell.kubernetes.flux import translate as flux
+from foretell.kubernetes.flux import references as flux
+from foretell.kubernetes.flux.charts import read_artifact
 from foretell.kubernetes.gitops.argo import ArgoSteps, add_plugins
 from foretell.kubernetes.gitops.render import MAX_REMOTES, SourceRenderer
 from foretell.kubernetes.helm.inputs import find_chart_inputs
 from foretell.kubernetes.inputs import InputFinder, Inputs
 from foretell.kubernetes.jsonnet.program import prepare_program
 from foretell.kubernetes.kustomize.kustomization import KustomizeBuild, prepare_folder
+from foretell.kubernetes.sources.artifacts import IGNORE_FILE
 from foretell.kubernetes.sources.objects import RenderedObject, RenderResult
 from foretell.kubernetes.sources.remotes import Remote
 from foretell.kubernetes.sources.specs import (
@@ -31,7 +33,10 @@ from foretell.kubernetes.sources.specs import (
     Release,
     RemoteChart,
     RenderGap,
+    ResourceSet,
     SourceSpec,
+    Variables,
+    find_includes,
 )
 from foretell.system.reads import Reads
 
@@ -48,13 +53,20 @@ class SourceInspector:
 
     async def find_inputs(self, spec: DeploySpec) -> Inputs:
         """Return the inputs of all sources of a spec."""
-        inputs = settings = Inputs.from_settings(replace(spec, variable_errors=()))
+        # The names of the objects that it refers to would make it look like their source.
+        variables = spec.variables and Variables(spec.variables.values)
+        own_settings = replace(spec, variables=variables, placeholders=(), notes=())
+        inputs = settings = Inputs.from_settings(own_settings)
         for source in spec.sources:
             inputs |= await self._find_source_inputs(source, settings)
         return inputs
 
     async def _find_source_inputs(self, source: SourceSpec, settings: Inputs) -> Inputs:
         match source:
+            case Folder() | Release() if includes := find_includes(source):
+                return await self._find_included_inputs(source, includes)
+            case ResourceSet():
+                return Inputs()
             case Folder():
                 return await self._find_folder_inputs(source, settings)
             case Release():
@@ -67,11 +79,32 @@ class SourceInspector:
                 # After an error, the render has a gap, and then gets its possible inputs.
                 return (await self._record_step(record_generator_inputs, source))[0]
 
-    async def find_possible_inputs(self, owner: RenderedObject) -> Inputs:
-        """Return what the sources of an owner may read, if Foretell can't render all of them."""
-        list_paths = argo.list_paths if owner.group == "argoproj.io" else flux.list_paths
-        locations = await self.finder.isolation.run(list_paths, owner)
-        return await self._find_possible_inputs(locations)
+    async def find_possible_inputs(
+        self, owner: RenderedObject, candidates: Sequence[RenderedObject] = ()
+    ) -> Inputs:
+        """Return what the sources of an owner may read, if Foretell can't render all of them.
+
+        `candidates` are the objects that it may refer to.
+        """
+        run_isolated = self.finder.isolation.run
+        if owner.group == "argoproj.io":
+            return await self._find_possible_inputs(await run_isolated(argo.list_paths, owner))
+        sources = [x for x in candidates if x.cluster == owner.cluster and "source." in x.group]
+        locations = await run_isolated(flux.list_paths, owner, sources)
+        return _add_ignore_files(await self._find_possible_inputs(locations))
+
+    async def _find_included_inputs(self, source: Folder | Release, location: GitPath) -> Inputs:
+        """Return the possible inputs of a source whose GitRepository includes other ones."""
+        assert location.artifact
+        if isinstance(source, Folder):
+            components = source.overrides.get("components", ())
+            paths = [f"{location.path}/{name}" for name in (".", *components)]
+        else:
+            paths = [location.path, *source.default_values]
+        locations = [replace(location, path=path) for path in paths]
+        locations += (included for _, included in location.artifact.includes)
+        inputs = Inputs(has_remote_files=not all(map(self._is_local, locations)))
+        return _add_ignore_files(inputs | await self._find_possible_inputs(locations))
 
     async def _find_possible_inputs(self, locations: Iterable[Remote]) -> Inputs:
         inputs = Inputs()
@@ -87,6 +120,7 @@ class SourceInspector:
         else:
             inputs = Inputs(has_remote_files=True)
             inputs |= await self._find_possible_inputs([folder.location])
+            inputs = _add_ignore_files(inputs) if folder.location.artifact else inputs
             releases = []
         settings |= inputs
         for release in releases:
@@ -111,6 +145,10 @@ class SourceInspector:
         inputs = await self.finder.find_files(root, paths)
         if isinstance(chart, RemoteChart) or not self._may_be_local(chart):
             return inputs | Inputs(has_remote_charts=True)
+        if chart.artifact:
+            without_values = replace(release, values=(), post_renderers=())
+            inputs |= (await self.finder.run(root, _keep_reads, read_artifact, without_values))[0]
+            inputs |= await self.finder.find_files(root, release.default_values)
         return inputs | await find_chart_inputs(self.finder, root, chart.path, settings | inputs)
 
     async def _find_argo_inputs(self, source: ArgoSource, settings: Inputs) -> Inputs:
@@ -161,6 +199,12 @@ class SourceInspector:
             return self.renderer.is_in_planned_revision(location)
         except NotRenderable:
             return posixpath.normpath(location.path) != "."  # every repository has that path
+
+
+def _add_ignore_files(inputs: Inputs) -> Inputs:
+    """Add the `.sourceignore` of each folder that leads to an input."""
+    folders = {posixpath.dirname(path) for path in inputs.paths}
+    return inputs | Inputs(frozenset(posixpath.join(folder, IGNORE_FILE) for folder in folders))
 
 
 def _add_folder(

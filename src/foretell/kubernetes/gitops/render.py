@@ -11,6 +11,7 @@ from foretell.engine.agent.errors import RendererError
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentError, AgentRejected
 from foretell.kubernetes.diff.releases import ChartVersion
+from foretell.kubernetes.flux.charts import build_chart
 from foretell.kubernetes.helm.chart import Chart, ChartLoader, read_chart
 from foretell.kubernetes.helm.client import (
     MAX_OUTPUT_BYTES,
@@ -21,7 +22,7 @@ from foretell.kubernetes.helm.config import CONFIG, ChartReference, HelmConfig
 from foretell.kubernetes.helm.render import HelmInputs, HelmOutput, HelmRenderer
 from foretell.kubernetes.jsonnet.program import prepare_program
 from foretell.kubernetes.jsonnet.render import render_program
-from foretell.kubernetes.kustomize.cli import run_kustomize
+from foretell.kubernetes.kustomize.cli import get_kustomize_version, run_kustomize
 from foretell.kubernetes.kustomize.kustomization import (
     KustomizeBuild,
     prepare_folder,
@@ -152,7 +153,7 @@ class SourceRenderer:
         try:
             match source:
                 case GitPath():
-                    return await self._check_out(source)
+                    return await self.check_out(source)
                 case RemoteChart():
                     return await self._pull(to_chart_reference(source))
                 case RemoteFile():
@@ -161,7 +162,7 @@ class SourceRenderer:
             return RenderGap(error.message)
 
     async def _render_folder(self, folder: Folder) -> RenderResult:
-        root = await self._check_out(folder.location)
+        root = await self.check_out(folder.location)
         fetched: dict[Remote, Path | bytes | RenderGap] = {}
         while len(fetched) <= MAX_REMOTES:
             match await self.tools.isolation.run(prepare_folder, root, folder, fetched):
@@ -181,6 +182,8 @@ class SourceRenderer:
         charts: dict[str, RenderResult] = {}
         size_bytes = 0
         for file, release in build.charts.items():
+            if namespaces := build.chart_namespaces.get(file):
+                release = namespaces.apply(release, await get_kustomize_version(self.tools))
             try:
                 charts[file] = await self.render(release)
             except NotRenderable as error:
@@ -198,7 +201,7 @@ class SourceRenderer:
             if second_docs != first_docs:
                 second_render = await self._run_kustomize(build, second_docs)
         except RendererError:
-            if not gaps:
+            if not (gaps := tuple(gap for gap in gaps if not gap.check)):
                 raise
             # The cause may be a patch for an object that couldn't be rendered.
             reason = f"{gaps[0].reason}. The kustomization doesn't build without it"
@@ -218,10 +221,9 @@ class SourceRenderer:
     async def _run_kustomize(
         self, build: KustomizeBuild, charts: Mapping[str, Sequence[YamlDocument]]
     ) -> tuple[YamlDocument, ...]:
-        # Helm doesn't pass the objects of `crds/` to a post-renderer.
-        crds = [item for chart in charts.values() for item in chart if item.is_in_crds]
+        skipped = [item for chart in charts.values() for item in chart if item.skips_post_renderers]
         files = build.files | {
-            file: join_documents(item for item in chart if not item.is_in_crds).encode()
+            file: join_documents(item for item in chart if not item.skips_post_renderers).encode()
             for file, chart in charts.items()
         }
 
@@ -230,8 +232,8 @@ class SourceRenderer:
                 build_with_charts = replace(build, files=files)
                 return await run_kustomize(self.tools, build_with_charts, self.config.timeout)
 
-        key = digest("kustomize", [*files], *files.values())
-        return (*crds, *await self.tools.cache.get_or_create(key, run))
+        key = digest("kustomize", [*files], *files.values(), build.annotations and build.origins)
+        return (*skipped, *await self.tools.cache.get_or_create(key, run))
 
     async def _render_release(self, release: Release) -> RenderResult:
         run_isolated = self.tools.isolation.run
@@ -240,9 +242,9 @@ class SourceRenderer:
         if release.post_renderers:
             return await self.build(await run_isolated(prepare_post_renderer, release))
         config = self._make_helm_config(release)
-        chart = await self._find_chart(release.chart)
+        chart = await self._find_chart(release)
         files = [layer for layer in release.values if isinstance(layer, GitPath)]
-        checkouts = {file: await self._check_out(file) for file in files}
+        checkouts = {file: await self.check_out(file) for file in files}
         inputs = await run_isolated(read_inputs, release, config, chart, checkouts)
         runs_helm = release.deployer.runs_helm
         inputs = replace(inputs, is_upgrade=runs_helm and not release.is_install)
@@ -262,7 +264,9 @@ class SourceRenderer:
             )
         gaps = (_OUTDATED_DEPENDENCY,) if chart.may_deploy_other_dependencies else ()
         values = tuple(inputs.values_to_mask)
-        version = ChartVersion(chart.info.name, chart.info.version, chart.info.content_digest)
+        # Flux gives the chart another version if the list of its values files changes.
+        number = "+".join((chart.info.version, *release.default_values))
+        version = ChartVersion(chart.info.name, number, chart.info.content_digest)
         return RenderResult(
             documents, second_render, gaps, values, notes=tuple(notes), chart=version
         )
@@ -279,15 +283,19 @@ class SourceRenderer:
         }
         return CONFIG.read(arguments).model_copy(update={"timeout": self.config.timeout})
 
-    async def _find_chart(self, origin: GitPath | RemoteChart) -> Chart:
+    async def _find_chart(self, release: Release) -> Chart:
+        origin, cache = release.chart, self.tools.settings.cache_dir / "charts"
         if isinstance(origin, RemoteChart):
             reference = to_chart_reference(origin)
-            return await self.open_chart(reference.name, await self._pull(reference))
-        cache = self.tools.settings.cache_dir / "charts"
-        charts = ChartLoader(
-            self.checkouts, cache, self._pull, self.tools.isolation, pulls_dependencies=True
-        )
-        return await charts.open(SourceTree(await self._check_out(origin), origin.path))
+            chart = await self.open_chart(reference.name, await self._pull(reference))
+        else:
+            charts = ChartLoader(
+                self.checkouts, cache, self._pull, self.tools.isolation, pulls_dependencies=True
+            )
+            chart = await charts.open(SourceTree(await self.check_out(origin), origin.path))
+        if release.default_values or (isinstance(origin, GitPath) and origin.artifact):
+            return await self.tools.isolation.run(build_chart, chart, release, cache)
+        return chart
 
     async def open_chart(self, name: str, path: Path) -> Chart:
         """Return a chart that has all its dependencies."""
@@ -301,13 +309,14 @@ class SourceRenderer:
         return await self.shared_state.helm.render_cached(self.tools, inputs, self.compare)
 
     async def _render_jsonnet(self, source: JsonnetSource) -> RenderResult:
-        reads = Reads((await self._check_out(source.location)).resolve())
+        reads = Reads((await self.check_out(source.location)).resolve())
         program = await self.tools.isolation.run(prepare_program, reads, source)
         names = get_name_patterns(self.compare)
         async with self.shared_state.program_semaphore:
             return await render_program(self.tools, source, program, self.config.timeout, names)
 
-    async def _check_out(self, location: GitPath) -> Path:
+    async def check_out(self, location: GitPath) -> Path:
+        """Return the checkout that has `location`. Raises NotRenderable if it can't be fetched."""
         url = self._choose_repository(location)
         revision = location.revision or "HEAD"
         if url is None:  # `location` is in the revision being planned

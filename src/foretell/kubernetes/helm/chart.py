@@ -26,7 +26,7 @@ from foretell.model.context import Source
 from foretell.system.sandbox import Isolation
 from foretell.system.scratch import make_staging_dir
 from foretell.system.sources import Sources, SourceTree
-from foretell.system.tree import remove_read_only, safe_join_tree
+from foretell.system.tree import remove_read_only, safe_join, safe_join_tree
 from foretell.text.nested import get_maps
 from foretell.text.urls import HTTP_SCHEMES, UrlOrPath, parse_url_or_path
 from foretell.text.yaml import load_documents
@@ -309,8 +309,8 @@ def read_chart(path: Path, reader: "_ChartReader | None" = None) -> ChartInfo:
     )
 
 
-def read_packed_files(path: Path) -> dict[str, bytes]:
-    """Return the files of a packed chart by their path in it. Raises AgentRejected."""
+def read_chart_files(path: Path) -> dict[str, bytes]:
+    """Return the files of a folder or packed chart by their path in it. Raises AgentRejected."""
     return dict(_ChartReader().read_files(path))
 
 
@@ -607,10 +607,29 @@ def add_dependencies(
     with make_staging_dir(cache) as staging_dir:
         copy = staging_dir / "chart"
         _copy_with_dependencies(chart, root, copy, pulled, (), _ChartReader())
-        info = read_chart(copy)
-        cached = cache / info.content_digest
-        if not cached.is_dir():
-            _move_into_cache(copy, cached)
+        return _add_to_cache(copy, cache)
+
+
+def store_chart(files: Mapping[str, bytes], cache: Path) -> tuple[Path, ChartInfo]:
+    """Return a chart in `cache` that has these files. Raises AgentRejected if it's invalid."""
+    with make_staging_dir(cache) as staging_dir:
+        copy = staging_dir / "chart"
+        copy.mkdir(mode=0o700)
+        for name, content in files.items():
+            path = safe_join(copy, name)
+            try:
+                path.parent.mkdir(parents=True, exist_ok=True)
+                path.write_bytes(content)
+            except (FileExistsError, IsADirectoryError, NotADirectoryError):
+                raise AgentRejected(f"{name} of a chart is both a file and a folder") from None
+        return _add_to_cache(copy, cache)
+
+
+def _add_to_cache(copy: Path, cache: Path) -> tuple[Path, ChartInfo]:
+    info = read_chart(copy)
+    cached = cache / info.content_digest
+    if not cached.is_dir():
+        _move_into_cache(copy, cached)
     os.utime(cached)
     prune_charts(cache)
     return cached, info

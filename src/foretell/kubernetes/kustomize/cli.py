@@ -1,9 +1,11 @@
 """Run kustomize with the same memory and output limits as helm, and parse its output."""
 
 import asyncio
+import posixpath
 import re
 import signal
 import tempfile
+from dataclasses import replace
 from datetime import timedelta
 from pathlib import Path
 
@@ -22,6 +24,12 @@ from foretell.system.programs import KUSTOMIZE
 from foretell.system.scratch import get_scratch_folder
 
 _ORIGIN = "config.kubernetes.io/origin"
+_ANNOTATIONS = {
+    "originAnnotations": _ORIGIN,
+    "transformerAnnotations": "alpha.config.kubernetes.io/transformations",
+}
+_PATH_IN_ANNOTATION = re.compile(r"(?m)^([- ]*+(?:path|configuredIn): )(.+)")
+_VERSION = re.compile(r"^(?:Kustomize Version: )?v(\d+)\.(\d+)\.(\d+)", re.MULTILINE)
 _COPIED_FILE = re.compile(r"^path: (?:\.\./k\d+/)?files/(.+)$", re.MULTILINE)
 _QUOTED_INPUT = re.compile(r"`.*`|(?:\{|(?<=map)\[|(?<= )\[(?!noNs)).*", re.DOTALL)
 """Matches the patches, objects and literals that kustomize's errors quote. They may be secret."""
@@ -54,7 +62,23 @@ async def run_kustomize(
     if completed.returncode != 0:
         reason = await tools.isolation.run(_format_error, completed.stderr, folder, build)
         raise RendererError(f"kustomize could not build {build.folders[0]}: {reason}")
-    return await tools.isolation.run(_parse_output, completed.stdout, list(build.files))
+    without_content = replace(build, files=dict.fromkeys(build.files, b""))
+    return await tools.isolation.run(_parse_output, completed.stdout, without_content)
+
+
+async def get_kustomize_version(tools: AgentTools) -> tuple[int, ...]:
+    """Return the version of kustomize, or of the one in kubectl. Raises AgentRejected."""
+    path = await tools.programs.find(KUSTOMIZE)
+
+    async def read_version() -> tuple[int, ...]:
+        options = ["--client"] if path.name.startswith("kubectl") else []
+        limits = Limits(timedelta(seconds=20), MAX_MEMORY_BYTES, 65_536, network=False)
+        completed = await run([str(path), "version", *options], limits=limits)
+        if not (version := _VERSION.search(completed.stdout.decode("utf-8", "replace"))):
+            raise AgentRejected(f"{path} doesn't print its version. {KUSTOMIZE.advice}")
+        return tuple(map(int, version.groups()))
+
+    return await tools.cache.get_or_create(f"kustomize:{path}", read_version)
 
 
 def _write_files(folder: Path, build: KustomizeBuild) -> None:
@@ -63,20 +87,34 @@ def _write_files(folder: Path, build: KustomizeBuild) -> None:
         (folder / name).write_bytes(content)
 
 
-def _parse_output(output: bytes, copied_paths: list[str]) -> tuple[YamlDocument, ...]:
+def _parse_output(output: bytes, build: KustomizeBuild) -> tuple[YamlDocument, ...]:
     """Parse kustomize's output, and take each object's file from its origin annotation."""
     # Accept only files of this build, because a patch can forge the annotation.
-    files = {path.partition("/files/")[2] for path in copied_paths}
+    files = {path.partition("/files/")[2] for path in build.files}
     documents = []
     for value in parse_objects(output.decode("utf-8", "replace"), "the output of kustomize"):
         annotations = dict(Fields(value).get_map("metadata").get_map("annotations").value)
-        origin = _COPIED_FILE.search(str(annotations.pop(_ORIGIN, "")))
+        origin = _COPIED_FILE.search(str(annotations.get(_ORIGIN, "")))
+        for option, key in _ANNOTATIONS.items():
+            text = str(annotations.pop(key, ""))
+            if text and option in build.annotations:
+                annotations[key] = _restore_paths(text, build)
         metadata = {**value["metadata"], "annotations": annotations}
         if not annotations:
             del metadata["annotations"]
         file = origin[1] if origin and origin[1] in files else ""
         documents.append(YamlDocument.from_object({**value, "metadata": metadata}, file))
     return tuple(documents)
+
+
+def _restore_paths(annotation: str, build: KustomizeBuild) -> str:
+    """Replace the paths of copies with those that kustomize writes for the original files."""
+
+    def restore(match: re.Match[str]) -> str:
+        copy = posixpath.normpath(f"{ROOT_FOLDER}/{match[2]}")
+        return match[1] + build.origins.get(copy, match[2])
+
+    return _PATH_IN_ANNOTATION.sub(restore, annotation)
 
 
 def _format_error(output: bytes, folder: Path, build: KustomizeBuild) -> str:

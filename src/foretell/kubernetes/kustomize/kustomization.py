@@ -13,13 +13,12 @@ from pathlib import Path
 from typing import Any
 
 from foretell.errors import AgentRejected
+from foretell.kubernetes.kustomize.helm_charts import ChartNamespaces, read_helm_chart
+from foretell.kubernetes.kustomize.overrides import apply_overrides
+from foretell.kubernetes.sources.artifacts import ArtifactFiles
 from foretell.kubernetes.sources.fields import Fields
-from foretell.kubernetes.sources.folders import (
-    RepositoryReader,
-    find_kustomization,
-    is_chart,
-)
-from foretell.kubernetes.sources.objects import RenderResult
+from foretell.kubernetes.sources.folders import RepositoryReader, is_chart
+from foretell.kubernetes.sources.objects import RenderResult, YamlDocument
 from foretell.kubernetes.sources.remotes import Remote, parse_remote
 from foretell.kubernetes.sources.specs import (
     Folder,
@@ -37,6 +36,8 @@ from foretell.text.yaml import dump, load_documents
 ROOT_FOLDER = "k0"
 _MAX_KUSTOMIZATIONS = 1000
 _MAX_DEPTH = 40
+_LOCAL_CONFIG = "config.kubernetes.io/local-config"
+"""Kustomize leaves out the objects with this annotation."""
 _SSH_USER = re.compile(r"[\w-]+@[^/]*/")
 _SUPPORTED_FIELDS = re.compile(
     "apiVersion|kind|metadata|namespace|namePrefix|nameSuffix|labels|commonLabels|commonAnnotations"
@@ -58,7 +59,8 @@ class KustomizeBuild:
 
     `files` maps each path in the build to its content. `charts` lists the files that Helm still has
     to render, as a map from path to release. `folders` has the original names of `k0`, `k1` and so
-    on.
+    on. `origins` maps a copy to the path by which kustomize would name the original, and
+    `annotations` has the options of `buildMetadata` that show such paths.
     """
 
     files: dict[str, bytes] = field(default_factory=dict, repr=False)
@@ -67,6 +69,9 @@ class KustomizeBuild:
     gaps: list[RenderGap] = field(default_factory=list)
     generators: list[str] = field(default_factory=list)
     name_affixes: list[str] = field(default_factory=list)
+    chart_namespaces: dict[str, ChartNamespaces] = field(default_factory=dict)
+    origins: dict[str, str] = field(default_factory=dict)
+    annotations: list[str] = field(default_factory=list)
 
 
 FetchedRemotes = Mapping[Remote, Path | bytes | RenderGap]
@@ -86,25 +91,31 @@ def prepare_folder(
     If a remote base or file isn't in `fetched`, return it. The caller fetches it and calls again.
     """
     reader = RepositoryReader(root.resolve(), reads=reads)
+    if folder.location.artifact:
+        reader.artifact = ArtifactFiles(folder.location.artifact, reads or Reads(reader.root))
     path = reader.resolve(reader.root, folder.location.path)
-    if folder.needs_kustomization or find_kustomization(path):
+    if reader.artifact and not path.is_dir():
+        raise AgentRejected(f"{folder.location.path} is a file: Flux expects a folder")
+    if folder.needs_kustomization or reader.find_kustomization(path):
         kustomization = read_kustomization(reader, path)
-    elif is_chart(path):
+    elif is_chart(path) and not reader.artifact:
         raise AgentRejected(
             f"{reader.relative_path(path)} is a chart: use the agent helm, or set `helm`"
         )
     else:
         resources = list(reader.list_resources(path, folder)) if path.is_dir() else [path]
-        if not resources or (not folder.overrides and all(map(Path.is_file, resources))):
-            documents = tuple(map(reader.read_document, resources))
+        if (documents := _read_without_kustomize(reader, folder, resources)) is not None:
             return RenderResult(documents, gaps=tuple(reader.gaps))
         path = path if path.is_dir() else path.parent
         kustomization = Fields({"resources": [f"./{file.relative_to(path)}" for file in resources]})
     build = KustomizeBuild(gaps=reader.gaps)
-    kustomization = _apply_overrides(kustomization, Fields(folder.overrides))
-    kustomization = _track_origins(kustomization, reader)
+    kustomization = apply_overrides(kustomization, folder, reader, path)
     try:
-        _KustomizationCopier(build, reader, folder.location, (path,), fetched).copy(kustomization)
+        _copy_with_origins(
+            _KustomizationCopier(build, reader, folder.location, (path,), fetched),
+            kustomization,
+            build,
+        )
     except _NeedsFetch as error:
         return error.remote
     for file, release in build.charts.items():
@@ -113,19 +124,33 @@ def prepare_folder(
     return build
 
 
-def _track_origins(kustomization: Fields, reader: RepositoryReader) -> Fields:
-    """Make kustomize annotate each object with its source file.
+def _read_without_kustomize(
+    reader: RepositoryReader, folder: Folder, resources: Sequence[Path]
+) -> tuple[YamlDocument, ...] | None:
+    """Return the manifests, or None if kustomize would change them."""
+    has_overrides = bool(folder.overrides) if resources else "components" in folder.overrides
+    if has_overrides or not all(map(Path.is_file, resources)):
+        return None
+    documents = tuple(map(reader.read_document, resources))
+    is_local = reader.artifact and any(_LOCAL_CONFIG in document.text for document in documents)
+    return None if is_local else documents
 
-    Record a gap if the kustomization's own `buildMetadata` asks for annotations: they would contain
-    the paths of Foretell's temporary copies, so their real values are unknown.
+
+def _copy_with_origins(
+    copier: "_KustomizationCopier", kustomization: Fields, build: KustomizeBuild
+) -> None:
+    """Copy the outermost kustomization, and make kustomize annotate each object with its file.
+
+    Record a gap if its own `buildMetadata` asks for annotations whose paths can't be restored.
     """
-    options = ["originAnnotations"]
-    for option in kustomization.get_strs("buildMetadata"):
-        if option.endswith("Annotations"):
-            reader.record_gap(f"{kustomization.prefix}buildMetadata {option} isn't supported")
-        else:
-            options.append(option)
-    return replace(kustomization, value={**kustomization.value, "buildMetadata": options})
+    options = kustomization.get_strs("buildMetadata")
+    metadata = {"buildMetadata": sorted({"originAnnotations", *options})}
+    copier.copy(replace(kustomization, value={**kustomization.value, **metadata}))
+    build.annotations = [option for option in options if option.endswith("Annotations")]
+    if build.annotations and (build.charts or build.files.keys() - build.origins.keys()):
+        reason = f"{build.annotations[0]} isn't supported with charts, plug-ins or remote files"
+        build.gaps.append(RenderGap(f"{kustomization.prefix}buildMetadata {reason}"))
+        build.annotations = []
 
 
 def prepare_post_renderer(release: Release) -> KustomizeBuild:
@@ -159,33 +184,12 @@ def parse_image(text: str) -> dict[str, str]:
 
 def read_kustomization(reader: RepositoryReader, folder: Path) -> Fields:
     """Parse the kustomization of a folder. Raises AgentRejected if it has none."""
-    file = find_kustomization(folder)
+    file = reader.find_kustomization(folder)
     if file is None:
         raise AgentRejected(
             f"{reader.relative_path(folder)} has no kustomization.yaml: check the path"
         )
     return Fields.parse(reader.read(file), reader.relative_path(file))
-
-
-def _apply_overrides(kustomization: Fields, overrides: Fields) -> Fields:
-    """Edit a kustomization as Flux and Argo CD do: extend lists and maps, and replace the rest.
-
-    An entry of `images` or `replicas` replaces the existing entry with the same name.
-    """
-    edited = dict(kustomization.value)
-    for key, value in overrides.value.items():
-        if key in ("images", "replicas"):
-            names = {entry.get_str("name") for entry in overrides.get_maps(key)}
-            entries = kustomization.get_maps(key)
-            edited[key] = [entry.value for entry in entries if entry.get_str("name") not in names]
-        match edited.get(key), value:
-            case list(existing), list():
-                edited[key] = existing + value
-            case dict(existing), dict():
-                edited[key] = existing | value
-            case _:
-                edited[key] = value
-    return replace(kustomization, value=edited)
 
 
 class _KustomizationCopier:
@@ -213,9 +217,11 @@ class _KustomizationCopier:
         self._path = reader.relative_path(self._folder)
         # Each kustomization is copied into its own folder: k0, k1 and so on.
         self._destination = f"k{len(build.folders)}"
+        self._namespaces = ChartNamespaces("", "")
 
-    def copy(self, kustomization: Fields) -> str:
+    def copy(self, kustomization: Fields, inherited_namespace: str = "") -> str:
         """Copy the kustomization and everything that it refers to. Return the copy's path."""
+        self._namespaces = ChartNamespaces(kustomization.get_str("namespace"), inherited_namespace)
         if self._folder in self._include_stack[:-1]:
             raise AgentRejected(f"kustomization {self._path} includes itself: remove the cycle")
         if len(self._build.folders) >= _MAX_KUSTOMIZATIONS or len(self._include_stack) > _MAX_DEPTH:
@@ -234,7 +240,9 @@ class _KustomizationCopier:
             content.setdefault("resources", []).extend(self._add_charts(kustomization))
         unknown_fields = [key for key in content if not _SUPPORTED_FIELDS.fullmatch(key)]
         kustomization.reject_unsupported(*unknown_fields)
-        self._add_file("kustomization.yaml", dump(content).encode())
+        original = self._reader.find_kustomization(self._folder)
+        original = original or self._folder / "kustomization.yaml"
+        self._add_file("kustomization.yaml", dump(content).encode(), original)
         return f"../{self._destination}"
 
     def _rewrite(self, fields: Fields) -> dict[str, Any]:
@@ -269,9 +277,8 @@ class _KustomizationCopier:
         path = self._resolve_local(reference)
         # Reports link a change to its source file only if the file's copy is in `files/`.
         folder = "remote" if self._is_remote else "files"
-        return self._add_file(
-            f"{folder}/{self._reader.relative_path(path)}", self._reader.read(path)
-        )
+        name = f"{folder}/{self._reader.relative_path(path)}"
+        return self._add_file(name, self._reader.read(path), path)
 
     def copy_generator_file(self, entry: str) -> str:
         """Copy the file of a generator's `[KEY=]PATH` entry, and return the new entry."""
@@ -286,7 +293,7 @@ class _KustomizationCopier:
         if isinstance(location := parse_remote(reference), GitPath):
             root = self._get_fetched_remote(location)
             assert isinstance(root, Path)
-            reader = replace(self._reader, root=root.resolve())
+            reader = replace(self._reader, root=root.resolve(), artifact=None)
             path = reader.resolve(reader.root, location.path)
         elif _SSH_USER.match(reference):
             raise NotRenderable(
@@ -298,7 +305,8 @@ class _KustomizationCopier:
         copier = _KustomizationCopier(
             self._build, reader, location, (*self._include_stack, path), self._fetched
         )
-        return copier.copy(read_kustomization(reader, path))
+        namespace = self._namespaces.own or self._namespaces.inherited
+        return copier.copy(read_kustomization(reader, path), namespace)
 
     def copy_resource(self, reference: str) -> str:
         """Copy a file or a base, and return its new path.
@@ -350,47 +358,34 @@ class _KustomizationCopier:
             match document.value:
                 case {"apiVersion": "builtin", "kind": str(kind)} if _BUILTIN_KIND.fullmatch(kind):
                     plugins.append(dump(self._rewrite(Fields(document.value, f"{kind}: "))))
+                case {"apiVersion": version} if version != "builtin" and self._reader.artifact:
+                    raise AgentRejected(f"{self._path} needs a plug-in: external plugins disabled")
                 case _:
                     raise NotRenderable(f"{self._path} needs a plug-in, which Foretell doesn't run")
         return self._add_inline_file("---\n".join(plugins))
 
     def _add_charts(self, kustomization: Fields) -> Iterator[str]:
         """Add the `helmCharts` to the build, and yield the file that each is rendered into."""
+        if self._reader.artifact:
+            raise AgentRejected(
+                f"{self._path} has helmCharts, but Flux runs kustomize without --enable-helm: "
+                "use a HelmRelease"
+            )
         chart_home = kustomization.get_map("helmGlobals").get_str("chartHome") or "charts"
         for number, entry in enumerate(kustomization.get_maps("helmCharts")):
             file = f"chart-{number}.yaml"
-            release = self._read_release(entry, chart_home)
+            release = read_helm_chart(entry, self._find_chart(entry, chart_home), self._to_git_path)
             self._build.charts[f"{self._destination}/{file}"] = release
+            self._build.chart_namespaces[f"{self._destination}/{file}"] = self._namespaces
             yield file
 
-    def _read_release(self, entry: Fields, chart_home: str) -> Release:
-        """Translate an entry of `helmCharts` (kustomize's HelmChartInflationGenerator)."""
-        entry.reject_unsupported("nameTemplate", "devel")
+    def _find_chart(self, entry: Fields, chart_home: str) -> GitPath | RemoteChart:
         name, repository, version = map(entry.get_str, ("name", "repo", "version"))
         if repository and version:
             chart_home = f"{chart_home}/{name}-{version}"
         local = replace(self._location, path=posixpath.join(self._path, chart_home, name))
         is_local = not repository or self._reader.find(local.path).is_dir()
-        values: list[GitPath | Mapping[str, Any]] = []
-        inline, mode = entry.get_map("valuesInline").value, entry.get_str("valuesMerge")
-        if entry.get_str("valuesFile") and not (inline and mode == "replace"):
-            values.append(self._to_git_path(entry.get_str("valuesFile")))
-        elif inline and mode == "merge":
-            raise NotRenderable(
-                f"{entry.prefix}valuesMerge: merge isn't supported without valuesFile"
-            )
-        # Later values win. With "merge", the file overrides the inline values.
-        values.insert(0 if mode == "merge" else len(values), inline)
-        return Release(
-            chart=local if is_local else RemoteChart(repository, name, version),
-            name=entry.get_str("releaseName") or "release-name",
-            namespace=entry.get_str("namespace"),
-            values=(*values, *map(self._to_git_path, entry.get_strs("additionalValuesFiles"))),
-            includes_crds=entry.get_bool("includeCRDs"),
-            skips_hooks=entry.get_bool("skipHooks"),
-            skips_tests=entry.get_bool("skipTests"),
-            capabilities=entry.pick("kubeVersion", "apiVersions"),
-        )
+        return local if is_local else RemoteChart(repository, name, version)
 
     def _to_git_path(self, reference: str) -> GitPath:
         return replace(
@@ -405,8 +400,11 @@ class _KustomizationCopier:
     def _add_inline_file(self, text: str) -> str:
         return self._add_file(f"inline-{len(self._build.files)}.yaml", text.encode())
 
-    def _add_file(self, name: str, content: bytes) -> str:
-        self._build.files[f"{self._destination}/{name}"] = content
+    def _add_file(self, name: str, content: bytes, original: Path | None = None) -> str:
+        path = f"{self._destination}/{name}"
+        self._build.files[path] = content
+        if original and not self._is_remote:
+            self._build.origins[path] = posixpath.relpath(original, self._include_stack[0])
         return name
 
 

@@ -36,6 +36,12 @@ class Fields:
     def get_str(self, key: str) -> str:
         return self._get(key, "", "text")
 
+    def get_choice(self, key: str, *choices: str) -> str:
+        """Return one of the choices, or "" if the field isn't set."""
+        if (text := self.get_str(key)) not in ("", *choices):
+            raise AgentRejected(f"{self.prefix}{key}: expected one of {', '.join(choices)}")
+        return text
+
     def get_bool(self, key: str) -> bool:
         return self._get(key, False, "true or false")
 

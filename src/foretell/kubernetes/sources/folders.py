@@ -1,6 +1,7 @@
 """Find the manifests in a folder."""
 
 import os
+import posixpath
 from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
@@ -9,8 +10,9 @@ from pathlib import Path
 
 from foretell.errors import AgentRejected
 from foretell.kubernetes.helm.chart import MAX_CHART_BYTES
+from foretell.kubernetes.sources.artifacts import ArtifactFiles
 from foretell.kubernetes.sources.objects import YamlDocument
-from foretell.kubernetes.sources.specs import Folder, RenderGap
+from foretell.kubernetes.sources.specs import FluxCheck, Folder, RenderGap
 from foretell.system.reads import Reads
 from foretell.system.tree import join_without_links, safe_join
 from foretell.text.yaml import load_documents
@@ -25,6 +27,7 @@ class RepositoryReader:
 
     `root` must be a resolved path, without symbolic links. If `reads` is for that root, it gets
     each path that the result depends on. Resolve a folder before you look into it in any other way.
+    With `artifact`, it reads as Flux does, and sees only the files that Flux sees.
     """
 
     root: Path
@@ -32,6 +35,7 @@ class RepositoryReader:
     usage: Counter[str] = field(default_factory=Counter)
     """The `bytes` and `files` read so far. Readers for remote bases share this counter."""
     reads: Reads | None = None
+    artifact: ArtifactFiles | None = None
     _real_paths: dict[str, Path] = field(default_factory=dict, init=False)
 
     def record_gap(self, reason: str, source: Path | None = None) -> None:
@@ -62,10 +66,38 @@ class RepositoryReader:
 
     def resolve(self, folder: Path, relative: str) -> Path:
         """Return the real path. Raises AgentRejected if it's missing or outside the repository."""
-        path = self.find(os.path.join(self.relative_path(folder), relative).removeprefix("./"))
+        name = self._join(folder, relative)
+        path = self.find(name)
         if not path.exists():
             raise AgentRejected(f"{self.relative_path(path)} doesn't exist: check the path")
+        if not self._is_in_artifact(name, path):
+            raise AgentRejected(
+                f"{posixpath.normpath(name)} isn't in Flux's artifact: it's a link, or excluded by "
+                "an ignore rule or by sparseCheckout"
+            )
         return path
+
+    def exists(self, folder: Path, relative: str) -> bool:
+        """Return whether `resolve` finds a path. Raises AgentRejected if it's outside."""
+        path = self.find(name := self._join(folder, relative))
+        return path.exists() and self._is_in_artifact(name, path)
+
+    def _join(self, folder: Path, relative: str) -> str:
+        return os.path.join(self.relative_path(folder), relative).removeprefix("./")
+
+    def _is_in_artifact(self, name: str, path: Path) -> bool:
+        if self.artifact is None:
+            return True
+        real_name = self.relative_path(path)
+        return real_name == posixpath.normpath(name) and self.artifact.has(real_name)
+
+    def find_kustomization(self, folder: Path) -> Path | None:
+        """Return the kustomization file of a folder. Raises AgentRejected if it has several."""
+        names = [name for name in KUSTOMIZATION_FILES if os.path.lexists(folder / name)]
+        names = [name for name in names if not self.artifact or self.exists(folder, name)]
+        if len(names) > 1:
+            raise AgentRejected(f"folder {folder.name} has several kustomization files: keep one")
+        return folder / names[0] if names else None
 
     def read(self, path: Path) -> bytes:
         """Return the content of a file."""
@@ -95,33 +127,35 @@ class RepositoryReader:
     def list_resources(
         self, base: Path, folder: Folder, subfolder: Path = Path()
     ) -> Iterator[Path]:
-        """Yield the files with manifests and the folders with a kustomization, as Flux does.
+        """Yield the files with manifests and the folders with a kustomization.
 
         `base` is the directory to search, and `folder` has the options, such as `exclude`. Records
-        a gap for each empty folder, chart, link to a folder and Jsonnet file.
+        a gap for each empty folder, chart, link to a folder and Jsonnet file, unless Flux reads it.
         """
         paths = sorted((base / subfolder).iterdir())
-        if not paths:
+        if not paths and (self.artifact is None or self.artifact.settings.has_submodules):
             self.record_gap(
                 f"{self.relative_path(base / subfolder)} is empty: submodules aren't read",
                 base / subfolder,
             )
         for path in paths:
             name = subfolder / path.name
-            if path.name.startswith(".git") or _matches_any(name, folder.exclude):
+            if path.name == ".git" or _matches_any(name, folder.exclude):
+                continue
+            if path.is_symlink() and self.artifact:
                 continue
             if path.is_symlink():
                 self.resolve(path.parent, path.name)
             if path.is_dir():
                 yield from self._list_subfolder(base, folder, name)
-            elif self._has_manifests(path):
+            elif self._is_applied_by_flux(path) if self.artifact else self._has_manifests(path):
                 yield path
 
     def _list_subfolder(self, base: Path, folder: Folder, name: Path) -> Iterator[Path]:
         path = base / name
-        if find_kustomization(path):
+        if self.find_kustomization(path):
             yield path
-        elif path.is_symlink() or is_chart(path):
+        elif not self.artifact and (path.is_symlink() or is_chart(path)):
             reason = f"{self.relative_path(path)} is a chart or a link: plan it separately"
             self.record_gap(reason, path)
         else:
@@ -130,26 +164,37 @@ class RepositoryReader:
     def _has_manifests(self, path: Path) -> bool:
         """Return whether the file has Kubernetes objects to deploy. Records a gap for Jsonnet."""
         if path.suffix == ".jsonnet":
-            self.record_gap(f"{self.relative_path(path)} needs the agent jsonnet", path.parent)
-        if path.suffix not in (".yaml", ".yml", ".json"):
+            self.record_gap(f"{self.relative_path(path)} needs Jsonnet", path.parent)
+        if not path.name.endswith((".yaml", ".yml", ".json")):
             return False
         content = replace(self, reads=None).read(path)  # it's an input only if it has manifests
-        return any(
-            isinstance(document.value, dict) and document.value.keys() & {"apiVersion", "kind"}
-            for document in load_documents(content, source=self.relative_path(path))
-        )
+        return any(self._list_document_types(path, content))
+
+    def _is_applied_by_flux(self, path: Path) -> bool:
+        """Return whether Flux finds objects in the file. Records a gap if Flux refuses it."""
+        if not (path.name.endswith((".yaml", ".yml")) and self.exists(path.parent, path.name)):
+            return False
+        are_objects = self._list_document_types(path, self.read(path))
+        if are_objects and not any(are_objects):
+            reason = (
+                f"failed to decode Kubernetes YAML from {self.relative_path(path)}: missing kind. "
+                "Add a kustomization.yaml without it, or list it in .sourceignore"
+            )
+            gap = RenderGap(reason, is_error=True, lacks_objects=False, check=FluxCheck.FILES)
+            self.gaps.append(gap)
+        return any(are_objects)
+
+    def _list_document_types(self, path: Path, content: bytes) -> list[bool]:
+        """Return for each document that isn't empty whether it's meant as a Kubernetes object."""
+        return [
+            isinstance(item.value, dict) and bool(item.value.keys() & {"apiVersion", "kind"})
+            for item in load_documents(content, source=self.relative_path(path))
+            if item.value != {}
+        ]
 
 
 def _matches_any(name: Path, patterns: tuple[str, ...]) -> bool:
     return any(fnmatchcase(name.as_posix(), pattern) for pattern in patterns)
-
-
-def find_kustomization(folder: Path) -> Path | None:
-    """Return the kustomization file of a folder. Raises AgentRejected if it has several."""
-    files = [folder / name for name in KUSTOMIZATION_FILES if os.path.lexists(folder / name)]
-    if len(files) > 1:
-        raise AgentRejected(f"folder {folder.name} has several kustomization files: keep one")
-    return files[0] if files else None
 
 
 def is_chart(folder: Path) -> bool:

@@ -1,7 +1,6 @@
 """Prepare the values of a release, and read the objects that helm renders."""
 
 import copy
-import re
 from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path
@@ -15,23 +14,11 @@ from foretell.kubernetes.helm.template_files import find_template_files
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.objects import YamlDocument, parse_objects
 from foretell.kubernetes.sources.set_values import set_values
-from foretell.kubernetes.sources.specs import GitPath, NotRenderable, Release
+from foretell.kubernetes.sources.specs import GitPath, Release
 from foretell.system.tree import safe_join
+from foretell.text.nested import get_map
 
-_KEYWORDS = {"true": True, "false": False, "null": None}
-
-
-def parse_set_value(name: str, text: str, *, force_string: bool = False) -> dict[str, Any]:
-    """Return the values for `helm --set name=text`. Raises NotRenderable for lists and escapes."""
-    if "[" in name or text.startswith("{") or "\\" in text:
-        raise NotRenderable(f"parameter {name} has a list or an escape, which isn't supported")
-    value: Any = text
-    if not force_string:
-        is_number = re.fullmatch(r"0|-?[1-9][0-9]{0,17}", text)
-        value = int(text) if is_number else _KEYWORDS.get(text.lower(), text)
-    for key in reversed(re.split(r"(?<!\\)\.", name)):
-        value = {key.replace("\\.", "."): value}
-    return dict(value)
+_HELM_GENERATED = {"internal.config.kubernetes.io/helm-generated": "true"}
 
 
 def read_inputs(
@@ -75,10 +62,25 @@ def read_release_output(text: str, release: Release, chart: Chart) -> tuple[Yaml
     ]
     objects += [(value, False) for value in templates]
     return tuple(
-        YamlDocument.from_object(value, files.get(_get_kind_and_name(value), ""), is_in_crds)
+        _make_document(value, files.get(_get_kind_and_name(value), ""), is_in_crds, release)
         for value, is_in_crds in objects
         if not _is_skipped_hook(value, release)
     )
+
+
+def _make_document(
+    value: Mapping[str, Any], file: str, is_in_crds: bool, release: Release
+) -> YamlDocument:
+    if release.is_marked_for_kustomize:
+        annotations = get_map(value, "metadata", "annotations") | _HELM_GENERATED
+        value = {**value, "metadata": {**value["metadata"], "annotations": annotations}}
+    # Helm doesn't pass the objects of `crds/` to a post-renderer.
+    skips = is_in_crds or (bool(_read_helm_hook(value)) and not release.post_renders_hooks)
+    return replace(YamlDocument.from_object(value, file, is_in_crds), skips_post_renderers=skips)
+
+
+def _read_helm_hook(value: Mapping[str, Any]) -> str:
+    return Fields(value).get_map("metadata").get_map("annotations").get_str("helm.sh/hook")
 
 
 def _get_kind_and_name(value: Mapping[str, Any]) -> tuple[str, str]:
@@ -86,6 +88,6 @@ def _get_kind_and_name(value: Mapping[str, Any]) -> tuple[str, str]:
 
 
 def _is_skipped_hook(value: Mapping[str, Any], release: Release) -> bool:
-    phases = Fields(value).get_map("metadata").get_map("annotations").get_str("helm.sh/hook")
+    phases = _read_helm_hook(value)
     is_test = all(phase.strip().startswith("test") for phase in phases.split(","))
     return bool(phases) and (release.skips_hooks or (release.skips_tests and is_test))

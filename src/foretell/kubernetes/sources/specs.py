@@ -1,7 +1,8 @@
 """Describe what to render, with the same classes for Flux, Argo CD and Kustomize."""
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
+from enum import StrEnum
 from typing import Any
 
 from foretell.errors import AgentRejected
@@ -10,6 +11,20 @@ from foretell.kubernetes.diff.releases import APPLY, Deployer
 
 class NotRenderable(AgentRejected):
     """A source may be valid, but can't be rendered here. Its changes are unknown."""
+
+
+class UndeclaredField(AgentRejected):
+    """A Flux object has a field that its CRD lacks."""
+
+
+class FluxCheck(StrEnum):
+    """A kind of fault for which Flux 2.9 refuses to apply an owner's objects."""
+
+    DECRYPTION = "decryption"
+    FILES = "files"
+    NAMESPACE = "namespace"
+    SCHEMA = "schema"
+    VARIABLES = "variables"
 
 
 @dataclass(frozen=True, slots=True)
@@ -23,7 +38,8 @@ class RenderGap:
     `is_error` means that the real deployment would fail too. If `lacks_objects` is false, all
     objects were rendered, but some of their field values are unknown.
 
-    `plugin_digest` is set for a Kustomize generator plug-in, and hashes its config.
+    `plugin_digest` is set for a Kustomize generator plug-in, and hashes its config. `check` is set
+    for a fault that is an error only if it's new: see `gitops.refusals`.
     """
 
     reason: str
@@ -31,6 +47,26 @@ class RenderGap:
     is_error: bool = False
     lacks_objects: bool = True
     plugin_digest: str = field(default="", compare=False, repr=False)
+    check: FluxCheck | None = None
+
+
+@dataclass(frozen=True, slots=True, order=True)
+class Placeholder:
+    """Text that stands for a value which Foretell can't read, or must not show.
+
+    `source` is the title of the object with the value. `version` changes if the value may, and must
+    never be shown. `is_defined` means that the files prove that the value exists.
+    """
+
+    text: str
+    source: str
+    version: str = field(default="", repr=False)
+    is_defined: bool = False
+
+
+def find_placeholders(placeholders: Iterable[Placeholder], text: str) -> tuple[Placeholder, ...]:
+    """Return the placeholders that occur in a text."""
+    return tuple(item for item in placeholders if item.text and item.text in text)
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,12 +77,29 @@ class RemoteFile:
 
 
 @dataclass(frozen=True, slots=True)
+class Artifact:
+    """The settings of a Flux GitRepository that decide which files Flux sees.
+
+    `includes` has pairs of a folder in the artifact and the path that is copied there.
+    """
+
+    ignore: str = ""
+    sparse_folders: tuple[str, ...] = ()
+    includes: tuple[tuple[str, "GitPath"], ...] = ()
+    has_submodules: bool = False
+
+
+@dataclass(frozen=True, slots=True)
 class GitPath:
-    """A path in a git repository. Without `url`, it's in the planned repository."""
+    """A path in a git repository. Without `url`, it's in the planned repository.
+
+    It has an `artifact` if Flux reads it.
+    """
 
     path: str
     url: str = field(default="", repr=False)
     revision: str = ""
+    artifact: Artifact | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,7 +124,8 @@ class Assignment:
 class Release:
     """A Helm release. `values` are files and maps: later ones override earlier ones.
 
-    `assignments` then edit the merged values.
+    `assignments` then edit the merged values. `default_values` are files that replace the chart's
+    own values, in the chart's repository or else in the packed chart.
 
     `post_renderers` has the Kustomize `patches` and `images` to apply to helm's output.
     `capabilities` has `kubeVersion` and `apiVersions`.
@@ -82,12 +136,16 @@ class Release:
     namespace: str
     values: tuple[GitPath | Mapping[str, Any], ...] = field(default=(), repr=False)
     assignments: tuple[Assignment, ...] = ()
+    default_values: tuple[str, ...] = ()
     ignores_missing_files: bool = False
     skips_schema_validation: bool = False
     includes_crds: bool = True
     skips_hooks: bool = False
     skips_tests: bool = True
     post_renderers: tuple[Mapping[str, Any], ...] = ()
+    post_renders_hooks: bool = True
+    is_marked_for_kustomize: bool = False
+    """Whether its objects get the annotation by which kustomize recognizes Helm's output."""
     capabilities: Mapping[str, Any] = field(default_factory=dict)
     deployer: Deployer = APPLY
     is_install: bool = False
@@ -106,6 +164,7 @@ class Folder:
     overrides: Mapping[str, Any] = field(default_factory=dict, repr=False)
     needs_kustomization: bool = False
     exclude: tuple[str, ...] = ()
+    ignores_missing_components: bool = False
     capabilities: Mapping[str, Any] = field(default_factory=dict)
 
 
@@ -190,21 +249,41 @@ class ApplicationSet:
     clusters: tuple[ArgoCluster, ...] | None = None
 
 
+@dataclass(frozen=True, slots=True)
+class ResourceSet:
+    """The Go templates of a ResourceSet. Each is rendered with each of the `inputs`."""
+
+    templates: tuple[str, ...] = field(repr=False)
+    inputs: tuple[Mapping[str, Any], ...] = field(repr=False)
+
+
 ToolSpec = Folder | Release | JsonnetSource
 """A source that one tool renders."""
-SourceSpec = ToolSpec | ArgoSource | ApplicationSet
+SourceSpec = ToolSpec | ArgoSource | ApplicationSet | ResourceSet
+
+
+def find_includes(source: Folder | Release) -> GitPath | None:
+    """Return where a source is, if its Flux GitRepository includes other ones."""
+    location = source.location if isinstance(source, Folder) else source.chart
+    artifact = location.artifact if isinstance(location, GitPath) else None
+    return location if isinstance(location, GitPath) and artifact and artifact.includes else None
 
 
 @dataclass(frozen=True, slots=True)
 class Variables:
     """Values for Flux's `${NAME}` variables.
 
-    If `is_complete`, a variable without a value becomes its default or "". Otherwise, it's left as
-    `${NAME}`.
+    Unless `is_complete`, any `${…}` without a value stays as it is. `placeholders` has those in
+    each value. A variable without a value may come from one of the `unreadable` objects, or from an
+    `optional` one that probably doesn't exist. The `hidden` variables become placeholders.
     """
 
     values: Mapping[str, str] = field(repr=False)
     is_complete: bool = False
+    placeholders: Mapping[str, tuple[Placeholder, ...]] = field(default_factory=dict)
+    unreadable: tuple[Placeholder, ...] = ()
+    optional: tuple[Placeholder, ...] = ()
+    hidden: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -212,8 +291,9 @@ class DeploySpec:
     """The sources that one Flux or Argo CD object deploys, and their destination.
 
     `namespace` is the default namespace. `cluster` is "" for the object's own cluster. `metadata`
-    has labels and annotations for all objects. `variable_errors` has a message for each Flux
-    `substituteFrom` entry that couldn't be read. `gaps` are about fields of the object itself.
+    has labels and annotations for all objects. `gaps` are about fields of the object itself.
+    `placeholders` are those in the sources. If it `lacks_references`, an object that it names isn't
+    in git. If it `is_applied_by_flux`, Flux applies the objects itself, and not through Helm.
     """
 
     sources: tuple[SourceSpec, ...]
@@ -221,5 +301,9 @@ class DeploySpec:
     cluster: str = ""
     variables: Variables | None = None
     metadata: Mapping[str, Any] = field(default_factory=dict)
-    variable_errors: tuple[str, ...] = ()
     gaps: tuple[RenderGap, ...] = ()
+    notes: tuple[str, ...] = ()
+    placeholders: tuple[Placeholder, ...] = ()
+    lacks_references: bool = False
+    is_applied_by_flux: bool = False
+    decrypts: bool = False

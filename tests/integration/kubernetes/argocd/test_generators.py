@@ -14,8 +14,8 @@ from foretell.kubernetes.sources.objects import (
     RenderedObject,
     RenderResult,
     YamlDocument,
-    read_objects,
 )
+from foretell.kubernetes.sources.reading import read_objects
 from foretell.kubernetes.sources.specs import ApplicationSet, ArgoCluster, DeploySpec
 from foretell.model.inventory import CLUSTER_LABEL
 from foretell.text.yaml import dump
@@ -188,7 +188,7 @@ def make_secret(kind: str = "Secret", **fields: Any) -> RenderedObject:
     annotations = {"kubectl.kubernetes.io/last-applied-configuration": CANARY}
     metadata = {"name": "s", "labels": {CLUSTER_LABEL: "cluster"}, "annotations": annotations}
     text = dump({"apiVersion": "v1", "kind": kind, "metadata": metadata, **fields})
-    return read_objects([YamlDocument(text)], DeploySpec((), "argocd"))[0]
+    return read_objects([YamlDocument(text)], DeploySpec((), "argocd")).objects[0]
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,130 @@
+"""The allow-lists of Flux 2.9 and the Flux Operator 0.58."""
+
+from foretell.kubernetes.sources.allow_lists import AllowList
+from foretell.kubernetes.sources.fields import Fields
+from foretell.kubernetes.sources.objects import RenderedObject
+from foretell.kubernetes.sources.specs import NotRenderable, UndeclaredField
+
+_NAME = AllowList("name")
+_REFERENCE = AllowList("kind name namespace", irrelevant="apiVersion")
+_COMMON_METADATA = AllowList("annotations labels")
+_KUBECONFIG = AllowList(configMapRef=_NAME, secretRef=AllowList("name", irrelevant="key"))
+_IMAGE = AllowList("digest name newName newTag")
+_TARGET = AllowList("annotationSelector group kind labelSelector name namespace version")
+_PATCH = AllowList("patch", target=_TARGET)
+_WAITING = "disableWait disableWaitForJobs timeout"
+_INSTALL_OR_UPGRADE = "crds disableHooks disableSchemaValidation disableTakeOwnership"
+_RELEASE_HANDLING = f"disableOpenAPIValidation remediation serverSideApply strategy {_WAITING}"
+_CONNECTION = "interval provider secretRef timeout"
+
+_KUSTOMIZATION = AllowList(
+    "buildMetadata components deletionPolicy force ignoreMissingComponents namePrefix nameSuffix "
+    "path prune suspend targetNamespace",
+    irrelevant="dependsOn healthCheckExprs healthChecks interval retryInterval serviceAccountName "
+    "timeout wait",
+    commonMetadata=_COMMON_METADATA,
+    decryption=AllowList("provider", irrelevant="secretRef serviceAccountName"),
+    ignore=AllowList("paths", target=_TARGET),
+    images=_IMAGE,
+    kubeConfig=_KUBECONFIG,
+    patches=_PATCH,
+    postBuild=AllowList(
+        "substitute substituteStrategy", substituteFrom=AllowList("kind name optional")
+    ),
+    sourceRef=_REFERENCE,
+)
+_CHART = "chart ignoreMissingValuesFiles reconcileStrategy valuesFiles version"
+_HELM_RELEASE = AllowList(
+    "postRenderStrategy releaseName storageNamespace suspend targetNamespace values",
+    irrelevant="dependsOn driftDetection healthCheckExprs interval maxHistory persistentClient "
+    "rollback serviceAccountName timeout waitStrategy",
+    chart=AllowList(
+        irrelevant="metadata",
+        spec=AllowList(_CHART, irrelevant="interval verify", sourceRef=_REFERENCE),
+    ),
+    chartRef=_REFERENCE,
+    commonMetadata=_COMMON_METADATA,
+    install=AllowList(
+        f"{_INSTALL_OR_UPGRADE} skipCRDs", irrelevant=f"{_RELEASE_HANDLING} createNamespace replace"
+    ),
+    kubeConfig=_KUBECONFIG,
+    postRenderers=AllowList(kustomize=AllowList(images=_IMAGE, patches=_PATCH)),
+    test=AllowList("enable", irrelevant="filters ignoreFailures timeout"),
+    uninstall=AllowList(
+        irrelevant="deletionPropagation disableHooks disableWait keepHistory timeout"
+    ),
+    upgrade=AllowList(
+        f"{_INSTALL_OR_UPGRADE} chartNameChangeStrategy force",
+        irrelevant=f"{_RELEASE_HANDLING} cleanupOnFail",
+        unsupported="preserveValues",
+    ),
+    valuesFrom=AllowList("kind literal name optional targetPath valuesKey"),
+)
+_GIT_REPOSITORY = AllowList(
+    "ignore recurseSubmodules sparseCheckout suspend url",
+    irrelevant=f"{_CONNECTION} proxySecretRef serviceAccountName verify",
+    include=AllowList("fromPath toPath", repository=_NAME),
+    ref=AllowList("branch commit name tag", unsupported="semver"),
+)
+_HELM_CHART = AllowList(
+    f"{_CHART} suspend",
+    irrelevant="interval verify",
+    sourceRef=AllowList("kind name", irrelevant="apiVersion"),
+)
+_HELM_REPOSITORY = AllowList(
+    "suspend type url",
+    irrelevant=f"{_CONNECTION} accessFrom certSecretRef insecure passCredentials",
+)
+_OCI_REPOSITORY = AllowList(
+    "suspend url",
+    irrelevant=f"{_CONNECTION} certSecretRef insecure layerSelector proxySecretRef "
+    "serviceAccountName verify",
+    unsupported="ignore",
+    ref=AllowList("digest semver tag", unsupported="semverFilter"),
+)
+_ARTIFACT_GENERATOR = AllowList(
+    irrelevant="commonMetadata",
+    unsupported="pathPattern",
+    artifacts=AllowList(
+        "name", irrelevant="originRevision revision", copy=AllowList("exclude from strategy to")
+    ),
+    sources=AllowList("alias kind name namespace"),
+)
+_RESOURCE_SET = AllowList(
+    "inputs resources resourcesTemplate",
+    irrelevant="dependsOn serviceAccountName wait",
+    unsupported="inputsFrom",
+    commonMetadata=_COMMON_METADATA,
+    inputStrategy=AllowList("name", irrelevant="includeEmptyProviders"),
+    steps=AllowList("resources resourcesTemplate", irrelevant="name timeout"),
+)
+
+ALLOW_LISTS = {
+    "ArtifactGenerator": ("v1beta1", _ARTIFACT_GENERATOR),
+    "GitRepository": ("v1", _GIT_REPOSITORY),
+    "HelmChart": ("v1", _HELM_CHART),
+    "HelmRelease": ("v2", _HELM_RELEASE),
+    "HelmRepository": ("v1", _HELM_REPOSITORY),
+    "Kustomization": ("v1", _KUSTOMIZATION),
+    "OCIRepository": ("v1", _OCI_REPOSITORY),
+    "ResourceSet": ("v1", _RESOURCE_SET),
+}
+"""The API version and the allow-list of each kind."""
+
+
+def read_spec(item: RenderedObject, prefix: str = "") -> Fields:
+    """Return the `spec` of a Flux object. Errors show `prefix` before a field's path.
+
+    Raises UndeclaredField for a field that the CRD lacks, and NotRenderable for an unsupported one.
+    """
+    manifest = Fields(item.parse().value, prefix)
+    spec, (version, allow_list) = manifest.get_map("spec"), ALLOW_LISTS[item.kind]
+    if not (undeclared := allow_list.check(spec)):
+        return spec
+    # An older version may have the field. And Argo CD or Helm 3 would only drop it.
+    is_applied_strictly = not item.owners[-1].startswith(("Application", "HelmRelease"))
+    if manifest.get_str("apiVersion").endswith(f"/{version}") and is_applied_strictly:
+        raise UndeclaredField(
+            f"{undeclared[0]}: field not declared in schema of Flux 2.9. Check its name and place"
+        )
+    raise NotRenderable(f"{undeclared[0]} isn't supported")

@@ -1,0 +1,210 @@
+"""Find the sources, ConfigMaps and Secrets that a Flux object refers to."""
+
+import posixpath
+import re
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from typing import Self
+
+from foretell.errors import AgentRejected, ForetellError
+from foretell.kubernetes.flux.fields import read_spec
+from foretell.kubernetes.sources.fields import Fields
+from foretell.kubernetes.sources.objects import RenderedObject
+from foretell.kubernetes.sources.specs import Artifact, GitPath, NotRenderable
+from foretell.text.nested import find_maps, find_strings, get_field, get_map
+
+SECRET_KINDS = ("Secret", "SealedSecret", "ExternalSecret")
+"""The kinds that are a Secret, or from which a controller creates one."""
+_BOOTSTRAP_REPOSITORY = "flux-system"
+"""The name of the GitRepository that `flux bootstrap` creates for the repository itself."""
+_REFERENCED_KINDS = ("ConfigMap", "Secret", "Repository", "HelmChart")
+_FIELDS_WITHOUT_REFERENCES = ("values", "patches", "postRenderers", "healthChecks", "dependsOn")
+_PATH_IN_TEMPLATE = re.compile(r"\b(?:path|chart): [\"']?+([\w./-]*+)([<$]?)")
+_MAX_INCLUDES = 20
+
+
+def can_be_referenced(candidate: RenderedObject) -> bool:
+    """Return whether a reference in a Flux object, such as `valuesFrom`, may lead to this one."""
+    return candidate.kind in ("ConfigMap", *SECRET_KINDS) or candidate.group.startswith("source.")
+
+
+@dataclass(frozen=True, slots=True)
+class Reference:
+    """An object as a Flux object in `cluster` names it."""
+
+    cluster: str
+    kind: str
+    namespace: str
+    name: str
+
+    @classmethod
+    def to(cls, item: RenderedObject) -> Self:
+        """Return the reference to an object. An ExternalSecret stands for its Secret."""
+        kind = "Secret" if item.kind.endswith("Secret") else item.kind
+        return cls(item.cluster, kind, item.namespace, item.name)
+
+
+def list_references(owner: RenderedObject, objects: Sequence[RenderedObject]) -> list[Reference]:
+    """Return the objects that an owner names, directly or through a source. Accepts any spec."""
+    references = list(_list_references(owner))
+    sources = (
+        item
+        for item in objects
+        if item.kind in ("HelmChart", "GitRepository") and Reference.to(item) in references
+    )
+    return references + [reference for item in sources for reference in _list_references(item)]
+
+
+def _list_references(owner: RenderedObject) -> Iterator[Reference]:
+    for entry in find_maps(owner.parse().value.get("spec"), _FIELDS_WITHOUT_REFERENCES):
+        kind, name = str(entry.get("kind")), str(entry.get("name"))
+        if included := get_field(entry, "repository", "name"):
+            kind, name = "GitRepository", str(included)
+        is_bootstrap = (kind, name) == ("GitRepository", _BOOTSTRAP_REPOSITORY)
+        if kind.endswith(_REFERENCED_KINDS) and not is_bootstrap:
+            namespace = str(entry.get("namespace") or owner.namespace)
+            yield Reference(owner.cluster, kind, namespace, name)
+
+
+def list_paths(owner: RenderedObject, objects: Sequence[RenderedObject]) -> list[GitPath]:
+    """Return the paths in git that a Flux object names. Accepts any spec.
+
+    They may be in any repository. Only "." has the URL of its source, because every repository has
+    that path.
+    """
+    if owner.kind == "ResourceSet":
+        matches = _PATH_IN_TEMPLATE.findall(owner.text)
+        return [
+            GitPath(_normalize(path + "*" * len(variable))) for path, variable in matches if path
+        ]
+    spec = get_map(owner.parse().value, "spec")
+    spec = get_map(spec, "chart", "spec") or spec
+    source = get_map(spec, "sourceRef")
+    if source.get("kind") not in ("GitRepository", "ExternalArtifact"):
+        return []
+    folder = spec.get("chart") or spec.get("path") or "."
+    names = list(find_strings([folder, spec.get("valuesFiles")]))
+    names += (f"{folder}/{name}" for name in find_strings(spec.get("components")))
+    paths = [GitPath(path) for path in sorted(set(map(_normalize, names)) - {"."})]
+    if _normalize(str(folder)) == ".":
+        with suppress(ForetellError):
+            paths += ReferenceResolver(objects, owner.namespace).guess_top_folder(Fields(source))
+    return paths
+
+
+def _normalize(path: str) -> str:
+    """Return a path from the top of an artifact. Flux doesn't let `..` lead out of it."""
+    return posixpath.normpath(f"/{path.lstrip('/')}").lstrip("/") or "."
+
+
+@dataclass(frozen=True, slots=True)
+class ReferenceResolver:
+    """Finds the objects that an object in `namespace` refers to."""
+
+    objects: Sequence[RenderedObject] = field(repr=False)
+    namespace: str
+
+    def enter(self, reference: Fields) -> Self:
+        """Return the resolver for the namespace of a referenced object."""
+        return replace(self, namespace=reference.get_str("namespace") or self.namespace)
+
+    def find(self, kind: str, name: str) -> RenderedObject | None:
+        """Return the last definition of an object, if there is one."""
+        key = kind, self.namespace, name
+        return next(
+            (x for x in reversed(self.objects) if (x.kind, x.namespace, x.name) == key), None
+        )
+
+    def read_source(self, reference: Fields) -> Fields:
+        """Return the `spec` of a source. Raises NotRenderable if no planned file defines it."""
+        kind, name = reference.get_str("kind"), reference.get_str("name")
+        resolver = self.enter(reference)
+        if source := resolver.find(kind, name):
+            return read_spec(source, f"{source.title}: ")
+        if (kind, name) == ("GitRepository", _BOOTSTRAP_REPOSITORY):
+            # `flux bootstrap` creates this source. Without a URL, it means the planned repository.
+            return Fields({})
+        raise NotRenderable(
+            f"it needs {kind}/{resolver.namespace}/{name}, and none of the planned files defines it"
+        )
+
+    def guess_top_folder(self, reference: Fields) -> list[GitPath]:
+        """Return the top of a source. One that no file defines may be the planned repository."""
+        if reference.get_str("kind") != "GitRepository":
+            return [self.resolve_path(reference, ".")]
+        source = self.enter(reference).find("GitRepository", reference.get_str("name"))
+        spec = source.parse().get_map("spec") if source else Fields({})
+        return [GitPath(".", spec.get_str("url"), _read_revision(spec.get_map("ref")))]
+
+    def resolve_path(self, reference: Fields, path: str) -> GitPath:
+        """Return the repository, revision and path for a `path` in a Flux `sourceRef`."""
+        kind = reference.get_str("kind")
+        if not (kind and reference.get_str("name")):
+            raise AgentRejected(f"{reference.prefix.rstrip('.')}: expected a kind and a name")
+        if kind == "ExternalArtifact":
+            return self.enter(reference)._resolve_artifact_path(reference, _normalize(path))
+        if kind != "GitRepository":
+            raise NotRenderable(f"its files come from a source of kind {kind}, not from git")
+        spec = self.read_source(reference)
+        location = _read_location(spec, path)
+        if len(entries := spec.get_maps("include")) > _MAX_INCLUDES:
+            raise NotRenderable(f"{spec.prefix}include has more than {_MAX_INCLUDES} entries")
+        includes = tuple(map(self.enter(reference)._read_include, entries))
+        return replace(
+            location, artifact=replace(location.artifact or Artifact(), includes=includes)
+        )
+
+    def _read_include(self, entry: Fields) -> tuple[str, GitPath]:
+        name = entry.get_map("repository").get_str("name")
+        spec = self.read_source(Fields({"kind": "GitRepository", "name": name}))
+        spec.reject_unsupported("include")
+        folder = _normalize(entry.get_str("toPath") or name)
+        return folder, _read_location(spec, entry.get_str("fromPath"))
+
+    def _resolve_artifact_path(self, reference: Fields, path: str) -> GitPath:
+        name = reference.get_str("name")
+        for generator in self.objects:
+            key = generator.kind, generator.namespace
+            if key != ("ArtifactGenerator", self.namespace) or name not in generator.text:
+                continue
+            spec = read_spec(generator, f"{generator.title}: ")
+            sources = {f"@{source.get_str('alias')}": source for source in spec.get_maps("sources")}
+            for artifact in spec.get_maps("artifacts"):
+                alias, _, folder = _find_copied_folder(artifact, path).partition("/")
+                source = sources.get(alias, Fields({}))
+                if artifact.get_str("name") == name and source.get_str("kind") == "GitRepository":
+                    return self.resolve_path(source, folder + path)
+        raise NotRenderable(f"ExternalArtifact {name} isn't a plain copy of folders in git")
+
+
+def _read_location(spec: Fields, path: str) -> GitPath:
+    artifact = Artifact(
+        ignore=spec.get_str("ignore"),
+        sparse_folders=tuple(name.removeprefix("./") for name in spec.get_strs("sparseCheckout")),
+        has_submodules=spec.get_bool("recurseSubmodules"),
+    )
+    revision = _read_revision(spec.get_map("ref"))
+    return GitPath(_normalize(path), spec.get_str("url"), revision, artifact)
+
+
+def _read_revision(ref: Fields) -> str:
+    tag = f"refs/tags/{ref.get_str('tag')}" if ref.get_str("tag") else ""
+    return ref.get_str("commit") or ref.get_str("name") or tag or ref.get_str("branch")
+
+
+def _find_copied_folder(artifact: Fields, path: str) -> str:
+    """Return the source `@alias/folder/` from which a Flux ArtifactGenerator copies `path`.
+
+    For example, if the artifact copies `@repo/apps/base/**` to `@artifact/base/`, the result for
+    the path `base/web` is `@repo/apps/`. Return "" unless all `copy` entries have this form, all
+    copy from the same folder, and one of them includes `path`.
+    """
+    folders, has_path = set(), False
+    for copy in artifact.get_maps("copy"):
+        origin, target = copy.get_str("from"), copy.get_str("to").removeprefix("@artifact/")
+        if copy.pick("exclude", "strategy") or not origin.endswith(f"/{target}**"):
+            return ""
+        folders.add(origin.removesuffix(f"{target}**"))
+        has_path = has_path or f"{path}/".startswith(target)
+    return folders.pop() if has_path and len(folders) == 1 else ""

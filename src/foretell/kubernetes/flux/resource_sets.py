@@ -1,0 +1,126 @@
+"""Translate and render a ResourceSet. Source: the Flux Operator's docs, "ResourceSet CRD".
+
+Its templates are Go templates between `<<` and `>>`. Helm evaluates them with a helper chart.
+"""
+
+import json
+import re
+import zlib
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+from foretell.errors import AgentRejected
+from foretell.kubernetes.diff.identity import read_group_kind
+from foretell.kubernetes.flux.fields import read_spec
+from foretell.kubernetes.flux.translate import make_deploy_spec
+from foretell.kubernetes.sources.fields import Fields
+from foretell.kubernetes.sources.objects import (
+    RenderedObject,
+    RenderResult,
+    YamlDocument,
+    parse_objects,
+)
+from foretell.kubernetes.sources.specs import DeploySpec, NotRenderable, RenderGap, ResourceSet
+from foretell.text.nested import get_field, get_map
+from foretell.text.yaml import dump
+
+TEMPLATE_CHART = Path(__file__).with_name("template_chart")
+_GROUP = "fluxcd.controlplane.io"
+_CLUSTER_DATA_ANNOTATIONS = ("checksumFrom", "convertKubeConfigFrom", "copyFrom")
+_MAX_RENDERS = 5000
+_STRING = r'"(?:\\.|[^"\\\n])*+"?|`[^`]*+`?'
+_BRACE_OR_ACTION = re.compile(rf"\{{|<<((?:{_STRING}|(?!>>).)*+)(>>)?", re.DOTALL)
+_STRING_OR_NAME = re.compile(rf"{_STRING}|(?<![\w$.)])(?P<name>\$?\w*+)(?P<keys>(?:\.\w++)*+)")
+_NAMES = {
+    "inputs": "$inputs",
+    "slugify": 'include "slugify"',
+    "toYaml": 'include "toYaml"',
+    "mustToYaml": 'include "toYaml"',
+}
+_OPERATOR_ERROR = re.compile(r'map has no entry for key "\w+"|function "\w+" not defined')
+
+
+def read_resource_set(owner: RenderedObject, objects: Sequence[RenderedObject]) -> DeploySpec:
+    """Return what a ResourceSet with inline inputs deploys."""
+    spec = read_spec(owner)
+    templates = []
+    for step in (spec, *spec.get_maps("steps")):
+        templates += [dump(resource.value) for resource in step.get_maps("resources")]
+        templates += filter(None, [step.get_str("resourcesTemplate")])
+    inputs = _read_inputs(owner, spec)
+    if len(templates) * len(inputs) > _MAX_RENDERS:
+        raise NotRenderable(f"it has more than {_MAX_RENDERS:,} resources. Split it")
+    source = ResourceSet(tuple(templates), tuple(inputs or [{}]))
+    return replace(make_deploy_spec(source, spec, ""), is_applied_by_flux=True)
+
+
+def _read_inputs(owner: RenderedObject, spec: Fields) -> list[Mapping[str, Any]]:
+    provider = {"apiVersion": f"{_GROUP}/v1", "kind": owner.kind}
+    provider |= {"name": owner.name, "namespace": owner.namespace}
+    inputs = [{**entry.value, "provider": provider} for entry in spec.get_maps("inputs")]
+    if spec.get_map("inputStrategy").get_choice("name", "Flatten", "Permute") != "Permute":
+        return list(inputs)
+    key = "_".join(re.findall("[a-z0-9]+", owner.name))
+    return [
+        {key: entry, "id": str(zlib.adler32(f"{key}={index}".encode()))}
+        for index, entry in enumerate(inputs)
+    ]
+
+
+def make_template_values(source: ResourceSet) -> dict[str, str]:
+    """Return the values for the helper chart."""
+    templates = [
+        "{{ $inputs := .inputs }}" + _BRACE_OR_ACTION.sub(_translate_action, template)
+        for template in source.templates
+    ]
+    return {"input": json.dumps({"templates": templates, "inputs": source.inputs})}
+
+
+def _translate_action(match: re.Match[str]) -> str:
+    if match[0] == "{":
+        return '{{"{"}}'
+    if not match[2]:
+        raise AgentRejected("failed to parse template: a `<<` has no `>>`")
+    return "{{" + _STRING_OR_NAME.sub(_translate_name, match[1]) + "}}"
+
+
+def _translate_name(match: re.Match[str]) -> str:
+    """Rename what Helm lacks, and make a missing key an error."""
+    if match["name"] is None:
+        return match[0]
+    name, keys = _NAMES.get(match["name"], match["name"]), match["keys"]
+    if not keys or keys[1].isdigit() or name[:1] not in ("", "$"):
+        return name + keys
+    path = " ".join(map(json.dumps, keys[1:].split(".")))
+    return f'(and (include "require" (list {name or "."} {path})) {name}{keys})'
+
+
+def translate_error(message: str) -> AgentRejected:
+    """Return the error for Helm's message, which quotes the template and so may have secrets."""
+    if reason := _OPERATOR_ERROR.search(message):
+        return AgentRejected(f"failed to execute template: {reason[0]}")
+    return NotRenderable("its template is invalid, or needs more than Foretell can evaluate")
+
+
+def parse_template_output(output: str) -> RenderResult:
+    """Return the objects in the helper chart's output. The first definition of an object wins."""
+    objects: dict[str, YamlDocument] = {}
+    gaps = set()
+    for text in Fields.parse(output, "the rendered templates").get_strs("texts"):
+        for value in parse_objects(text, "a rendered template"):
+            metadata = value["metadata"]
+            annotations = get_map(metadata, "annotations")
+            if annotations.get(f"{_GROUP}/reconcile") == "disabled":
+                continue
+            key = read_group_kind(value), get_field(metadata, "namespace"), metadata.get("name")
+            objects.setdefault(repr(key), YamlDocument.from_object(value, ""))
+            gaps |= {
+                name for name in _CLUSTER_DATA_ANNOTATIONS if f"{_GROUP}/{name}" in annotations
+            }
+    reasons = (f"{_GROUP}/{name} needs data from the cluster" for name in sorted(gaps))
+    return RenderResult(
+        tuple(objects.values()),
+        gaps=tuple(RenderGap(text, lacks_objects=False) for text in reasons),
+    )

@@ -1,0 +1,129 @@
+"""Read what each Flux or Argo CD object deploys, and by which rules."""
+
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, replace
+
+from foretell.errors import AgentRejected, ForetellError
+from foretell.kubernetes.argocd import owner as argo_rules
+from foretell.kubernetes.argocd import translate as argo
+from foretell.kubernetes.diff.identity import GroupKind
+from foretell.kubernetes.diff.releases import APPLY, ReleaseObjects
+from foretell.kubernetes.flux import owner as flux_rules
+from foretell.kubernetes.flux.data import list_own_placeholders
+from foretell.kubernetes.flux.references import Reference, list_references
+from foretell.kubernetes.flux.releases import read_helm_release
+from foretell.kubernetes.flux.resource_sets import read_resource_set
+from foretell.kubernetes.flux.translate import read_kustomization
+from foretell.kubernetes.inputs import encode
+from foretell.kubernetes.sources.objects import RenderedObject
+from foretell.kubernetes.sources.specs import (
+    DeploySpec,
+    FluxCheck,
+    NotRenderable,
+    RenderGap,
+    UndeclaredField,
+    find_placeholders,
+)
+
+_MAX_REFERENCED_BYTES = 100 * 1024**2
+"""Each owner gets its own copy of the variables and values that it refers to."""
+_OTHER_DEPLOYERS = {
+    "addons.cluster.x-k8s.io": "ClusterResourceSet HelmChartProxy",
+    "config.projectsveltos.io": "ClusterProfile Profile",
+    "fleet.cattle.io": "Bundle GitRepo HelmOp",
+    "fluxcd.controlplane.io": "FluxInstance",
+    "gitops.kluctl.io": "KluctlDeployment",
+    "helm.cattle.io": "HelmChart HelmChartConfig",
+    "helm.crossplane.io": "Release",
+    "helm.fluxcd.io": "HelmRelease",
+    "infra.contrib.fluxcd.io": "Terraform",
+    "kappctrl.k14s.io": "App",
+    "packaging.carvel.dev": "PackageInstall",
+    "templates.weave.works": "GitOpsSet",
+}
+"""The kinds whose controllers deploy charts or files in ways that Foretell doesn't follow."""
+
+
+def _reject_other_deployer(owner: RenderedObject, objects: Sequence[RenderedObject]) -> DeploySpec:
+    raise NotRenderable("Foretell can't see what it deploys")
+
+
+SPEC_READERS: Mapping[
+    GroupKind, Callable[[RenderedObject, Sequence[RenderedObject]], DeploySpec]
+] = {
+    ("kustomize.toolkit.fluxcd.io", "Kustomization"): read_kustomization,
+    ("helm.toolkit.fluxcd.io", "HelmRelease"): read_helm_release,
+    ("fluxcd.controlplane.io", "ResourceSet"): read_resource_set,
+    ("argoproj.io", "Application"): argo.read_application,
+    ("argoproj.io", "ApplicationSet"): argo.read_application_set,
+    **{
+        (group, kind): _reject_other_deployer
+        for group, kinds in _OTHER_DEPLOYERS.items()
+        for kind in kinds.split()
+    },
+}
+_RULE_READERS = {
+    "Kustomization": flux_rules.read_kustomization_rules,
+    "HelmRelease": flux_rules.read_helm_release_rules,
+    "ResourceSet": flux_rules.read_resource_set_rules,
+    "Application": argo_rules.read_application_rules,
+    "ApplicationSet": argo_rules.read_application_set_rules,
+}
+
+
+@dataclass(frozen=True, slots=True)
+class OwnerReading:
+    """`references` are the objects that the owner names, if some of them couldn't be read."""
+
+    spec: DeploySpec | RenderGap
+    release: ReleaseObjects
+    references: Sequence[Reference] = ()
+
+
+def read_owners(
+    owners: Sequence[RenderedObject], objects: Sequence[RenderedObject]
+) -> list[OwnerReading]:
+    """Read each owner. Raises AgentRejected if their specs are too large together."""
+    readings, size_bytes = [], 0
+    for owner in owners:
+        reading = _read_owner(owner, [item for item in objects if item.cluster == owner.cluster])
+        readings.append(reading)
+        size_bytes += len(encode(reading.spec))
+        if size_bytes > _MAX_REFERENCED_BYTES:
+            raise AgentRejected(
+                f"the variables and values exceed {_MAX_REFERENCED_BYTES // 1024**2} MB together: "
+                "plan a smaller folder"
+            )
+    return readings
+
+
+def _read_owner(owner: RenderedObject, objects: Sequence[RenderedObject]) -> OwnerReading:
+    release = ReleaseObjects(APPLY, owner=owner.title)
+    is_argo = owner.group == "argoproj.io"
+    own = owner.placeholders if is_argo else tuple(list_own_placeholders(owner))
+    try:
+        if owner.kind in _RULE_READERS:
+            release = _RULE_READERS[owner.kind](owner, objects)
+        spec = SPEC_READERS[owner.group, owner.kind](owner, objects)
+    except ForetellError as error:
+        gap = make_gap(owner, error, has_placeholders=bool(own))
+        return OwnerReading(gap, release, list_references(owner, objects))
+    if own:
+        used = find_placeholders(own, encode((spec.sources, spec.namespace, spec.metadata)))
+        spec = replace(spec, placeholders=(*spec.placeholders, *used))
+    references = list_references(owner, objects) if spec.lacks_references else ()
+    return OwnerReading(spec, release, references)
+
+
+def make_gap(
+    owner: RenderedObject | None, error: ForetellError, *, has_placeholders: bool
+) -> RenderGap:
+    """Record why the sources of an owner couldn't be rendered."""
+    title = owner.title if owner else ""
+    if isinstance(error, UndeclaredField):
+        return RenderGap(str(error), title, is_error=True, check=FluxCheck.SCHEMA)
+    # The object may be valid with the real values. A Kustomization outside of git may apply the
+    # configured path, and substitute its variables.
+    may_have_variables = owner is not None and owner.owners == ("",) and "${" in owner.text
+    is_unknown = isinstance(error, NotRenderable) or has_placeholders or may_have_variables
+    return RenderGap(str(error), title, is_error=not is_unknown)

@@ -1,0 +1,178 @@
+"""Read Flux objects, and the objects that they refer to."""
+
+from dataclasses import replace
+from typing import Any
+
+import pytest
+
+from foretell.errors import AgentRejected
+from foretell.kubernetes.flux.references import list_paths
+from foretell.kubernetes.flux.releases import read_helm_release
+from foretell.kubernetes.flux.translate import read_kustomization
+from foretell.kubernetes.sources.objects import RenderedObject, YamlDocument
+from foretell.kubernetes.sources.reading import read_objects
+from foretell.kubernetes.sources.specs import DeploySpec, NotRenderable, Release, UndeclaredField
+from tests.canary import assert_absent
+from tests.real.gitops import CANARY, URL, manifest
+
+SOURCE = {"kind": "GitRepository", "name": "flux-system"}
+CHART = {"spec": {"chart": "charts/web", "sourceRef": SOURCE}}
+ENCRYPTED = "ENC[AES256_GCM,data:YQ==,type:str]"
+
+
+def parse(text: str) -> list[RenderedObject]:
+    objects = read_objects([YamlDocument(text)], DeploySpec((), "shop")).objects
+    return [replace(item, owners=("", "Kustomization/shop/parent")) for item in objects]
+
+
+def read_release(others: str = "", **spec: Any) -> DeploySpec:
+    owner, *objects = parse(manifest("HelmRelease", "web", **{"chart": CHART} | spec) + others)
+    return read_helm_release(owner, objects)
+
+
+def get_release(spec: DeploySpec) -> Release:
+    (release,) = spec.sources
+    assert isinstance(release, Release)
+    return release
+
+
+def refer(kind: str = "ConfigMap", **fields: Any) -> list[dict[str, Any]]:
+    return [{"kind": kind, "name": "data", **fields}]
+
+
+@pytest.mark.parametrize(
+    ("text", "fields", "expected"),
+    [
+        ("2", {"targetPath": "db.port"}, {"db": {"port": 2, "hosts": ["a"]}}),
+        ("'2'", {"targetPath": "db.hosts[1]"}, {"db": {"port": 1, "hosts": ["a", "2"]}}),
+        ("{b,c},db.port=3", {"targetPath": "db.hosts"}, {"db": {"port": 3, "hosts": ["b", "c"]}}),
+        ("{b,c}", {"targetPath": r"a\.b", "literal": True}, {"a.b": "{b,c}"}),
+        ("{db: {port: 2}, size: 3}", {}, {"size": 3}),
+        ("size: 3", {"valuesKey": "other", "optional": True}, {}),
+        ("size: 3", {"name": "other", "optional": True}, {}),
+    ],
+)
+def test_merges_the_values_of_a_config_map(
+    text: str, fields: dict[str, Any], expected: dict[str, Any]
+) -> None:
+    inline = {"db": {"port": 1, "hosts": ["a"]}}
+    data = manifest("ConfigMap", "data", data={"values.yaml": text})
+    spec = read_release(data, values=inline, valuesFrom=refer(**fields))
+    assert get_release(spec).values == (inline | expected,)
+
+
+KEY = "values.yaml"
+USER = {"targetPath": "db.user"}
+EXTERNAL = {"target": {"name": "data"}, "data": [{"secretKey": KEY}]}
+
+
+@pytest.mark.parametrize(
+    ("secret", "fields", "is_defined"),
+    [
+        ("", USER, False),
+        (manifest("Secret", "data"), USER, False),
+        (manifest("Secret", "data", stringData={KEY: CANARY}), USER, True),
+        (manifest("Secret", "data", data={KEY: ENCRYPTED}), USER, True),
+        (manifest("Secret", "data", stringData={KEY: f"db: {{user: {CANARY}}}"}), {}, True),
+        (manifest("SealedSecret", "data", spec={"encryptedData": {KEY: "x"}}), USER, True),
+        (manifest("ExternalSecret", "other", spec=EXTERNAL), USER, True),
+        (manifest("ExternalSecret", "data", spec={"dataFrom": [{}]}), USER, False),
+    ],
+)
+def test_a_value_of_a_secret_is_a_placeholder(
+    secret: str, fields: dict[str, Any], is_defined: bool
+) -> None:
+    spec = read_release(secret, valuesFrom=refer("Secret", **fields))
+    assert get_release(spec).values == ({"db": {"user": "placeholder-for-db-user"}},)
+    assert [item.is_defined for item in spec.placeholders] == [is_defined]
+    assert_absent(CANARY, repr(spec))
+
+
+@pytest.mark.parametrize(
+    ("others", "spec", "error", "message"),
+    [
+        ("", {"valuesFrom": refer("Secret")}, NotRenderable, "no planned file defines it"),
+        (
+            manifest("Secret", "data", data={"values.yaml": ENCRYPTED}),
+            {"valuesFrom": refer("Secret")},
+            NotRenderable,
+            "can't read it",
+        ),
+        (manifest("ConfigMap", "data"), {"valuesFrom": refer()}, AgentRejected, "key not found"),
+        ("", {"valuesFrom": refer("Service")}, AgentRejected, "expected ConfigMap or Secret"),
+        ("", {"upgrade": {"preserveValues": True}}, NotRenderable, "spec.upgrade.preserveValues"),
+        ("", {"install": {"crd": "Skip"}}, UndeclaredField, "spec.install.crd: field not declared"),
+        ("", {"chartRef": SOURCE}, AgentRejected, "either spec.chart or spec.chartRef"),
+        (
+            manifest("GitRepository", "flux-system", ref={"semver": "1.x"}),
+            {},
+            NotRenderable,
+            "flux-system: spec.ref.semver",
+        ),
+    ],
+)
+def test_says_whether_flux_or_foretell_cannot_read_a_release(
+    others: str, spec: dict[str, Any], error: type[AgentRejected], message: str
+) -> None:
+    with pytest.raises(AgentRejected, match=message) as caught:
+        read_release(others, **spec)
+    assert caught.type is error
+
+
+def test_reads_the_options_of_a_release() -> None:
+    options: Any = {"install": {"skipCRDs": True}, "upgrade": {"crds": "Skip"}}
+    options["upgrade"]["disableSchemaValidation"] = True
+    release = get_release(read_release(test={"enable": True}, **options))
+    assert (release.includes_crds, release.skips_tests) == (False, False)
+    assert release.skips_schema_validation
+
+
+def test_a_field_of_an_older_version_is_unknown() -> None:
+    text = manifest("Kustomization", "web", sourceRef=SOURCE, patchesJson6902=[{}])
+    (owner,) = parse(text.replace("/v1", "/v1beta2"))
+    with pytest.raises(NotRenderable, match=r"spec\.patchesJson6902 isn't supported"):
+        read_kustomization(owner, [])
+
+
+@pytest.mark.parametrize(
+    ("post_build", "values"),
+    [
+        ({"substitute": {}}, None),
+        ({"substituteStrategy": "Always"}, {}),
+        ({"substituteFrom": refer(), "substitute": {"A": "x\ny"}}, {"A": "xy", "B": "b"}),
+        ({"substituteFrom": refer() + refer("Secret")}, {"A": "${A}", "B": "b"}),
+    ],
+)
+def test_reads_variables(post_build: dict[str, Any], values: dict[str, str] | None) -> None:
+    owner, *objects = parse(
+        manifest("Kustomization", "web", sourceRef=SOURCE, postBuild=post_build)
+        + manifest("ConfigMap", "data", data={"A": "a", "B": "b"})
+        + manifest("Secret", "data", stringData={"A": CANARY})
+    )
+    variables = read_kustomization(owner, objects).variables
+    assert (variables and variables.values) == values
+
+
+@pytest.mark.parametrize(
+    ("spec", "message"),
+    [
+        ({"postBuild": {"substitute": {"a-b": "c"}}}, "'a-b' var name"),
+        ({"postBuild": {"substitute": {"A": 1}}}, r"spec\.postBuild\.substitute\.A: expected text"),
+        ({"postBuild": {"substituteStrategy": "always"}}, "expected one of WithVariables, Always"),
+        ({"components": ["https://git.example.test/a/b"]}, "must be local and relative"),
+        ({"sourceRef": {}}, r"spec\.sourceRef: expected a kind and a name"),
+    ],
+)
+def test_refuses_a_kustomization_as_flux_does(spec: dict[str, Any], message: str) -> None:
+    (owner,) = parse(manifest("Kustomization", "web", **{"sourceRef": SOURCE} | spec))
+    with pytest.raises(AgentRejected, match=message) as caught:
+        read_kustomization(owner, [])
+    assert caught.type is AgentRejected
+
+
+def test_the_top_folder_has_the_url_of_its_source() -> None:
+    owner, *objects = parse(
+        manifest("Kustomization", "web", sourceRef=SOURCE, path="./")
+        + manifest("GitRepository", "flux-system", url=URL)
+    )
+    assert [(item.path, item.url) for item in list_paths(owner, objects)] == [(".", URL)]
