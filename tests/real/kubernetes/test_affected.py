@@ -108,7 +108,7 @@ async def test_only_the_changed_source_is_rendered(planner: Planner) -> None:
     done = await planner.commit(FLEET, EDITED_CHART | README)
     assert list_changes(done) == ["modify ConfigMap/shop/chart"]
     assert (done.changed_files, done.failure) == ((VALUES,), "")
-    assert done.message == "the Application applies its changes at the next manual sync"
+    assert done.message == ""
     assert count_runs(planner) == {"template": 2}
 
 
@@ -431,3 +431,10 @@ async def test_only_a_random_function_needs_a_second_render(
     files["a.yaml"] = manifest("Values", "a", a=value)
     await planner.commit(files, {}, HelmAgent, plans_all=True, **config)
     assert count_runs(planner) == {"template": count}
+
+
+async def test_chart_that_drops_a_value_in_use(planner: Planner) -> None:
+    edits, values = {VALUES: "{a: chart, c: chart}"}, {"a": "x", "b": "x", "z": "x"}
+    done = await planner.commit(CHART, edits, HelmAgent, chart="charts/web", values=values)
+    messages = [item.message for item in done.results[0].findings if item.check == "unknown-values"]
+    assert messages == ["The chart web 1.0.0 no longer has the value `b`"]

@@ -1,10 +1,13 @@
 """The agents `kustomize` and `manifests` with the real programs."""
 
+import asyncio
 import subprocess
+from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
 
 import pytest
+import yaml
 
 from foretell.errors import AgentRejected
 from foretell.kubernetes.diff import compare
@@ -21,6 +24,7 @@ from foretell.testing.agents import (
     make_side,
     plan_until_done,
 )
+from foretell.text.yaml import dump
 from tests.canary import assert_absent
 from tests.real.git_server import serve_git
 from tests.real.gitops import (
@@ -148,6 +152,48 @@ async def test_helm_charts_are_rendered_and_transformed_in_child_processes(
         done = await planner.kustomize(files, {"charts/web/values.yaml": "{a: new, b: new}"})
     assert [c for c in list_changes(done) if "no-op" not in c] == ["modify ConfigMap/shop/api"]
     assert "a: new\n  b: file\n  c: inline" in done.results[0].proposed
+
+
+CHART_IN_BASE = CHART | {
+    "base/kustomization.yaml": (
+        "resources: [web.yaml]\nhelmGlobals: {chartHome: ../charts}\n"
+        "helmCharts: [{name: web, releaseName: api, valuesMerge: merge, valuesInline: {a: x, e: y}}]"
+    ),
+    "charts/web/templates/a.yaml": manifest(
+        "ConfigMap", "a", data={"a": "{{ .Release.Namespace }}"}
+    ),
+}
+ANNOTATED = {
+    KUSTOMIZATION: OVERLAY[KUSTOMIZATION]
+    + "\nbuildMetadata: [originAnnotations, transformerAnnotations]",
+    "base/kustomization.yaml": "resources: [web.yaml]\nconfigMapGenerator: [{name: a}]",
+}
+
+
+@pytest.mark.parametrize(
+    ("program", "files"),
+    [("kustomize", CHART_IN_BASE), ("kubectl", CHART_IN_BASE), ("kustomize", ANNOTATED)],
+    ids=["charts in 5.8", "charts in 5.7", "buildMetadata"],
+)
+async def test_the_output_is_that_of_the_installed_kustomize(
+    real_program: Callable[[str], Path], tmp_path: Path, program: str, files: dict[str, str]
+) -> None:
+    kustomize, helm, files = real_program(program), real_program("helm3"), OVERLAY | files
+    write_files(tmp_path / "repository", files)
+    command = [kustomize, "build" if program == "kustomize" else "kustomize", "overlays/production"]
+    command += ["--enable-helm", f"--helm-command={helm}", "--load-restrictor=LoadRestrictionsNone"]
+    output = await asyncio.to_thread(subprocess.check_output, command, cwd=tmp_path / "repository")
+    settings = make_settings(helm=helm, kustomize=kustomize, cache_dir=tmp_path / "cache")
+    async with agent_tools(settings) as tools:
+        done = await Planner(tools, tmp_path).kustomize(files, {})
+
+    expected = list(yaml.safe_load_all(output))
+    for item in expected:
+        item["metadata"].setdefault("namespace", "default")
+    assert done.results[0].has_changes is False
+    assert sorted(yaml.safe_load_all(done.results[0].proposed), key=dump) == sorted(
+        expected, key=dump
+    )
 
 
 @pytest.mark.parametrize("field", [*REFERENCES, "helmCharts: [{name: '@'}]"])

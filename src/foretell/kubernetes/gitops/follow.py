@@ -172,6 +172,10 @@ class Node:
         return 1 if self.spec.lacks_references else 0
 
 
+Start = DeploySpec | Sequence[Node]
+"""Where a walk starts: at the configured path, or at owners such as the releases of a helmfile."""
+
+
 class TreeWalk:
     """The state of a walk from one side's path through the Flux and Argo CD objects.
 
@@ -181,9 +185,11 @@ class TreeWalk:
     `defined` has the references to them.
     """
 
-    def __init__(self, renderer: SourceRenderer, deploy_spec: DeploySpec) -> None:
+    def __init__(self, renderer: SourceRenderer, start: Start) -> None:
         self.renderer = renderer
-        self.nodes = [Node(None, deploy_spec, _make_root_release(deploy_spec))]
+        if isinstance(start, DeploySpec):
+            start = [Node(None, start, _make_root_release(start))]
+        self.nodes = [replace(node) for node in start]
         self.candidates: list[RenderedObject] = []
         self.defined: set[Reference] = set()
         self._unvisited: dict[_Key, RenderedObject] = {}
@@ -316,19 +322,23 @@ def _get_key(node: Node) -> _Key:
     return node.owner.cluster, node.owner.text
 
 
-async def render_tree(renderer: SourceRenderer, deploy_spec: DeploySpec) -> ObjectTree:
+async def render_tree(renderer: SourceRenderer, start: Start) -> ObjectTree:
     """Return the objects of the spec, and everything that its Flux and Argo CD objects deploy.
 
     A source that can't be rendered is recorded in `gaps`. These errors are raised instead:
     AgentUnavailable from any source, and any ForetellError other than NotRenderable from the
-    sources of `deploy_spec` itself. Also raises AgentRejected if the tree is too large.
+    sources of the configured path. Also raises AgentRejected if the tree is too large.
     """
-    walk = TreeWalk(renderer, deploy_spec)
-    (root,) = walk.nodes
-    try:
-        walk.add_tree(root, await _render_spec(renderer, deploy_spec, root))
-    except NotRenderable as error:
-        return ObjectTree(gaps=[RenderGap(error.message)])
+    walk = TreeWalk(renderer, start)
+    if isinstance(start, DeploySpec):
+        (root,) = walk.nodes
+        try:
+            walk.add_tree(root, await _render_spec(renderer, start, root))
+        except NotRenderable as error:
+            return ObjectTree(gaps=[RenderGap(error.message)])
+    else:
+        async for node, tree in run_batches(partial(render_node, renderer), walk.nodes):
+            walk.add_tree(node, tree)
     while waiting := await walk.list_waiting():
         nodes = await walk.visit(min(node.rank for node in waiting))
         async for node, tree in run_batches(partial(render_node, renderer), nodes):
@@ -366,8 +376,7 @@ async def render_node(renderer: SourceRenderer, node: Node) -> ObjectTree:
     except AgentUnavailable:
         raise
     except ForetellError as error:
-        gap = make_gap(node.owner, error, has_placeholders=bool(node.spec.placeholders))
-        return ObjectTree(gaps=[gap])
+        return ObjectTree(gaps=[make_gap(node.owner, error, may_fail=node.spec.may_fail)])
 
 
 async def _render_source(renderer: SourceRenderer, source: SourceSpec) -> RenderResult:

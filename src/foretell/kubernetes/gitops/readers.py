@@ -106,24 +106,22 @@ def _read_owner(owner: RenderedObject, objects: Sequence[RenderedObject]) -> Own
             release = _RULE_READERS[owner.kind](owner, objects)
         spec = SPEC_READERS[owner.group, owner.kind](owner, objects)
     except ForetellError as error:
-        gap = make_gap(owner, error, has_placeholders=bool(own))
+        gap = make_gap(owner, error, may_fail=bool(own))
         return OwnerReading(gap, release, list_references(owner, objects))
     if own:
         used = find_placeholders(own, encode((spec.sources, spec.namespace, spec.metadata)))
         spec = replace(spec, placeholders=(*spec.placeholders, *used))
+    spec = replace(spec, may_fail=bool(spec.placeholders))
     references = list_references(owner, objects) if spec.lacks_references else ()
     return OwnerReading(spec, release, references)
 
 
-def make_gap(
-    owner: RenderedObject | None, error: ForetellError, *, has_placeholders: bool
-) -> RenderGap:
-    """Record why the sources of an owner couldn't be rendered."""
+def make_gap(owner: RenderedObject | None, error: ForetellError, *, may_fail: bool) -> RenderGap:
+    """Record why the sources of an owner couldn't be rendered. `may_fail` is as in DeploySpec."""
     title = owner.title if owner else ""
     if isinstance(error, UndeclaredField):
         return RenderGap(str(error), title, is_error=True, check=FluxCheck.SCHEMA)
-    # The object may be valid with the real values. A Kustomization outside of git may apply the
-    # configured path, and substitute its variables.
+    # A Kustomization outside of git may apply the configured path, and substitute its variables.
     may_have_variables = owner is not None and owner.owners == ("",) and "${" in owner.text
-    is_unknown = isinstance(error, NotRenderable) or has_placeholders or may_have_variables
+    is_unknown = isinstance(error, NotRenderable) or may_fail or may_have_variables
     return RenderGap(str(error), title, is_error=not is_unknown)

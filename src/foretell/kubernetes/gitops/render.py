@@ -10,7 +10,6 @@ from typing import TypeVar
 from foretell.engine.agent.errors import RendererError
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentError, AgentRejected
-from foretell.kubernetes.diff.releases import ChartVersion
 from foretell.kubernetes.flux.charts import build_chart
 from foretell.kubernetes.helm.chart import Chart, ChartLoader, read_chart
 from foretell.kubernetes.helm.client import (
@@ -264,9 +263,9 @@ class SourceRenderer:
             )
         gaps = (_OUTDATED_DEPENDENCY,) if chart.may_deploy_other_dependencies else ()
         values = tuple(inputs.values_to_mask)
+        version = inputs.describe_chart()
         # Flux gives the chart another version if the list of its values files changes.
-        number = "+".join((chart.info.version, *release.default_values))
-        version = ChartVersion(chart.info.name, number, chart.info.content_digest)
+        version = replace(version, version="+".join((version.version, *release.default_values)))
         return RenderResult(
             documents, second_render, gaps, values, notes=tuple(notes), chart=version
         )

@@ -307,3 +307,5 @@ class DeploySpec:
     lacks_references: bool = False
     is_applied_by_flux: bool = False
     decrypts: bool = False
+    may_fail: bool = False
+    """Whether its render may fail only in a plan, for example because of a placeholder."""
