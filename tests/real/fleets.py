@@ -70,16 +70,19 @@ def _make_folder(random: Random, app: str, objects: str = "") -> Tree:
 
 
 def _make_flux_fleet(random: Random) -> Tree:
+    common: dict[str, Any] = {"sourceRef": _GIT, "targetNamespace": "default"}
     files: Tree = {
         "cluster/source.yaml": manifest("GitRepository", "fleet", url=URL),
-        "cluster/settings.yaml": manifest("Kustomization", "settings", sourceRef=_GIT, path="vars"),
+        "cluster/settings.yaml": manifest("Kustomization", "settings", path="vars", **common),
         "vars/variables.yaml": manifest("ConfigMap", "variables", data={"SIZE": "value-12"}),
+        "vars/secret.yaml": manifest("Secret", "variables", stringData={"SIZE": "value-17"}),
         "vars/values.yaml": manifest("ConfigMap", "sizes", data={"values.yaml": "size: value-13"}),
     }
     for app in _APPS:
-        spec: dict[str, Any] = {"sourceRef": _GIT, "path": f"apps/{app}"}
+        spec: dict[str, Any] = {**common, "path": f"apps/{app}"}
         if random.random() < 0.6:
-            spec["postBuild"] = {"substituteFrom": [{"kind": "ConfigMap", "name": "variables"}]}
+            kind = random.choice(["ConfigMap", "ConfigMap", "Secret"])
+            spec["postBuild"] = {"substituteFrom": [{"kind": kind, "name": "variables"}]}
         if random.random() < 0.4:
             spec["components"] = ["../../common/component"]
         chart = {
@@ -168,6 +171,7 @@ def _add_file(random: Random, files: Tree) -> None:
             ("notes.txt", "value-15"),
             ("kustomization.yaml", "resources: [main.yaml]"),
             (".helmignore", "text.txt\n"),
+            (".sourceignore", random.choice(["main.yaml", "text.txt", "new*"])),
             ("new.yaml", manifest("ConfigMap", "new", data={"a": "value-16"})),
             ("new/new.yaml", manifest("Service", "new")),
         ]

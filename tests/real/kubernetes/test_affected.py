@@ -30,6 +30,7 @@ from tests.real.gitops import (
     manifest,
 )
 from tests.real.kubernetes.test_flux_and_argo_files import (
+    IN_DEFAULT,
     OWN_CHART,
     OWN_SOURCE,
     ROOT,
@@ -68,7 +69,7 @@ def count_runs(planner: Planner) -> dict[str, int]:
 
 
 def flux(name: str, **spec: Any) -> str:
-    return manifest("Kustomization", name, sourceRef=OWN_SOURCE, path=name, **spec)
+    return manifest("Kustomization", name, path=name, **IN_DEFAULT, **spec)
 
 
 def assert_unaffected(done: Done) -> None:
@@ -192,7 +193,8 @@ async def test_a_parents_unknown_variable_matters_to_a_changed_child(planner: Pl
         "apps/web.yaml": manifest("HelmRelease", "web", chart=OWN_CHART, values={"a": "${A}"}),
     }
     assert_unaffected(await planner.commit(files, README))
-    assert "Secrets aren't read" in (await planner.commit(files, EDITED_CHART)).message
+    done = await planner.commit(files, EDITED_CHART)
+    assert "a placeholder for a value from Secret/default/vars" in done.message
 
 
 async def test_a_variable_that_moves_to_a_secret_is_no_change(planner: Planner) -> None:
@@ -224,10 +226,15 @@ async def test_a_secret_of_an_unaffected_neighbor_is_masked(
     assert_absent(CANARY, repr(done))
 
 
-async def test_a_changed_source_ignore_is_unknown(planner: Planner) -> None:
-    files = {ROOT: flux("apps"), "apps/web.yaml": DEPLOYMENT}
+@pytest.mark.parametrize(
+    ("spec", "has_changes"), [({}, True), ({"postBuild": {"substitut": {}}}, None)]
+)
+async def test_a_source_ignore_is_an_input(
+    planner: Planner, spec: dict[str, Any], has_changes: bool | None
+) -> None:
+    files = {ROOT: flux("apps", **spec), "apps/web.yaml": DEPLOYMENT}
     done = await planner.commit(files, {".sourceignore": "web.yaml"})
-    assert (done.results[0].has_changes, done.changed_files) == (None, (".sourceignore",))
+    assert (done.results[0].has_changes, done.changed_files) == (has_changes, (".sourceignore",))
 
 
 async def test_a_plugin_shows_the_diff_of_its_files(planner: Planner) -> None:

@@ -24,6 +24,7 @@ from tests.real.kubernetes.test_helm_remotes import FakeRemote, archive, publish
 __all__ = ["archive", "remote"]
 OWN_SOURCE = {"kind": "GitRepository", "name": "flux-system"}
 OWN_CHART = {"spec": {"chart": "./charts/web", "sourceRef": OWN_SOURCE}}
+IN_DEFAULT: dict[str, Any] = {"sourceRef": OWN_SOURCE, "targetNamespace": "default"}
 ROOT = "cluster/root.yaml"
 
 
@@ -44,8 +45,8 @@ def application_set(generator: Any, name: str = "x", path: str = "base", **spec:
 
 
 async def test_a_flux_kustomization_is_built_with_its_overrides(planner: Planner) -> None:
-    root = manifest("Kustomization", "self", sourceRef=OWN_SOURCE, path="./cluster")
-    root += manifest("Kustomization", "settings", sourceRef=OWN_SOURCE, path="settings")
+    root = manifest("Kustomization", "self", path="./cluster", **IN_DEFAULT)
+    root += manifest("Kustomization", "settings", path="settings", **IN_DEFAULT)
     root += manifest(
         "Kustomization",
         "apps",
@@ -151,11 +152,11 @@ async def test_pinned_revisions_are_checked_out(planner: Planner, key: str) -> N
             "GitRepository/default/x",
         ),
         (
-            manifest("Secret", "x", stringData={"values.yaml": "a: b"})
+            manifest("Secret", "x", data={"values.yaml": "ENC[AES256_GCM,data:YQ==,type:str]"})
             + manifest(
                 "HelmRelease", "x", chart=OWN_CHART, valuesFrom=[{"kind": "Secret", "name": "x"}]
             ),
-            "Secrets aren't read",
+            "Foretell can't read it",
         ),
     ],
     ids=lambda text: "" if "\n" in text else text,
@@ -166,13 +167,6 @@ async def test_an_unsupported_source_is_unknown(planner: Planner, root, reason) 
     assert (done.results[0].has_changes, done.results[0].content_hash) == (None, "")
     assert reason in done.message
     assert (await planner.manifests(files, {}, follow=False)).results[0].has_changes is False
-
-
-async def test_a_changed_source_ignore_is_unknown(planner: Planner) -> None:
-    files = OVERLAY | {ROOT: manifest("Kustomization", "web", sourceRef=OWN_SOURCE, path="base")}
-    assert (await planner.manifests(files, {".sourceignore": "web*"})).results[
-        0
-    ].has_changes is None
 
 
 async def test_objects_that_become_unknown_are_not_deleted(planner: Planner) -> None:

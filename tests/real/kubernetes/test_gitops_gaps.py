@@ -16,8 +16,8 @@ from tests.real.gitops import (
     manifest,
 )
 from tests.real.kubernetes.test_flux_and_argo_files import (
+    IN_DEFAULT,
     OWN_CHART,
-    OWN_SOURCE,
     ROOT,
     SECRET,
     application,
@@ -28,7 +28,7 @@ REMOTE = "https://git.example.test/base"
 
 
 def flux_root(**spec: Any) -> str:
-    return manifest("Kustomization", "apps", sourceRef=OWN_SOURCE, path="apps", **spec)
+    return manifest("Kustomization", "apps", path="apps", **IN_DEFAULT, **spec)
 
 
 @pytest.mark.parametrize("step", [1, -1], ids=["into", "out of"])
@@ -50,7 +50,7 @@ async def test_a_variable_that_moves_to_a_secret_is_no_change(planner: Planner, 
         "delete Service/default/old",
         "modify Kustomization/default/apps",
     ]
-    assert "Secrets aren't read" in done.message
+    assert "a value from Secret/default/vars that may change" in done.message
 
 
 async def test_a_second_gap_with_the_same_reason_deletes_nothing(planner: Planner) -> None:
@@ -97,16 +97,18 @@ async def test_a_patch_of_a_secret_is_masked(planner: Planner, patch: str) -> No
     assert_absent(CANARY, repr(done))
 
 
-async def test_a_moved_source_ignore_is_unknown(planner: Planner) -> None:
+async def test_a_source_ignore_applies_to_its_own_folder(planner: Planner) -> None:
     files = {ROOT: flux_root(), "apps/web.yaml": DEPLOYMENT, ".sourceignore": "/web.yaml"}
     edits = {".sourceignore": None, "apps/.sourceignore": "/web.yaml"}
-    assert (await planner.manifests(files, edits)).results[0].has_changes is None
+    assert list_changes(await planner.manifests(files, edits)) == ["delete Deployment/default/web"]
 
 
 @pytest.mark.parametrize("option", ["originAnnotations", "transformerAnnotations"])
-async def test_annotations_with_paths_are_unknown(planner: Planner, option: str) -> None:
-    edits = {KUSTOMIZATION: f"{OVERLAY[KUSTOMIZATION]}\nbuildMetadata: [{option}]"}
-    assert (await planner.kustomize(OVERLAY, edits)).results[0].has_changes is None
+async def test_annotations_with_paths_of_charts_are_unknown(planner: Planner, option: str) -> None:
+    text = "helmGlobals: {chartHome: ../../charts}\nhelmCharts: [{name: web}]"
+    edits = {KUSTOMIZATION: f"{text}\nbuildMetadata: [{option}]"}
+    done = await planner.kustomize(CHART | {KUSTOMIZATION: text}, edits)
+    assert done.results[0].has_changes is None
 
 
 async def test_argo_cd_skips_marked_files(planner: Planner) -> None:

@@ -150,17 +150,17 @@ async def test_helm_charts_are_rendered_and_transformed_in_child_processes(
     async with FunctionSandbox(max_processes=1) as isolation:
         planner = replace(planner, tools=replace(planner.tools, isolation=isolation))
         done = await planner.kustomize(files, {"charts/web/values.yaml": "{a: new, b: new}"})
-    assert [c for c in list_changes(done) if "no-op" not in c] == ["modify ConfigMap/shop/api"]
+    assert [c for c in list_changes(done) if "no-op" not in c] == ["modify ConfigMap/default/api"]
     assert "a: new\n  b: file\n  c: inline" in done.results[0].proposed
 
 
 CHART_IN_BASE = CHART | {
     "base/kustomization.yaml": (
         "resources: [web.yaml]\nhelmGlobals: {chartHome: ../charts}\n"
-        "helmCharts: [{name: web, releaseName: api, valuesMerge: merge, valuesInline: {a: x, e: y}}]"
+        "helmCharts: [{name: web, releaseName: a, valuesMerge: merge, valuesInline: {a: x, e: z}}]"
     ),
     "charts/web/templates/a.yaml": manifest(
-        "ConfigMap", "a", data={"a": "{{ .Release.Namespace }}"}
+        "ConfigMap", "b", data={"a": "{{ .Release.Namespace }}"}
     ),
 }
 ANNOTATED = {

@@ -69,7 +69,8 @@ def _matches_expression(expression: KubeObject, labels: Mapping[str, Any]) -> bo
 
 def is_unresolved(value: Any) -> bool:
     """Return whether a value has a variable or a placeholder, so that its real text is unknown."""
-    return any(mark in text for text in find_strings(value) for mark in ("${", "<", "{{", "ENC["))
+    marks = ("${", "<", "{{", "ENC[", "placeholder-")
+    return any(mark in text for text in find_strings(value) for mark in marks)
 
 
 def format_field(value: KubeObject, path: FieldPath) -> str:

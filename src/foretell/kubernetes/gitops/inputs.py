@@ -55,8 +55,8 @@ class SourceInspector:
         """Return the inputs of all sources of a spec."""
         # The names of the objects that it refers to would make it look like their source.
         variables = spec.variables and Variables(spec.variables.values)
-        own_settings = replace(spec, variables=variables, placeholders=(), notes=())
-        inputs = settings = Inputs.from_settings(own_settings)
+        own = replace(spec, variables=variables, placeholders=(), notes=())
+        inputs = settings = Inputs.from_settings((own, spec.namespace or "default"))
         for source in spec.sources:
             inputs |= await self._find_source_inputs(source, settings)
         return inputs
