@@ -4,7 +4,7 @@ import posixpath
 import re
 from collections.abc import Iterator, Sequence
 
-from foretell.discovery.files import RepositoryFiles, join
+from foretell.discovery.files import RepositoryFiles
 from foretell.discovery.helmfiles import Helmfiles
 from foretell.discovery.jsonnet import JSONNET_EXTENSIONS, JsonnetFiles
 from foretell.discovery.references import (
@@ -17,7 +17,7 @@ from foretell.discovery.references import (
 )
 from foretell.kubernetes.sources.folders import KUSTOMIZATION_FILES
 from foretell.model.inventory import CLUSTER_LABEL
-from foretell.text.paths import list_parents
+from foretell.text.paths import join, list_parents
 
 _YAML = (".yaml", ".yml")
 _SKIPPED_PATH = re.compile(

@@ -1,11 +1,14 @@
 """Plan what Flux builds from a commit, with the real kustomize and helm."""
 
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import pytest
 
+from foretell.kubernetes.gitops.agent import ManifestsAgent
 from foretell.model.result import Done
+from foretell.testing.agents import plan_until_done
 from tests.canary import assert_absent
 from tests.real.gitops import CANARY, CHART, DEPLOYMENT, URL, Files, Planner, list_changes, manifest
 from tests.real.kubernetes.test_flux_and_argo_files import OWN_SOURCE, ROOT
@@ -154,6 +157,17 @@ async def test_an_unchanged_secret_is_not_unknown(planner: Planner, plans_all: b
     done = await planner.commit(SOPS, edits, plans_all=plans_all)
     assert_complete(done, "add ConfigMap/default/new")
     assert "host: api.${A}\n  size: small" in done.results[0].proposed
+
+
+async def test_a_mandatory_rule_cannot_judge_a_new_use_of_a_secret(planner: Planner) -> None:
+    async def plan(**data: str) -> str:
+        edits = {"apps/web.yaml": config_map("a", host="web.${A}", **data)}
+        context = planner.make_context(SOPS, edits, path="cluster")
+        context = replace(context, has_mandatory_rules=True)
+        return (await plan_until_done(ManifestsAgent(planner.tools), context))[0].message
+
+    assert await plan(role="view") == ""
+    assert "a new use of a value from Secret/default/vars" in await plan(role="${A}")
 
 
 async def test_only_the_users_of_a_changed_key_are_unknown(planner: Planner) -> None:

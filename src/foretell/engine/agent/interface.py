@@ -54,11 +54,13 @@ class Agent(ABC):
     optional_request_keys: frozenset[str] = frozenset()
     """Config keys that a request may set only if the inventory allows it."""
     repository_keys: frozenset[str] = frozenset()
-    """Config keys that a repository's own inventory may set on a server.
+    """Config keys that a repository's own inventory may set on a server, or in a pull request.
 
     Leave it empty if the agent runs code from the repository, or doesn't call `fetch_revisions`.
     Never add a key that makes the server connect to a URL, or that holds a credential.
     """
+    connection_keys: frozenset[str] = frozenset()
+    """Config keys that get real secrets. A pull request can't put a new URL or secret there."""
 
     @abstractmethod
     async def plan(self, context: DispatchContext, state: JsonObject | None) -> Outcome:
@@ -95,6 +97,15 @@ class Agents(Protocol):
 
     def list_problems(self) -> Mapping[str, str]:
         """Return the error message of each entry point that fails to load."""
+
+
+def describe_missing_agent(type: str, agents: Agents) -> str:
+    """Return the message for a job agent whose type isn't installed."""
+    installed = ", ".join(agents.list_types()) or "none"
+    return (
+        f"no agent of type {type!r} is installed. Change the job agent's `type`, or install its "
+        f"plug-in. Installed: {installed}"
+    )
 
 
 @dataclass(frozen=True, slots=True)

@@ -31,6 +31,7 @@ class InputType(StrEnum):
     YAML = "YAML"
     ENV = "environment file"
     SUBMODULE = "submodule"
+    GIT_ATTRIBUTES = "git attributes that rewrite files"
     HELMFILE = "helmfile"
     JSONNET = "Jsonnet"
     CUE = "CUE"
@@ -95,6 +96,21 @@ _SOURCE_CODE = re.compile(r".*\.(?:c|cc|cpp|cs|go|h|java|jsx?|kt|php|py|rb|rs|sc
 _ENV_FILE = re.compile(r".*\.env|\.env\..*|\.sourceignore")
 _VALUES_FILE = re.compile(r"(?=(?:.*[._-])?values[._-]).*\.(?:ya?ml|json)")
 _API_VERSION = re.compile(r"""(?<!\w)apiVersion["']? ?:|\bAWSTemplateFormatVersion\b""")
+
+
+def classify_opaque_file(path: str, files: ComparedFiles, *, is_read: bool) -> InputType | None:
+    """Return what a file is, if a deployer's checkout may differ from Foretell's because of it.
+
+    `is_read` says whether a target reads the path.
+    Source: gitattributes(5), "Checking-out and checking-in".
+    """
+    if is_read and files.is_submodule(path):
+        return InputType.SUBMODULE
+    if posixpath.basename(path) != ".gitattributes":
+        return None
+    before, after = (set(text.splitlines()) for text in files.read(path))
+    words = {word.partition("=")[0] for line in after - before for word in line.split()}
+    return InputType.GIT_ATTRIBUTES if words & {"ident", "working-tree-encoding"} else None
 
 
 def classify_file(path: str, files: ComparedFiles) -> InputType | None:

@@ -22,15 +22,20 @@ from foretell.kubernetes.gitops.affected import render_affected
 from foretell.kubernetes.gitops.cascade import follow_cascade
 from foretell.kubernetes.gitops.clusters import render_with_clusters
 from foretell.kubernetes.gitops.compare import RowComparer, TreeRender
-from foretell.kubernetes.gitops.follow import ObjectTree, render_tree
+from foretell.kubernetes.gitops.follow import ObjectTree
 from foretell.kubernetes.gitops.gaps import (
     align_references,
     find_incomparable_objects,
 )
 from foretell.kubernetes.gitops.installs import render_installs
-from foretell.kubernetes.gitops.placeholders import find_variables_to_hide, list_placeholder_gaps
+from foretell.kubernetes.gitops.placeholders import (
+    find_variables_to_hide,
+    list_new_uses,
+    list_placeholder_gaps,
+)
 from foretell.kubernetes.gitops.refusals import resolve_refusals
 from foretell.kubernetes.gitops.render import SharedRenderState, SourceRenderer
+from foretell.kubernetes.gitops.walk import render_tree
 from foretell.kubernetes.inputs import InputFinder
 from foretell.kubernetes.kustomize.kustomization import parse_image
 from foretell.kubernetes.sources.config import FolderConfig, make_config_reader
@@ -60,7 +65,7 @@ class ManifestsAgent(ManifestAgent[FolderConfig]):
         {
             *("allowedSources", "apiVersions", "applicationRows", "branch", "exclude", "follow"),
             *("helm", "images", "kubeVersion", "kustomization", "namespace"),
-            *("path", "repoAliases", "substitute", "timeout"),
+            *("path", "repoAliases", "revision", "substitute", "timeout"),
             *("clusters", "clusterSecrets", "plugins"),
         }
     )
@@ -108,7 +113,7 @@ class ManifestsAgent(ManifestAgent[FolderConfig]):
 
         async def render(renderers: Sequence[SourceRenderer]) -> list[ObjectTree]:
             starts = list(zip(renderers, specs, strict=True))
-            return await render_affected(finder, starts, plans_all=sides[0][0].context.plans_all)
+            return await render_affected(finder, starts, sides[0][0].context)
 
         trees = await render_with_clusters([self._make_renderer(*side) for side in sides], render)
         return [
@@ -252,7 +257,7 @@ class ManifestsAgent(ManifestAgent[FolderConfig]):
         assert isinstance(current, TreeRender | None)
         assert isinstance(proposed, TreeRender | None)
         if current and proposed:
-            current, proposed = await self._align_sides(current, proposed)
+            current, proposed = await self._align_sides(current, proposed, context)
         current, proposed = await self._follow_owners(current, proposed)
         comparer = RowComparer(self.tools.isolation, super().compare_sides, self.subject, context)
         return await comparer.compare(current, proposed, placeholders)
@@ -275,7 +280,7 @@ class ManifestsAgent(ManifestAgent[FolderConfig]):
         )
 
     async def _align_sides(
-        self, current: TreeRender, proposed: TreeRender
+        self, current: TreeRender, proposed: TreeRender, context: DispatchContext
     ) -> tuple[TreeRender, TreeRender]:
         """Remove the differences that exist only because one side couldn't be fully rendered."""
         hidden = find_variables_to_hide(current.tree, proposed.tree)
@@ -283,7 +288,9 @@ class ManifestsAgent(ManifestAgent[FolderConfig]):
             _hide_variables(current, hidden), _hide_variables(proposed, hidden)
         )
         before, after, notes = resolve_refusals(current.tree, proposed.tree)
-        after = replace(after, gaps=[*after.gaps, *list_placeholder_gaps(before, after)])
+        gaps = [*after.gaps, *list_placeholder_gaps(before, after)]
+        gaps += list_new_uses(before, after) if context.has_mandatory_rules else ()
+        after = replace(after, gaps=gaps)
         incomparable = find_incomparable_objects(before, after)
         incomparable |= find_incomparable_objects(after, before)
         if incomparable:

@@ -4,7 +4,7 @@ from collections import defaultdict
 from collections.abc import Collection, Iterator
 
 from foretell.kubernetes.gitops.follow import ObjectTree
-from foretell.kubernetes.sources.specs import Placeholder, RenderGap
+from foretell.kubernetes.sources.specs import Placeholder, RenderGap, find_placeholders
 
 
 def find_variables_to_hide(current: ObjectTree, proposed: ObjectTree) -> dict[str, list[str]]:
@@ -59,3 +59,14 @@ def _list_gaps(
         detail = "may change with this commit" if source in differing else "only the cluster has"
         reason = f"it uses a value from {source} that {detail}"
         yield RenderGap(reason, title, lacks_objects=False)
+
+
+def list_new_uses(current: ObjectTree, proposed: ObjectTree) -> Iterator[RenderGap]:
+    """Yield a gap for each object with a placeholder on a new line, which a rule can't judge."""
+    before = {item.key: item.text for item in current.objects}
+    for item in proposed.objects:
+        if item.placeholders and item.text != (text := before.get(item.key, "")):
+            added = "\n".join(set(item.text.split("\n")) - set(text.split("\n")))
+            for source in sorted({x.source for x in find_placeholders(item.placeholders, added)}):
+                reason = f"it has a new use of a value from {source}, which rules can't see"
+                yield RenderGap(reason, item.title, lacks_objects=False)

@@ -15,8 +15,9 @@ from foretell.kubernetes.gitops.affected import render_affected
 from foretell.kubernetes.gitops.agent import ManifestsAgent
 from foretell.kubernetes.gitops.clusters import render_with_clusters
 from foretell.kubernetes.gitops.compare import TreeRender
-from foretell.kubernetes.gitops.follow import Node, ObjectTree, render_tree
+from foretell.kubernetes.gitops.follow import Node, ObjectTree
 from foretell.kubernetes.gitops.render import SourceRenderer
+from foretell.kubernetes.gitops.walk import render_tree
 from foretell.kubernetes.helmfile.cli import build_helmfile
 from foretell.kubernetes.helmfile.releases import ReleaseSet, UnknownPart, read_releases
 from foretell.kubernetes.inputs import InputFinder
@@ -76,18 +77,17 @@ class HelmfileAgent(ManifestsAgent):
         if any(item.has_failed for item in sets):
             sets = _keep_only_failures(sets)
         sets, notes = _mark_abandoned(sets, is_removed=proposed is None)
-        plans_all = sides[0].context.plans_all
 
         async def render(renderers: Sequence[SourceRenderer]) -> list[ObjectTree]:
             starts = list(zip(renderers, _make_nodes(sets), strict=True))
             if finder:
-                return await render_affected(finder, starts, plans_all=plans_all)
+                return await render_affected(finder, starts, sides[0].context)
             return [await render_tree(*start) for start in starts]
 
         renderers = list(map(self._make_renderer, sides, checkouts))
         trees = await render_with_clusters(renderers, render)
         if finder:
-            await _add_changes(finder, trees, sets, plans_all=plans_all)
+            await _add_changes(finder, trees, sets, plans_all=sides[0].context.plans_all)
         else:
             for tree, release_set in zip(trees, sets, strict=True):
                 tree.gaps += (part.gap for part in release_set.list_unknown_parts())

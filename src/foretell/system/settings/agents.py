@@ -58,7 +58,9 @@ def make_settings(**values: Any) -> Settings:
     return make_settings_model()(**values)
 
 
-def make_agent_settings(settings: Settings, *, trusted: bool) -> AgentSettings:
+def make_agent_settings(
+    settings: Settings, *, trusted: bool, in_pipeline: bool = False
+) -> AgentSettings:
     """Return the settings that agents can read."""
     values = dict(settings)
     names = (settings.github_private_key_file, os.environ.get("FORETELL_CONFIG"))
@@ -70,6 +72,8 @@ def make_agent_settings(settings: Settings, *, trusted: bool) -> AgentSettings:
         chart_roots=settings.chart_roots,
         private_hosts=settings.private_hosts,
         private_paths=(settings.data_dir, settings.cache_dir, *files),
+        in_pipeline=in_pipeline,
+        unlisted_sources=settings.unlisted_sources,
         declared={
             model: model(**{name: values[name] for name in model.model_fields if name in values})
             for model in load_agent_settings_models()

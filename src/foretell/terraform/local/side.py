@@ -86,7 +86,7 @@ async def prepare_side(
     with mask_errors(resolved.secrets):
         config = CONFIG.read(resolved.value)
         settings, names = tools.settings, get_name_patterns(context.compare)
-        allowed = None if settings.trusted else settings.get(TerraformSettings).terraform_env
+        allowed = None if settings.is_local else settings.get(TerraformSettings).terraform_env
         env = select_env_variables(config.env, tools.secrets, allowed, names)
     for name, value in env.variables.items():
         if config.plan_key and config.plan_key in value:
@@ -101,6 +101,18 @@ def reject_forge_tokens(config: TerraformConfig) -> None:
         raise AgentRejected(
             f"env: {', '.join(names)} not allowed in a job that comments, because Terraform could "
             "then write the comment and the check. Pass another token as TF_VAR_…"
+        )
+
+
+def reject_readable_plan_key(side: Side, secrets: SecretResolver) -> None:
+    """Raise AgentRejected if this job, which is meant to have no plan key, has it."""
+    try:
+        has_key = bool(secrets.resolve(side.agent_config.get("planKey")).secrets)
+    except AgentRejected:
+        has_key = False
+    if has_key:
+        raise AgentRejected(
+            "the job that runs Terraform has the plan key: pass it only to the job that comments"
         )
 
 
