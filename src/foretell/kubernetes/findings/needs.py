@@ -30,7 +30,7 @@ def _list_words(before: Sequence[ClusterObject], after: Sequence[ClusterObject])
     ):
         is_crd = old.identity.kind == "CustomResourceDefinition"
         yield namespace, old.identity.name.partition(".")[2] if is_crd else old.identity.name
-    if new is None and (secret := find_owned_secret(old)):
+    if (secret := find_owned_secret(old)) and not (new and find_owned_secret(new) == secret):
         yield namespace, secret.name
     if old.identity.group_kind in POD_PATHS:
         has_ports = new is not None and list_ports(old.pod) <= list_ports(new.pod)

@@ -21,8 +21,7 @@ def is_created_again(cluster: Transition, address: Address) -> bool:
         return True
     for item in _list_nearby(cluster, address.namespace):
         if address.kind == "Secret" and _makes_secrets(item):
-            names = {item.identity.name, *find_strings(item.value.get("spec"))}
-            if address.name in names:
+            if address.name in _list_secret_names(item):
                 return True
         elif cluster.is_changed(item) and item.identity.kind == address.kind:
             if is_unresolved(item.identity.name):
@@ -78,6 +77,12 @@ def _makes_secrets(item: ClusterObject) -> bool:
     return (is_route and has_issuer) or (
         bool(item.identity.group) and item.identity.kind.endswith(_SECRET_MAKERS)
     )
+
+
+def _list_secret_names(item: ClusterObject) -> Collection[str]:
+    if (secret := find_owned_secret(item)) and not is_unresolved(secret.name):
+        return [secret.name]
+    return {item.identity.name, *find_strings(item.value.get("spec"))}
 
 
 def _is_operated(item: ClusterObject) -> bool:

@@ -20,22 +20,22 @@ from foretell.text.nested import get_field, get_maps
 
 _PART_NOUNS = {"ConfigMap": "key", "Secret": "key", "Service": "port", "Gateway": "listener"}
 _BINDINGS = [("rbac.authorization.k8s.io", kind) for kind in ("RoleBinding", "ClusterRoleBinding")]
-_TYPO_SIMILARITY = 0.85
+_TYPO_SIMILARITY = 0.8
 _WITHOUT_DIGITS = str.maketrans("", "", digits)
 
 
 def check_removed_objects(cluster: Transition) -> Iterator[RawFinding]:
     """Find references to objects that the change deletes or renames."""
     removed = {item.address: item for item in cluster.removed}
-    removed |= {
-        address: item for item in cluster.removed if (address := operators.find_owned_secret(item))
-    }
+    for old in (change.before for change in cluster.changes if change.before):
+        if address := operators.find_owned_secret(old):
+            removed[address] = old
     gone = {address for address in removed if not cluster.after.find(address)}
     for item, link in _list_needed_links(cluster) if gone else ():
         if link.part or link.target not in gone or operators.is_created_again(cluster, link.target):
             continue
         cause = removed[link.target]
-        verb = "renames" if _is_renamed(cluster, cause) else "deletes"
+        verb = "renames" if _find_renamed(cluster, cause) else "deletes"
         message = f"{item} still {link.verb} {link.target}, which this change {verb}"
         if cause.address != link.target:
             message = f"{item} still {link.verb} {link.target}, which {cause} no longer creates"
@@ -65,7 +65,7 @@ def check_changed_references(cluster: Transition) -> Iterator[RawFinding]:
             if operators.is_created_again(cluster, target):
                 continue
             message = f"{item} now {link.verb} {target}, which the manifests don't have"
-            meant = _find_similar(cluster.after, previous, target)
+            meant = _find_similar(cluster, previous, target)
             if meant:
                 message += f". They have {meant.identity.title}"
             is_certain = (meant or link.verb == "scales") and not operators.may_exist_elsewhere(
@@ -151,17 +151,18 @@ def _is_existing_claim(cluster: Transition, item: ClusterObject) -> bool:
     return item.identity.kind == "PersistentVolumeClaim" and item.identity in cluster.before.objects
 
 
-def _is_renamed(cluster: Transition, old: ClusterObject) -> bool:
-    """Return whether a new object in its namespace has the same content."""
+def _find_renamed(cluster: Transition, old: ClusterObject) -> ClusterObject | None:
+    """Return a new object in its namespace that has the same content."""
     content = {**old.value, "metadata": None}
-    return any(
-        item.identity.scope == old.identity.scope and {**item.value, "metadata": None} == content
-        for item in cluster.added
-    )
+    siblings = (item for item in cluster.added if item.identity.scope == old.identity.scope)
+    return next((item for item in siblings if {**item.value, "metadata": None} == content), None)
 
 
-def _find_similar(snapshot: Snapshot, previous: Address, target: Address) -> ClusterObject | None:
-    """Return the object that stayed in its namespace, or whose name differs only by a typo."""
+def _find_similar(cluster: Transition, previous: Address, target: Address) -> ClusterObject | None:
+    """Return the object that stayed in its namespace, replaces `previous`, or has a typo."""
+    snapshot = cluster.after
+    if not snapshot.find(previous) and (old := cluster.before.find(previous)):
+        return _find_renamed(cluster, old)
     if (previous.kind, previous.name) == (target.kind, target.name):
         return snapshot.find(previous)
     names = [

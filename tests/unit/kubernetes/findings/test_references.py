@@ -144,6 +144,17 @@ CASES: dict[str, tuple[list[KubeObject], list[KubeObject], list[str]]] = {
         [renamed(LESS, "flags-h84fc6m2tk"), reader("flags-h84fc6m2tk")],
         [],
     ),
+    "an operator's Secret is renamed": (
+        [EXTERNAL, SECRET_READER],
+        [EXTERNAL | {"spec": {"target": {"name": "sql"}}}, SECRET_READER],
+        [MISSING],
+    ),
+    "an operator's Secret stays": (
+        [EXTERNAL, SECRET_READER],
+        [renamed(EXTERNAL, "safe"), SECRET_READER],
+        [],
+    ),
+    "two new names": ([CONFIG, reader()], [renamed(CONFIG, "toggles"), reader("knobs")], [MISSING]),
     "typo": ([CONFIG, reader()], [CONFIG, reader("flagss")], [MISSING]),
     "to an unknown object": (
         [CONFIG, reader()],
