@@ -133,7 +133,7 @@ def _list_alerts(rollup: TargetRollup) -> list[CellPart]:
     count = count_violations(rollup)
     texts = (
         "will fail" if is_failing(rollup) else "",
-        "breaks something" if is_breaking(rollup) else "",
+        "breaks" if is_breaking(rollup) else "",
         format_count(count, "violation") if count else "",
     )
     return [CellPart(text, Style.ALERT) for text in texts if text]

@@ -470,6 +470,7 @@ FIELDS = [
     "isForgotten",
     "isRegenerated",
     "isSuppressed",
+    *("isApplied", "effect", "reason", "owner"),
 ]
 
 

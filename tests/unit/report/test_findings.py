@@ -18,6 +18,7 @@ from foretell.model.rollup import ResultState, TargetState
 from foretell.model.summary import Conclusion, PlanReport
 from foretell.model.verdict import judge_findings
 from foretell.report.document import encode_report, read_report
+from foretell.report.edits import group_edits
 from foretell.report.findings import list_finding_lines
 from foretell.report.html.files import render_plan_file
 from foretell.report.markdown.check import Level, make_commit_check, make_plan_check
@@ -105,6 +106,11 @@ def test_only_fails_blocks(
     assert (report.choose_exit_code(), report.conclusion) == (exit_code, conclusion)
     first = make_commit_check(report).annotations[0]
     assert (first.path, first.level, first.title) == ("seed.yaml", level, finding.check)
+
+
+def test_target_that_breaks_has_its_own_edit() -> None:
+    targets = Scenario([target_with("eu", BREAKS), target_with("us")]).report().targets
+    assert len(group_edits(targets)) == 2
 
 
 def test_json_has_the_findings_of_each_target() -> None:
