@@ -49,7 +49,7 @@ class SourceTree:
 
 
 @dataclass(frozen=True, slots=True)
-class AllowList:
+class AllowedLocations:
     """The folders and URLs that an agent may read, with everything below them. None allows all."""
 
     entries: Sequence[UrlOrPath] | None
@@ -92,10 +92,10 @@ class Sources:
     def __init__(self, settings: AgentSettings) -> None:
         self.cache_limit = CacheLimit.from_settings(settings)
         self._cache_root = settings.cache_dir / "checkouts"
-        self._allow_list = AllowList.from_settings(settings, settings.chart_roots)
+        self._allow_list = AllowedLocations.from_settings(settings, settings.chart_roots)
         self._roots = (Path("/"),) if settings.trusted else settings.chart_roots
         self._checkouts = self._allow_list.make_checkouts(settings)
-        self._unrestricted_checkouts = AllowList(None).make_checkouts(settings)
+        self._unrestricted_checkouts = AllowedLocations(None).make_checkouts(settings)
         # A `Source` never changes, so git runs once for all targets.
         self._git_results = MemoryCache()
 

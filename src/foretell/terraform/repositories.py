@@ -11,7 +11,7 @@ from foretell.model.digest import digest
 from foretell.model.plan import CommitRef, PlanId
 from foretell.system.git.checkouts import FULL_SHA, Checkouts
 from foretell.system.memory_cache import MemoryCache
-from foretell.system.sources import AllowList, is_planned_repository
+from foretell.system.sources import AllowedLocations, is_planned_repository
 from foretell.terraform.settings import TerraformRepositorySettings
 from foretell.text.urls import Url, UrlOrPath, parse_url_or_path
 
@@ -51,14 +51,16 @@ class Repositories:
     """
 
     checkouts: Checkouts
-    allow_list: AllowList
+    allow_list: AllowedLocations
     cache: MemoryCache
 
     @classmethod
     def from_tools(cls, tools: AgentTools) -> "Repositories":
         """Allow the repositories that the settings list, even if they are on private servers."""
         locations = tools.settings.get(TerraformRepositorySettings).terraform_repositories
-        allow_list = AllowList.from_settings(tools.settings, map(parse_url_or_path, locations))
+        allow_list = AllowedLocations.from_settings(
+            tools.settings, map(parse_url_or_path, locations)
+        )
         return cls(allow_list.make_checkouts(tools.settings), allow_list, tools.cache)
 
     async def find_commit(

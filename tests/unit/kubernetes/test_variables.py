@@ -2,7 +2,7 @@ import pytest
 
 from foretell.errors import AgentRejected
 from foretell.kubernetes.sources.specs import Placeholder, Variables
-from foretell.kubernetes.sources.variables import InvalidExpression, Substitution
+from foretell.kubernetes.sources.variables import InvalidSubstitution, Substitution
 
 VALUES = {"ZONE": "eu-west-1", "APP": "till", "EMPTY": "", "FILE": "a/b.tar.gz", "UP": "ÄB"}
 SECRET = Placeholder("${DOMAIN}", "Secret/shop/vars", "1", is_defined=True)
@@ -48,7 +48,7 @@ def test_finds_a_variable_without_a_value(text: str) -> None:
     ["${}", "${{ a }}", "${a.b}", "${A-b}", "${A:-b", "${A/b}", "${A#}", "${A:1:}", "${A:-" * 50],
 )
 def test_only_flux_refuses_an_invalid_expression(text: str) -> None:
-    with pytest.raises(InvalidExpression):
+    with pytest.raises(InvalidSubstitution):
         Substitution(Variables(VALUES, is_complete=True)).expand(text)
     assert Substitution(Variables(VALUES)).expand(text).text == text
 

@@ -10,7 +10,7 @@ from foretell.model.context import Side, Source
 from foretell.model.plan import CommitRef, PlanId
 from foretell.system.git import Checkouts
 from foretell.system.memory_cache import MemoryCache
-from foretell.system.sources import AllowList
+from foretell.system.sources import AllowedLocations
 from foretell.terraform.repositories import Repositories, RepositoryLocation
 from foretell.testing.agents import make_side
 from foretell.text.urls import UrlOrPath, parse_url_or_path
@@ -23,7 +23,7 @@ def make_repositories(
 ) -> Repositories:
     """Allow only these addresses, as on a server. None allows all, as on the command line."""
     addresses = None if allowed is None else [parse_url_or_path(address) for address in allowed]
-    return Repositories(checkouts or Checkouts(cache), AllowList(addresses), MemoryCache())
+    return Repositories(checkouts or Checkouts(cache), AllowedLocations(addresses), MemoryCache())
 
 
 async def expect_rejection(

@@ -30,7 +30,7 @@ def can_be_referenced(candidate: RenderedObject) -> bool:
 
 
 @dataclass(frozen=True, slots=True)
-class Reference:
+class FluxReference:
     """An object as a Flux object in `cluster` names it."""
 
     cluster: str
@@ -45,18 +45,20 @@ class Reference:
         return cls(item.cluster, kind, item.namespace, item.name)
 
 
-def list_references(owner: RenderedObject, objects: Sequence[RenderedObject]) -> list[Reference]:
+def list_references(
+    owner: RenderedObject, objects: Sequence[RenderedObject]
+) -> list[FluxReference]:
     """Return the objects that an owner names, directly or through a source. Accepts any spec."""
     references = list(_list_references(owner))
     sources = (
         item
         for item in objects
-        if item.kind in ("HelmChart", "GitRepository") and Reference.to(item) in references
+        if item.kind in ("HelmChart", "GitRepository") and FluxReference.to(item) in references
     )
     return references + [reference for item in sources for reference in _list_references(item)]
 
 
-def _list_references(owner: RenderedObject) -> Iterator[Reference]:
+def _list_references(owner: RenderedObject) -> Iterator[FluxReference]:
     for entry in find_maps(owner.parse().value.get("spec"), _FIELDS_WITHOUT_REFERENCES):
         kind, name = str(entry.get("kind")), str(entry.get("name"))
         if included := get_field(entry, "repository", "name"):
@@ -64,7 +66,7 @@ def _list_references(owner: RenderedObject) -> Iterator[Reference]:
         is_bootstrap = (kind, name) == ("GitRepository", _BOOTSTRAP_REPOSITORY)
         if kind.endswith(_REFERENCED_KINDS) and not is_bootstrap:
             namespace = str(entry.get("namespace") or owner.namespace)
-            yield Reference(owner.cluster, kind, namespace, name)
+            yield FluxReference(owner.cluster, kind, namespace, name)
 
 
 def list_paths(owner: RenderedObject, objects: Sequence[RenderedObject]) -> list[GitPath]:

@@ -15,7 +15,7 @@ from foretell.kubernetes.argocd.clusters import may_use_clusters
 from foretell.kubernetes.diff.effects import DeletedScope
 from foretell.kubernetes.diff.identity import KUSTOMIZE_HASH
 from foretell.kubernetes.findings.needs import list_search_words
-from foretell.kubernetes.flux.references import SECRET_KINDS, Reference
+from foretell.kubernetes.flux.references import SECRET_KINDS, FluxReference
 from foretell.kubernetes.gitops.applications import is_application_title
 from foretell.kubernetes.gitops.cascade import follow_cascade
 from foretell.kubernetes.gitops.follow import Node, ObjectTree, render_node, run_batches
@@ -154,7 +154,9 @@ class _JointWalk:
 
     async def _add_entries(self, walk: TreeWalk, nodes: Sequence[Node]) -> None:
         inspector = SourceInspector(self._finder, walk.renderer)
-        charts = {Reference.to(item): item for item in walk.candidates if item.kind == "HelmChart"}
+        charts = {
+            FluxReference.to(item): item for item in walk.candidates if item.kind == "HelmChart"
+        }
         for node in nodes:
             spec, owner = node.spec, node.owner
             if isinstance(spec, DeploySpec):
@@ -231,7 +233,7 @@ class _JointWalk:
 
         A Secret is only worth the search if its user is rendered.
         """
-        missing = set[Reference]()
+        missing = set[FluxReference]()
         for walk in self._walks:
             waiting = (item for node in await walk.list_waiting() for item in node.references)
             references = {item for item in waiting if item.kind != "Secret"}
@@ -268,16 +270,19 @@ class _JointWalk:
         changed = {key: objects[key, text] for key, text in before.keys() ^ after.keys()}
         added_or_removed = {key for key, _ in before} ^ {key for key, _ in after}
         # An object that can't be read can change without a change in the specs that name it.
-        references = set(map(Reference.to, changed.values()))
+        references = set(map(FluxReference.to, changed.values()))
         users = (
             item.key for item in self._entries if references.intersection(item.node.references)
         )
         if self._mark_affected(users):
             return True
-        by_name = defaultdict[str, list[tuple[Reference, bool]]](list)
+        by_name = defaultdict[str, list[tuple[FluxReference, bool]]](list)
         for key, item in changed.items():
             name, is_added_or_removed = KUSTOMIZE_HASH.sub("", item.name), key in added_or_removed
-            for reference in {Reference.to(item), replace(Reference.to(item), kind=item.kind)}:
+            for reference in {
+                FluxReference.to(item),
+                replace(FluxReference.to(item), kind=item.kind),
+            }:
                 by_name[name].append((reference, is_added_or_removed))
         return bool(by_name) and await self._search_skipped(_is_neighbor, by_name)
 
@@ -411,11 +416,11 @@ def _select_sources(
     return [key for key, source in sources.items() if is_needed(source, objects)]
 
 
-def _may_provide_any(source: _SkippedSource, references: Iterable[Reference]) -> bool:
+def _may_provide_any(source: _SkippedSource, references: Iterable[FluxReference]) -> bool:
     return any(_may_provide(source, reference) for reference in references)
 
 
-def _may_provide(source: _SkippedSource, reference: Reference) -> bool:
+def _may_provide(source: _SkippedSource, reference: FluxReference) -> bool:
     kind, namespace, name = reference.kind, reference.namespace, reference.name
     if reference.cluster != source.cluster:
         return False
@@ -430,7 +435,7 @@ def _may_provide(source: _SkippedSource, reference: Reference) -> bool:
 
 
 def _is_neighbor(
-    source: _SkippedSource, changes: Mapping[str, Sequence[tuple[Reference, bool]]]
+    source: _SkippedSource, changes: Mapping[str, Sequence[tuple[FluxReference, bool]]]
 ) -> bool:
     """Return whether a skipped source must be rendered to report the changes of other sources.
 

@@ -8,7 +8,7 @@ from typing import Any, TypeVar
 from foretell.errors import AgentRejected, AgentUnavailable, ForetellError
 from foretell.kubernetes.diff.effects import DeletedScope
 from foretell.kubernetes.diff.releases import ChartVersion, ReleaseObjects
-from foretell.kubernetes.flux.references import Reference
+from foretell.kubernetes.flux.references import FluxReference
 from foretell.kubernetes.gitops.argo import render_application_set, render_argo_source
 from foretell.kubernetes.gitops.flux import render_resource_set, render_with_includes
 from foretell.kubernetes.gitops.readers import make_gap
@@ -119,7 +119,7 @@ class Node:
     spec: DeploySpec | RenderGap
     release: ReleaseObjects
     tree: ObjectTree | None = None
-    references: Sequence[Reference] = ()
+    references: Sequence[FluxReference] = ()
     is_discarded: bool = False
     replaced_by: str = ""
 

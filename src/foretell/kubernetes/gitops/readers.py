@@ -10,7 +10,7 @@ from foretell.kubernetes.diff.identity import GroupKind
 from foretell.kubernetes.diff.releases import APPLY, ReleaseObjects
 from foretell.kubernetes.flux import owner as flux_rules
 from foretell.kubernetes.flux.data import list_own_placeholders
-from foretell.kubernetes.flux.references import Reference, list_references
+from foretell.kubernetes.flux.references import FluxReference, list_references
 from foretell.kubernetes.flux.releases import read_helm_release
 from foretell.kubernetes.flux.resource_sets import read_resource_set
 from foretell.kubernetes.flux.translate import read_kustomization
@@ -77,7 +77,7 @@ class OwnerReading:
 
     spec: DeploySpec | RenderGap
     release: ReleaseObjects
-    references: Sequence[Reference] = ()
+    references: Sequence[FluxReference] = ()
 
 
 def read_owners(

@@ -9,7 +9,7 @@ from functools import partial
 
 from foretell.kubernetes.argocd.clusters import add_clusters
 from foretell.kubernetes.diff.releases import APPLY, ReleaseObjects
-from foretell.kubernetes.flux.references import Reference, can_be_referenced
+from foretell.kubernetes.flux.references import FluxReference, can_be_referenced
 from foretell.kubernetes.gitops.follow import (
     Node,
     ObjectTree,
@@ -46,11 +46,11 @@ class TreeWalk:
             start = [Node(None, start, _make_root_release(start))]
         self.nodes = [replace(node) for node in start]
         self.candidates: list[RenderedObject] = []
-        self.defined: set[Reference] = set()
+        self.defined: set[FluxReference] = set()
         self._unvisited: dict[_Key, RenderedObject] = {}
         self._visited: dict[_Key, Node] = {}
         self._parents: dict[_Key, Node] = {}
-        self._lacking = defaultdict[Reference, list[Node]](list)
+        self._lacking = defaultdict[FluxReference, list[Node]](list)
         self._waiting: list[Node] | None = []
         self._size_bytes = 0
 
@@ -66,8 +66,8 @@ class TreeWalk:
             key = item.cluster, item.text
             if can_be_referenced(item):
                 self.candidates.append(item)
-                self.defined.add(Reference.to(item))
-                outdated += self._lacking.pop(Reference.to(item), ())
+                self.defined.add(FluxReference.to(item))
+                outdated += self._lacking.pop(FluxReference.to(item), ())
                 self._waiting = None
             elif (item.group, item.kind) in SPEC_READERS and key not in self._visited:
                 self._unvisited[key], self._parents[key] = item, node

@@ -21,7 +21,7 @@ from foretell.kubernetes.sources.specs import (
     RenderGap,
     find_placeholders,
 )
-from foretell.kubernetes.sources.variables import InvalidExpression, Substitution
+from foretell.kubernetes.sources.variables import InvalidSubstitution, Substitution
 from foretell.model.context import merge_config
 from foretell.model.result import format_object_title
 from foretell.text.nested import get_map
@@ -119,7 +119,7 @@ def _substitute(
     failure = f"post build failed for {format_object_title(value['kind'], *names)}"
     try:
         expansion = substitution.expand(document.text)
-    except InvalidExpression as error:
+    except InvalidSubstitution as error:
         raise AgentRejected(f"{failure}: {error.message}. Write $${{ for a literal ${{") from None
     if expansion.unset:
         unset = join_names([f'"{name}"' for name in sorted(expansion.unset)])

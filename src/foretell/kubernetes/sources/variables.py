@@ -29,7 +29,7 @@ _SLASHES = re.compile("/++")
 _INTEGER = re.compile(r"[-+]?[0-9]{1,18}")
 
 
-class InvalidExpression(AgentRejected):
+class InvalidSubstitution(AgentRejected):
     """Flux can't parse a `${…}`."""
 
 
@@ -65,7 +65,7 @@ class Substitution:
         self.sources: dict[str, str] = {}
 
     def expand(self, text: str) -> Expansion:
-        """Raises InvalidExpression, or AgentRejected if the variables add too much text."""
+        """Raises InvalidSubstitution, or AgentRejected if the variables add too much text."""
         parts: list[Expansion] = []
         self._text, self._position = text, 0
         while start := _START.search(text, self._position):
@@ -76,7 +76,7 @@ class Substitution:
                 continue
             try:
                 parts.append(self._read_expression(depth=0))
-            except InvalidExpression:
+            except InvalidSubstitution:
                 if self._variables.is_complete:
                     raise
                 parts.append(Expansion(start[0]))
@@ -85,7 +85,7 @@ class Substitution:
 
     def _read(self, pattern: re.Pattern[str], error: str = "bad substitution") -> str:
         if not (match := pattern.match(self._text, self._position)):
-            raise InvalidExpression(error)
+            raise InvalidSubstitution(error)
         self._position = match.end()
         return match[0]
 
@@ -95,13 +95,13 @@ class Substitution:
     def _read_expression(self, depth: int) -> Expansion:
         """Read from after `${` to after `}`, and return the value."""
         if depth > _MAX_DEPTH:
-            raise InvalidExpression(f"variables are nested more than {_MAX_DEPTH} levels deep")
+            raise InvalidSubstitution(f"variables are nested more than {_MAX_DEPTH} levels deep")
         start = self._position - len("${")
         name = self._read(_NAME, "unable to parse variable name")
         operator = self._read(_OPERATOR, "missing closing brace")
         arguments = self._read_arguments(operator, depth)
         if not self._is_at("}"):
-            raise InvalidExpression("bad substitution")
+            raise InvalidSubstitution("bad substitution")
         self._position += 1
         if name.startswith("#"):
             name, operator = name[1:], "length"
