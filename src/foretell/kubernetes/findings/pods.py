@@ -30,7 +30,9 @@ _CONTROLLER_LABELS = (
     "controller-uid",
 )
 """The ends of the labels that controllers add to pods."""
-_UNRESOLVED = re.compile(r"\$[{(]|\$[A-Z_]{2}|\{\{|ENC\[|ref\+\w{1,20}://|<(?!nil>|no value>)\w")
+_UNRESOLVED = re.compile(
+    r"\$\{|\$[A-Z_]{2}|\{\{|ENC\[|placeholder-|ref\+\w{1,20}://|<(?!nil>|no value>)\w"
+)
 """A variable, a template, an encrypted value, a reference of vals, or a placeholder in brackets.
 
 Go's templates print `<nil>` and `<no value>` for a missing value, and the cluster gets these too.

@@ -17,7 +17,7 @@ from foretell.kubernetes.argocd.clusters import (
 from foretell.kubernetes.gitops.follow import ObjectTree
 from foretell.kubernetes.gitops.gaps import find_incomparable_objects
 from foretell.kubernetes.gitops.render import SourceRenderer
-from foretell.kubernetes.sources.objects import read_objects
+from foretell.kubernetes.sources.reading import read_objects
 from foretell.kubernetes.sources.specs import ArgoCluster, DeploySpec, Folder, GitPath, RenderGap
 from foretell.system.tree import safe_join
 
@@ -75,10 +75,10 @@ async def _read_other_secrets(renderer: SourceRenderer, path: str) -> list[ArgoC
         if not safe_join(renderer.root, path).exists():
             return []
         output = await renderer.render(Folder(GitPath(path)))
-        objects = await run_isolated(read_objects, output.documents, DeploySpec((), "default"))
+        read = await run_isolated(read_objects, output.documents, DeploySpec((), "default"))
     except (AgentRejected, InvalidRequest):
         return unreadable  # the target that deploys the path reports the error
-    clusters = await run_isolated(read_clusters, list(filter(may_define_cluster, objects)))
+    clusters = await run_isolated(read_clusters, list(filter(may_define_cluster, read.objects)))
     return clusters + unreadable if output.gaps else clusters
 
 
