@@ -172,6 +172,7 @@ class DispatchContext:
     `revisions` has the base and the head if the plan compares two revisions of a repository. An
     agent may then skip the sources that are the same in both, unless `plans_all` is set. With
     `needs_all_objects`, an affected target or part has to include their objects, for the rules.
+    If it `has_mandatory_rules`, an agent reports each new value that they can't see as unknown.
 
     `parts` are the Argo CD Applications and Flux Kustomizations of a cluster that the inventory
     lists as resources. The agent returns their outcomes in `Done.parts`. If the request selects
@@ -193,6 +194,7 @@ class DispatchContext:
     revisions: tuple[Source, Source] | None = None
     plans_all: bool = False
     needs_all_objects: bool = False
+    has_mandatory_rules: bool = False
     part: str = ""
     parts: tuple[PartRef, ...] = ()
     base_identities: tuple[TargetIdentity, ...] = ()

@@ -60,6 +60,7 @@ class ArgoPlanOptions:
     deployment: str = ""
     ca_file: str = ""
     context_lines: int | None = None
+    validates: bool = True
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,6 +81,8 @@ async def plan_argo_cd(options: ArgoPlanOptions, progress: ProgressCallback) -> 
     Raises ForetellError if Argo CD or the repository can't be read.
     """
     settings = read_settings()
+    if not options.validates:
+        settings = settings.model_copy(update={"validate_objects": False})
     configure_logging(settings)
     options = await _fill_defaults_from_git(options, Checkouts(settings.cache_dir / "checkouts"))
     inventories = await _read_inventories(options)

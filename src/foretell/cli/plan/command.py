@@ -26,6 +26,7 @@ from foretell.cli.options import (
     Server,
     ServerOption,
     TokenOption,
+    ValidateOption,
     WorkspaceOption,
     require_options,
 )
@@ -59,6 +60,7 @@ _MODES_BY_OPTION: Final = {
     "all": (PlanMode.LOCAL,),
     "comment": (PlanMode.LOCAL,),
     "policy_input": (PlanMode.LOCAL,),
+    "validate": (PlanMode.LOCAL, PlanMode.ARGO_CD),
     "workspace": (PlanMode.SERVER,),
     "tag": (PlanMode.SERVER, PlanMode.LOCAL),
     "repo": (PlanMode.SERVER, PlanMode.ARGO_CD),
@@ -179,6 +181,7 @@ def plan(  # noqa: PLR0913 - a command's options are its parameters
             metavar="FOLDER", help="Write the policy input of each target to this folder."
         ),
     ] = None,
+    validate: ValidateOption = True,
     workspace: WorkspaceOption = "",
     tag: Annotated[str, typer.Option(help="The version's tag.")] = "",
     repo: Annotated[
@@ -260,6 +263,7 @@ def plan(  # noqa: PLR0913 - a command's options are its parameters
                 context_lines,
                 policy_input,
                 plans_all=all,
+                validates=validate,
             )
             if comment:
                 report = _plan_in_job(replace(local_options, base=base, head=head or "HEAD"))
@@ -269,7 +273,7 @@ def plan(  # noqa: PLR0913 - a command's options are its parameters
             from foretell.cli.plan.argocd import ArgoPlanOptions, plan_argo_cd
 
             argo_options = ArgoPlanOptions(
-                argocd, repo, sha, base, target_branch, deployment, ca_file, context_lines
+                argocd, repo, sha, base, target_branch, deployment, ca_file, context_lines, validate
             )
             report = _run_with_progress(lambda progress: plan_argo_cd(argo_options, progress))
         case PlanMode.SERVER:

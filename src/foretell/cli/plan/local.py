@@ -61,6 +61,7 @@ class LocalPlanOptions:
     pull_request: CommitRef | None = None
     plans_all: bool = False
     only_agent: str = ""
+    validates: bool = True
 
 
 async def plan_locally(
@@ -107,6 +108,8 @@ async def plan_change(
     (base, head), policies = sources, () if options.only_agent else change.policies
     tag = options.tag or head.revision or base.revision
     inputs = _select_deployment(change.all_inputs, options.deployment)
+    if not options.validates:
+        settings = settings.model_copy(update={"validate_objects": False})
     async with open_runner(
         settings, has_rules=bool(policies), isolation=isolation, only_agent=options.only_agent
     ) as runner:

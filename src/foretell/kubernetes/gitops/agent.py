@@ -1,15 +1,11 @@
 """The agents `kustomize` and `manifests`: see docs/agents/kustomize.md."""
 
 import asyncio
-import os
-import posixpath
 from collections.abc import (
-    Iterable,
     Mapping,
     Sequence,
 )
 from dataclasses import replace
-from pathlib import Path
 
 from foretell.engine.agent.errors import mask_errors
 from foretell.engine.agent.interface import AgentTools
@@ -26,18 +22,24 @@ from foretell.kubernetes.gitops.affected import render_affected
 from foretell.kubernetes.gitops.cascade import follow_cascade
 from foretell.kubernetes.gitops.clusters import render_with_clusters
 from foretell.kubernetes.gitops.compare import RowComparer, TreeRender
-from foretell.kubernetes.gitops.follow import ObjectTree, render_tree
+from foretell.kubernetes.gitops.follow import ObjectTree
 from foretell.kubernetes.gitops.gaps import (
     align_references,
     find_incomparable_objects,
 )
 from foretell.kubernetes.gitops.installs import render_installs
+from foretell.kubernetes.gitops.placeholders import (
+    find_variables_to_hide,
+    list_new_uses,
+    list_placeholder_gaps,
+)
+from foretell.kubernetes.gitops.refusals import resolve_refusals
 from foretell.kubernetes.gitops.render import SharedRenderState, SourceRenderer
+from foretell.kubernetes.gitops.walk import render_tree
 from foretell.kubernetes.inputs import InputFinder
 from foretell.kubernetes.kustomize.kustomization import parse_image
 from foretell.kubernetes.sources.config import FolderConfig, make_config_reader
 from foretell.kubernetes.sources.fields import Fields
-from foretell.kubernetes.sources.folders import RepositoryReader
 from foretell.kubernetes.sources.specs import (
     DeploySpec,
     Folder,
@@ -210,16 +212,12 @@ class ManifestsAgent(ManifestAgent[FolderConfig]):
                 f"both versions are rendered from {checkout.name} as it is now: to see "
                 "what changes in the files, set repoURL and a revision such as {{ version.tag }}"
             )
-        gitops_deployed_files = {item.file for item in tree.objects if any(item.owners)}
         return TreeRender(
             text="",
             name=checkout.name,
             config=config,
             tree=tree,
             is_in_pull_request_repository=_is_in_pull_request_repository(side),
-            source_ignore_digest=await self.tools.isolation.run(
-                _hash_source_ignore, checkout.root, gitops_deployed_files
-            ),
             notes=tuple(sorted(notes)),
             renderer=self._make_renderer(side, checkout),
         )
@@ -259,9 +257,15 @@ class ManifestsAgent(ManifestAgent[FolderConfig]):
         assert isinstance(current, TreeRender | None)
         assert isinstance(proposed, TreeRender | None)
         if current and proposed:
-            current, proposed = await self._align_sides(current, proposed)
+            current, proposed = await self._align_sides(current, proposed, context)
         current, proposed = await self._follow_owners(current, proposed)
-        comparer = RowComparer(self.tools.isolation, super().compare_sides, self.subject, context)
+        comparer = RowComparer(
+            self.tools.isolation,
+            self.tools.api_servers,
+            super().compare_sides,
+            self.subject,
+            context,
+        )
         return await comparer.compare(current, proposed, placeholders)
 
     async def _follow_owners(
@@ -282,18 +286,23 @@ class ManifestsAgent(ManifestAgent[FolderConfig]):
         )
 
     async def _align_sides(
-        self, current: TreeRender, proposed: TreeRender
+        self, current: TreeRender, proposed: TreeRender, context: DispatchContext
     ) -> tuple[TreeRender, TreeRender]:
         """Remove the differences that exist only because one side couldn't be fully rendered."""
+        hidden = find_variables_to_hide(current.tree, proposed.tree)
         current, proposed = await await_both_sides(
-            _align_variables(current, proposed), _align_variables(proposed, current)
+            _hide_variables(current, hidden), _hide_variables(proposed, hidden)
         )
-        before, after = current.tree, proposed.tree
+        before, after, notes = resolve_refusals(current.tree, proposed.tree)
+        gaps = [*after.gaps, *list_placeholder_gaps(before, after)]
+        gaps += list_new_uses(before, after) if context.has_mandatory_rules else ()
+        after = replace(after, gaps=gaps)
         incomparable = find_incomparable_objects(before, after)
         incomparable |= find_incomparable_objects(after, before)
         if incomparable:
             after = await self.tools.isolation.run(align_references, before, after, incomparable)
-        return current, replace(proposed, tree=after)
+        proposed = replace(proposed, tree=after, notes=(*proposed.notes, *notes))
+        return replace(current, tree=before), proposed
 
 
 class KustomizeAgent(ManifestsAgent):
@@ -317,25 +326,10 @@ def _is_in_pull_request_repository(side: ConfiguredSide[FolderConfig]) -> bool:
     return isinstance(url, Url) and url.repository == name
 
 
-def _hash_source_ignore(root: Path, names: Iterable[str]) -> str:
-    """Return a digest of the `.sourceignore` files that apply to the files in `names`."""
-    reader = RepositoryReader(root.resolve())
-    folders = {folder for name in names for folder in Path(posixpath.normpath(name)).parents}
-    paths = (reader.root / folder / ".sourceignore" for folder in sorted(folders))
-    existing = list(filter(os.path.lexists, paths))
-    return digest("ignore", list(map(reader.relative_path, existing)), *map(reader.read, existing))
-
-
-async def _align_variables(side: TreeRender, other: TreeRender) -> TreeRender:
-    """Render `side` again, without substituting the Flux variables that `other` can't resolve.
-
-    Otherwise, the diff would show a change between `${NAME}` on one side and its value on the
-    other, although the value may be the same.
-    """
-    unresolved_variables = other.tree.unresolved_variables
-    is_aligned = not unresolved_variables or unresolved_variables == side.tree.unresolved_variables
-    if is_aligned or side.render_without_variables is None:
+async def _hide_variables(side: TreeRender, hidden: Mapping[str, Sequence[str]]) -> TreeRender:
+    """Render `side` again, with placeholders for these Flux variables."""
+    if not hidden or side.render_without_variables is None:
         return side
-    aligned = await side.render_without_variables(unresolved_variables)
+    aligned = await side.render_without_variables(hidden)
     values = [*side.tree.values, *aligned.tree.values]  # mask the secrets of both renders
     return replace(aligned, tree=replace(aligned.tree, values=values))

@@ -1,59 +1,44 @@
-"""Render a folder, and everything that its Flux and Argo CD objects deploy."""
+"""Render what one Flux or Argo CD object deploys, as a node of a tree."""
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from functools import partial
 from typing import Any, TypeVar
 
 from foretell.errors import AgentRejected, AgentUnavailable, ForetellError
-from foretell.kubernetes.argocd import owner as argo_rules
-from foretell.kubernetes.argocd import translate as argo
-from foretell.kubernetes.argocd.clusters import add_clusters
 from foretell.kubernetes.diff.effects import DeletedScope
-from foretell.kubernetes.diff.releases import APPLY, ChartVersion, ReleaseObjects
-from foretell.kubernetes.flux import owner as flux_rules
-from foretell.kubernetes.flux import translate as flux
+from foretell.kubernetes.diff.releases import ChartVersion, ReleaseObjects
+from foretell.kubernetes.flux.references import FluxReference
 from foretell.kubernetes.gitops.argo import render_application_set, render_argo_source
+from foretell.kubernetes.gitops.flux import render_resource_set, render_with_includes
+from foretell.kubernetes.gitops.readers import make_gap
 from foretell.kubernetes.gitops.render import SourceRenderer, check_render_size
 from foretell.kubernetes.sources.objects import (
     RenderedObject,
     RenderResult,
     YamlDocument,
-    find_unresolved_variables,
-    read_objects,
 )
+from foretell.kubernetes.sources.reading import read_objects
 from foretell.kubernetes.sources.specs import (
     ApplicationSet,
     ArgoSource,
     DeploySpec,
+    Folder,
     NotRenderable,
+    Placeholder,
     Release,
     RemoteChart,
     RenderGap,
+    ResourceSet,
     SourceSpec,
-    Variables,
+    find_includes,
 )
 from foretell.model.digest import digest
 
-SPEC_READERS = {
-    ("kustomize.toolkit.fluxcd.io", "Kustomization"): flux.read_kustomization,
-    ("helm.toolkit.fluxcd.io", "HelmRelease"): flux.read_helm_release,
-    ("argoproj.io", "Application"): argo.read_application,
-    ("argoproj.io", "ApplicationSet"): argo.read_application_set,
-}
-_RULE_READERS = {
-    "Kustomization": flux_rules.read_kustomization_rules,
-    "HelmRelease": flux_rules.read_helm_release_rules,
-    "ResourceSet": flux_rules.read_resource_set_rules,
-    "Application": argo_rules.read_application_rules,
-    "ApplicationSet": argo_rules.read_application_set_rules,
-}
 _BATCH_SIZE = 8
 """How many Flux or Argo CD objects have their sources rendered at the same time."""
 _MAX_DEPTH = 20
 T = TypeVar("T")
-_Reading = tuple[DeploySpec | RenderGap, ReleaseObjects]
 
 
 @dataclass(slots=True)
@@ -65,8 +50,10 @@ class ObjectTree:
 
     `values` has pairs of an owner's title and its Helm values or Flux variables. `generators` has
     pairs of an owner's title and the name of a ConfigMap or Secret generator.
-    `unresolved_variables` maps the title of a Flux Kustomization to the variables whose values only
-    the cluster knows. `nodes` has each owner by its title and the cluster of its objects.
+    `variable_sources` maps an owner's title and a variable that it uses to the objects that hide
+    the value. `placeholder_charts` has the placeholders in an owner's chart, and a digest of its
+    inputs. `synced_by` is the Flux Kustomization that deploys the configured path, if there is one.
+    `nodes` has each owner by its title and the cluster of its objects.
     `deleted_scopes` has the Namespaces and CRDs that the change deletes, by cluster.
 
     If the plan compares two revisions, both trees have the same `unchanged_owners` and
@@ -82,7 +69,11 @@ class ObjectTree:
     gaps: list[RenderGap] = field(default_factory=list)
     values: list[tuple[str, Mapping[str, Any]]] = field(default_factory=list, repr=False)
     generators: list[tuple[str, str]] = field(default_factory=list)
-    unresolved_variables: dict[str, list[str]] = field(default_factory=dict)
+    variable_sources: dict[tuple[str, str], str] = field(default_factory=dict)
+    placeholder_charts: dict[tuple[str, str], tuple[tuple[Placeholder, ...], str]] = field(
+        default_factory=dict, repr=False
+    )
+    synced_by: str = ""
     nodes: dict[tuple[str, str], "Node"] = field(default_factory=dict, repr=False)
     chart: ChartVersion | None = None
     """The chart of one node's Helm release."""
@@ -99,7 +90,8 @@ class ObjectTree:
         self.gaps += other.gaps
         self.values += other.values
         self.generators += other.generators
-        self.unresolved_variables |= other.unresolved_variables
+        self.variable_sources |= other.variable_sources
+        self.placeholder_charts |= other.placeholder_charts
         self.notes |= other.notes
 
     def remove_objects(self, keys: Collection[tuple[str, ...]]) -> None:
@@ -118,13 +110,18 @@ class Node:
     """What one owner deploys. `owner` is None for the configured path.
 
     `spec` is a gap if the owner can't be read. `release` has its rules, without objects. `tree` is
-    None until the sources are rendered.
+    None until the sources are rendered. `references` are as in `OwnerReading`. A node is discarded
+    if its owner, or one above it, has to be read again. If an owner deploys the node's own path,
+    that owner's objects replace the node's.
     """
 
     owner: RenderedObject | None
     spec: DeploySpec | RenderGap
     release: ReleaseObjects
     tree: ObjectTree | None = None
+    references: Sequence[FluxReference] = ()
+    is_discarded: bool = False
+    replaced_by: str = ""
 
     @property
     def title(self) -> str:
@@ -148,7 +145,7 @@ class Node:
     @property
     def helm_release(self) -> Release | None:
         """Its release, if Helm itself installs it."""
-        return _find_helm_release(self.spec) if isinstance(self.spec, DeploySpec) else None
+        return find_helm_release(self.spec) if isinstance(self.spec, DeploySpec) else None
 
     def without_tree(self) -> "Node":
         """Return the node with the chart that its tree or else its spec names."""
@@ -161,127 +158,10 @@ class Node:
 
     @property
     def rank(self) -> int:
-        """0 for a complete spec, 1 for one that lacks variables, and 2 for an unreadable one."""
+        """0 for a complete spec, 1 for one that lacks references, and 2 for an unreadable one."""
         if isinstance(self.spec, RenderGap):
             return 2
-        return 1 if self.spec.variable_errors else 0
-
-
-Start = DeploySpec | Sequence[Node]
-"""Where a walk starts: at the configured path, or at owners such as the releases of a helmfile."""
-
-
-class TreeWalk:
-    """The state of a walk from one side's path through the Flux and Argo CD objects.
-
-    An owner may refer to a GitRepository or ConfigMap that another owner deploys. So it waits, and
-    its spec is read again, until no owner with a more complete spec is left. `candidates` are the
-    objects that it can refer to.
-    """
-
-    def __init__(self, renderer: SourceRenderer, start: Start) -> None:
-        self.renderer = renderer
-        if isinstance(start, DeploySpec):
-            start = [Node(None, start, _make_root_release(start))]
-        self.nodes = [replace(node) for node in start]
-        self.candidates: list[RenderedObject] = []
-        self._unvisited: dict[tuple[str, str], RenderedObject] = {}
-        self._visited: set[tuple[str, str]] = set()
-        self._waiting: list[Node] | None = []
-        self._size_bytes = 0
-
-    def add_tree(self, node: Node, tree: ObjectTree) -> None:
-        """Add the render of a node. Raises AgentRejected if the side gets too large."""
-        node.tree = tree
-        self._size_bytes += tree.measure_bytes()
-        check_render_size(self._size_bytes)
-        for item in tree.objects if self.renderer.config.follow else ():
-            key = item.cluster, item.text
-            if flux.can_be_referenced(item):
-                self.candidates.append(item)
-                self._waiting = None
-            elif (item.group, item.kind) in SPEC_READERS and key not in self._visited:
-                self._unvisited[key] = item
-                self._waiting = None
-
-    async def list_waiting(self) -> list[Node]:
-        """Return a node for each owner that hasn't been visited, with its spec as of now."""
-        if self._waiting is None and self._unvisited:
-            owners, renderer = list(self._unvisited.values()), self.renderer
-            texts = (
-                [(item.cluster, item.text) for item in items] for items in (owners, self.candidates)
-            )
-            specs = await renderer.tools.cache.get_or_create(
-                digest("specs", *texts),
-                lambda: renderer.tools.isolation.run(_read_deploy_specs, owners, self.candidates),
-            )
-            self._waiting = list(map(self._make_node, owners, specs))
-        return self._waiting or []
-
-    def _make_node(self, owner: RenderedObject, reading: _Reading) -> Node:
-        spec, release = reading
-        unresolved_names = self.renderer.unresolved_variables.get(owner.title)
-        if isinstance(spec, DeploySpec) and spec.variables and unresolved_names is not None:
-            values = {
-                key: text
-                for key, text in spec.variables.values.items()
-                if key not in unresolved_names
-            }
-            spec = replace(spec, variables=Variables(values))
-        if isinstance(spec, DeploySpec) and self.renderer.clusters is not None:
-            spec = add_clusters(spec, self.renderer.clusters, owner)
-        return Node(owner, spec, release)
-
-    async def visit(self, max_rank: int) -> list[Node]:
-        """Move the waiting nodes up to this rank to `nodes`, and return them."""
-        waiting = await self.list_waiting()
-        ready = [node for node in waiting if node.rank <= max_rank]
-        self._waiting = [node for node in waiting if node.rank > max_rank]
-        self.nodes += ready
-        for key in ((node.owner.cluster, node.owner.text) for node in ready if node.owner):
-            self._visited.add(key)
-            del self._unvisited[key]
-        return ready
-
-    def list_objects(self) -> list[RenderedObject]:
-        """Return the objects that are rendered so far."""
-        return [item for node in self.nodes if node.tree for item in node.tree.objects]
-
-    def build_tree(self, silent: Collection[Node] = ()) -> ObjectTree:
-        """Return the rendered nodes as one tree. The `silent` ones cause no gap or note."""
-        tree = ObjectTree()
-        # The last definition of an object wins, so the order must not depend on the walk.
-        for node in sorted(self.nodes, key=lambda node: (len(node.owners), node.owners)):
-            tree.nodes[node.cluster, node.title] = node.without_tree()
-            if (part := node.tree) and node in silent:
-                tree.extend(replace(part, second_render=part.objects, gaps=[], notes=set()))
-            elif part:
-                tree.extend(part)
-        return tree
-
-
-async def render_tree(renderer: SourceRenderer, start: Start) -> ObjectTree:
-    """Return the objects of the spec, and everything that its Flux and Argo CD objects deploy.
-
-    A source that can't be rendered is recorded in `gaps`. These errors are raised instead:
-    AgentUnavailable from any source, and any ForetellError other than NotRenderable from the
-    sources of the configured path. Also raises AgentRejected if the tree is too large.
-    """
-    walk = TreeWalk(renderer, start)
-    if isinstance(start, DeploySpec):
-        (root,) = walk.nodes
-        try:
-            walk.add_tree(root, await _render_spec(renderer, start, root))
-        except NotRenderable as error:
-            return ObjectTree(gaps=[RenderGap(error.message)])
-    else:
-        async for node, tree in run_batches(partial(render_node, renderer), walk.nodes):
-            walk.add_tree(node, tree)
-    while waiting := await walk.list_waiting():
-        nodes = await walk.visit(min(node.rank for node in waiting))
-        async for node, tree in run_batches(partial(render_node, renderer), nodes):
-            walk.add_tree(node, tree)
-    return walk.build_tree()
+        return 1 if self.spec.lacks_references else 0
 
 
 async def run_batches(
@@ -294,40 +174,10 @@ async def run_batches(
             yield pair
 
 
-def _read_deploy_specs(
-    owners: Sequence[RenderedObject], objects: Sequence[RenderedObject]
-) -> list[_Reading]:
-    readings: list[_Reading] = []
-    for owner in owners:
-        cluster_objects = [item for item in objects if item.cluster == owner.cluster]
-        release = ReleaseObjects(APPLY, owner=owner.title)
-        try:
-            if read_rules := _RULE_READERS.get(owner.kind):
-                release = read_rules(owner, cluster_objects)
-            readings.append(
-                (SPEC_READERS[owner.group, owner.kind](owner, cluster_objects), release)
-            )
-        except ForetellError as error:
-            readings.append((_make_gap(owner, error), release))
-    return readings
-
-
-def _find_helm_release(deploy_spec: DeploySpec) -> Release | None:
+def find_helm_release(deploy_spec: DeploySpec) -> Release | None:
+    """Return the spec's release, if Helm itself installs it."""
     releases = (source for source in deploy_spec.sources if isinstance(source, Release))
     return next((release for release in releases if release.deployer.runs_helm), None)
-
-
-def _make_root_release(deploy_spec: DeploySpec) -> ReleaseObjects:
-    if release := _find_helm_release(deploy_spec):
-        return ReleaseObjects(release.deployer, name=f"{release.namespace}/{release.name}")
-    return ReleaseObjects(APPLY)
-
-
-def _make_gap(owner: RenderedObject | None, error: ForetellError) -> RenderGap:
-    """Record why the sources of an owner couldn't be rendered."""
-    # An object with an unresolved `${variable}` may be valid once Flux substitutes it.
-    is_error = not (isinstance(error, NotRenderable) or (owner and "${" in owner.text))
-    return RenderGap(str(error), owner.title if owner else "", is_error=is_error)
 
 
 async def render_node(renderer: SourceRenderer, node: Node) -> ObjectTree:
@@ -335,12 +185,11 @@ async def render_node(renderer: SourceRenderer, node: Node) -> ObjectTree:
     if isinstance(node.spec, RenderGap):
         return ObjectTree(gaps=[node.spec])
     try:
-        return await _render_spec(renderer, node.spec, node)
+        return await render_spec(renderer, node.spec, node)
     except AgentUnavailable:
         raise
     except ForetellError as error:
-        gap = _make_gap(node.owner, error)
-        return ObjectTree(gaps=[replace(gap, is_error=False) if node.spec.may_fail else gap])
+        return ObjectTree(gaps=[make_gap(node.owner, error, may_fail=node.spec.may_fail)])
 
 
 async def _render_source(renderer: SourceRenderer, source: SourceSpec) -> RenderResult:
@@ -350,13 +199,18 @@ async def _render_source(renderer: SourceRenderer, source: SourceSpec) -> Render
                 return await render_application_set(renderer, source)
             case ArgoSource():
                 return await render_argo_source(renderer, source)
+            case ResourceSet():
+                return await render_resource_set(renderer, source)
+            case Folder() | Release() if location := find_includes(source):
+                return await render_with_includes(renderer, source, location)
             case _:
                 return await renderer.render(source)
     except NotRenderable as error:
         return RenderResult(gaps=(RenderGap(error.message),))
 
 
-async def _render_spec(renderer: SourceRenderer, deploy_spec: DeploySpec, node: Node) -> ObjectTree:
+async def render_spec(renderer: SourceRenderer, deploy_spec: DeploySpec, node: Node) -> ObjectTree:
+    """Render the sources of a node. Raises a ForetellError if one of them is invalid."""
     owners, title, cluster, file = node.owners, node.title, node.cluster, node.file
     if len(owners) > _MAX_DEPTH:
         raise AgentRejected(f"it's nested more than {_MAX_DEPTH} levels deep: remove the cycle")
@@ -364,6 +218,9 @@ async def _render_spec(renderer: SourceRenderer, deploy_spec: DeploySpec, node: 
     async def read_owned_objects(
         documents: Sequence[YamlDocument], affixes: tuple[str, ...]
     ) -> list[RenderedObject]:
+        read = await renderer.tools.isolation.run(read_objects, documents, deploy_spec)
+        tree.gaps += (replace(gap, owner=title) for gap in read.refusals)
+        tree.variable_sources |= {(title, name): x for name, x in read.variable_sources.items()}
         return [
             replace(
                 item,
@@ -372,12 +229,11 @@ async def _render_spec(renderer: SourceRenderer, deploy_spec: DeploySpec, node: 
                 file=item.file or file,
                 name_affixes=affixes,
             )
-            for item in await renderer.tools.isolation.run(read_objects, documents, deploy_spec)
+            for item in read.objects
         ]
 
-    gaps = [RenderGap(reason, title, lacks_objects=False) for reason in deploy_spec.variable_errors]
-    gaps += (replace(gap, owner=title) for gap in deploy_spec.gaps)
-    tree = ObjectTree(gaps=gaps)
+    gaps = [replace(gap, owner=title) for gap in deploy_spec.gaps]
+    tree = ObjectTree(gaps=gaps, notes=set(deploy_spec.notes))
     if deploy_spec.variables:
         tree.values.append((title, deploy_spec.variables.values))
     for source in deploy_spec.sources:
@@ -392,7 +248,10 @@ async def _render_spec(renderer: SourceRenderer, deploy_spec: DeploySpec, node: 
         tree.remove_objects({item.key for item in objects})  # in Argo CD, the last source wins
         tree.extend(ObjectTree(objects, second_render, gaps, values, generators, notes=notes))
         tree.chart = output.chart
+        if output.chart and (placeholders := deploy_spec.placeholders):
+            inputs = digest("chart", output.chart.content_digest, output.values)
+            tree.placeholder_charts[cluster, title] = placeholders, inputs
+            sources = {item.source for item in placeholders if item.text}
+            tree.notes |= {f"a chart gets a placeholder for a value from {x}" for x in sources}
         check_render_size(tree.measure_bytes())
-    if deploy_spec.variable_errors:
-        tree.unresolved_variables[title] = find_unresolved_variables(tree.objects)
     return tree

@@ -15,8 +15,9 @@ from foretell.kubernetes.gitops.affected import render_affected
 from foretell.kubernetes.gitops.agent import ManifestsAgent
 from foretell.kubernetes.gitops.clusters import render_with_clusters
 from foretell.kubernetes.gitops.compare import TreeRender
-from foretell.kubernetes.gitops.follow import Node, ObjectTree, render_tree
+from foretell.kubernetes.gitops.follow import Node, ObjectTree
 from foretell.kubernetes.gitops.render import SourceRenderer
+from foretell.kubernetes.gitops.walk import render_tree
 from foretell.kubernetes.helmfile.cli import build_helmfile
 from foretell.kubernetes.helmfile.releases import ReleaseSet, UnknownPart, read_releases
 from foretell.kubernetes.inputs import InputFinder
