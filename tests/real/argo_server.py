@@ -17,7 +17,7 @@ from typing import Any, TypeVar
 import httpx
 import yaml
 
-from tests.real.api_server import FindProgram, Kubernetes, start_kubernetes
+from tests.real.api_server import GO_ENVIRONMENT, FindProgram, Kubernetes, start_kubernetes
 from tests.real.processes import TIMEOUT_SECONDS, Processes, find_free_ports, is_listening
 
 T = TypeVar("T")
@@ -125,6 +125,7 @@ def _prepare_environment(find: FindProgram, folder: Path) -> dict[str, str]:
     programs = [str(find(name).parent) for name in ("helm3", "kustomize", "git")]
     home, temporary, tls, ssh = map(str, folders)
     return {
+        **GO_ENVIRONMENT,
         "PATH": os.pathsep.join([*programs, os.defpath]),
         "HOME": home,
         "TMPDIR": temporary,

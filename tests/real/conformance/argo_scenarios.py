@@ -20,14 +20,16 @@ from tests.real.conformance.scenario import (
 )
 from tests.real.gitops import Files
 
-OWNERS = "cluster/owners.yaml"
+OWNERS = "apps/owners.yaml"
 FINALIZER = "resources-finalizer.argocd.argoproj.io"
 
 
 def make_policy(*options: str, **automated: bool) -> Json:
     """Return a policy that syncs and prunes automatically, and doesn't retry."""
-    policy = {"automated": {"prune": True, **automated}, "retry": {}}
-    return {**policy, "syncOptions": list(options)} if options else policy
+    # Argo CD removes false values from an Application, which would count as a change.
+    enabled = {key: True for key, value in {"prune": True, **automated}.items() if value}
+    # Validation takes much of the time of a sync.
+    return {"automated": enabled, "retry": {}, "syncOptions": ["Validate=false", *options]}
 
 
 def make_metadata(name: str) -> Json:
@@ -64,17 +66,20 @@ def application_set(generator: Json, name: str = "{{.team}}", **fields: Any) -> 
         "spec": make_spec(f"teams/{name}"),
     }
     spec = {"goTemplate": True, "generators": [generator], "template": template, **fields}
-    return document("ApplicationSet", make_metadata("teams"), spec=spec)
+    return document("ApplicationSet", make_metadata("set"), spec=spec)
 
 
 def argo(files: Files, edits: Files) -> Scenario:
     """Return a scenario with the Application `root`."""
-    return Scenario({ROOT: application("root", path="cluster", cascades=False), **files}, edits)
+    root = application("root", path="apps", syncPolicy=make_policy(allowEmpty=True))
+    return Scenario({ROOT: root, "apps/README.md": "Keeps the folder", **files}, edits)
 
 
 def edit(files: Files, edits: Files, **spec: Any) -> Scenario:
-    """Return a scenario with one Application that has these fields."""
-    return argo({OWNERS: application(**spec), **files}, edits)
+    """Return a scenario with one Application, and with `root` only if that has to change it."""
+    if OWNERS in edits:
+        return argo({OWNERS: application(**spec), **files}, edits)
+    return Scenario({ROOT: application(**spec), **files}, edits)
 
 
 def edit_set(before: Json, after: Json | None, **fields: Any) -> Scenario:
@@ -223,12 +228,12 @@ SCENARIOS = {
     "set-clusters": argo(
         {
             **TEAMS,
-            "cluster/secret.yaml": cluster_secret("red"),
+            "apps/secret.yaml": cluster_secret("red"),
             OWNERS: application_set(
                 {"clusters": {"selector": {"matchLabels": {LABEL: NS}}}},
                 name="{{.metadata.labels.team}}",
             ),
         },
-        {"cluster/secret.yaml": cluster_secret("blue")},
+        {"apps/secret.yaml": cluster_secret("blue")},
     ),
 }

@@ -14,11 +14,11 @@ from typing import ClassVar
 import yaml
 
 from foretell.text.nested import get_field, get_map, get_maps
-from tests.real.conformance.objects import TIMEOUT_SECONDS, LiveObjects, format_title
+from tests.real.conformance.objects import TIMEOUT_SECONDS, LiveObjects, is_terminating
 from tests.real.conformance.scenario import ROOT, Json
 from tests.real.conformance.servers import Servers
 
-_MAX_ROUNDS = 10
+_MAX_STEPS = 30
 
 
 class Controller(ABC):
@@ -47,22 +47,24 @@ class Controller(ABC):
             self.objects.apply(item, self.field_manager)
 
     def deploy(self, revision: str) -> list[str]:
-        """Reconcile all owners until none of them changes any more. Return their errors."""
-        owners = self._list_owners()
-        for _ in range(_MAX_ROUNDS):
-            errors = [(format_title(owner), self.reconcile(owner, revision)) for owner in owners]
-            previous, owners = owners, self._list_owners()
-            if list(map(_describe, owners)) == list(map(_describe, previous)):
-                return [f"{title}: {error}" for title, error in errors if error]
-        raise AssertionError(f"the owners keep changing: {owners}")
+        """Reconcile each owner, and again whenever it changes. Return the owners' errors."""
+        errors: dict[str, str] = {}
+        for _ in range(_MAX_STEPS):
+            owners = {_describe(owner): owner for owner in self._list_owners()}
+            waiting = next((state for state in owners if state not in errors), None)
+            if waiting is None:
+                return [errors[state] for state in owners if errors[state]]
+            errors[waiting] = self.reconcile(owners[waiting], revision)
+        raise AssertionError(f"the owners keep changing: {list(errors)}")
 
     def _list_owners(self) -> list[Json]:
-        return [item for kind in self.owner_kinds for item in self.objects.list_kind(kind)]
+        owners = (item for kind in self.owner_kinds for item in self.objects.list_kind(kind))
+        return sorted(owners, key=lambda owner: owner["metadata"]["name"])
 
 
-def _describe(owner: Json) -> object:
-    metadata = owner["metadata"]
-    return metadata["uid"], metadata.get("deletionTimestamp"), owner["spec"]
+def _describe(owner: Json) -> str:
+    """Return a text that changes if an owner is edited, deleted or replaced."""
+    return json.dumps([owner["metadata"]["uid"], is_terminating(owner), owner["spec"]])
 
 
 def _find_condition(owner: Json, **wanted: str) -> str:

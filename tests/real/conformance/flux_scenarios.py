@@ -99,7 +99,7 @@ SCENARIOS = {
         {"cluster/shop.yaml": None, OWNERS: None},
     ),
     # Changes that aren't applied
-    "suspended": edit(APP, {**MIXED_EDITS}, suspend=True),
+    "suspended": edit(APP, MIXED_EDITS, suspend=True),
     "reconcile-disabled": edit(APP, marked("reconcile", "disabled", "fast")),
     "if-not-present": edit(
         {**APP, **marked("ssa", "IfNotPresent")}, marked("ssa", "IfNotPresent", "fast")

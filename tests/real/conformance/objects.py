@@ -2,7 +2,7 @@
 
 import json
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from dataclasses import dataclass
 
 from foretell.model.result import format_object_title
@@ -10,7 +10,8 @@ from tests.real.api_server import Kubernetes
 from tests.real.conformance.scenario import KINDS, LABEL, Json
 
 TIMEOUT_SECONDS = 120
-_CLUSTER_SCOPED = ("Namespace", "CustomResourceDefinition")
+_LABELED = ("Application", "ApplicationSet", "CustomResourceDefinition", "Namespace", "Secret")
+"""The kinds that are cluster-scoped, or in Argo CD's namespace."""
 
 
 def format_title(item: Json) -> str:
@@ -37,21 +38,20 @@ class LiveObjects:
 
     def list_kind(self, kind: str, namespace: str = "") -> list[Json]:
         """Return the objects of a kind, sorted by name."""
-        if kind in _CLUSTER_SCOPED or KINDS[kind][0].startswith("argoproj.io/"):
+        if kind in _LABELED:
             path, selector = _format_collection(kind), f"{LABEL}={self.namespace}"
         else:
-            # Helm stores its releases in Secrets with this label.
-            path, selector = _format_collection(kind, namespace or self.namespace), "owner!=helm"
+            path, selector = _format_collection(kind, namespace or self.namespace), ""
         response = self.kubernetes.request_json("GET", path, params={"labelSelector": selector})
         return [{**item, "kind": kind} for item in response["items"]]
 
-    def read_all(self, kinds: Iterable[str]) -> dict[str, Json]:
+    def read_all(self) -> dict[str, Json]:
         """Wait until no deletion is in progress, and return the objects by title."""
         while True:
             namespaces = [item["metadata"]["name"] for item in self.list_kind("Namespace")]
             objects = {
                 format_title(item): item
-                for kind in kinds
+                for kind in KINDS
                 for namespace in (self.namespace, *namespaces)
                 for item in self.list_kind(kind, namespace)
             }

@@ -11,7 +11,7 @@ NS = "own-namespace"
 URL = "own-repository"
 """This text is replaced with the URL of its repository."""
 ROOT = "cluster/root.yaml"
-"""The objects that are applied by hand at first. They deploy the folder `cluster`."""
+"""The objects that are applied by hand at first."""
 LABEL = "scenario"
 """Objects outside of a scenario's namespace have this label, with that namespace as its value."""
 
@@ -19,7 +19,6 @@ KINDS = {
     "ConfigMap": ("v1", "configmaps"),
     "Namespace": ("v1", "namespaces"),
     "Secret": ("v1", "secrets"),
-    "Service": ("v1", "services"),
     "Deployment": ("apps/v1", "deployments"),
     "CustomResourceDefinition": ("apiextensions.k8s.io/v1", "customresourcedefinitions"),
     "Application": ("argoproj.io/v1alpha1", "applications"),

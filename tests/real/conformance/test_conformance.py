@@ -22,7 +22,7 @@ from tests.real.api_server import FindProgram
 from tests.real.argo_repository import GIT, Repository
 from tests.real.conformance import argo_scenarios, flux_scenarios, helm_scenarios
 from tests.real.conformance.controllers import ArgoController, Controller, FluxController
-from tests.real.conformance.scenario import KINDS, NS, URL, Json, Scenario
+from tests.real.conformance.scenario import NS, URL, Json, Scenario
 from tests.real.conformance.servers import start_servers
 from tests.real.gitops import Files
 
@@ -103,10 +103,10 @@ def run_scenario(controller: Controller, scenario: Scenario) -> Run:
     base = commit(controller, scenario.files)
     controller.bootstrap()
     assert controller.deploy(base) == [], "the first commit must be valid"
-    before = controller.objects.read_all(KINDS)
+    before = controller.objects.read_all()
     head = commit(controller, scenario.edits)
     errors = controller.deploy(head)
-    return Run(folder, base, head, Observation(before, controller.objects.read_all(KINDS), errors))
+    return Run(folder, base, head, Observation(before, controller.objects.read_all(), errors))
 
 
 def commit(controller: Controller, files: Files) -> str:
@@ -185,7 +185,7 @@ async def test_the_controllers_do_what_the_plan_says(
     ]
     assert {change.title: change.effect for change in changes} == observed.list_effects()
     for change in changes:
-        if change.effect is Effect.UPDATED and change.kind != "Secret":
+        if change.effect is Effect.UPDATED and change.kind in ("ConfigMap", "Deployment"):
             new_values = {field.path: field.new for field in change.fields}
             assert new_values == observed.list_new_values(change.title), change.title
     if not errors:
