@@ -140,7 +140,9 @@ SCENARIOS = {
     "manual-sync": edit(APP, MIXED_EDITS, syncPolicy={"retry": {}}),
     "emptied": edit({**APP, "app/README.md": "Text"}, dict.fromkeys(APP)),
     "allow-empty": edit(
-        {**APP, "app/README.md": "Text"}, dict.fromkeys(APP), syncPolicy=make_policy(allowEmpty=True)
+        {**APP, "app/README.md": "Text"},
+        dict.fromkeys(APP),
+        syncPolicy=make_policy(allowEmpty=True),
     ),
     "finalizer": edit({**APP, **PROTECTED}, {OWNERS: None}),
     "no-finalizer": edit(APP, {OWNERS: None}, cascades=False),

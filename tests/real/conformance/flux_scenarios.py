@@ -118,9 +118,7 @@ SCENARIOS = {
     # Other owners
     "renamed": edit(APP, {OWNERS: kustomization("web-2")}),
     "renamed-without-prune": edit(APP, {OWNERS: kustomization("web-2")}, prune=False),
-    "move": flux(
-        {**APP, **OTHER, OWNERS: kustomization() + kustomization("web-2", "other")}, MOVE
-    ),
+    "move": flux({**APP, **OTHER, OWNERS: kustomization() + kustomization("web-2", "other")}, MOVE),
     "move-without-prune": flux(
         {**APP, **OTHER, OWNERS: kustomization(prune=False) + kustomization("web-2", "other")}, MOVE
     ),

@@ -68,7 +68,11 @@ SCENARIOS = {
     ),
     "hooks": edit(
         {**hook("setup", "pre-install"), **hook("old", "pre-install")},
-        {**hook("setup", "pre-install", "fast"), **template("old", None), **hook("new", "pre-upgrade")},
+        {
+            **hook("setup", "pre-install", "fast"),
+            **template("old", None),
+            **hook("new", "pre-upgrade"),
+        },
     ),
     "hooks-disabled": edit({}, hook("new", "pre-upgrade"), upgrade={"disableHooks": True}),
     "immutable": edit(template("web", deployment()), template("web", deployment(app="shop"))),

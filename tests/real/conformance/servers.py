@@ -58,7 +58,9 @@ def _install_flux_crds(folder: Path, argo_cd: ArgoCd) -> None:
     for name in ("source", "kustomize", "helm"):
         text = (folder / f"{name}-controller.yaml").read_bytes()
         documents = yaml.load_all(text, yaml.CSafeLoader)
-        kubernetes.apply(*(item for item in documents if item["kind"] == "CustomResourceDefinition"))
+        kubernetes.apply(
+            *(item for item in documents if item["kind"] == "CustomResourceDefinition")
+        )
     paths = [f"/apis/{version}/{plural}" for version, plural in KINDS.values() if "/" in version]
     argo_cd.wait_until(lambda: all(kubernetes.http.get(path).is_success for path in paths))
 

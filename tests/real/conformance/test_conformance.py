@@ -138,9 +138,7 @@ def runs(
         futures = {}
         for name in selected:
             controller, scenario = SCENARIOS[name]
-            futures[name] = pool.submit(
-                run_scenario, controller(servers, name), scenario
-            )
+            futures[name] = pool.submit(run_scenario, controller(servers, name), scenario)
         yield futures
         pool.shutdown(cancel_futures=True)
 
@@ -151,6 +149,7 @@ def settings(find_real_program: FindProgram, tmp_path_factory: pytest.TempPathFa
         helm=find_real_program("helm4"),
         kustomize=find_real_program("kustomize"),
         cache_dir=tmp_path_factory.mktemp("cache"),
+        validate_objects=False,  # each plan would start an API server of its own
     )
 
 

@@ -139,12 +139,12 @@ async def test_flux_replaces_a_release_that_gets_another_name(planner: Planner) 
     assert "from default/web to default/store: Flux uninstalls the old release" in done.message
 
 
-async def test_argo_cd_applies_everything_but_hooks(planner: Planner) -> None:
+async def test_argo_cd_applies_everything_but_hooks_and_keeps_crds(planner: Planner) -> None:
     source, policy = {"repoURL": URL, "path": "charts/web"}, {"automated": {"prune": True}}
     root = manifest("Application", "web", source=source, syncPolicy=policy)
     done = await planner.manifests({**BEFORE, "cluster/root.yaml": root}, EDITS)
     hooks = {"to-pre-hook": "replace", "to-post-hook": "replace", "removed-hook": "delete, kept"}
-    assert summarize(done) == APPLY | hooks
+    assert summarize(done) == APPLY | hooks | {"removed": "delete, kept"}
 
 
 async def test_kustomize_applies_everything(planner: Planner) -> None:

@@ -188,9 +188,9 @@ def test_a_deleted_or_renamed_owner(
         assert f"{owner.owner} can delete this before Owner/ci/new adopts" in renamed.warnings[0]
 
 
-def test_argo_cd_prunes_a_crd_but_keeps_it_if_the_application_is_deleted() -> None:
+def test_argo_cd_never_deletes_a_crd() -> None:
     current = [(argo(), [CRD])]
-    assert [change.effect for change in plan(current, [(argo(), [])]).changes] == ["deleted"]
+    assert [change.effect for change in plan(current, [(argo(), [])]).changes] == ["kept"]
     assert [change.effect for change in plan(current, []).changes] == ["kept"]
 
 
