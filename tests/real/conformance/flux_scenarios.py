@@ -1,5 +1,6 @@
 """Scenarios for Flux's Kustomizations."""
 
+from dataclasses import replace
 from typing import Any
 
 from tests.real.conformance.scenario import (
@@ -52,6 +53,11 @@ def edit(files: Files, edits: Files, **spec: Any) -> Scenario:
     return flux({OWNERS: kustomization(**spec), **files}, edits)
 
 
+def suspended(edits: Files) -> Scenario:
+    """Return a scenario with a Kustomization that was suspended after it deployed `APP`."""
+    return replace(edit(APP, edits, suspend=True), earlier={OWNERS: kustomization()})
+
+
 def marked(key: str, value: str, mode: str = "slow") -> Files:
     return {"app/b.yaml": config("b", mode, {f"{PREFIX}/{key}": value})}
 
@@ -99,7 +105,8 @@ SCENARIOS = {
         {"cluster/shop.yaml": None, OWNERS: None},
     ),
     # Changes that aren't applied
-    "suspended": edit(APP, MIXED_EDITS, suspend=True),
+    "suspended": suspended(MIXED_EDITS),
+    "suspended-owner-removed": suspended({OWNERS: None}),
     "reconcile-disabled": edit(APP, marked("reconcile", "disabled", "fast")),
     "if-not-present": edit(
         {**APP, **marked("ssa", "IfNotPresent")}, marked("ssa", "IfNotPresent", "fast")
@@ -154,7 +161,7 @@ SCENARIOS = {
         patches=[
             {
                 "target": {"kind": "Deployment"},
-                "patch": "[{op: replace, path: /spec/replicas, value: 5}]",
+                "patch": "- {op: replace, path: /spec/replicas, value: 5}",
             }
         ],
     ),

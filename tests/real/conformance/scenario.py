@@ -1,7 +1,7 @@
 """A scenario is two commits. It has no expected result: the controllers provide that."""
 
 import json
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 
 from tests.real.gitops import Files
@@ -34,10 +34,14 @@ Json = dict[str, Any]
 
 @dataclass(frozen=True, slots=True)
 class Scenario:
-    """The files of the first commit, and the edits of the second."""
+    """The files of the first commit, and the edits of the second.
+
+    `earlier` has other versions of some files, which are deployed before the first commit.
+    """
 
     files: Files
     edits: Files
+    earlier: Files = field(default_factory=dict)
 
 
 def document(kind: str, metadata: Json, **fields: Any) -> str:

@@ -100,8 +100,11 @@ def run_scenario(controller: Controller, scenario: Scenario) -> Run:
     folder.mkdir()
     for command in (("init", "--quiet", "-b", "main"), ("remote", "add", "origin", controller.url)):
         subprocess.run([*GIT, *command], cwd=folder, check=True)
-    base = commit(controller, scenario.files)
+    base = commit(controller, {**scenario.files, **scenario.earlier})
     controller.bootstrap()
+    if scenario.earlier:
+        controller.deploy(base)
+        base = commit(controller, scenario.files)
     assert controller.deploy(base) == [], "the first commit must be valid"
     before = controller.objects.read_all()
     head = commit(controller, scenario.edits)
