@@ -84,7 +84,7 @@ def edit(files: Files, edits: Files, **spec: Any) -> Scenario:
 
 def edit_set(before: Json, after: Json | None, **fields: Any) -> Scenario:
     """Return a scenario in which a generator changes. None removes the ApplicationSet."""
-    edits = {OWNERS: after and application_set(after, **fields)}
+    edits = {OWNERS: application_set(after, **fields) if after else None}
     return argo({**TEAMS, OWNERS: application_set(before, **fields)}, edits)
 
 

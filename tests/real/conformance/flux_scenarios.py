@@ -49,13 +49,19 @@ def flux(files: Files, edits: Files) -> Scenario:
 
 
 def edit(files: Files, edits: Files, **spec: Any) -> Scenario:
-    """Return a scenario in which one Kustomization with these fields deploys the folder `app`."""
-    return flux({OWNERS: kustomization(**spec), **files}, edits)
+    """Return a scenario in which one Kustomization with these fields deploys the folder `app`.
+
+    To save time, there is no `root` unless it has something to change.
+    """
+    if any(path.startswith("cluster/") for path in edits):
+        return flux({OWNERS: kustomization(**spec), **files}, edits)
+    return Scenario({ROOT: kustomization(**spec), **files}, edits)
 
 
 def suspended(edits: Files) -> Scenario:
     """Return a scenario with a Kustomization that was suspended after it deployed `APP`."""
-    return replace(edit(APP, edits, suspend=True), earlier={OWNERS: kustomization()})
+    scenario = flux({**APP, OWNERS: kustomization(suspend=True)}, edits)
+    return replace(scenario, earlier={OWNERS: kustomization()})
 
 
 def marked(key: str, value: str, mode: str = "slow") -> Files:
