@@ -393,7 +393,8 @@ class ManifestAgent(Agent, Generic[C]):
         if context.revisions is None:
             return None
         changes = await self.sources.compare(*context.revisions)
-        return InputFinder(changes, self.tools.isolation, self._inputs)
+        validates = self.tools.api_servers is not None
+        return InputFinder(changes, self.tools.isolation, self._inputs, validates)
 
     async def compare_sides(
         self,

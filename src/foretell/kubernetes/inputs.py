@@ -70,11 +70,15 @@ class Inputs:
 
 @dataclass(frozen=True, slots=True)
 class InputFinder:
-    """Runs the steps that read a source's files, once for all targets."""
+    """Runs the steps that read a source's files, once for all targets.
+
+    `validates` says whether an API server judges the change, which needs more sources.
+    """
 
     changes: Changes
     isolation: Isolation
     cache: MemoryCache
+    validates: bool = False
 
     async def run(self, root: Path, step: Callable[..., T], *args: object) -> tuple[Inputs, T]:
         """Return what `step(reads, *args)` reads in the base or the head, and its result."""

@@ -110,17 +110,19 @@ def prepare_api_server(program: Path, folder: Path, port: int, user: str, token:
     ]
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class ApiServer:
     """A running server. `version` is like `1.34.3`. `numbers` never repeats a number.
 
     `api_versions` has those of each built-in API group, such as `{"apps": ["apps/v1"]}`.
+    Clear `is_reusable` if you leave something behind.
     """
 
     version: str
     api_versions: Mapping[str, Sequence[str]]
     http: "HttpClient"
     numbers: Iterator[int] = field(default_factory=lambda: itertools.count(1))
+    is_reusable: bool = True
 
 
 class ApiServers:
@@ -139,7 +141,7 @@ class ApiServers:
     async def borrow(self, kube_version: str) -> AsyncIterator[ApiServer]:
         """Yield the server for a version of Kubernetes, or else for the one that is available.
 
-        Leave it as you found it. If the block raises, the server is stopped. Raises CannotStart.
+        If the block raises, the server is stopped. Raises CannotStart.
         """
         async with self._lock:
             try:
@@ -149,11 +151,15 @@ class ApiServers:
                     await self._start(program, await self._programs.find(ETCD))
             except ForetellError as error:
                 raise CannotStart(error.message) from error
+            server, _ = self._running[program]
             try:
-                yield self._running[program][0]
+                yield server
             except BaseException:
-                await self._stop(program)
+                server.is_reusable = False
                 raise
+            finally:
+                if not server.is_reusable:
+                    await self._stop(program)
 
     async def aclose(self) -> None:
         """Stop all servers, and delete their data."""

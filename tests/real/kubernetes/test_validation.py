@@ -5,7 +5,7 @@ import base64
 import json
 import socket
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
@@ -16,11 +16,13 @@ from foretell.kubernetes.diff.releases import HELM, Deployer, DeployTool, Releas
 from foretell.kubernetes.findings.cluster import ClusterInput, ComparedRow
 from foretell.kubernetes.findings.collect import collect_findings
 from foretell.model.finding import Check, Finding
-from foretell.system.api_server import ApiServers
+from foretell.model.result import Done
+from foretell.system.api_server import ApiServer, ApiServers
 from foretell.system.programs import Programs
 from foretell.system.sandbox import FunctionSandbox, Isolation, ThreadIsolation
 from foretell.system.settings import Settings
-from tests.real.gitops import CANARY
+from foretell.testing.agents import agent_tools
+from tests.real.gitops import CANARY, URL, Planner, manifest
 
 Object = dict[str, Any]
 CHECKS = (Check.REFUSED, Check.REFUSED_PODS, Check.NOT_CHECKED, Check.IMMUTABLE_FIELD)
@@ -150,6 +152,7 @@ def quota(**hard: str) -> Object:
 
 PRIVILEGED = {"privileged": True}
 SIZE = {"size": {"type": "integer", "maximum": 5}}
+NAME = {"name": {"type": "string"}}
 FIXED = make("storage.k8s.io/v1", "StorageClass", "fixed", provisioner="zoo.test/disk")
 RANGE = make("v1", "LimitRange", "cap", spec={"limits": [{"type": "Container", "max": {"cpu": 1}}]})
 FORCE = {"annotations": {"kustomize.toolkit.fluxcd.io/force": "enabled"}}
@@ -225,7 +228,12 @@ CASES: dict[str, tuple[list[Object], list[Object], list[str]]] = {
         [crd(SIZE), cage(size=9)],
         ["fails `spec.size`"],
     ),
-    "CRD changes too": ([crd({}), cage()], [crd(SIZE), cage(size=1)], []),
+    "CRD changes too": ([crd(NAME), cage()], [crd(SIZE), cage(size=1)], []),
+    "CRD drops a field": (
+        [crd(SIZE), cage(size=1)],
+        [crd(NAME), cage(size=1)],
+        ["fails unknown field"],
+    ),
     "no CRD": ([cage(size=1)], [cage(size=9)], ["note Cage/lions: no CRD"]),
     "prerelease API": (
         [],
@@ -370,3 +378,47 @@ def test_it_works_with_the_sandbox_of_a_server(judge: Judge) -> None:
         judge.expect(*CASES["invalid"], isolation=sandbox)
     finally:
         judge.runner.run(sandbox.aclose())
+
+
+def test_an_unaffected_application_provides_the_crd(judge: Judge, tmp_path: Path) -> None:
+    applications = (
+        manifest(
+            "Application",
+            name,
+            source={"repoURL": URL, "path": name},
+            destination={"name": "in-cluster"},
+        )
+        for name in ("platform", "cages")
+    )
+    files = {
+        "cluster/apps.yaml": "".join(applications),
+        "platform/crd.yaml": json.dumps(crd(SIZE)),
+        "cages/empty.yaml": manifest("ConfigMap", "empty"),
+    }
+
+    async def plan() -> Done:
+        async with agent_tools(Settings(cache_dir=tmp_path / "cache")) as tools:
+            planner = Planner(replace(tools, api_servers=judge.servers), tmp_path)
+            edits = {"cages/lions.yaml": json.dumps(cage(size=9))}
+            return await planner.manifests(files, edits)
+
+    findings = judge.runner.run(plan()).results[0].findings
+    assert [item.field for item in findings if item.severity == "fails"] == ["spec.size"]
+
+
+def test_parameters_of_a_policy_count_and_cost_the_server(judge: Judge) -> None:
+    """This is the last test, because it stops the server."""
+    rule, binding = policy("deployments", expression="params.data.mode == 'open'")
+    rule["spec"]["paramKind"] = {"apiVersion": "v1", "kind": "ConfigMap"}
+    binding["spec"]["paramRef"] = {"name": "gate", "parameterNotFoundAction": "Deny"}
+    closed, opened = (
+        make("v1", "ConfigMap", "gate", data={"mode": mode}) for mode in ("shut", "open")
+    )
+
+    async def borrow() -> ApiServer:
+        async with judge.servers.borrow("") as server:
+            return server
+
+    server = judge.runner.run(borrow())
+    judge.expect([rule, binding, closed], [rule, binding, web(), opened], [])
+    assert not server.is_reusable

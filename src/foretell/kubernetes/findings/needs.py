@@ -2,13 +2,16 @@
 
 from collections.abc import Iterable, Iterator, Sequence
 
+from foretell.kubernetes.diff.identity import NAMESPACE, read_crd_scopes
 from foretell.kubernetes.findings.cluster import ClusterObject, parse_neighbors
 from foretell.kubernetes.findings.links import list_links, list_parts
 from foretell.kubernetes.findings.operators import find_owned_secret
 from foretell.kubernetes.findings.pods import POD_PATHS, list_ports
+from foretell.kubernetes.findings.validation.trial import CLAIM, POD_GUARDS, POLICIES, POLICY
 from foretell.text.nested import find_strings, get_map, get_maps
 
 Words = tuple[str, ...]
+_POD_SECURITY = "pod-security.kubernetes.io/enforce"
 
 
 def list_search_words(changes: Iterable[tuple[str, str]]) -> set[Words]:
@@ -18,6 +21,39 @@ def list_search_words(changes: Iterable[tuple[str, str]]) -> set[Words]:
     A source that has all words of one group must be rendered.
     """
     return {words for texts in changes for words in _list_words(*map(parse_neighbors, texts))}
+
+
+def list_admission_words(changes: Iterable[tuple[str, str]]) -> set[Words]:
+    """Like `list_search_words`, for the API server. The YAML before is "" for a new object."""
+    sides = (map(parse_neighbors, texts) for texts in changes)
+    return {
+        words
+        for before, after in sides
+        for item in after
+        for words in _list_admission_words(next(iter(before), None), item)
+    }
+
+
+def _list_admission_words(old: ClusterObject | None, new: ClusterObject) -> Iterator[Words]:
+    """Yield the words of the objects that admit `new`, and of those that it admits."""
+    (group, kind), namespace = new.identity.group_kind, new.address.namespace
+    yield (POLICY[1],)
+    yield from ((namespace, guard) for _, guard in POD_GUARDS if namespace)
+    if "." in group:
+        yield group, kind, "openAPIV3Schema"
+    if new.pod:
+        yield namespace, _POD_SECURITY
+    if (group, kind) == CLAIM:
+        yield "StorageClass", "provisioner"
+    elif (group, kind) in POLICIES:
+        yield ()
+    elif (group, kind) in POD_GUARDS:
+        yield (namespace,)
+    elif (group, kind) == NAMESPACE:
+        level = new.selectable_labels.get(_POD_SECURITY)
+        if level and not (old and old.selectable_labels == new.selectable_labels):
+            yield (new.identity.name,)
+    yield from read_crd_scopes([new.value])
 
 
 def _list_words(before: Sequence[ClusterObject], after: Sequence[ClusterObject]) -> Iterator[Words]:

@@ -14,7 +14,7 @@ from foretell.errors import AgentRejected, InvalidRequest
 from foretell.kubernetes.argocd.clusters import may_use_clusters
 from foretell.kubernetes.diff.effects import DeletedScope
 from foretell.kubernetes.diff.identity import KUSTOMIZE_HASH
-from foretell.kubernetes.findings.needs import list_search_words
+from foretell.kubernetes.findings.needs import list_admission_words, list_search_words
 from foretell.kubernetes.flux.references import SECRET_KINDS, FluxReference
 from foretell.kubernetes.gitops.applications import is_application_title
 from foretell.kubernetes.gitops.cascade import follow_cascade
@@ -302,17 +302,25 @@ class _JointWalk:
         return bool(scopes) and await self._search_skipped(_may_be_in_scope, scopes)
 
     async def _find_dependents(self) -> bool:
-        """Select the unchanged sources whose objects may need something that the change removes."""
+        """Select the unchanged sources whose objects may need something that the change removes.
+
+        If an API server judges the change, also select those that decide what it admits.
+        """
         before, after = (
             {item.key: item.text for item in walk.list_objects()}
             for walk in (self._walks[0], self._walks[-1])
         )
         pairs = {(text, after.get(key, "")) for key, text in before.items()}
+        if self._finder.validates:
+            pairs |= {("", text) for key, text in after.items() if key not in before}
         changes = {(old, new) for old, new in pairs if old != new} - self._searched_changes
         self._searched_changes |= changes
         if not (changes and self._list_skipped()):
             return False
-        words = await self._finder.isolation.run(list_search_words, changes)
+        run = self._finder.isolation.run
+        words = await run(list_search_words, [pair for pair in changes if pair[0]])
+        if self._finder.validates:
+            words |= await run(list_admission_words, changes)
         return bool(words) and await self._search_skipped(_mentions_any, words)
 
     async def _complete_rows(self) -> bool:

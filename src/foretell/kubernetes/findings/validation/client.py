@@ -102,22 +102,21 @@ class TrialClient:
             return await self.create(value)
         return await self._write("PATCH", value, make_merge_patch(old, value), _MERGE)
 
-    async def remove(self, path: str) -> None:
-        """Delete a stored object, and wait until it's gone. A namespace is only reset."""
+    async def remove(self, path: str) -> bool:
+        """Delete a stored object, or reset a namespace. Return whether it's gone."""
         value = self.stored.pop(path)
         if read_group_kind(value) == NAMESPACE:
             # Deleting it takes a controller.
             bare = {"apiVersion": "v1", "kind": "Namespace"}
             body = bare | {"metadata": {"name": value["metadata"]["name"]}}
-            if value != body and not is_accepted(await self._http.request("PUT", path, body=body)):
-                raise Unavailable("kube-apiserver refused to reset a namespace")
-            return
+            return value == body or is_accepted(await self._http.request("PUT", path, body=body))
         options = {"propagationPolicy": "Background", "gracePeriodSeconds": "0"}
         response = await self._http.request("DELETE", path, params=options)
         if not is_accepted(response) and response.status != 404:
-            raise Unavailable("kube-apiserver refused to delete an object")
+            return False  # Kubernetes' own objects, such as the class system-node-critical
         while read_group_kind(value) == CRD and is_accepted(await self._http.request("GET", path)):
             await asyncio.sleep(POLL_SECONDS)
+        return True
 
     async def _discover(self, api_version: str) -> dict[str, _Resource]:
         """Return the kinds of an API version. Only what the server lists gets into a path."""

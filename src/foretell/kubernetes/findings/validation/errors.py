@@ -18,7 +18,11 @@ from foretell.text.nested import FieldPath, get_field, get_maps
 UNKNOWN_FIELD = "unknown field"
 _MAX_PROBLEMS = 20
 _MAX_VALUE_LENGTH = 80
-_NO_VALUES = ('"object"', '"array"', '"<secret contents redacted>"')
+_NO_VALUES = {
+    f'"{text}"'
+    for text in ("object", "array", "string", "integer", "number", "<secret contents redacted>")
+}
+"""What the server prints in place of a value."""
 _QUOTED = r'"(?:[^"\\]|\\.)*+"'
 _ECHO = re.compile(r"(Invalid value|Unsupported value|Duplicate value|Not found): (.*)", re.DOTALL)
 _SCALAR = re.compile(rf"({_QUOTED}|[\w.+-]++)(?:: |$)")

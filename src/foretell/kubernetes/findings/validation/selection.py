@@ -9,7 +9,6 @@ from foretell.kubernetes.diff.effects import respects_ignored_fields
 from foretell.kubernetes.diff.identity import (
     CRD,
     NAMESPACE,
-    GroupKind,
     KubeObject,
     read_crd_scopes,
     read_hook_phases,
@@ -24,13 +23,13 @@ from foretell.kubernetes.findings.validation.trial import (
     CLAIM,
     POD_GUARDS,
     POLICIES,
-    POLICY,
     QUOTA,
     SERVICE,
     STORAGE_CLASS,
     Trial,
     TrialResult,
     TrialStep,
+    read_parameter_kind,
 )
 from foretell.model.result import Action, ResourceChange
 from foretell.text.nested import find_strings, get_field, get_map, get_maps, is_equal
@@ -189,12 +188,12 @@ def _list_context(judged: Sequence[ClusterObject], cluster: Snapshot) -> Iterato
     if not judged:
         return
     policies = [item for item in cluster.list_kind(*POLICIES) if not depends_on_user(item)]
-    parameter_kinds = {_read_parameter_kind(item) for item in cluster.list_kind(POLICY)}
+    parameter_kinds = {read_parameter_kind(item.value) for item in policies}
     names = [get_field(item.value, "spec", "paramRef", "name") for item in policies]
     has_selector = any(get_map(item.value, "spec", "paramRef").get("selector") for item in policies)
     parameters = [
         item
-        for item in cluster.list_kind(*sorted(parameter_kinds))
+        for item in cluster.list_kind(*sorted(filter(None, parameter_kinds)))
         if has_selector or item.identity.name in names
     ]
     yield from (*policies, *parameters)
@@ -211,11 +210,6 @@ def _list_context(judged: Sequence[ClusterObject], cluster: Snapshot) -> Iterato
     yield from (item for item in cluster.list_kind(*_COUNTED) if item.identity.scope in scopes)
     if CLAIM in kinds:
         yield from cluster.list_kind(STORAGE_CLASS)
-
-
-def _read_parameter_kind(policy: ClusterObject) -> GroupKind:
-    reference = get_map(policy.value, "spec", "paramKind")
-    return str(reference.get("apiVersion")).rpartition("/")[0], str(reference.get("kind"))
 
 
 def list_allocations(service: ClusterObject) -> set[str]:

@@ -20,7 +20,6 @@ from foretell.kubernetes.findings.validation.trial import (
     POD_GUARDS,
     POLICIES,
     POLICY,
-    POLICY_BINDING,
     QUOTA,
     SERVICE,
     STORAGE_CLASS,
@@ -28,6 +27,7 @@ from foretell.kubernetes.findings.validation.trial import (
     Trial,
     TrialResult,
     TrialStep,
+    read_parameter_kind,
 )
 from foretell.model.digest import digest
 from foretell.system.api_server import ApiServer, ApiServers, CannotStart
@@ -93,13 +93,19 @@ class _Session:
         for step in self._steps:
             await self._create_namespace(step.after or step.before or {})
         await self._wait_for_caches({NAMESPACE} | (kinds & {*DEFINITIONS, *POD_GUARDS}))
+        sides = (side for step in self._steps for side in (step.before, step.after) if side)
+        if parameter_kinds := set(filter(None, map(read_parameter_kind, sides))):
+            # The server never refreshes its cache of a kind after the last policy for it is gone.
+            self._server.is_reusable = False
+            await self._apply(parameter_kinds & others)
         await self._store(POLICIES)
         await self._apply(POLICIES)
         await self._wait_for_caches({POLICY} if kinds.issuperset(POLICIES) else ())
         await self._apply(others)
         # A Service may need a port that a later one gives up. Deployers try again too.
         await self._apply([SERVICE], only=set(self._failures))
-        await self._remove_all(kinds)
+        if self._server.is_reusable:
+            await self._remove_all(kinds)
         return TrialResult(self._server.version, self._failures)
 
     async def _store(self, kinds: Collection[GroupKind]) -> None:
@@ -175,9 +181,9 @@ class _Session:
         for path, value in list(self._client.stored.items()):
             if read_group_kind(value) in POLICIES:
                 await self._client.remove(path)
-        await self._wait_for_caches({POLICY} if kinds & {POLICY, POLICY_BINDING} else ())
+        await self._wait_for_caches({POLICY} if kinds & {*POLICIES} else ())
         for path in reversed(list(self._client.stored)):
-            await self._client.remove(path)
+            self._server.is_reusable &= await self._client.remove(path)
         await self._wait_for_caches(kinds & {*POD_GUARDS})
 
 

@@ -4,7 +4,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import Enum, auto
 
-from foretell.kubernetes.diff.identity import CRD, NAMESPACE, KubeObject
+from foretell.kubernetes.diff.identity import CRD, NAMESPACE, GroupKind, KubeObject
+from foretell.text.nested import get_map
 
 POLICY_GROUP = "admissionregistration.k8s.io"
 POLICY = (POLICY_GROUP, "ValidatingAdmissionPolicy")
@@ -16,6 +17,13 @@ DEFINITIONS = (NAMESPACE, CRD, STORAGE_CLASS)
 """The kinds that other objects need."""
 POD_GUARDS = (LIMIT_RANGE, QUOTA)
 POLICIES = (POLICY, POLICY_BINDING)
+
+
+def read_parameter_kind(policy: KubeObject) -> GroupKind | None:
+    """Return the kind of an admission policy's parameters, or None if it has none."""
+    reference = get_map(policy, "spec", "paramKind")
+    group = str(reference.get("apiVersion")).rpartition("/")[0]
+    return (group, str(reference.get("kind"))) if reference else None
 
 
 @dataclass(frozen=True, slots=True)

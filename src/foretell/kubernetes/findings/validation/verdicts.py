@@ -183,8 +183,10 @@ class _Judge:
         # A sibling can be the reason too, as a limit is for a request, or a volume for a mount.
         path = refusal.path
         scope = path if problem.value and problem.reason != "not found" else path[:2]
+        is_about_key = problem.value.strip('"') in path[-1:]
         return any(
-            unknown == path or (unknown[: len(scope)] == scope and _FREE_TEXT.isdisjoint(unknown))
+            (unknown == path and not is_about_key)
+            or (unknown[: len(scope)] == scope and _FREE_TEXT.isdisjoint(unknown))
             for side in filter(None, (candidate.before, candidate.after))
             for unknown in find_unknown_values(side.value, placeholders)
         )
