@@ -12,10 +12,11 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from bench import Line
-from foretell.system.api_server import ApiServers
 from foretell.system.process_tree import measure_tree_memory
-from foretell.system.programs import Programs
+from foretell.system.programs import ETCD, KUBE_APISERVER, Programs
 from foretell.system.settings import read_settings
+from tests.real.api_server import start_kubernetes
+from tests.real.processes import Processes
 
 FORETELL = Path(sys.executable).with_name("foretell")
 OBJECTS, TARGETS = 20, 200
@@ -25,7 +26,7 @@ MEMORY_GOAL_BYTES = 600 * 10**6
 def run() -> Iterator[Line]:
     """Compare with a server that only starts, and with a plan of one target."""
     started = _read_cpu_seconds()
-    asyncio.run(_start_server())
+    _start_bare_server()
     bare = _read_cpu_seconds() - started
     objects, objects_memory = _plan(OBJECTS, targets=1)
     note = f"{objects:.1f} CPU s; start of kube-apiserver and etcd: {bare:.1f} CPU s"
@@ -37,11 +38,16 @@ def run() -> Iterator[Line]:
     yield Line("validation.memory", peak / MEMORY_GOAL_BYTES, 1, f"{peak / 10**6:.0f} of 600 MB")
 
 
-async def _start_server() -> None:
-    servers = ApiServers(Programs(read_settings()))
-    async with servers.borrow(""):
-        pass
-    await servers.aclose()
+def _start_bare_server() -> None:
+    """Start the programs with the options that the tests need anyway, and stop them when ready."""
+    programs = Programs(read_settings())
+    paths = {item.name: asyncio.run(programs.find(item)) for item in (ETCD, KUBE_APISERVER)}
+    with tempfile.TemporaryDirectory(prefix="foretell-bench-") as folder:
+        processes = Processes(Path(folder))
+        try:
+            start_kubernetes(paths.__getitem__, processes, Path(folder)).http.close()
+        finally:
+            processes.stop()
 
 
 def _plan(objects: int, targets: int) -> tuple[float, int]:
@@ -78,7 +84,9 @@ def _measure(command: Sequence[str], folder: Path) -> tuple[float, int]:
     started, peak = _read_cpu_seconds(), 0
     env = os.environ | {"FORETELL_VALIDATE_OBJECTS": "true"}
     with tempfile.TemporaryFile() as output:
-        with subprocess.Popen(command, cwd=folder, env=env, stdout=output) as process:
+        with subprocess.Popen(
+            command, cwd=folder, env=env, stdout=output, stderr=output
+        ) as process:
             while process.poll() is None:
                 peak = max(peak, sum(measure_tree_memory(process.pid).values()))
                 time.sleep(0.1)
