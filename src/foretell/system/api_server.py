@@ -14,6 +14,7 @@ from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from dataclasses import dataclass, field, replace
 from datetime import timedelta
 from pathlib import Path
+from time import monotonic
 from typing import TYPE_CHECKING, Final
 
 from foretell.errors import ForetellError, Unavailable
@@ -38,7 +39,9 @@ _LIMITS: Final = Limits(
     network=True,
     grace_period=timedelta(0),
 )
-_START_SECONDS: Final = 120
+_START_SECONDS: Final = 90
+_RETRY_SECONDS: Final = 60
+"""How long a failed start isn't repeated. Otherwise, each target of a plan would wait for it."""
 _POLL_SECONDS: Final = 0.1
 _MAX_RUNNING: Final = 2
 """How many versions run at the same time. Each takes about 300 MB."""
@@ -58,15 +61,14 @@ _PRIVATE_OPTIONS: Final = (
     "--anonymous-auth=false",
     "--service-cluster-ip-range=10.0.0.0/16,fd00::/112",
     "--allow-privileged",
-    # A cluster may have turned on any beta feature.
-    "--feature-gates=AllBeta=true",
-    "--runtime-config=api/beta=true",
     # These save CPU time.
     "--watch-cache=false",
     "--enable-priority-and-fairness=false",
     "--etcd-count-metric-poll-period=0",
     "--profiling=false",
 )
+_BETA_OPTIONS: Final = ("--feature-gates=AllBeta=true", "--runtime-config=api/beta=true")
+"""A cluster may have turned on any beta feature. Some versions, such as 1.31, then don't start."""
 
 
 class CannotStart(Unavailable):
@@ -136,6 +138,7 @@ class ApiServers:
         self._programs = programs
         self._lock = asyncio.Lock()
         self._running: dict[Path, tuple[ApiServer, AsyncExitStack]] = {}
+        self._failures: dict[Path, tuple[float, str]] = {}
 
     @asynccontextmanager
     async def borrow(self, kube_version: str) -> AsyncIterator[ApiServer]:
@@ -169,8 +172,19 @@ class ApiServers:
     async def _start(self, program: Path, etcd: Path) -> None:
         if len(self._running) >= _MAX_RUNNING:
             await self._stop(next(iter(self._running)))
-        stack = AsyncExitStack()
-        self._running[program] = await stack.enter_async_context(_serve(program, etcd)), stack
+        retry_at, reason = self._failures.get(program, (0.0, ""))
+        for options in (_BETA_OPTIONS, ()) if monotonic() >= retry_at else ():
+            stack = AsyncExitStack()
+            try:
+                server = await stack.enter_async_context(_serve(program, etcd, options))
+            except ForetellError as error:
+                reason = error.message
+                self._failures[program] = monotonic() + _RETRY_SECONDS, reason
+            else:
+                self._running[program] = server, stack
+                self._failures.pop(program, None)
+                return
+        raise Unavailable(reason)
 
     async def _stop(self, program: Path) -> None:
         if running := self._running.pop(program, None):
@@ -178,11 +192,15 @@ class ApiServers:
 
 
 @asynccontextmanager
-async def _serve(program: Path, etcd: Path) -> AsyncIterator[ApiServer]:
+async def _serve(program: Path, etcd: Path, options: Sequence[str]) -> AsyncIterator[ApiServer]:
     async with AsyncExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(dir=get_scratch_folder())))
         port, token = _find_free_port(), secrets.token_urlsafe()
-        server = [*prepare_api_server(program, folder, port, "foretell", token), *_PRIVATE_OPTIONS]
+        server = [
+            *prepare_api_server(program, folder, port, "foretell", token),
+            *_PRIVATE_OPTIONS,
+            *options,
+        ]
         limits = replace(_LIMITS, allowed_port=port)
         tasks = [
             asyncio.create_task(run(command, limits=limits, cwd=folder, env={"GOGC": "150"}))

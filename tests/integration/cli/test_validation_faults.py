@@ -42,11 +42,17 @@ def test_no_server_is_needed(capsys: pytest.CaptureFixture[str], arguments: list
 
 
 def test_a_failed_start_is_reported(capsys: pytest.CaptureFixture[str]) -> None:
-    for name in ("etcd", "kube-apiserver"):
-        Path(name).write_text("#!/bin/sh\necho unknown flag >&2\nexit 2\n")
+    log = Path("starts").absolute()
+    scripts = {
+        "etcd": "exec /bin/sleep 60",
+        "kube-apiserver": f'echo "$*" >>{log}; echo unknown flag >&2; exit 2',
+    }
+    for name, script in scripts.items():
+        Path(name).write_text(f"#!/bin/sh\n{script}\n")
         Path(name).chmod(0o700)
     code, text = diff(capsys, "old", "new")
     assert (code, text.endswith("exited with code 2 at its start: unknown flag")) == (0, True)
+    assert ["AllBeta" in line for line in log.read_text().splitlines()] == [True, False]
 
 
 def test_a_crash_blocks(

@@ -170,3 +170,14 @@ def test_the_pinned_archives_have_the_pinned_versions() -> None:
     for pin in pins.values():
         assert pin.archives
         assert all(a.file.startswith(f"{pin.package}-{pin.version}-") for a in pin.archives)
+
+
+@pytest.mark.parametrize(("variant", "version"), [("1.32", "1.32.3"), ("1.20", "1.34.3")])
+async def test_a_pinned_variant_comes_before_the_default(
+    tmp_path: Path, variant: str, version: str
+) -> None:
+    path = tmp_path / "programs" / f"kube-apiserver-{version}" / "kube-apiserver"
+    path.parent.mkdir(parents=True)
+    path.touch()
+    programs = Programs(Settings(cache_dir=tmp_path, download_programs=False))
+    assert await programs.find_pinned(KUBE_APISERVER, variant) == path
