@@ -7,7 +7,7 @@ jobAgents:
     config:
       chart: charts/storefront
       namespace: storefront
-      kubeVersion: "1.33"
+      kubeVersion: "1.34"
 
 environments:
   - name: development
