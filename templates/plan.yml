@@ -21,8 +21,9 @@ spec:
   image:
     name: $[[ inputs.image ]]
     entrypoint: [""]
+  # A status belongs to a commit, so a branch without rules must not be able to make it pass.
   rules:
-    - if: $CI_PIPELINE_SOURCE == "merge_request_event"
+    - if: $CI_PIPELINE_SOURCE == "merge_request_event" && $CI_MERGE_REQUEST_TARGET_BRANCH_PROTECTED == "true"
   needs: []
   interruptible: true
   variables:

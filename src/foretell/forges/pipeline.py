@@ -38,11 +38,11 @@ class CiJob:
     base: str
     """A git revision of the tip of the branch to merge into, or "" for the default branch."""
     url: str
-    """The page with the job's log."""
+    """The page with the job's log, or "" if it's unknown."""
     pipeline_sha: str = ""
     """The commit that a GitLab pipeline runs on: the head, or the result of merging it."""
-    is_read_only: bool = False
-    """Whether the job's token is probably read-only, as it is for a pull request from a fork."""
+    refused_write: str = ""
+    """What the job probably can't do, such as "comment", because a fork's token is read-only."""
 
 
 class PullRequestClient(Protocol):
@@ -132,7 +132,7 @@ async def _write_comment(client: PullRequestClient, report: CommitReport, report
     # CI jobs share no signing key. With an empty key, the next job computes the same marker, and so
     # finds this comment.
     marker = make_marker(location, signing_key=b"")
-    footer = f"*See the [job's log]({client.job.url}) for more.*"
+    footer = f"*See the [job's log]({client.job.url}) for more.*" if client.job.url else ""
 
     def format_body(limit: int) -> str:
         return f"{marker}\n{format_commit_comment(report, limit - MARKER_LENGTH, footer=footer)}"

@@ -116,7 +116,7 @@ def test_a_pull_request_without_a_branch_is_treated_as_a_fork(repository: GiteaR
     job.variables["FORETELL_GITHUB_TOKEN"] = "a-token-for-another-forge"
     process = job.run_action()
     assert process.returncode == 0, process.stdout
-    assert "read-only token" in process.stdout
+    assert "cannot set the commit status, because" in process.stdout
     assert repository.get_status(head, CHECK) is None
     [comment] = repository.gitea.call("GET", f"{repository.path}/issues/1/comments")
     assert "color: blue" in comment["body"]

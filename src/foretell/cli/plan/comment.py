@@ -171,9 +171,9 @@ async def comment_on_pull_request(
             else:
                 message = "warning: not commenting, because the pull request has a newer commit"
         except Forbidden:
-            if not client.job.is_read_only:
+            if not (write := client.job.refused_write):
                 raise
-            message = "warning: cannot comment, because jobs for forks have a read-only token"
+            message = f"warning: cannot {write}, because jobs for forks have a read-only token"
     typer.echo(message, err=True)
 
 

@@ -36,10 +36,12 @@ async def open_pull_request(
     repository_url = read_event_pull_request(environ)["base"]["repo"]["html_url"]
     url = f"{repository_url}/actions/runs/{require_env(environ, 'GITHUB_RUN_NUMBER')}"
     job, token = replace(read_workflow_job(environ), url=url), read_workflow_token(environ)
+    if job.refused_write:  # unlike on GitHub, a fork's token can comment
+        job = replace(job, refused_write="set the commit status")
     options = HttpOptions(secrets=frozenset({token}))
     async with HttpClient(require_env(environ, "GITHUB_API_URL"), options) as http:
         name = "Forgejo" if environ.get("FORGEJO_ACTIONS") else "Gitea"
-        auth = TokenAuth(http, token)
+        auth = TokenAuth(http, token, forge_name=name)
         client = Github(http, auth, InMemoryRateLimiter(), SystemClock(), forge_name=name)
         yield GithubPullRequest(job, client, "foretell")
 

@@ -81,9 +81,10 @@ class Auth(Protocol):
 class TokenAuth:
     """A personal token, or the token of a workflow, which begins with `ghs_`."""
 
-    def __init__(self, http: HttpClient, token: str) -> None:
+    def __init__(self, http: HttpClient, token: str, forge_name: str = "GitHub") -> None:
         self._http = http
         self._token = token
+        self._forge_name = forge_name
         self._author: Author | None = None
         self.can_create_check_runs = token.startswith("ghs_")  # an App's or a workflow's token
 
@@ -107,7 +108,8 @@ class TokenAuth:
             return Author("github-actions[bot]")
         if self._author is None:
             response = await self._http.request("GET", "user", headers=make_headers(self._token))
-            self._author = Author(_read_json_or_raise(response, "the token's owner")["login"])
+            user = _read_json_or_raise(response, "the token's owner", self._forge_name)
+            self._author = Author(user["login"])
         return self._author
 
 
@@ -282,13 +284,12 @@ def _split_pem_keys(text: str) -> list[str]:
     return keys
 
 
-def _read_json_or_raise(response: Response, description: str) -> Any:
+def _read_json_or_raise(response: Response, description: str, forge_name: str = "GitHub") -> Any:
     """Return the JSON of a successful response. `description` names the item in errors."""
     if response.status in (200, 201):
         return response.json()
-    message = (
-        f"cannot get {description} from GitHub (status {response.status}): {response.text(200)}"
-    )
+    reason = f"(status {response.status}): {response.text(200)}"
+    message = f"cannot get {description} from {forge_name} {reason}"
     if response.status == 401:
         raise Forbidden(f"{message}; check the credentials and this machine's clock")
     if response.status == 404:

@@ -32,12 +32,12 @@ from foretell.system.settings import Settings
 def read_event_pull_request(environ: Mapping[str, str]) -> Any:
     """Return the pull request of the workflow's event. Raises InvalidRequest if it has none."""
     path = require_env(environ, "GITHUB_EVENT_PATH")
-    event = require_env(environ, "GITHUB_EVENT_NAME")
     try:
         pull = json.loads(Path(path).read_bytes()).get("pull_request")
     except (OSError, ValueError) as error:
         raise InvalidRequest(f"cannot read GITHUB_EVENT_PATH={path}: {error}") from error
     if not pull:
+        event = require_env(environ, "GITHUB_EVENT_NAME")
         raise InvalidRequest(
             f"--comment needs a pull request, but the workflow's event is {event}: use"
             " `on: pull_request`"
@@ -54,7 +54,7 @@ def read_workflow_job(environ: Mapping[str, str]) -> CiJob:
     getenv = partial(require_env, environ)
     pull, repository = read_event_pull_request(environ), getenv("GITHUB_REPOSITORY")
     owner, _, name = repository.partition("/")
-    is_fork = (pull["head"]["repo"] or {}).get("full_name") != repository
+    is_fork = (pull["head"].get("repo") or {}).get("full_name") != repository
     # On Gitea, every reader can open a pull request that has no branch (Gitea docs, "AGit").
     is_fork |= pull["head"].get("ref", "").startswith("refs/pull/")
     if is_fork and getenv("GITHUB_EVENT_NAME") == "pull_request_target":
@@ -62,11 +62,13 @@ def read_workflow_job(environ: Mapping[str, str]) -> CiJob:
             "cannot plan a fork on pull_request_target: its inventory and its Terraform code could"
             " read the job's secrets. Use `on: pull_request`"
         )
+    branch = pull.get("base", {}).get("ref") or environ.get("GITHUB_BASE_REF")
+    server, run = (environ.get(f"GITHUB_{name}") for name in ("SERVER_URL", "RUN_ID"))
     return CiJob(
         ref=CommitRef(owner, name, pull["head"]["sha"], pull["number"]),
-        base=f"refs/remotes/origin/{pull['base']['ref']}",
-        url=f"{getenv('GITHUB_SERVER_URL')}/{repository}/actions/runs/{getenv('GITHUB_RUN_ID')}",
-        is_read_only=is_fork,
+        base=f"refs/remotes/origin/{branch}" if branch else "",
+        url=f"{server}/{repository}/actions/runs/{run}" if server and run else "",
+        refused_write="comment" if is_fork else "",
     )
 
 

@@ -46,7 +46,7 @@ class MergeRequest:
             "name": name,
             "state": "success" if check.conclusion in _PASSING_CONCLUSIONS else "failed",
             "description": check.title,
-            "target_url": self.job.url,
+            **({"target_url": self.job.url} if self.job.url else {}),
             "pipeline_id": self._pipeline_id,
         }
         await self._gitlab.send("POST", self._statuses_path, status)
@@ -112,7 +112,7 @@ def _read_job(environ: Mapping[str, str]) -> CiJob:
     return CiJob(
         ref=CommitRef(namespace, name, head, int(getenv("CI_MERGE_REQUEST_IID"))),
         base=target_branch_sha or (f"refs/remotes/origin/{branch}" if branch else ""),
-        url=getenv("CI_JOB_URL"),
+        url=environ.get("CI_JOB_URL", ""),
         pipeline_sha=commit,
     )
 
