@@ -13,6 +13,7 @@ from foretell.inventory.secrets import SecretResolver
 from foretell.inventory.selectors import Selectors
 from foretell.inventory.template import Templates
 from foretell.model.digest import MIN_KEY_BYTES
+from foretell.system.api_server import ApiServers
 from foretell.system.clock import Clock, SystemClock
 from foretell.system.memory_cache import MemoryCache
 from foretell.system.programs import Programs
@@ -43,16 +44,18 @@ def make_tools(  # noqa: PLR0913
         settings, trusted=isolation is None, in_pipeline=in_pipeline
     )
     is_local = agent_settings.is_local
+    programs = Programs(settings, on_server=not is_local)
     return AgentTools(
         clock=clock or SystemClock(),
         secrets=SecretResolver(os.environ, None if is_local else settings.secret_roots),
         templates=templates,
         cache=MemoryCache(),
         isolation=isolation or ThreadIsolation(),
-        programs=Programs(settings, on_server=not is_local),
+        programs=programs,
         rate_limiter=rate_limiter,
         secret_key=secret_key,
         settings=agent_settings,
+        api_servers=ApiServers(programs) if settings.validate_objects else None,
     )
 
 
@@ -85,6 +88,7 @@ async def open_runner(
             isolation=isolation,
             in_pipeline=isolation is not None,
         )
+        stack.push_async_callback(tools.aclose)
         validator = None
         if has_rules:
             from foretell.policy.opa import Opa

@@ -157,24 +157,26 @@ async def apply_policies(
 ) -> tuple[PlannedTarget, ...]:
     """Return the targets, ready for the rules of a plan of two revisions.
 
-    Skipped invocations get their verdicts, and the others are told whether rules need all objects.
+    Skipped invocations get their verdicts, and the others are told what the mandatory rules need.
     """
     invocations = (invocation for target in targets for invocation in target.invocations)
     identities = [identity for invocation in invocations for identity in invocation.skipped_as]
     all_rules = iter(await select_rules(selectors, policies, identities) if identities else ())
-    needs_all_objects = any(
-        rule.mandatory and _WHOLE_SIDE.search(rule.rego) for item in policies for rule in item.rules
-    )
+    mandatory = [rule for item in policies for rule in item.rules if rule.mandatory]
+    needs_all_objects = any(_WHOLE_SIDE.search(rule.rego) for rule in mandatory)
 
     def prepare(invocation: PlannedInvocation) -> PlannedInvocation:
         if invocation.skipped_as:
             rules = [next(all_rules) for _ in invocation.skipped_as]
             return replace(invocation, verdicts=_make_skipped_verdicts(rules))
-        if needs_all_objects and (context := invocation.context) and context.revisions:
-            return replace(invocation, context=replace(context, needs_all_objects=True))
+        if mandatory and (context := invocation.context) and context.revisions:
+            context = replace(
+                context, needs_all_objects=needs_all_objects, has_mandatory_rules=True
+            )
+            return replace(invocation, context=context)
         return invocation
 
-    if not (identities or needs_all_objects):
+    if not (identities or mandatory):
         return tuple(targets)
     return tuple(
         replace(item, invocations=tuple(map(prepare, item.invocations))) for item in targets

@@ -56,6 +56,7 @@ from foretell.model.digest import digest
 from foretell.model.result import UNRENDERED, KindResult, Unmasked
 from foretell.secrets.masking import Secrets
 from foretell.secrets.names import get_name_patterns
+from foretell.system.api_server import ApiServers
 from foretell.system.reads import Changes
 from foretell.system.sandbox import Isolation
 
@@ -73,7 +74,6 @@ class TreeRender(Manifests):
     config: FolderConfig = field(kw_only=True, repr=False)
     tree: ObjectTree = field(default_factory=ObjectTree)
     is_in_pull_request_repository: bool = False
-    source_ignore_digest: str = ""
     notes: tuple[str, ...] = ()
     changes: Changes | None = None
     renderer: SourceRenderer | None = field(default=None, repr=False)
@@ -137,6 +137,7 @@ class RowComparer:
     """Compares two trees. `compare_objects` compares the objects of one row in one cluster."""
 
     isolation: Isolation
+    api_servers: ApiServers | None
     compare_objects: Callable[
         [Manifests | None, Manifests | None, DispatchContext, frozenset[str]], Awaitable[TargetDiff]
     ]
@@ -157,6 +158,8 @@ class RowComparer:
             self.context.compare,
             trees.sides[-1].config.kube_version or "",
             has_gaps=bool(proposed and any(gap.lacks_objects for gap in proposed.tree.gaps)),
+            placeholders=placeholders,
+            api_servers=self.api_servers,
         )
         for row in affected:
             secrets = placeholders.union(shared_secrets.get(row.name, ()))
@@ -300,11 +303,6 @@ def _make_rows(
         row_names = name_rows(applications, mask)
     rows = divide_trees(sides, row_names, listed)
     assign_gaps(rows, list(_list_gaps(sides)), inherit=bool(context.part))
-    if len({side.source_ignore_digest for side in trees.sides}) > 1:
-        for row in rows.values():
-            row.gaps.append(
-                RenderGap("a .sourceignore file changed, and only Flux can evaluate it")
-            )
     if context.part:
         del rows[CLUSTER_ROW]
     return rows
