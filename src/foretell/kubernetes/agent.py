@@ -72,6 +72,7 @@ class Manifests:
     `releases` say who deploys the objects of `text`. That decides what happens to each of them.
     `deleted_scopes` are the Namespaces and CRDs that the change deletes outside of this render.
     `kube_version` is the cluster's version of Kubernetes, "" if unknown.
+    `variants` has other objects that the side can deploy. Only rules get them.
     """
 
     text: str = field(repr=False)
@@ -84,17 +85,18 @@ class Manifests:
     releases: tuple[ReleaseObjects, ...] = ()
     deleted_scopes: tuple[DeletedScope, ...] = ()
     kube_version: str = ""
+    variants: str = field(default="", repr=False)
 
     def digest(self) -> str:
         """Return a cache key for the render, valid in this process."""
         if self.cache_key:
-            return digest("manifests", self.cache_key, repr(self.releases))
-        content = self.text, self.second_render, self.values, self.related
+            return digest("manifests", self.cache_key, repr(self.releases), self.variants)
+        content = self.text, self.second_render, self.values, self.related, self.variants
         owners = list(map(astuple, self.releases)), list(map(astuple, self.deleted_scopes))
         return digest("manifests", *content, *owners)
 
     def without(self, keys: Collection[ObjectKey]) -> "Manifests":
-        """Return the render without these objects. Their secrets are still masked."""
+        """Return the render with these objects as variants. Their secrets are still masked."""
         if not keys:
             return self
         return replace(
@@ -103,6 +105,7 @@ class Manifests:
             second_render=self.second_render
             and remove_objects(self.second_render, keys, self.namespace),
             related=f"{self.related}\n---\n{self.text}",
+            variants=f"{self.variants}\n---\n{self.text}",
         )
 
 
@@ -249,6 +252,8 @@ def _diff_manifests(
         current_namespace=before.namespace,
         current_second_render=before.second_render if has_random_values else None,
         proposed_second_render=after.second_render if has_random_values else None,
+        current_variants=before.variants,
+        proposed_variants=after.variants,
         current_source=before.name or "the current side",
         proposed_source=after.name or "the proposed side",
     )
@@ -312,6 +317,7 @@ class TargetDiff:
     is_affected: bool = True
     changed_files: tuple[str, ...] | None = None
     parts: Mapping[str, "TargetDiff"] = field(default_factory=dict)
+    is_input_complete: bool | None = None
 
     def to_outcome(self) -> Done:
         """Return the diff as the outcome of an agent."""
@@ -322,6 +328,7 @@ class TargetDiff:
             is_affected=self.is_affected,
             changed_files=self.changed_files,
             parts={name: part.to_outcome() for name, part in self.parts.items()},
+            is_input_complete=self.is_input_complete,
         )
 
 

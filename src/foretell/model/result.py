@@ -240,6 +240,14 @@ class ChangeValues:
 
 
 @dataclass(frozen=True, slots=True, repr=False)
+class Variant:
+    """An object that a change can deploy, but that the diff doesn't show. Nothing is masked."""
+
+    change: ResourceChange
+    values: ChangeValues
+
+
+@dataclass(frozen=True, slots=True, repr=False)
 class Unmasked:
     """The real values of a result, in the form that rules read. Never show or store them.
 
@@ -251,6 +259,7 @@ class Unmasked:
     proposed: Any
     changes: tuple[ChangeValues, ...] = ()
     secrets: frozenset[str] = frozenset()
+    variants: tuple[Variant, ...] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -316,6 +325,8 @@ class Done:
 
     `parts` has the outcomes of a cluster's applications, by name. Each becomes a target of the
     plan, and the other fields then cover only what belongs to no part. A part has no parts.
+
+    Rules get the whole change unless a result is unknown. Set `is_input_complete` for an exception.
     """
 
     results: tuple[KindResult, ...]
@@ -325,10 +336,13 @@ class Done:
     is_affected: bool = True
     changed_files: tuple[str, ...] | None = None
     parts: Mapping[str, "Done"] = field(default_factory=dict)
+    is_input_complete: bool | None = None
 
     @property
     def is_complete(self) -> bool:
-        """Whether the results show all changes, apart from those of the parts."""
+        """Whether rules get all changes, apart from those of the parts."""
+        if self.is_input_complete is not None:
+            return self.is_input_complete
         return all(result.has_changes is not None for result in self.results)
 
 

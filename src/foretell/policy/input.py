@@ -49,6 +49,9 @@ def _parse_result(result: KindResult) -> KindDocument:
             f"cannot evaluate rules: the {result.kind!r} text can't be parsed as Kubernetes "
             f"objects: {error.message}"
         ) from error
+    if variants := result.unmasked and result.unmasked.variants:
+        changes += tuple(_format_change(item.change, item.values) for item in variants)
+        proposed = [*proposed, *(value for item in variants for value in item.values.after)]
     return KindDocument(current, proposed, result.has_changes, changes)
 
 

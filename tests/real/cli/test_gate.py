@@ -33,7 +33,7 @@ from tests.ci_jobs import (
     make_github_variables,
     write_event,
 )
-from tests.real.gitops import CANARY, manifest
+from tests.real.gitops import CANARY, URL, manifest
 from tests.services.github import serve_github
 
 DENIED = "uses the host's network"
@@ -43,7 +43,7 @@ package guard
 deny contains "{DENIED}" if {{
     some change in input.manifest.changes
     change.action != "no-op"
-    change.after[_].spec.hostNetwork
+    change.after[_].spec.hostNetwork == true
 }}
 """
 COUNTING_RULE = f"""\
@@ -65,6 +65,15 @@ GOLD = "resource.metadata.tier == 'gold'"
 EU = {"identifier": "eu", "metadata": {"tier": "gold"}}
 TIN = {"identifier": "eu", "metadata": {"tier": "tin"}}
 KUBECONFIG: dict[str, Any] = {"kubeconfig": {"env": "PASSWORD"}}
+BROKEN_CHART = CHART | {"web/templates/broken.yaml": "{{ fail 1 }}"}
+BROKEN_FOLDER = APP | {"app/kustomization.yaml": "resources: [missing.yaml]"}
+REPAIR = {"app/kustomization.yaml": "resources: [web/pod.yaml]"}
+RELEASE = manifest(
+    "HelmRelease",
+    "web",
+    chart={"spec": {"chart": "web", "sourceRef": {"kind": "GitRepository", "name": "flux-system"}}},
+)
+HELMFILE = CHART | {"helmfile.yaml": "releases: [{name: a, chart: ./web, values: [a.yaml.gotmpl]}]"}
 UNREACHABLE = manifest("Application", "x", source={"repoURL": "https://git.invalid/x", "path": "x"})
 
 
@@ -110,6 +119,14 @@ def flux(name: str, **spec: Any) -> str:
 
 def web(**fields: Any) -> dict[str, Any]:
     return app("web", "helm", **fields)
+
+
+def argo(path: str) -> str:
+    return manifest("Application", "web", source={"repoURL": URL, "path": path})
+
+
+def render_if(condition: str) -> dict[str, str]:
+    return {"web/templates/bad.yaml": f"{{{{ if {condition} }}}}\n{BAD}{{{{ end }}}}"}
 
 
 @dataclass(frozen=True)
@@ -194,9 +211,45 @@ ATTACKS = {
         ("rule denies this",),
     ),
     "hidden-file": Case({"app/.gitops.yaml": BAD}, ()),
-    "only-in-an-upgrade": Case(
-        {"web/templates/bad.yaml": f"{{{{ if .Release.IsUpgrade }}}}\n{BAD}{{{{ end }}}}"},
+    "only-in-an-upgrade": Case(render_if(".Release.IsUpgrade"), files=CHART | listed(web())),
+    "only-in-an-install": Case(render_if(".Release.IsInstall"), files=CHART | listed(web())),
+    "upgrade-of-a-new-release": Case(
+        CHART | render_if('index .Release (print "IsUp" "grade")') | listed(app(), web())
+    ),
+    "upgrade-of-a-new-flux-release": Case(
+        CHART | render_if(".Release.IsUpgrade") | {"app/release.yaml": RELEASE}
+    ),
+    "moved-to-crds": Case(
+        {"web/templates/pod.yaml": None, "web/crds/pod.yaml": POD % ("web", "true")},
         files=CHART | listed(web()),
+    ),
+    "defined-twice": Case(
+        {"app/bad.yaml": f"{BAD}---\n{POD % ('bad', 'false')}"}, ("rule denies",)
+    ),
+    "chart-deploys-an-application": Case(
+        {"web/templates/more.yaml": UNREACHABLE}, (INCOMPLETE,), files=CHART | listed(web())
+    ),
+    "test-that-argo-cd-syncs": Case(
+        {
+            "web/templates/bad.yaml": POD
+            % ("bad, annotations: {helm.sh/hook: test, argocd.argoproj.io/hook: Sync}", "true")
+        },
+        files=CHART | {"app/web.yaml": argo("web")} | listed(app(repoAliases=[URL])),
+    ),
+    "owner-stays-in-the-cluster": Case(
+        {"app/web.yaml": None, "one/pod.yaml": BAD, "one/README.yaml": BAD},
+        (INCOMPLETE, "can still deploy one/pod.yaml", "can still deploy one/README.yaml"),
+        files=APP
+        | {"app/web.yaml": argo("one"), "one/pod.yaml": POD % ("one", "false")}
+        | listed(app(repoAliases=[URL])),
+    ),
+    "helmfile-reads-a-new-variable": Case(
+        {"a.yaml.gotmpl": 'host: {{ ne (env "CI") "" }}', "web/templates/a.yaml": POD % ("a", 0)},
+        (INCOMPLETE, "new use of a variable"),
+        files=HELMFILE | {"a.yaml.gotmpl": "host: false"} | discovered(),
+    ),
+    "folder-for-tests-in-a-discovered-app": Case(
+        {"app/web/fixtures/bad.yaml": BAD}, files=APP | discovered()
     ),
     "live-state-of-a-new-release": Case(
         listed(web(**KUBECONFIG), app("other", "helm", **KUBECONFIG)),
@@ -216,9 +269,13 @@ ATTACKS = {
         files=CHART | listed(web()),
     ),
     "broken-in-the-base": Case(
-        CHART_ATTACK | {"web/templates/broken.yaml": None},
-        (INCOMPLETE,),
-        files=CHART | listed(web()) | {"web/templates/broken.yaml": "{{ fail 1 }}"},
+        CHART_ATTACK | {"web/templates/broken.yaml": None}, files=BROKEN_CHART | listed(web())
+    ),
+    "kustomization-is-broken-in-the-base": Case(
+        REPAIR | {"app/web/pod.yaml": BAD}, files=BROKEN_FOLDER | listed()
+    ),
+    "repair-adds-an-unknown-source": Case(
+        REPAIR | {"app/web/pod.yaml": UNREACHABLE}, (INCOMPLETE,), files=BROKEN_FOLDER | listed()
     ),
     "target-that-the-base-turns-off": Case(
         ATTACK, (INCOMPLETE,), files=APP | listed(app(plan={"enabled": False}))
@@ -279,6 +336,15 @@ LEGITIMATE = {
         {"web": None} | listed(),
         ("deployment web deleted", "1 deleted"),
         files=APP | CHART | listed(app(), web()),
+    ),
+    "repaired-chart": Case(
+        {"web/templates/broken.yaml": None}, ("unknown",), files=BROKEN_CHART | listed(web())
+    ),
+    "repaired-kustomization": Case(REPAIR, ("unknown",), files=BROKEN_FOLDER | listed()),
+    "install-is-unchanged": Case(
+        {"web/templates/more.yaml": POD % ("more", "false")},
+        ("more",),
+        files=CHART | render_if(".Release.IsInstall") | listed(web()),
     ),
     "removed-discovered-app": Case({"web": None}, ("1 deleted",), files=CHART | discovered()),
     "moved-app": Case(
@@ -430,6 +496,36 @@ async def test_a_remote_file_needs_a_public_address(
     resources = f"resources: ['http://localhost:{port}/v1.0.0/{name}.yaml']"
     await plan(Case({"app/kustomization.yaml": resources}, (text,)))
     assert "/private.yaml" not in paths
+
+
+async def test_a_job_needs_few_variables_and_no_remote_branch(tmp_path, monkeypatch) -> None:
+    branches = Branches(tmp_path / "shop", APP | listed(), {"README.md": ""}, {})
+    branches.git("update-ref", "-d", "refs/remotes/origin/main")
+    monkeypatch.chdir(branches.folder)
+    write_event(tmp_path / "event.json", branches.head)
+    github = make_github(branches.head)
+    async with serve_github(github) as address:
+        variables = make_github_variables(address, tmp_path / "event.json")
+        for name, value in {**variables, "GITHUB_TOKEN": GITHUB_TOKEN}.items():
+            monkeypatch.setenv(name, value)
+        for name in ("EVENT_NAME", "RUN_ID", "SERVER_URL"):
+            monkeypatch.delenv(f"GITHUB_{name}")
+        arguments = ["plan", "--local", "--comment", "--base", "main", "--head", "feature"]
+        assert await asyncio.to_thread(run, arguments) == 0
+    checks = github.list_checks("acme/shop", branches.head)
+    assert [check.conclusion for check in checks] == ["success"]
+
+
+async def test_a_tag_cannot_pose_as_the_target_branch(tmp_path, monkeypatch) -> None:
+    branches, ref = Branches(tmp_path / "shop", APP, ATTACK, {}), "refs/remotes/origin/main"
+    branches.git("checkout", "feature")
+    branches.git("update-ref", "-d", ref)
+    branches.git("tag", ref)
+    monkeypatch.chdir(branches.folder)
+    job = CiJob(CommitRef("acme", "shop", branches.head, 7), ref, "")
+    options = LocalPlanOptions(None, "", "HEAD")
+    with pytest.raises(ForetellError, match="doesn't contain the base"):
+        await plan_job(job, options, print, read_settings(), ThreadIsolation())
 
 
 async def test_a_conflict_with_the_target_branch_is_an_error(tmp_path, monkeypatch) -> None:

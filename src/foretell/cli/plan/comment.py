@@ -18,7 +18,7 @@ from foretell.forges.registry import open_pull_request, read_job
 from foretell.model.commit import CommitReport
 from foretell.model.context import Source
 from foretell.system.git import Checkouts
-from foretell.system.git.changes import find_default_branch, find_merge_base, read_parents
+from foretell.system.git.changes import find_default_branch, find_merge_base, has_ref, read_parents
 from foretell.system.log import configure_logging
 from foretell.system.sandbox import FunctionSandbox, Isolation, reject_expensive_input
 from foretell.system.settings import Settings, make_agent_settings, read_settings
@@ -144,6 +144,8 @@ async def _find_revisions(
 
 
 async def _resolve(checkouts: Checkouts, root: Path, revision: str) -> str:
+    if revision.startswith("refs/") and not await has_ref(root, revision):
+        return ""
     try:
         return await checkouts.resolve(root, revision)
     except AgentRejected:

@@ -11,6 +11,7 @@ from foretell.kubernetes.diff.owners import Owners
 from foretell.kubernetes.diff.pairing import Pair, pair_objects
 from foretell.kubernetes.diff.secret_values import is_redacted_by_server
 from foretell.kubernetes.diff.sides import Sides, read_sides
+from foretell.kubernetes.diff.variants import make_variant
 from foretell.model.digest import Key, digest_with_key
 from foretell.model.impact import is_destructive, raise_impact
 from foretell.model.result import (
@@ -117,6 +118,8 @@ def compare(
     if any(diff.original for diff in diffs):  # ignored differences are deployed, so rules see them
         originals = [replace(diff, unmasked=diff.original or diff.unmasked) for diff in diffs]
         unmasked = _collect_unmasked(originals, secrets)
+    variants = (make_variant(key, sides.old.get(key), value) for key, value in sides.variants)
+    unmasked = replace(unmasked, variants=tuple(variants))
     redacted_secrets = _find_redacted_secrets(sides)
     warnings = (
         *sides.warnings,

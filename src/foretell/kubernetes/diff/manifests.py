@@ -266,7 +266,7 @@ def _flatten_lists(value: Any, depth_left: int, location: str) -> Iterator[_Loca
         return
     if depth_left == 0:
         raise InvalidRequest(f"{location} has lists nested more than {_MAX_LIST_DEPTH} levels deep")
-    item_type = {"apiVersion": api_version, "kind": kind.removesuffix("List")}
+    item_type = {"apiVersion": api_version, "kind": kind.removesuffix("List").removesuffix("list")}
     for item in value.get("items") or ():
         has_no_type = isinstance(item, dict) and "kind" not in item and kind != "List"
         yield from _flatten_lists(
@@ -275,12 +275,18 @@ def _flatten_lists(value: Any, depth_left: int, location: str) -> Iterator[_Loca
 
 
 def _is_list(value: KubeObject, kind: str) -> bool:
-    """Return whether this is a list of objects, and not a custom kind that ends in `List`."""
-    if not kind.endswith("List") or not isinstance(value.get("items", []), list | None):
+    """Return whether this is a list of objects.
+
+    Deployers apply the `items` of any kind, even if it has a name (`Unstructured.IsList` in
+    k8s.io/apimachinery). Items that have no `metadata` can't be objects, so they're a field.
+    """
+    items = value.get("items")
+    if not isinstance(items, list | None):
         return False
-    metadata = value.get("metadata")
-    has_name = isinstance(metadata, dict) and ("name" in metadata or "generateName" in metadata)
-    return kind == "List" or ("items" in value and not has_name and "spec" not in value)
+    if kind == "List" or any(isinstance(item, dict) and "metadata" in item for item in items or ()):
+        return True
+    has_name = not get_map(value, "metadata").keys().isdisjoint({"name", "generateName"})
+    return kind.endswith("List") and "items" in value and not has_name and "spec" not in value
 
 
 def _describe_fields(value: KubeObject) -> str:

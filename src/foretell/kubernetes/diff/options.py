@@ -49,6 +49,8 @@ class CompareOptions:
     - `names`: the field names whose values count as secrets.
     - `current_second_render`, `proposed_second_render`: a second render of the same input.
       Differences between the two renders aren't changes.
+    - `current_variants`, `proposed_variants`: other objects that a side can deploy. They aren't
+      compared, but rules get the new ones.
     - `live`: the current side was read from a cluster, so status, defaults and the server's own
       fields are ignored.
     - `context`: the number of unchanged lines around each change.
@@ -61,6 +63,8 @@ class CompareOptions:
     names: SecretNames = DEFAULT_NAMES
     current_second_render: ManifestInput | None = None
     proposed_second_render: ManifestInput | None = None
+    current_variants: str = ""
+    proposed_variants: str = ""
     live: bool = False
     context: int = 3
     current_source: str = "the current side"

@@ -1,13 +1,13 @@
 """Read both sides of a comparison, and mark values that differ between two renders of a side."""
 
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from typing import Any
 
 from foretell.kubernetes.diff.identity import Identity, summarize_titles
 from foretell.kubernetes.diff.live import has_controller, records_applied_fields, select_applied
-from foretell.kubernetes.diff.manifests import RawRender, Render, parse_renders
+from foretell.kubernetes.diff.manifests import Manifest, RawRender, Render, parse_renders
 from foretell.kubernetes.diff.naming import stabilize_identities
 from foretell.kubernetes.diff.normalize import Normalizer
 from foretell.kubernetes.diff.options import CompareOptions, ManifestInput
@@ -17,6 +17,7 @@ from foretell.kubernetes.diff.unstable import (
     find_hidden_changes,
     find_unstable_values,
 )
+from foretell.kubernetes.diff.variants import Definition, select_new_definitions
 from foretell.secrets.masking import Secrets
 from foretell.text.nested import (
     is_equal,
@@ -29,7 +30,7 @@ class Sides:
 
     `uncertain` has the objects for which it is unknown whether they change, each with the reason.
     `old_identities` and `new_identities` map an identity to the one in the first render, which may
-    have a random name.
+    have a random name. `variants` are the proposed definitions that `new` lacks or has folded.
     """
 
     old: Objects
@@ -40,6 +41,7 @@ class Sides:
     uncertain: dict[Identity, str]
     old_identities: dict[Identity, Identity]
     new_identities: dict[Identity, Identity]
+    variants: tuple[Definition, ...]
 
 
 def read_sides(
@@ -83,7 +85,37 @@ def read_sides(
         uncertain[identity] = "is defined several times, and an overridden definition changes"
     uncertain |= find_hidden_changes(unstable, (old_renders, new_renders), (old, new))
     identities = _map_identities(sides[0][0], before), _map_identities(sides[1][0], after)
-    return Sides(old, new, unstable, secrets, tuple(warnings), uncertain, *identities)
+    old_variants, new_variants = _read_variants((before, after), options, normalizer)
+    known = (*old_variants, *old_renders[0].items(), *new_renders[0].items())
+    variants = tuple(select_new_definitions(new_variants, known, old_renders))
+    secrets.collect([value for _, value in variants])
+    variants += tuple(
+        (identity, render[identity])
+        for identity in sorted(unstable.objects.union(unstable.fields))
+        if identity in uncertain or not is_equal(old.get(identity), new.get(identity))
+        for render in new_renders
+        if identity in render
+    )
+    return Sides(old, new, unstable, secrets, tuple(warnings), uncertain, *identities, variants)
+
+
+def _read_variants(
+    renders: tuple[Render, Render], options: CompareOptions, normalizer: Normalizer
+) -> Iterator[list[Definition]]:
+    """Yield for the current and the proposed side its variants and its overridden definitions."""
+
+    def normalize(manifests: Iterable[Manifest]) -> list[Definition]:
+        return [(manifest.identity, normalizer.normalize(manifest)) for manifest in manifests]
+
+    namespace = options.default_namespace
+    extras = parse_renders(
+        [
+            RawRender(options.current_variants, options.current_source, namespace),
+            RawRender(options.proposed_variants, options.proposed_source, namespace),
+        ]
+    )
+    for render, extra in zip(renders, extras, strict=True):
+        yield normalize((*render.overridden, *extra.overridden, *extra.manifests))
 
 
 def _map_identities(renamed: Render, original: Render) -> dict[Identity, Identity]:

@@ -204,6 +204,9 @@ def _find_path_with_hidden_change(
     for path in sorted(paths, key=format_path):
         before, after = ([get_at(value, path) for value in side] for side in (old, new))
         if not all(isinstance(text, str) for text in (*before, *after)):
+            # The whole value is folded on both sides, although it may vary on only one.
+            if len(old) == len(new) == 2 and _varies_at(old, path) != _varies_at(new, path):
+                return path
             continue
         if is_secret:
             try:
@@ -215,6 +218,14 @@ def _find_path_with_hidden_change(
         if _may_hide_a_change(before, after):
             return path
     return None
+
+
+def _varies_at(renders: Sequence[Any], path: FieldPath) -> bool:
+    """Return whether two renders of an object differ at `path`, or in the keys next to it."""
+    first, second = (get_at(render, path[:-1]) for render in renders)
+    if isinstance(first, dict) and isinstance(second, dict) and first.keys() != second.keys():
+        return True
+    return not is_equal(get_at(first, path[-1:]), get_at(second, path[-1:]))
 
 
 def _may_hide_a_change(before: Sequence[str], after: Sequence[str]) -> bool:

@@ -7,6 +7,7 @@ from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from itertools import product
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -36,6 +37,7 @@ from foretell.model.digest import digest
 from foretell.model.inventory import CLUSTER_LABEL
 from foretell.secrets.names import SecretNames, get_name_patterns
 from foretell.secrets.sensitivity import is_secret_manifest
+from foretell.text.paths import list_parents
 from foretell.text.yaml import load_documents
 
 _LINKS_TO_FILES = ("repoURL", "GitRepository", "ExternalArtifact", "HelmChart")
@@ -116,6 +118,7 @@ class _JointWalk:
         self._finder, self._changes, self._walks = finder, finder.changes, walks
         self._plans_all = context.plans_all or len(walks) == 1
         self._needs_all_objects = context.needs_all_objects
+        self._has_mandatory_rules = context.has_mandatory_rules
         self._settings = {
             walk: encode(walk.renderer.config.model_dump(exclude=ROOT_KEYS)) for walk in walks
         }
@@ -369,9 +372,33 @@ class _JointWalk:
             tree.generates_secrets = any(
                 entry.inputs.mentions(_GENERATORS["Secret"]) for entry in affected
             )
+        if self._has_mandatory_rules:
+            trees[-1].gaps += self._list_gaps_of_old_specs()
         if affected and (skipped := self._list_skipped()):
             trees[-1].values += await self._read_skipped_values(skipped)
         return trees
+
+    def _list_gaps_of_old_specs(self) -> Iterator[RenderGap]:
+        """Yield a gap for each new or edited file that only an owner's old spec would read.
+
+        The cluster may keep that spec, for a while or for good, and then deploys the file.
+        """
+        unpaired = self._find_unpaired_keys()
+        old = [item for item in self._entries if item.walk is not self._walks[-1]]
+        old = [item for item in old if item.key in unpaired and item.node.owner]
+        files = {
+            path for path in self._changes.files if old and (self._changes.head / path).is_file()
+        }
+        for entry in self._entries:
+            if entry.walk is self._walks[-1]:
+                files -= entry.inputs.paths
+        for entry, path in product(old, sorted(files)):
+            is_found = path.endswith((".yaml", ".yml", ".json", ".jsonnet")) and any(
+                folder and folder in entry.inputs.searched for folder in list_parents(path)
+            )
+            if is_found or path in entry.inputs.paths:
+                reason = f"its old spec can still deploy {path}. Change that file separately"
+                yield RenderGap(reason, entry.node.title, lacks_objects=False)
 
     def _build_tree(self, walk: TreeWalk) -> ObjectTree:
         """Return one side's tree, without the gaps and notes of unaffected sources."""

@@ -37,6 +37,7 @@ class RowSide:
     objects: list[RenderedObject] = field(default_factory=list)
     second_render: list[RenderedObject] = field(default_factory=list)
     related: list[RenderedObject] = field(default_factory=list)
+    variants: list[RenderedObject] = field(default_factory=list)
     values: list[Mapping[str, Any]] = field(default_factory=list, repr=False)
     releases: list[tuple[str, ReleaseObjects]] = field(default_factory=list)
 
@@ -149,7 +150,9 @@ def divide_trees(
 def _add_nested(
     tree: ObjectTree, sides: Mapping[str, RowSide], row_names: Mapping[str, str]
 ) -> None:
-    """Fill in `related` and `values` of each row's share of `tree`."""
+    """Fill in `related`, `values` and `variants` of each row's share of `tree`."""
+    for item in tree.variants:
+        sides[_list_row_names(item, row_names)[-1]].variants.append(item)
     names_by_title = defaultdict(set)
     for item in tree.objects:
         names = _list_row_names(item, row_names)

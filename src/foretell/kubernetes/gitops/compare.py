@@ -42,6 +42,7 @@ from foretell.kubernetes.gitops.gaps import (
     find_overwritten_objects,
     list_comparison_gaps,
     list_gaps_for_duplicate_objects,
+    make_comparison_gap,
 )
 from foretell.kubernetes.gitops.render import SourceRenderer
 from foretell.kubernetes.gitops.shared_secrets import find_shared_secrets
@@ -123,6 +124,19 @@ class _Trees:
         return not (
             unchanged_owners and row.is_unaffected(unchanged_owners, follows=side.config.follow)
         )
+
+    def repair(self, row: Row) -> bool:
+        """Return whether the row has gaps only because the change fixes errors of the base.
+
+        Rules then get the objects that can't be compared as variants.
+        """
+        if not (self.current and self.proposed):
+            return False
+        gaps = set(row.gaps)
+        errors = {gap for gap in self.current.tree.gaps if gap.is_error} & gaps
+        added = {make_comparison_gap(item, "added") for item in self.left_out[-1]}
+        is_rendered = gaps.isdisjoint(self.proposed.tree.gaps)
+        return bool(errors) and is_rendered and gaps <= errors | added
 
     def list_changed_files(self, row: Row) -> tuple[str, ...] | None:
         """Return the changed files that the row's sources read, or None if that isn't tracked."""
@@ -210,7 +224,8 @@ class RowComparer:
         results = []
         warnings = list(proposed.notes if proposed else ())
         # "" is the target's own cluster.
-        clusters = {item.cluster for side in row.sides for item in side.objects} or {""}
+        objects = (item for side in row.sides for item in (*side.objects, *side.variants))
+        clusters = {item.cluster for item in objects} or {""}
         for cluster in sorted(clusters):
             old, new = row.sides[0], row.sides[-1]
             before = current and _select_objects(current, old, new, trees.left_out[0], cluster)
@@ -339,6 +354,7 @@ def _select_objects(
         )
         for items in (objects, side.second_render)
     )
+    uncompared = (item for item in (*side.objects, *side.second_render) if item in left_out)
     return Manifests(
         text,
         # Reuse the same string if both are equal, so that pickle serializes it only once.
@@ -350,6 +366,9 @@ def _select_objects(
         ),
         releases=tuple(list_releases(side, objects, cluster)),
         deleted_scopes=render.tree.deleted_scopes.get(cluster, ()),
+        variants=_join_unique(
+            item for item in (*uncompared, *side.variants) if item.cluster == cluster
+        ),
     )
 
 
@@ -383,7 +402,8 @@ def _report_gaps(
         result, has_changes=result.has_changes or None, content_hash="", plan_key_id=""
     )
     failure = mask("; ".join(describe_gaps(errors, "cannot render")))
-    return TargetDiff((result, unrendered), (*map(mask, notes), *diff.warnings), failure)
+    warnings = (*map(mask, notes), *diff.warnings)
+    return TargetDiff((result, unrendered), warnings, failure, is_input_complete=trees.repair(row))
 
 
 def _attach_source_files(
@@ -427,5 +447,6 @@ def _merge_cluster_results(results: Sequence[KindResult]) -> KindResult:
             proposed=[item for part in unmasked for item in part.proposed],
             changes=tuple(change for part in unmasked for change in part.changes),
             secrets=frozenset(secret for part in unmasked for secret in part.secrets),
+            variants=tuple(variant for part in unmasked for variant in part.variants),
         ),
     )

@@ -55,6 +55,7 @@ class ObjectTree:
     inputs. `synced_by` is the Flux Kustomization that deploys the configured path, if there is one.
     `nodes` has each owner by its title and the cluster of its objects.
     `deleted_scopes` has the Namespaces and CRDs that the change deletes, by cluster.
+    `variants` are the objects that the first upgrades of new Helm releases deploy.
 
     If the plan compares two revisions, both trees have the same `unchanged_owners` and
     `changed_files`. The sources of an unchanged owner are proven to be the same on both sides. They
@@ -74,6 +75,7 @@ class ObjectTree:
         default_factory=dict, repr=False
     )
     synced_by: str = ""
+    variants: Sequence[RenderedObject] = ()
     nodes: dict[tuple[str, str], "Node"] = field(default_factory=dict, repr=False)
     chart: ChartVersion | None = None
     """The chart of one node's Helm release."""

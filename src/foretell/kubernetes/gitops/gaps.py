@@ -129,8 +129,12 @@ def list_comparison_gaps(current: ObjectTree, proposed: ObjectTree) -> Iterator[
     for tree, other, action in ((proposed, current, "added"), (current, proposed, "deleted")):
         keys = {item.key for item in other.objects}
         for item in find_incomparable_objects(tree, other):
-            change = "modified" if item.key in keys else action
-            yield RenderGap(f"may be {change}, but one side isn't fully rendered", item.title)
+            yield make_comparison_gap(item, "modified" if item.key in keys else action)
+
+
+def make_comparison_gap(item: RenderedObject, change: str) -> RenderGap:
+    """Return the gap for an object that is left out, and that may be "added", for example."""
+    return RenderGap(f"may be {change}, but one side isn't fully rendered", item.title)
 
 
 def find_overwritten_objects(

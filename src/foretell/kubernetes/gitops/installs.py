@@ -30,12 +30,14 @@ async def render_installs(
         return sorted(objects, key=lambda item: (len(item.owners), item.owners))  # as in the walk
 
     gaps = [gap for gap in tree.gaps if not (gap.owner in titles and gap.is_error)]
+    upgrades = (*tree.objects, *tree.second_render)
     merged = replace(
         tree,
         objects=merge(tree.objects, added.objects),
         second_render=merge(tree.second_render, added.second_render),
         gaps=[*gaps, *(gap for gap in added.gaps if gap not in gaps)],
         values=[*tree.values, *added.values],
+        variants=[item for item in upgrades if (item.cluster, item.owners) in origins],
     )
     return merged, added.notes
 

@@ -3,6 +3,7 @@
 import asyncio
 import re
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import asdict, dataclass, field, replace
 from datetime import timedelta
 from functools import partial
@@ -54,7 +55,7 @@ from foretell.kubernetes.unrendered import ChangedInputs, describe_fetch_error, 
 from foretell.model.context import DispatchContext
 from foretell.model.digest import Key, derive_key_with_id, digest, digest_with_key
 from foretell.model.plan import JsonObject
-from foretell.model.result import UNRENDERED, Kind, KindResult, Unmasked
+from foretell.model.result import UNRENDERED, Action, Kind, KindResult, Unmasked, Variant
 from foretell.secrets.change_notes import annotate_changes
 from foretell.secrets.masking import MASK, Secrets
 from foretell.secrets.names import SecretNames, get_name_patterns
@@ -74,6 +75,10 @@ _PLACEHOLDER_HINT = (
     "certain format, add `placeholder` to the secret's reference in the inventory"
 )
 _GITOPS_KIND = re.compile(r"\nkind: (?:Application|ApplicationSet|HelmRelease|Kustomization)\n")
+_GITOPS_TYPE = re.compile(
+    r"argoproj\.io/\w++ Application(?:Set)?|(?:helm|kustomize|source)\.toolkit\.fluxcd\.io/.*"
+    r"|fluxcd\.controlplane\.io/.*"
+)
 
 Values = dict[str, object]
 
@@ -154,7 +159,10 @@ class HelmAgent(ManifestAgent[HelmConfig]):
         ) -> Manifests | None:
             with mask_errors(prefix=error_prefix):
                 as_upgrade = is_upgrade or side is current
-                return await self.render(side, is_upgrade=as_upgrade) if side else live
+                if side is None:
+                    return live
+                render = await self.render(side, is_upgrade=as_upgrade)
+                return await self._add_variants(side, render)
 
         finder = await self.make_input_finder(sides[0].context)
         if finder is None:
@@ -179,6 +187,25 @@ class HelmAgent(ManifestAgent[HelmConfig]):
                 return replace(result, error=error)
 
         return await await_both_sides(render(current), render(proposed))
+
+    async def _add_variants(self, side: ConfiguredSide[HelmConfig], render: Manifests) -> Manifests:
+        """Add what an upgrade of a new release deploys, or an install of an existing one.
+
+        Later plans have these objects on both sides, so rules can judge them only now.
+        """
+        assert isinstance(render, ChartRender)
+        inputs = render.inputs
+        if inputs is None or not side.context.has_mandatory_rules:
+            return render
+        if not inputs.is_upgrade or inputs.chart.info.reads_is_upgrade:
+            with suppress(RendererError):  # then it deploys nothing
+                other = await self.helm_renderer.render_cached(
+                    self.tools,
+                    replace(inputs, is_upgrade=not inputs.is_upgrade),
+                    side.context.compare,
+                )
+                return replace(render, variants=f"{other.text}\n---\n{other.second_render or ''}")
+        return render
 
     async def _find_inputs(self, finder: InputFinder, side: ConfiguredSide[HelmConfig]) -> Inputs:
         """Return the files of the planned repository that a side's render depends on."""
@@ -290,6 +317,10 @@ class HelmAgent(ManifestAgent[HelmConfig]):
             return await self._compare_renders(current, proposed, context, placeholders)
         if any(side.error for side in sides):
             diff = await self._compare_inputs(current, proposed, sides, placeholders)
+            error, repaired = sides[0].error, sides[-1].render
+            if repaired and error and error.reason not in (_NOT_PULLED, "timeout"):
+                added = await self._compare_renders(None, repaired, context, placeholders)
+                diff = _judge_as_new(diff, added)
         elif any(side.render for side in sides):
             before, after = (
                 side.render if isinstance(side, _SideOfRevision) else side
@@ -367,7 +398,9 @@ class HelmAgent(ManifestAgent[HelmConfig]):
             results = (*results, values_result)
         notes = dict.fromkeys(note for side in (current, proposed) if side for note in side.notes)
         warnings += map(Secrets(values=placeholders).mask_text, notes)
-        return TargetDiff(results, (*warnings, *_list_chart_warnings(current, proposed, context)))
+        warnings += _list_chart_warnings(current, proposed, context)
+        is_complete = False if _changes_an_owner(results[0]) else None
+        return TargetDiff(results, tuple(warnings), is_input_complete=is_complete)
 
     async def _render_with_alternate_placeholders(
         self, live: ChartRender, proposed: ChartRender
@@ -443,6 +476,39 @@ class HelmAgent(ManifestAgent[HelmConfig]):
             name, is_local = f"a chart from {url.server}", self.tools.settings.is_local
             message = describe_fetch_error(error, name, is_local=is_local)
             raise AgentRejected(message, reason=_NOT_PULLED) from None
+
+
+def _judge_as_new(unknown: TargetDiff, added: TargetDiff) -> TargetDiff:
+    """Give rules the `added` objects of a repaired chart. The report still shows `unknown`."""
+    results = [
+        KindResult(result.kind, "", "", None, unmasked=_list_as_variants(result))
+        for result in added.results
+        if result.kind != UNRENDERED
+    ]
+    return replace(
+        unknown,
+        results=(results[0], *unknown.results[1:], *results[1:]),
+        is_input_complete=added.to_outcome().is_complete,
+    )
+
+
+def _list_as_variants(result: KindResult) -> Unmasked:
+    unmasked = result.unmasked
+    assert unmasked, "a comparison has real values"
+    if result.kind == VALUES:
+        return unmasked
+    variants = (*map(Variant, result.resources, unmasked.changes), *unmasked.variants)
+    return Unmasked([], [], secrets=unmasked.secrets, variants=variants)
+
+
+def _changes_an_owner(result: KindResult) -> bool:
+    """Return whether a Flux or Argo CD object changes. This agent doesn't follow them."""
+    variants = result.unmasked.variants if result.unmasked else ()
+    return any(
+        change.action not in (Action.NO_OP, Action.DELETE)
+        and _GITOPS_TYPE.fullmatch(f"{change.api_version} {change.kind}")
+        for change in (*result.resources, *(variant.change for variant in variants))
+    )
 
 
 def _describe_config(config: HelmConfig) -> dict[str, Any]:

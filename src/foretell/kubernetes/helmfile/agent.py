@@ -91,6 +91,10 @@ class HelmfileAgent(ManifestsAgent):
         else:
             for tree, release_set in zip(trees, sets, strict=True):
                 tree.gaps += (part.gap for part in release_set.list_unknown_parts())
+        old_uses = sets[0].uses if current else frozenset()
+        if sides[0].context.has_mandatory_rules and sets[-1].uses - old_uses:
+            reason = "it has a new use of a variable or a secret, whose value rules can't see"
+            trees[-1].gaps.append(RenderGap(reason, lacks_objects=False))
         trees[-1].notes.update(notes)
         renders = [
             await self._finish_side(*arguments, finder)

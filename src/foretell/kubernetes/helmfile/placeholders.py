@@ -40,24 +40,36 @@ _ITEM = re.compile(r"\n *+- ")
 class EditedFile:
     """A file's new text. `needs` names what it uses, such as `requiredEnv`.
 
-    `references` are the paths of the files that a secret backend would read.
+    `references` are the paths of the files that a secret backend would read. `uses` are the
+    template actions and the lines that get a value which a plan can't know.
     """
 
     text: str
     needs: frozenset[str]
     references: tuple[str, ...]
+    uses: frozenset[str]
 
 
 def edit_file(path: str, text: str) -> EditedFile:
     """Replace what helmfile can't evaluate in a plan with placeholders, and turn off hooks."""
-    needs = set[str]()
+    needs, uses = set[str](), set[str]()
+
+    def edit_action(action: re.Match[str]) -> str:
+        own_needs = set[str]()
+        edited = _edit_action(action[0], own_needs)
+        needs.update(own_needs)
+        uses.update([action[0]] if own_needs else [])
+        return edited
+
     is_state = bool(_STATE_KEY.search(text))
-    edited = _ACTION.sub(lambda action: _edit_action(action[0], needs), text)
+    edited = _ACTION.sub(edit_action, text)
     # In other files, such text is usually a template for another program.
     if not (is_state or path.endswith((".gotmpl", ".tpl"))):
         edited = text
+        uses.clear()
     if "ref+" in edited and _REFERENCE.search(edited):
         needs.add("secret references")
+        uses.update(filter(_REFERENCE.search, edited.split("\n")))
         edited = _REFERENCE.sub(PLACEHOLDER, edited)
     if _ENCRYPTED.search(edited):
         needs.add(ENCRYPTED)
@@ -65,7 +77,8 @@ def edit_file(path: str, text: str) -> EditedFile:
     edited = _EVENTS.sub(lambda events: _PLAN_EVENT.sub(r"\g<0>-skipped", events[0]), edited)
     if is_state:
         edited = _ENVIRONMENTS.sub(_read_secrets_as_values, edited.replace("\r\n", "\n"))
-    return EditedFile(edited, frozenset(needs), tuple(_REFERENCED_FILE.findall(text)))
+    references = tuple(_REFERENCED_FILE.findall(text))
+    return EditedFile(edited, frozenset(needs), references, frozenset(uses))
 
 
 def _edit_action(action: str, needs: set[str]) -> str:

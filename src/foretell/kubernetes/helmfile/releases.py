@@ -107,6 +107,8 @@ class ReleaseSet:
     opened: frozenset[str] = frozenset()
     needs: frozenset[str] = frozenset()
     has_failed: bool = False
+    uses: frozenset[str] = field(default=frozenset(), repr=False)
+    """As `EditedFile.uses`, of all files."""
 
     def list_unknown_parts(self) -> list[UnknownPart]:
         """Return its own unknown parts, and those of its releases."""
@@ -136,7 +138,8 @@ def read_releases(root: Path, path: str, namespace: str, build: Build) -> Releas
         selected = list(filter(translator.is_selected, state.fields.get_maps("releases")))
         releases += map(translator.translate, selected)
         needs.update(["hooks"] if any(map(_prepares_files, (state.fields, *selected))) else [])
-    return ReleaseSet(releases, parts, build.opened | reads.paths, frozenset(needs))
+    uses = frozenset(use for file in build.edited.values() for use in file.uses)
+    return ReleaseSet(releases, parts, build.opened | reads.paths, frozenset(needs), uses=uses)
 
 
 def _list_unknown_inputs(build: Build, folder: str) -> Iterator[UnknownPart]:

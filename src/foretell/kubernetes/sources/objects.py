@@ -104,4 +104,4 @@ def join_documents(documents: Iterable[YamlDocument | RenderedObject]) -> str:
 def parse_objects(text: str, source: str) -> list[dict[str, Any]]:
     """Parse a YAML stream. Raises InvalidRequest if a document isn't a Kubernetes object."""
     (render,) = parse_renders([RawRender(text, source, "")])
-    return [manifest.value for manifest in render.manifests]
+    return [manifest.value for manifest in (*render.overridden, *render.manifests)]

@@ -62,7 +62,7 @@ def read_objects(documents: Sequence[YamlDocument], deploy_spec: DeploySpec) -> 
     )
     scopes = read_crd_scopes(item.value for render in renders for item in render.manifests)
     for (document, placeholders), render in zip(expanded, renders, strict=True):
-        for manifest in render.manifests:
+        for manifest in (*render.overridden, *render.manifests):
             if deploy_spec.is_applied_by_flux:
                 is_cluster_scoped = scopes.get(manifest.identity.group_kind)
                 manifest = _prepare_for_flux(manifest, is_cluster_scoped, deploy_spec, result)

@@ -6,6 +6,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+from foretell.kubernetes.diff.identity import CRD, read_hook_phases
 from foretell.kubernetes.diff.releases import split_crds_folder
 from foretell.kubernetes.helm.chart import Chart, check_value_count
 from foretell.kubernetes.helm.config import HelmConfig
@@ -53,8 +54,8 @@ def read_release_output(text: str, release: Release, chart: Chart) -> tuple[Yaml
     templates, crds = (
         parse_objects(part, f"the output of chart {chart.name}") for part in split_crds_folder(text)
     )
-    # If both folders have an object, the template wins.
-    in_templates = set(map(_get_kind_and_name, templates))
+    # If both folders have a CRD, the template wins.
+    in_templates = {key for key in map(_get_kind_and_name, templates) if key[0] == CRD[1]}
     objects = [
         (value, release.deployer.runs_helm)
         for value in crds
@@ -89,5 +90,7 @@ def _get_kind_and_name(value: Mapping[str, Any]) -> tuple[str, str]:
 
 def _is_skipped_hook(value: Mapping[str, Any], release: Release) -> bool:
     phases = _read_helm_hook(value)
-    is_test = all(phase.strip().startswith("test") for phase in phases.split(","))
+    # Argo CD's own annotation takes precedence, and can run a test in a sync.
+    all_phases = ",".join(read_hook_phases(value)).split(",")
+    is_test = all(phase.strip().startswith("test") for phase in all_phases)
     return bool(phases) and (release.skips_hooks or (release.skips_tests and is_test))

@@ -97,6 +97,12 @@ async def find_default_branch(repository: Path, name: str | None = None) -> str:
     return next((targets[ref].split("/", 2)[2] for ref in refs if ref in targets), "")
 
 
+async def has_ref(repository: Path, ref: str) -> bool:
+    """Return whether this very ref exists. `git rev-parse` would also take a tag of that name."""
+    refs = await _run_git(repository, "for-each-ref", "--format=%(refname)", ref)
+    return ref in refs.decode(errors="replace").splitlines()
+
+
 async def is_uncommitted(repository: Path, path: Path) -> bool:
     """Return whether the file or folder in the work tree differs from the checked-out commit."""
     options = ("--porcelain", "--untracked-files=all", "--", f":(literal){path}")

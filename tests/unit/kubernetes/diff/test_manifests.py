@@ -20,6 +20,8 @@ def test_items_of_a_list_are_objects() -> None:
     assert list_changes(result) == [("modify", "n/b")]
     bare = {key: item for key, item in a.items() if key not in ("kind", "apiVersion")}
     assert not diff([a], [make_list(bare, kind="ConfigMapList")]).changes
+    for kind in ("ConfigMapList", "ConfigMap"):
+        assert not diff([a], [make_list(a, kind=kind) | {"metadata": {"name": "decoy"}}]).changes
 
 
 def test_custom_kind_may_end_in_list() -> None:
