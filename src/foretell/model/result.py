@@ -240,7 +240,7 @@ class ChangeValues:
 
 
 @dataclass(frozen=True, slots=True, repr=False)
-class Variant:
+class ObjectVariant:
     """An object that a change can deploy, but that the diff doesn't show. Nothing is masked."""
 
     change: ResourceChange
@@ -259,7 +259,7 @@ class Unmasked:
     proposed: Any
     changes: tuple[ChangeValues, ...] = ()
     secrets: frozenset[str] = frozenset()
-    variants: tuple[Variant, ...] = ()
+    variants: tuple[ObjectVariant, ...] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -9,7 +9,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from foretell.kubernetes.diff.identity import Identity, KubeObject, read_hook_phases
 from foretell.kubernetes.diff.unstable import Objects, find_unstable_values
 from foretell.model.impact import assess_change
-from foretell.model.result import Action, ChangeValues, ResourceChange, Variant
+from foretell.model.result import Action, ChangeValues, ObjectVariant, ResourceChange
 from foretell.text.diff.fields import LocatedValue, find_field_changes
 from foretell.text.nested import is_equal, replace_at
 
@@ -38,7 +38,7 @@ def select_new_definitions(
             yield identity, value
 
 
-def make_variant(identity: Identity, before: KubeObject | None, after: KubeObject) -> Variant:
+def make_variant(identity: Identity, before: KubeObject | None, after: KubeObject) -> ObjectVariant:
     """Describe a variant as a change of the current object `before`. Nothing is masked."""
     fields = find_field_changes(LocatedValue(before), LocatedValue(after)) if before else ()
     change = ResourceChange(
@@ -54,4 +54,4 @@ def make_variant(identity: Identity, before: KubeObject | None, after: KubeObjec
     values = ChangeValues(
         identity.name, identity.namespace, [before] if before else [], [after], fields
     )
-    return Variant(assess_change(change), values)
+    return ObjectVariant(assess_change(change), values)

@@ -55,7 +55,7 @@ from foretell.kubernetes.unrendered import ChangedInputs, describe_fetch_error, 
 from foretell.model.context import DispatchContext
 from foretell.model.digest import Key, derive_key_with_id, digest, digest_with_key
 from foretell.model.plan import JsonObject
-from foretell.model.result import UNRENDERED, Action, Kind, KindResult, Unmasked, Variant
+from foretell.model.result import UNRENDERED, Action, Kind, KindResult, ObjectVariant, Unmasked
 from foretell.secrets.change_notes import annotate_changes
 from foretell.secrets.masking import MASK, Secrets
 from foretell.secrets.names import SecretNames, get_name_patterns
@@ -497,7 +497,7 @@ def _list_as_variants(result: KindResult) -> Unmasked:
     assert unmasked, "a comparison has real values"
     if result.kind == VALUES:
         return unmasked
-    variants = (*map(Variant, result.resources, unmasked.changes), *unmasked.variants)
+    variants = (*map(ObjectVariant, result.resources, unmasked.changes), *unmasked.variants)
     return Unmasked([], [], secrets=unmasked.secrets, variants=variants)
 
 
