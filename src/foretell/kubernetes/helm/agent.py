@@ -45,6 +45,7 @@ from foretell.kubernetes.helm.render import (
     read_live_release,
     read_values_file,
 )
+from foretell.kubernetes.helm.rule_input import changes_an_owner, judge_as_new
 from foretell.kubernetes.helm.template_files import (
     attach_template_files,
     find_chart_folder,
@@ -55,7 +56,7 @@ from foretell.kubernetes.unrendered import ChangedInputs, describe_fetch_error, 
 from foretell.model.context import DispatchContext
 from foretell.model.digest import Key, derive_key_with_id, digest, digest_with_key
 from foretell.model.plan import JsonObject
-from foretell.model.result import UNRENDERED, Action, Kind, KindResult, ObjectVariant, Unmasked
+from foretell.model.result import UNRENDERED, Kind, KindResult, Unmasked
 from foretell.secrets.change_notes import annotate_changes
 from foretell.secrets.masking import MASK, Secrets
 from foretell.secrets.names import SecretNames, get_name_patterns
@@ -75,10 +76,6 @@ _PLACEHOLDER_HINT = (
     "certain format, add `placeholder` to the secret's reference in the inventory"
 )
 _GITOPS_KIND = re.compile(r"\nkind: (?:Application|ApplicationSet|HelmRelease|Kustomization)\n")
-_GITOPS_TYPE = re.compile(
-    r"argoproj\.io/\w++ Application(?:Set)?|(?:helm|kustomize|source)\.toolkit\.fluxcd\.io/.*"
-    r"|fluxcd\.controlplane\.io/.*"
-)
 
 Values = dict[str, object]
 
@@ -320,7 +317,7 @@ class HelmAgent(ManifestAgent[HelmConfig]):
             error, repaired = sides[0].error, sides[-1].render
             if repaired and error and error.reason not in (_NOT_PULLED, "timeout"):
                 added = await self._compare_renders(None, repaired, context, placeholders)
-                diff = _judge_as_new(diff, added)
+                diff = judge_as_new(diff, added)
         elif any(side.render for side in sides):
             before, after = (
                 side.render if isinstance(side, _SideOfRevision) else side
@@ -399,7 +396,7 @@ class HelmAgent(ManifestAgent[HelmConfig]):
         notes = dict.fromkeys(note for side in (current, proposed) if side for note in side.notes)
         warnings += map(Secrets(values=placeholders).mask_text, notes)
         warnings += _list_chart_warnings(current, proposed, context)
-        is_complete = False if _changes_an_owner(results[0]) else None
+        is_complete = False if changes_an_owner(results[0]) else None
         return TargetDiff(results, tuple(warnings), is_input_complete=is_complete)
 
     async def _render_with_alternate_placeholders(
@@ -476,39 +473,6 @@ class HelmAgent(ManifestAgent[HelmConfig]):
             name, is_local = f"a chart from {url.server}", self.tools.settings.is_local
             message = describe_fetch_error(error, name, is_local=is_local)
             raise AgentRejected(message, reason=_NOT_PULLED) from None
-
-
-def _judge_as_new(unknown: TargetDiff, added: TargetDiff) -> TargetDiff:
-    """Give rules the `added` objects of a repaired chart. The report still shows `unknown`."""
-    results = [
-        KindResult(result.kind, "", "", None, unmasked=_list_as_variants(result))
-        for result in added.results
-        if result.kind != UNRENDERED
-    ]
-    return replace(
-        unknown,
-        results=(results[0], *unknown.results[1:], *results[1:]),
-        is_input_complete=added.to_outcome().is_complete,
-    )
-
-
-def _list_as_variants(result: KindResult) -> Unmasked:
-    unmasked = result.unmasked
-    assert unmasked, "a comparison has real values"
-    if result.kind == VALUES:
-        return unmasked
-    variants = (*map(ObjectVariant, result.resources, unmasked.changes), *unmasked.variants)
-    return Unmasked([], [], secrets=unmasked.secrets, variants=variants)
-
-
-def _changes_an_owner(result: KindResult) -> bool:
-    """Return whether a Flux or Argo CD object changes. This agent doesn't follow them."""
-    variants = result.unmasked.variants if result.unmasked else ()
-    return any(
-        change.action not in (Action.NO_OP, Action.DELETE)
-        and _GITOPS_TYPE.fullmatch(f"{change.api_version} {change.kind}")
-        for change in (*result.resources, *(variant.change for variant in variants))
-    )
 
 
 def _describe_config(config: HelmConfig) -> dict[str, Any]:
