@@ -14,7 +14,7 @@ _SEPARATOR = re.compile(r"\n---")
 _GITOPS_API = re.compile(r"apiVersion\"?: *[\"']?(?:argoproj|[a-z.]+\.fluxcd|fluxcd\.\w+)\.io/")
 _GITOPS_KIND = re.compile(
     r"kind\"?: *[\"']?(Application(?:Set)?|Kustomization|HelmRelease|GitRepository"
-    r"|ArtifactGenerator|FluxInstance)\b"
+    r"|ArtifactGenerator|FluxInstance|ResourceSet)\b"
 )
 _TOP_LEVEL_KIND = re.compile(r"(?m)^kind: *[\"']?(\w+)")
 _PATH_PATCH = re.compile(r"/spec/(?:source/|sources/\d+/)?path\b")
@@ -71,6 +71,9 @@ def _read_object(kind: str, document: str) -> GitOpsObject:
             return GitOpsObject(kind, _find_name("metadata", document), tuple(urls))
         case "HelmRelease":
             paths = find_values("chart", document) if "GitRepository" in document else []
+        case "ResourceSet":
+            keys = "path|chart" if "GitRepository" in document else "path"
+            paths = find_values(keys, document) if "sourceRef" in document else []
         case "ArtifactGenerator":
             paths = [origin.partition("/")[2] for origin in find_values("from", document)]
         case "Kustomization":

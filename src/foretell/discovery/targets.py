@@ -188,9 +188,11 @@ class _TargetBuilder:
     def _list_other_paths(self, folder: str, separate: set[str], own: set[str]) -> Iterator[str]:
         """Yield the paths in a folder of manifests that aren't planned with it."""
         for path in self._files.list_children(folder):
+            # A manifest isn't skipped for its name, because kubectl applies hidden files too.
+            name = path if path in self._files.files else f"{path}/"
             is_other = (
                 path in separate
-                or is_skipped(path if path in self._files.files else f"{path}/")
+                or is_skipped(f"{folder}/" if path in self._layout.manifests else name)
                 or matches_any(path, self._settings.exclude)
             )
             if is_other and own.isdisjoint(self._files.list_files(path)):

@@ -431,6 +431,24 @@ def test_a_flux_instance_names_a_cluster(discover: Discover) -> None:
     assert list_paths(discover(files)) == ["clusters/eu"]
 
 
+def test_a_resource_set_owns_the_paths_of_its_templates(discover: Discover) -> None:
+    config_map = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\n"
+    files = {
+        "clusters/eu/tenants.yaml": "apiVersion: fluxcd.controlplane.io/v1\nkind: ResourceSet\n"
+        "metadata: {name: a}\nspec:\n  resources:\n  - kind: Kustomization\n"
+        "    spec: {path: ./tenants/<< inputs.team >>, sourceRef: {name: flux-system}}",
+        "tenants/red/a.yaml": config_map,
+    }
+    assert list_paths(discover(files)) == ["clusters/eu"]
+
+
+def test_a_hidden_manifest_is_planned_with_its_folder(discover: Discover) -> None:
+    config_map = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\n"
+    files = {"app/a.yaml": config_map, "app/.b.yaml": config_map, "app/.lint.yaml": "a: b"}
+    inventory = repr(discover(files).head.inventory)
+    assert (".lint.yaml" in inventory, ".b.yaml" in inventory) == (True, False)
+
+
 def test_values_are_found_beside_a_chart_but_not_in_an_application(discover: Discover) -> None:
     files = {
         **chart("services/api/chart"),

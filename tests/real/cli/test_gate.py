@@ -193,7 +193,20 @@ ATTACKS = {
         },
         ("rule denies this",),
     ),
-    "hidden-file": Case({"app/.gitops.yaml": BAD}, ()),
+    "hidden-file": Case({"app/.gitops.yaml": BAD}),
+    "hidden-file-in-a-discovered-folder": Case(
+        {"app/web/.gitops.yaml": BAD}, files=APP | discovered()
+    ),
+    "variable-from-a-secret": Case(
+        {"pods/pod.yaml": POD % ("web", "'${ON}'")},
+        (INCOMPLETE, "a new use of a value from Secret"),
+        files=listed()
+        | {
+            "pods/pod.yaml": GOOD,
+            "app/flux.yaml": manifest("Secret", "vars", stringData={"ON": "true"})
+            + flux("pods", postBuild={"substituteFrom": [{"kind": "Secret", "name": "vars"}]}),
+        },
+    ),
     "only-in-an-upgrade": Case(
         {"web/templates/bad.yaml": f"{{{{ if .Release.IsUpgrade }}}}\n{BAD}{{{{ end }}}}"},
         files=CHART | listed(web()),

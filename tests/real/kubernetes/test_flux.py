@@ -8,6 +8,7 @@ import pytest
 
 from foretell.kubernetes.gitops.agent import ManifestsAgent
 from foretell.model.result import Done
+from foretell.system.sandbox import FunctionSandbox
 from foretell.testing.agents import plan_until_done
 from tests.canary import assert_absent
 from tests.real.gitops import CANARY, CHART, DEPLOYMENT, URL, Files, Planner, list_changes, manifest
@@ -125,7 +126,7 @@ async def test_too_large_variables_are_an_error(planner: Planner) -> None:
         ROOT: flux(postBuild={"substitute": {"A": "a" * 200_000}}),
         "apps/web.yaml": config_map(a="${A}" * 5000),
     }
-    assert "expand to more than 20 MB" in (await planner.commit({ROOT: ""}, edits)).failure
+    assert "expand to more than 2 MB" in (await planner.commit({ROOT: ""}, edits)).failure
 
 
 async def test_the_kustomization_of_the_planned_path_replaces_it(planner: Planner) -> None:
@@ -157,6 +158,17 @@ async def test_an_unchanged_secret_is_not_unknown(planner: Planner, plans_all: b
     done = await planner.commit(SOPS, edits, plans_all=plans_all)
     assert_complete(done, "add ConfigMap/default/new")
     assert "host: api.${A}\n  size: small" in done.results[0].proposed
+
+
+async def test_variables_artifacts_and_templates_work_in_child_processes(planner: Planner) -> None:
+    release = manifest("HelmRelease", "web", chart=OWN_CHART, valuesFrom=PASSWORD)
+    files = CHART | SOPS | TENANTS | {"cluster/more.yaml": release + resource_set("red")}
+    edits = {"vars/vars.yaml": encrypted(A=2, B=1), ".sourceignore": "values.yaml"}
+    async with FunctionSandbox(max_processes=1) as isolation:
+        planner = replace(planner, tools=replace(planner.tools, isolation=isolation))
+        done = await planner.commit(files, edits | {"tenants/red/b.yaml": "a: b"})
+    assert "a value from Secret/default/vars that may change" in done.message + done.failure
+    assert "failed to decode Kubernetes YAML from tenants/red/b.yaml" in done.failure
 
 
 async def test_a_mandatory_rule_cannot_judge_a_new_use_of_a_secret(planner: Planner) -> None:
@@ -210,10 +222,10 @@ async def test_a_release_is_rendered_with_a_placeholder(planner: Planner) -> Non
     assert_complete(done, "modify ConfigMap/default/web")
     assert "user: placeholder-for-db-user" in done.results[0].proposed
     assert_absent(CANARY, repr(done))
+    overridden = {VALUES: CHART[VALUES].replace("a: chart", "db: {user: x}, a: chart")}
+    assert_unchanged(await planner.commit(files, overridden))
     done = await planner.commit(files, {ROOT: secret.replace(CANARY, "other") + release})
-    assert (
-        "HelmRelease/default/web" in done.message or "ConfigMap/default/web and 1" in done.message
-    )
+    assert "ConfigMap/default/web and 1 more: it uses a value from Secret" in done.message
 
 
 @pytest.mark.parametrize(

@@ -119,6 +119,7 @@ class ChartVersion:
     content_digest: str = ""
     known_values: tuple[str, ...] = field(default=(), repr=False, compare=False)
     unknown_values: tuple[str, ...] = field(default=(), repr=False, compare=False)
+    templates_digest: str = field(default="", compare=False)
 
 
 @dataclass(frozen=True, slots=True)

@@ -249,7 +249,7 @@ async def render_spec(renderer: SourceRenderer, deploy_spec: DeploySpec, node: N
         tree.extend(ObjectTree(objects, second_render, gaps, values, generators, notes=notes))
         tree.chart = output.chart
         if output.chart and (placeholders := deploy_spec.placeholders):
-            inputs = digest("chart", output.chart.content_digest, output.values)
+            inputs = digest("chart", output.chart.templates_digest, output.values)
             tree.placeholder_charts[cluster, title] = placeholders, inputs
             sources = {item.source for item in placeholders if item.text}
             tree.notes |= {f"a chart gets a placeholder for a value from {x}" for x in sources}

@@ -144,6 +144,8 @@ class ChartInfo:
     version: str = ""
     reads_revision: bool = False
     reads_is_upgrade: bool = False
+    templates_digest: str = ""
+    """Covers all files but values.yaml."""
 
     @property
     def missing_dependencies(self) -> tuple[Dependency, ...]:
@@ -273,8 +275,9 @@ def read_chart(path: Path, reader: "_ChartReader | None" = None) -> ChartInfo:
     matched: set[re.Pattern[bytes]] = set()
     reader = reader or _ChartReader()
     for name, data in reader.read_files(path):
-        digest.update(f"{len(name)}:{name}:{len(data)}:".encode())
-        digest.update(data)
+        if name != "values.yaml":
+            digest.update(f"{len(name)}:{name}:{len(data)}:".encode())
+            digest.update(data)
         for inner_name, content in reader.unpack_nested(name, data):
             if inner_name in METADATA_FILES or _DEPENDENCY_VALUES.fullmatch(inner_name):
                 metadata[inner_name] = content
@@ -290,8 +293,11 @@ def read_chart(path: Path, reader: "_ChartReader | None" = None) -> ChartInfo:
     if "Chart.yaml" not in metadata:
         raise AgentRejected(f"there is no chart at {path.name}: it has no Chart.yaml")
     definition = _parse_yaml_map(metadata["Chart.yaml"], "Chart.yaml")
+    templates_digest = digest.hexdigest()
+    digest.update(b"values:" + metadata.get("values.yaml", b""))
     return ChartInfo(
         content_digest=digest.hexdigest(),
+        templates_digest=templates_digest,
         values=_parse_yaml_map(metadata.get("values.yaml", b""), "values.yaml"),
         uses_random_functions=RANDOM_FUNCTION in matched or LOW_ENTROPY_FUNCTION in matched,
         dependencies=read_dependencies(metadata),

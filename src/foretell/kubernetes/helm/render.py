@@ -92,7 +92,9 @@ class HelmInputs:
         paths = dict(_match_defaults(self.values, info.values, ()))
         known = tuple(path for path, has_default in paths.items() if has_default)
         unknown = tuple(path for path, has_default in paths.items() if not has_default)
-        return ChartVersion(info.name, info.version, info.content_digest, known, unknown)
+        return ChartVersion(
+            info.name, info.version, info.content_digest, known, unknown, info.templates_digest
+        )
 
     def digest(self, binary: HelmBinary) -> str:
         """Return the cache key for rendering these inputs with `binary`."""

@@ -9,12 +9,14 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from foretell.errors import AgentRejected
-from foretell.kubernetes.helm.client import MAX_OUTPUT_BYTES
 from foretell.kubernetes.sources.specs import Placeholder, Variables
 from foretell.model.digest import digest
 from foretell.text.patterns import matches_glob
 
 _MAX_DEPTH = 20
+_MAX_ADDED_BYTES = 2 * 1024**2
+"""For all objects of a source. Parsed as a list, text takes up to 50 times its size."""
+_MAX_STEPS = 20_000_000
 _START = re.compile(r"\$[${]")
 _NAME = re.compile(r"#\w++(?=\})|\w++")
 _OPERATOR = re.compile(r":[-=?+]|[:=]|[,^]{1,2}|/[/#%]?|##?|%%?|(?=\})")
@@ -60,7 +62,7 @@ class Substitution:
     def __init__(self, variables: Variables, inherited: Iterable[Placeholder] = ()) -> None:
         self._variables = variables
         self._inherited = {placeholder.text for placeholder in inherited}
-        self._bytes_left = MAX_OUTPUT_BYTES
+        self._bytes_left, self._steps_left = _MAX_ADDED_BYTES, _MAX_STEPS
         self._text, self._position = "", 0
         self.sources: dict[str, str] = {}
 
@@ -106,7 +108,7 @@ class Substitution:
         if name.startswith("#"):
             name, operator = name[1:], "length"
         result = self._evaluate(name, operator, arguments, self._text[start : self._position])
-        self._consume(len(result.text))
+        self._consume(size_bytes=len(result.text))
         # Flux evaluates a default even if it doesn't use it.
         return replace(result, unset=result.unset.union(*(item.unset for item in arguments)))
 
@@ -153,10 +155,10 @@ class Substitution:
             return value
         hidden = value.placeholders.union(*(argument.placeholders for argument in arguments))
         if not hidden:
-            self._consume(_estimate_cost(value.text, operator, texts))
+            self._consume(steps=_estimate_cost(value.text, operator, texts))
             return replace(value, text=_apply(operator, value.text, texts))
         text = f"${{{name}{operator}{''.join(texts)}}}" if has_default else expression
-        self._consume(len(value.text))
+        self._consume(steps=len(value.text))
         version = digest("expression", value.text, texts, sorted(item.version for item in hidden))
         return Expansion(text, frozenset(replace(x, text=text, version=version) for x in hidden))
 
@@ -174,12 +176,13 @@ class Substitution:
         unset = frozenset(() if is_set or is_unknown else (name,))
         return Expansion(variables.values.get(name, ""), frozenset(placeholders), unset), is_unknown
 
-    def _consume(self, size_bytes: int) -> None:
+    def _consume(self, *, size_bytes: int = 0, steps: int = 0) -> None:
         self._bytes_left -= size_bytes
-        if self._bytes_left < 0:
+        self._steps_left -= steps
+        if min(self._bytes_left, self._steps_left) < 0:
             raise AgentRejected(
-                f"the variables expand to more than {MAX_OUTPUT_BYTES // 1024**2} MB: "
-                "use shorter values"
+                f"the variables expand to more than {_MAX_ADDED_BYTES // 1024**2} MB, or take too "
+                "long: use shorter values"
             )
 
 
