@@ -198,12 +198,12 @@ ATTACKS = {
         {"app/web/.gitops.yaml": BAD}, files=APP | discovered()
     ),
     "variable-from-a-secret": Case(
-        {"pods/pod.yaml": POD % ("web", "'${ON}'")},
+        {"pods/pod.yaml": GOOD + "---\n" + POD % ("'${NAME}'", "false")},
         (INCOMPLETE, "a new use of a value from Secret"),
         files=listed()
         | {
             "pods/pod.yaml": GOOD,
-            "app/flux.yaml": manifest("Secret", "vars", stringData={"ON": "true"})
+            "app/flux.yaml": manifest("Secret", "vars", stringData={"NAME": "hidden-name"})
             + flux("pods", postBuild={"substituteFrom": [{"kind": "Secret", "name": "vars"}]}),
         },
     ),

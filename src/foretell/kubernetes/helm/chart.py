@@ -275,9 +275,7 @@ def read_chart(path: Path, reader: "_ChartReader | None" = None) -> ChartInfo:
     matched: set[re.Pattern[bytes]] = set()
     reader = reader or _ChartReader()
     for name, data in reader.read_files(path):
-        if name != "values.yaml":
-            digest.update(f"{len(name)}:{name}:{len(data)}:".encode())
-            digest.update(data)
+        _hash_unless_values(digest, name, data)
         for inner_name, content in reader.unpack_nested(name, data):
             if inner_name in METADATA_FILES or _DEPENDENCY_VALUES.fullmatch(inner_name):
                 metadata[inner_name] = content
@@ -313,6 +311,12 @@ def read_chart(path: Path, reader: "_ChartReader | None" = None) -> ChartInfo:
         reads_revision=RELEASE_REVISION in matched,
         reads_is_upgrade=_RELEASE_ACTION in matched,
     )
+
+
+def _hash_unless_values(digest: "hashlib._Hash", name: str, data: bytes) -> None:
+    if name != "values.yaml":
+        digest.update(f"{len(name)}:{name}:{len(data)}:".encode())
+        digest.update(data)
 
 
 def read_chart_files(path: Path) -> dict[str, bytes]:
