@@ -465,8 +465,8 @@ async def test_a_job_has_limits_one_check_and_runs_no_file_of_the_head(
         **ATTACK,
         **listed(app(), app("plan", path="app/web"), app("flux", path="flux")),
         **{f"{name}.py": module for name in ("pip", "venv", "json", "sitecustomize")},
-        "flux/root.yaml": flux("large", postBuild={"substitute": {"A": "a" * 200_000}}),
-        "large/config.yaml": manifest("ConfigMap", "large", data={"a": "${A}" * 10_000}),
+        "flux/root.yaml": flux("large", commonMetadata={"annotations": {"a": "a" * 2_000_000}}),
+        "large/config.yaml": "".join(manifest("Namespace", f"n{index}") for index in range(1000)),
     }
     branches = Branches(tmp_path / "shop", APP | listed(), changes, {})
     monkeypatch.chdir(branches.folder)
