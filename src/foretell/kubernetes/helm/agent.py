@@ -3,6 +3,7 @@
 import asyncio
 import re
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import asdict, dataclass, field, replace
 from datetime import timedelta
 from functools import partial
@@ -44,6 +45,7 @@ from foretell.kubernetes.helm.render import (
     read_live_release,
     read_values_file,
 )
+from foretell.kubernetes.helm.rule_input import changes_an_owner, judge_as_new
 from foretell.kubernetes.helm.template_files import (
     attach_template_files,
     find_chart_folder,
@@ -154,7 +156,10 @@ class HelmAgent(ManifestAgent[HelmConfig]):
         ) -> Manifests | None:
             with mask_errors(prefix=error_prefix):
                 as_upgrade = is_upgrade or side is current
-                return await self.render(side, is_upgrade=as_upgrade) if side else live
+                if side is None:
+                    return live
+                render = await self.render(side, is_upgrade=as_upgrade)
+                return await self._add_variants(side, render)
 
         finder = await self.make_input_finder(sides[0].context)
         if finder is None:
@@ -179,6 +184,25 @@ class HelmAgent(ManifestAgent[HelmConfig]):
                 return replace(result, error=error)
 
         return await await_both_sides(render(current), render(proposed))
+
+    async def _add_variants(self, side: ConfiguredSide[HelmConfig], render: Manifests) -> Manifests:
+        """Add what an upgrade of a new release deploys, or an install of an existing one.
+
+        Later plans have these objects on both sides, so rules can judge them only now.
+        """
+        assert isinstance(render, ChartRender)
+        inputs = render.inputs
+        if inputs is None or not side.context.has_mandatory_rules:
+            return render
+        if not inputs.is_upgrade or inputs.chart.info.reads_is_upgrade:
+            with suppress(RendererError):  # then it deploys nothing
+                other = await self.helm_renderer.render_cached(
+                    self.tools,
+                    replace(inputs, is_upgrade=not inputs.is_upgrade),
+                    side.context.compare,
+                )
+                return replace(render, variants=f"{other.text}\n---\n{other.second_render or ''}")
+        return render
 
     async def _find_inputs(self, finder: InputFinder, side: ConfiguredSide[HelmConfig]) -> Inputs:
         """Return the files of the planned repository that a side's render depends on."""
@@ -290,6 +314,10 @@ class HelmAgent(ManifestAgent[HelmConfig]):
             return await self._compare_renders(current, proposed, context, placeholders)
         if any(side.error for side in sides):
             diff = await self._compare_inputs(current, proposed, sides, placeholders)
+            error, repaired = sides[0].error, sides[-1].render
+            if repaired and error and error.reason not in (_NOT_PULLED, "timeout"):
+                added = await self._compare_renders(None, repaired, context, placeholders)
+                diff = judge_as_new(diff, added)
         elif any(side.render for side in sides):
             before, after = (
                 side.render if isinstance(side, _SideOfRevision) else side
@@ -367,7 +395,9 @@ class HelmAgent(ManifestAgent[HelmConfig]):
             results = (*results, values_result)
         notes = dict.fromkeys(note for side in (current, proposed) if side for note in side.notes)
         warnings += map(Secrets(values=placeholders).mask_text, notes)
-        return TargetDiff(results, (*warnings, *_list_chart_warnings(current, proposed, context)))
+        warnings += _list_chart_warnings(current, proposed, context)
+        is_complete = False if changes_an_owner(results[0]) else None
+        return TargetDiff(results, tuple(warnings), is_input_complete=is_complete)
 
     async def _render_with_alternate_placeholders(
         self, live: ChartRender, proposed: ChartRender
