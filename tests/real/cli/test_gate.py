@@ -210,7 +210,20 @@ ATTACKS = {
         },
         ("rule denies this",),
     ),
-    "hidden-file": Case({"app/.gitops.yaml": BAD}, ()),
+    "hidden-file": Case({"app/.gitops.yaml": BAD}),
+    "hidden-file-in-a-discovered-folder": Case(
+        {"app/web/.gitops.yaml": BAD}, files=APP | discovered()
+    ),
+    "variable-from-a-secret": Case(
+        {"pods/pod.yaml": GOOD + "---\n" + POD % ("'${NAME}'", "false")},
+        (INCOMPLETE, "a new use of a value from Secret"),
+        files=listed()
+        | {
+            "pods/pod.yaml": GOOD,
+            "app/flux.yaml": manifest("Secret", "vars", stringData={"NAME": "hidden-name"})
+            + flux("pods", postBuild={"substituteFrom": [{"kind": "Secret", "name": "vars"}]}),
+        },
+    ),
     "only-in-an-upgrade": Case(render_if(".Release.IsUpgrade"), files=CHART | listed(web())),
     "only-in-an-install": Case(render_if(".Release.IsInstall"), files=CHART | listed(web())),
     "upgrade-of-a-new-release": Case(
@@ -548,8 +561,8 @@ async def test_a_job_has_limits_one_check_and_runs_no_file_of_the_head(
         **ATTACK,
         **listed(app(), app("plan", path="app/web"), app("flux", path="flux")),
         **{f"{name}.py": module for name in ("pip", "venv", "json", "sitecustomize")},
-        "flux/root.yaml": flux("large", postBuild={"substitute": {"A": "a" * 200_000}}),
-        "large/config.yaml": manifest("ConfigMap", "large", data={"a": "${A}" * 10_000}),
+        "flux/root.yaml": flux("large", commonMetadata={"annotations": {"a": "a" * 2_000_000}}),
+        "large/config.yaml": "".join(manifest("Namespace", f"n{index}") for index in range(1000)),
     }
     branches = Branches(tmp_path / "shop", APP | listed(), changes, {})
     monkeypatch.chdir(branches.folder)
