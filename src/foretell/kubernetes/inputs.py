@@ -7,6 +7,7 @@ import asyncio
 import codecs
 import json
 import os
+import re
 import zlib
 from collections.abc import Callable, Iterable
 from contextlib import suppress
@@ -18,12 +19,15 @@ from foretell.model.digest import digest
 from foretell.system.memory_cache import MemoryCache
 from foretell.system.reads import Changes, Reads
 from foretell.system.sandbox import Isolation
+from foretell.system.tree import list_entries
 
 T = TypeVar("T")
 _MAX_FILE_BYTES = 64 * 1024**2
 _BYTES_PER_PATH = 64
 """The memory that one entry of a set needs. Sets share the paths themselves."""
 _GZIP_MAGIC = b"\x1f\x8b"
+_API_GROUP = re.compile(rb"(?<![a-z0-9.])[a-z0-9.]++(?=/[v{$<])")
+"""The start of an `apiVersion`. The version may be a template or a variable."""
 _ONLY_WORDS = bytes(byte if bytes([byte]).isalnum() else ord(" ") for byte in range(256))
 
 
@@ -31,9 +35,10 @@ _ONLY_WORDS = bytes(byte if bytes([byte]).isalnum() else ord(" ") for byte in ra
 class Inputs:
     """What a source reads in one revision. `paths` and `searched` are as in `Reads`.
 
-    `words` are texts with each word of its files and settings, between spaces. `has_remote_charts`
-    and `has_remote_files` mean that it has more inputs, whose words are unknown. A change in one
-    of the files and folders in `watched` affects the source, although it doesn't read them.
+    `words` are texts with each word and API group of its files and settings, between spaces.
+    `has_remote_charts` and `has_remote_files` mean that it has more inputs, whose words are
+    unknown. A change in one of the files and folders in `watched` affects the source, although it
+    doesn't read them.
     """
 
     paths: frozenset[str] = frozenset()
@@ -67,6 +72,10 @@ class Inputs:
         words = " ".join(names).encode(errors="replace").translate(_ONLY_WORDS).split()
         return all(any(b" %b " % word in text for text in self.words) for word in words)
 
+    def mentions_api_group(self, group: str) -> bool:
+        """Return whether an `apiVersion` with this group occurs somewhere."""
+        return any(b" %b " % group.encode() in text for text in self.words)
+
 
 @dataclass(frozen=True, slots=True)
 class InputFinder:
@@ -93,6 +102,14 @@ class InputFinder:
             key, lambda: self.isolation.run(_record_inputs, root, step, args)
         )
 
+    async def list_chart_names(self) -> frozenset[str]:
+        """Return the last segment of each path that may be a chart in the base or the head."""
+        changes = self.changes
+        return await self.cache.get_or_create(
+            digest("chart-names", str(changes.base), str(changes.head)),
+            lambda: self.isolation.run(_list_chart_names, changes.head, sorted(changes.files)),
+        )
+
     async def find_files(self, root: Path, paths: Iterable[str]) -> Inputs:
         """Return the inputs that consist of these files, which may not exist."""
         inputs = Inputs()
@@ -110,6 +127,19 @@ def _list_fields(value: Any) -> object:
     if not is_dataclass(value):
         return str(value)
     return [type(value).__name__, *(getattr(value, field.name) for field in fields(value))]
+
+
+def _list_chart_names(head: Path, changed_files: Iterable[str]) -> frozenset[str]:
+    """Links, submodules and deleted files count too, because they may stand for a chart."""
+    names = set()
+    for path in {*list_entries(head, ""), *changed_files}:
+        *folders, name = "", *path.split("/")
+        file = f"{head}/{path}"
+        if name == "Chart.yaml":
+            names.add(folders[-1])
+        elif name.endswith((".tgz", ".gz")) or os.path.islink(file) or not os.path.isfile(file):
+            names.add(name)
+    return frozenset(names)
 
 
 def _record_inputs(root: Path, step: Callable[..., T], args: Iterable[object]) -> tuple[Inputs, T]:
@@ -135,5 +165,7 @@ def read_input(root: Path, path: str) -> bytes:
 
 
 def _join_words(texts: Iterable[bytes]) -> bytes:
-    words = {word for text in texts for word in text.translate(_ONLY_WORDS).split()}
+    words = set[bytes]()
+    for text in texts:
+        words.update(text.translate(_ONLY_WORDS).split(), _API_GROUP.findall(text))
     return b" %b " % b" ".join(words)

@@ -113,6 +113,21 @@ async def test_only_the_changed_source_is_rendered(planner: Planner) -> None:
     assert count_runs(planner) == {"template": 2}
 
 
+@pytest.mark.parametrize(("chart", "builds"), [("charts/web", 1), ("stable/queue", 0)])
+async def test_a_release_from_git_is_followed_only_if_this_repository_has_its_chart(
+    planner: Planner, chart: str, builds: int
+) -> None:
+    spec = {"spec": {"chart": chart, "sourceRef": OWN_SOURCE}}
+    files = {
+        **CHART,
+        ROOT: flux("releases"),
+        "releases/kustomization.yaml": "resources: [release.yaml]",
+        "releases/release.yaml": manifest("HelmRelease", "release", chart=spec),
+    }
+    assert_unaffected(await planner.commit(files, README))
+    assert count_runs(planner).get("build", 0) == builds
+
+
 async def test_all_renders_unaffected_sources_too(planner: Planner) -> None:
     done = await planner.commit(FLEET, README, plans_all=True)
     assert (done.is_affected, done.changed_files) == (True, ())

@@ -5,53 +5,51 @@ docs/adr/0023-render-only-what-a-commit-can-affect.md explains why each shortcut
 
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import suppress
 from dataclasses import dataclass, replace
 from itertools import product
-from pathlib import Path
 from typing import Any, TypeVar
 
-from foretell.errors import AgentRejected, InvalidRequest
+from foretell.errors import AgentRejected
 from foretell.kubernetes.argocd.clusters import may_use_clusters
-from foretell.kubernetes.diff.effects import DeletedScope
 from foretell.kubernetes.diff.identity import KUSTOMIZE_HASH
 from foretell.kubernetes.findings.needs import list_admission_words, list_search_words
-from foretell.kubernetes.flux.references import SECRET_KINDS, FluxReference
+from foretell.kubernetes.flux.references import FluxReference
 from foretell.kubernetes.gitops.applications import is_application_title
 from foretell.kubernetes.gitops.cascade import follow_cascade
 from foretell.kubernetes.gitops.follow import Node, ObjectTree, render_node, run_batches
 from foretell.kubernetes.gitops.inputs import SourceInspector
 from foretell.kubernetes.gitops.placeholders import find_variables_to_hide
 from foretell.kubernetes.gitops.render import SourceRenderer
+from foretell.kubernetes.gitops.skipped import (
+    SkippedSource,
+    is_neighbor,
+    list_values,
+    may_be_in_scope,
+    may_define_clusters,
+    may_deploy_files,
+    may_generate_secrets,
+    may_provide_any,
+    mentions_any,
+    read_possible_secrets,
+    select_sources,
+)
 from foretell.kubernetes.gitops.walk import Start, TreeWalk
-from foretell.kubernetes.inputs import InputFinder, Inputs, encode, read_input
+from foretell.kubernetes.inputs import InputFinder, Inputs, encode
 from foretell.kubernetes.sources.specs import (
-    ArgoSource,
     DeploySpec,
-    Release,
     RenderGap,
-    ResourceSet,
 )
 from foretell.model.context import DispatchContext
 from foretell.model.digest import digest
-from foretell.model.inventory import CLUSTER_LABEL
-from foretell.secrets.names import SecretNames, get_name_patterns
+from foretell.secrets.names import get_name_patterns
 from foretell.secrets.sensitivity import is_secret_manifest
 from foretell.text.paths import list_parents
-from foretell.text.yaml import load_documents
 
-_LINKS_TO_FILES = ("repoURL", "GitRepository", "ExternalArtifact", "HelmChart")
-"""A Flux or Argo CD object needs one of these words to deploy files of a git repository."""
-_LINKS_TO_CHARTS = ("sourceRef", "chartRef")
-_LINKS_TO_CLUSTERS = (f"{CLUSTER_LABEL} cluster", "clusterCredentials")
-"""The label of a cluster Secret, and the value from which Argo CD's own chart makes one."""
-_GENERATORS = {"ConfigMap": "configMapGenerator", "Secret": "secretGenerator"}
 ROOT_KEYS = {
     *("path", "namespace", "exclude", "images", "kustomization", "substitute", "helm"),
     *("ext_vars", "tlas", "libs", "environment", "clusters", "cluster_secrets"),
 }
 """The keys of the config that matter only through the specs of sources."""
-_MAX_BYTES_SEARCHED_FOR_SECRETS = 100_000
 MAX_INPUT_BYTES = 1024**3
 """The limit for the `Inputs` of all sources, which the worker's own process keeps and searches."""
 T = TypeVar("T")
@@ -87,28 +85,6 @@ class _Entry:
     inputs: Inputs
 
 
-@dataclass(frozen=True, slots=True)
-class _SkippedSource:
-    """What is known about a node that isn't rendered. Its objects are in `cluster`."""
-
-    cluster: str
-    inputs: Inputs
-
-    def may_define(self, kind: str, namespace: str, name: str) -> bool:
-        """Return whether its own inputs have the words to define or refer to such an object."""
-        mentions = self.inputs.mentions
-        return mentions(name, namespace) and (
-            mentions(kind) or (kind in _GENERATORS and mentions(_GENERATORS[kind]))
-        )
-
-    def may_pull(self, namespace: str, name: str) -> bool:
-        """Return whether it deploys a remote chart that may define an object of this name."""
-        mentions = self.inputs.mentions
-        return mentions(name, namespace) and (
-            self.inputs.has_remote_charts or any(map(mentions, _LINKS_TO_CHARTS))
-        )
-
-
 class _JointWalk:
     """Walks the current and the proposed side. A side that doesn't exist has no walk."""
 
@@ -124,6 +100,7 @@ class _JointWalk:
         }
         self._entries: list[_Entry] = []
         self._input_bytes = 0
+        self._chart_names = frozenset[str]()
         self._affected: set[str] = set()
         self._needed: set[str] = set()
         """The keys to render: the affected ones, and those that an affected one may depend on."""
@@ -132,6 +109,7 @@ class _JointWalk:
 
     async def run(self) -> list[ObjectTree]:
         """Return the tree of each walk."""
+        self._chart_names = await self._finder.list_chart_names()
         for walk in self._walks:
             await self._add_entries(walk, walk.nodes)
         steps = (
@@ -192,7 +170,7 @@ class _JointWalk:
 
     def _may_deploy_files(self, entry: _Entry) -> bool:
         follows = entry.walk.renderer.config.follow
-        return follows and any(map(entry.inputs.mentions, _LINKS_TO_FILES))
+        return follows and may_deploy_files(entry.inputs, self._chart_names)
 
     async def _render_needed(self) -> bool:
         """Render the needed nodes of one side. The other side then reuses the unchanged ones."""
@@ -244,15 +222,13 @@ class _JointWalk:
                 if entry.walk is walk and entry.key in self._needed:
                     references.update(entry.node.references)
             missing |= references - walk.defined
-        return bool(missing) and await self._search_skipped(_may_provide_any, missing)
+        return bool(missing) and await self._search_skipped(may_provide_any, missing)
 
     async def _find_cluster_secrets(self) -> bool:
         """Select the skipped sources that may define a cluster, if an ApplicationSet needs them."""
         owners = (entry.node.owner for entry in self._entries if entry.node.owner)
         return any(map(may_use_clusters, owners)) and self._mark_needed(
-            entry.key
-            for entry in self._list_skipped()
-            if any(map(entry.inputs.mentions, _LINKS_TO_CLUSTERS))
+            entry.key for entry in self._list_skipped() if may_define_clusters(entry.inputs)
         )
 
     async def _find_changed_specs(self) -> bool:
@@ -287,7 +263,7 @@ class _JointWalk:
                 replace(FluxReference.to(item), kind=item.kind),
             }:
                 by_name[name].append((reference, is_added_or_removed))
-        return bool(by_name) and await self._search_skipped(_is_neighbor, by_name)
+        return bool(by_name) and await self._search_skipped(is_neighbor, by_name)
 
     async def _find_cascades(self) -> bool:
         """Select the unchanged sources whose objects go with an owner, a Namespace or a CRD."""
@@ -302,7 +278,7 @@ class _JointWalk:
         if self._mark_affected(keys):
             return True
         scopes = cascade.deleted_scopes
-        return bool(scopes) and await self._search_skipped(_may_be_in_scope, scopes)
+        return bool(scopes) and await self._search_skipped(may_be_in_scope, scopes)
 
     async def _find_dependents(self) -> bool:
         """Select the unchanged sources whose objects may need something that the change removes.
@@ -324,7 +300,7 @@ class _JointWalk:
         words = await run(list_search_words, [pair for pair in changes if pair[0]])
         if self._finder.validates:
             words |= await run(list_admission_words, changes)
-        return bool(words) and await self._search_skipped(_mentions_any, words)
+        return bool(words) and await self._search_skipped(mentions_any, words)
 
     async def _complete_rows(self) -> bool:
         """Select the other sources of each affected row, if rules read unchanged objects."""
@@ -335,16 +311,16 @@ class _JointWalk:
         return self._mark_needed(entry.key for entry in self._entries if _find_row(entry) in rows)
 
     async def _search_skipped(
-        self, is_needed: Callable[[_SkippedSource, T], bool], objects: T
+        self, is_needed: Callable[[SkippedSource, T], bool], objects: T
     ) -> bool:
         """Select skipped sources. Each is searched for each object, so that runs in the sandbox."""
         sources = {
-            entry.key: _SkippedSource(entry.node.cluster, entry.inputs)
+            entry.key: SkippedSource(entry.node.cluster, entry.inputs)
             for entry in self._list_skipped()
         }
         if not sources:
             return False
-        keys = await self._finder.isolation.run(_select_sources, sources, is_needed, objects)
+        keys = await self._finder.isolation.run(select_sources, sources, is_needed, objects)
         return self._mark_needed(keys)
 
     def _list_skipped(self) -> list[_Entry]:
@@ -377,9 +353,7 @@ class _JointWalk:
         for tree in trees:
             tree.unchanged_owners = frozenset(titles - changed_files.keys())
             tree.changed_files = changed_files
-            tree.generates_secrets = any(
-                entry.inputs.mentions(_GENERATORS["Secret"]) for entry in affected
-            )
+            tree.generates_secrets = any(may_generate_secrets(entry.inputs) for entry in affected)
         if self._has_mandatory_rules:
             trees[-1].gaps += self._list_gaps_of_old_specs()
         if affected and (skipped := self._list_skipped()):
@@ -420,12 +394,10 @@ class _JointWalk:
         """Return the values and files of skipped sources, so that their secrets are masked."""
         renderer = self._walks[-1].renderer
         entries = [entry for entry in skipped if entry.walk is self._walks[-1]]
-        values = [
-            (entry.node.title, item) for entry in entries for item in _list_values(entry.node)
-        ]
+        values = [(entry.node.title, item) for entry in entries for item in list_values(entry.node)]
         paths = sorted({path for entry in entries for path in entry.inputs.paths})
         documents = await self._finder.isolation.run(
-            _read_possible_secrets, renderer.root, paths, get_name_patterns(renderer.compare)
+            read_possible_secrets, renderer.root, paths, get_name_patterns(renderer.compare)
         )
         for entry in entries:
             for path in sorted(documents.keys() & entry.inputs.paths):
@@ -441,88 +413,3 @@ def _find_row(entry: _Entry) -> str:
     """Return the title of the application whose row has the entry's objects, or ""."""
     owners = reversed(entry.node.owners) if entry.walk.renderer.config.application_rows else ()
     return next((title for title in owners if is_application_title(title)), "")
-
-
-def _select_sources(
-    sources: Mapping[str, _SkippedSource],
-    is_needed: Callable[[_SkippedSource, T], bool],
-    objects: T,
-) -> list[str]:
-    return [key for key, source in sources.items() if is_needed(source, objects)]
-
-
-def _may_provide_any(source: _SkippedSource, references: Iterable[FluxReference]) -> bool:
-    return any(_may_provide(source, reference) for reference in references)
-
-
-def _may_provide(source: _SkippedSource, reference: FluxReference) -> bool:
-    kind, namespace, name = reference.kind, reference.namespace, reference.name
-    if reference.cluster != source.cluster:
-        return False
-    if kind == "Secret":
-        return any(source.may_define(other, namespace, name) for other in SECRET_KINDS)
-    if source.inputs.has_remote_files:
-        return True
-    if kind == "ConfigMap":
-        return source.may_define(kind, namespace, name) or source.may_pull(namespace, name)
-    # Every HelmRelease names its source, but only the source itself has this API group.
-    return source.may_define(kind, namespace, name) and source.inputs.mentions("source.toolkit")
-
-
-def _is_neighbor(
-    source: _SkippedSource, changes: Mapping[str, Sequence[tuple[FluxReference, bool]]]
-) -> bool:
-    """Return whether a skipped source must be rendered to report the changes of other sources.
-
-    `changes` has the changed objects by name, each with whether it's added or removed.
-    """
-    if source.inputs.mentions(_GENERATORS["Secret"]):
-        return True  # only its render tells which secrets to mask
-    return any(
-        source.may_define(item.kind, item.namespace, name)
-        or (is_added_or_removed and source.may_pull(item.namespace, name))
-        for name in filter(source.inputs.mentions, changes)
-        for item, is_added_or_removed in changes[name]
-        if item.cluster == source.cluster
-    )
-
-
-def _may_be_in_scope(source: _SkippedSource, scopes: Mapping[str, Sequence[DeletedScope]]) -> bool:
-    return any(
-        source.inputs.mentions(*(scope.kind or [scope.namespace]))
-        for scope in scopes.get(source.cluster, ())
-    )
-
-
-def _mentions_any(source: _SkippedSource, word_groups: Iterable[Sequence[str]]) -> bool:
-    return any(source.inputs.mentions(*words) for words in word_groups)
-
-
-def _list_values(node: Node) -> Iterator[Mapping[str, Any]]:
-    """Yield the variables and the inline Helm values of a node."""
-    if isinstance(node.spec, RenderGap):
-        return
-    if node.spec.variables:
-        yield node.spec.variables.values
-    for source in node.spec.sources:
-        if isinstance(source, ArgoSource):
-            yield source.options
-        elif isinstance(source, ResourceSet):
-            yield from source.inputs
-        elif isinstance(source, Release):
-            yield from (layer for layer in source.values if isinstance(layer, Mapping))
-
-
-def _read_possible_secrets(
-    root: Path, paths: Sequence[str], names: SecretNames
-) -> dict[str, list[dict[str, Any]]]:
-    """Return the maps in each small YAML file that has a word such as `password`."""
-    documents = {}
-    for path in paths:
-        content = read_input(root, path) if path.endswith((".yaml", ".yml", ".json")) else b""
-        is_small = 0 < len(content) <= _MAX_BYTES_SEARCHED_FOR_SECRETS
-        if is_small and names.may_occur_in(content.decode(errors="replace")):
-            with suppress(InvalidRequest):  # a template, for example
-                values = (item.value for item in load_documents(content, source=path))
-                documents[path] = [value for value in values if isinstance(value, dict)]
-    return documents
