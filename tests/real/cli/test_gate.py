@@ -232,6 +232,14 @@ ATTACKS = {
     "upgrade-of-a-new-flux-release": Case(
         CHART | render_if(".Release.IsUpgrade") | {"app/release.yaml": RELEASE}
     ),
+    "only-in-a-cluster": Case(
+        render_if('lookup "v1" "Node" "" ""'), (INCOMPLETE, "lookup"), files=CHART | listed(web())
+    ),
+    "only-in-a-cluster-of-flux": Case(
+        render_if('.Capabilities.APIVersions.Has "helm.toolkit.fluxcd.io/v2"'),
+        (INCOMPLETE, "new use of"),
+        files=CHART | {"app/release.yaml": RELEASE} | listed(),
+    ),
     "moved-to-crds": Case(
         {"web/templates/pod.yaml": None, "web/crds/pod.yaml": POD % ("web", "true")},
         files=CHART | listed(web()),

@@ -111,7 +111,8 @@ class ChartVersion:
     """A release's chart. Only `name` is known of a chart that couldn't be pulled.
 
     Of the paths of the values that the release sets, `known_values` are those that the chart has a
-    default for, and `unknown_values` the others.
+    default for, and `unknown_values` the others. `cluster_reads` names what its templates ask the
+    cluster, which a plan can't answer.
     """
 
     name: str = ""
@@ -120,6 +121,11 @@ class ChartVersion:
     known_values: tuple[str, ...] = field(default=(), repr=False, compare=False)
     unknown_values: tuple[str, ...] = field(default=(), repr=False, compare=False)
     templates_digest: str = field(default="", compare=False)
+    cluster_reads: tuple[str, ...] = field(default=(), compare=False)
+
+    def reads_more_than(self, other: "ChartVersion") -> bool:
+        """Return whether it asks the cluster something that the `other` version doesn't."""
+        return not set(self.cluster_reads).issubset(other.cluster_reads)
 
 
 @dataclass(frozen=True, slots=True)

@@ -4,7 +4,7 @@ from collections import defaultdict
 from collections.abc import Collection, Iterator
 
 from foretell.kubernetes.gitops.follow import ObjectTree
-from foretell.kubernetes.sources.specs import Placeholder, RenderGap, find_placeholders
+from foretell.kubernetes.sources.specs import GitPath, Placeholder, RenderGap, find_placeholders
 
 
 def find_variables_to_hide(current: ObjectTree, proposed: ObjectTree) -> dict[str, list[str]]:
@@ -62,7 +62,16 @@ def _list_gaps(
 
 
 def list_new_uses(current: ObjectTree, proposed: ObjectTree) -> Iterator[RenderGap]:
-    """Yield a gap for each object with a placeholder on a new line, which a rule can't judge."""
+    """Yield a gap for each object with a placeholder on a new line, which a rule can't judge.
+
+    Also yield one for each chart in git that starts to ask the cluster what to render.
+    """
+    for key, node in proposed.nodes.items():
+        old, release = current.nodes.get(key), node.helm_release
+        is_in_git = release and isinstance(release.chart, GitPath)
+        if old and is_in_git and node.release.chart.reads_more_than(old.release.chart):
+            reason = "its chart has a new use of `lookup` or .Capabilities, which rules can't see"
+            yield RenderGap(reason, node.title, lacks_objects=False)
     before = {item.key: item.text for item in current.objects}
     for item in proposed.objects:
         if item.placeholders and item.text != (text := before.get(item.key, "")):

@@ -396,7 +396,8 @@ class HelmAgent(ManifestAgent[HelmConfig]):
         notes = dict.fromkeys(note for side in (current, proposed) if side for note in side.notes)
         warnings += map(Secrets(values=placeholders).mask_text, notes)
         warnings += _list_chart_warnings(current, proposed, context)
-        is_complete = False if changes_an_owner(results[0]) else None
+        is_partial = changes_an_owner(results[0]) or _starts_to_read_cluster(current, proposed)
+        is_complete = False if is_partial else None
         return TargetDiff(results, tuple(warnings), is_input_complete=is_complete)
 
     async def _render_with_alternate_placeholders(
@@ -473,6 +474,13 @@ class HelmAgent(ManifestAgent[HelmConfig]):
             name, is_local = f"a chart from {url.server}", self.tools.settings.is_local
             message = describe_fetch_error(error, name, is_local=is_local)
             raise AgentRejected(message, reason=_NOT_PULLED) from None
+
+
+def _starts_to_read_cluster(current: ChartRender | None, proposed: ChartRender | None) -> bool:
+    """Return whether a chart of this repository now asks the cluster what to render."""
+    if not (current and current.inputs and proposed and proposed.inputs and proposed.folder):
+        return False
+    return proposed.inputs.describe_chart().reads_more_than(current.inputs.describe_chart())
 
 
 def _describe_config(config: HelmConfig) -> dict[str, Any]:

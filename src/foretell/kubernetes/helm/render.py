@@ -92,8 +92,18 @@ class HelmInputs:
         paths = dict(_match_defaults(self.values, info.values, ()))
         known = tuple(path for path, has_default in paths.items() if has_default)
         unknown = tuple(path for path, has_default in paths.items() if not has_default)
+        reads = {
+            "lookup": info.uses_lookup,
+            "APIs": info.uses_capabilities and not self.api_versions,
+        }
         return ChartVersion(
-            info.name, info.version, info.content_digest, known, unknown, info.templates_digest
+            info.name,
+            info.version,
+            info.content_digest,
+            known,
+            unknown,
+            info.templates_digest,
+            cluster_reads=tuple(name for name, is_used in reads.items() if is_used),
         )
 
     def digest(self, binary: HelmBinary) -> str:
