@@ -24,11 +24,18 @@ def test_manifests_of_several_clusters() -> None:
     before = [config_map("same"), config_map("old", **data), deployment(replicas=1, paused=True)]
     after = [config_map("same"), config_map("new", **data), deployment(replicas=2, paused=False)]
     comparisons = [
-        diff(before, after, ignore=(IgnoreRule(pointers=("/spec/replicas",)),)),
+        diff(before, after),
         diff([config_map("deleted")], [deployment("added")]),
     ]
     results = [make_kind_result(Kind("manifest"), item, Key(bytes(32))) for item in comparisons]
     assert_same_input(_merge_cluster_results(results))
+
+
+def test_rules_see_ignored_differences() -> None:
+    rule = IgnoreRule(pointers=("/spec/replicas",))
+    comparison = diff([deployment(replicas=1)], [deployment(replicas=2)], ignore=(rule,))
+    document = _parse_result(make_kind_result(Kind("manifest"), comparison, Key(bytes(32))))
+    assert [item["spec"]["replicas"] for item in document.proposed] == [2]
 
 
 def test_a_terraform_plan() -> None:

@@ -160,7 +160,7 @@ class TreeWalk:
 
     def build_tree(self, silent: Collection[Node] = ()) -> ObjectTree:
         """Return the rendered nodes as one tree. The `silent` ones cause no gap or note."""
-        tree = ObjectTree(synced_by=self.nodes[0].replaced_by)
+        tree = ObjectTree(synced_by=self.nodes[0].replaced_by if self.nodes else "")
         # The last definition of an object wins, so the order must not depend on the walk.
         for node in sorted(self.nodes, key=lambda node: (len(node.owners), node.owners)):
             tree.nodes[node.cluster, node.title] = node.without_tree()
