@@ -1,6 +1,8 @@
-"""No file names a package registry or a path of one machine."""
+"""No file names a package registry or a path of one machine, and class names are unique."""
 
+import re
 import subprocess
+from collections import Counter
 from pathlib import Path
 
 ROOT = Path(__file__).parents[2]
@@ -26,3 +28,9 @@ def test_no_file_names_a_package_registry_or_a_machine_path() -> None:
     assert result.returncode in (0, 1), result.stderr
     matches = {tuple(line.split(":", 1)) for line in result.stdout.splitlines()}
     assert matches <= ALLOWED
+
+
+def test_no_two_public_classes_have_the_same_name() -> None:
+    texts = (path.read_text() for path in (ROOT / "src").rglob("*.py"))
+    names = Counter(name for text in texts for name in re.findall(r"(?m)^class ([A-Z]\w*)", text))
+    assert [name for name, count in names.items() if count > 1] == []

@@ -6,7 +6,7 @@ from typing import Any, Final
 
 from foretell.errors import InvalidRequest
 from foretell.operator.client.client import Object
-from foretell.operator.decisions.inputs_hash import CONTRACT, Inputs
+from foretell.operator.decisions.inputs_hash import CONTRACT, ModuleInputs
 from foretell.operator.decisions.names import CLUSTER
 from foretell.operator.scope import CLUSTER_LABEL, Scope, decode_secret_data
 from foretell.text.nested import get_field
@@ -18,7 +18,7 @@ _META_ARGUMENTS: Final = {"source", "version", "providers", "count", "for_each",
 _TEMPLATE_ANNOTATION: Final = "cluster.x-k8s.io/cloned-from-name"
 
 
-async def build_inputs(scope: Scope) -> Inputs:
+async def build_inputs(scope: Scope) -> ModuleInputs:
     """Return the desired inputs. Raises InvalidRequest, which says what is missing or wrong."""
     if not scope.cluster_name:
         raise InvalidRequest(f"waiting for the label {CLUSTER_LABEL}, which names the Cluster")
@@ -33,10 +33,10 @@ async def build_inputs(scope: Scope) -> Inputs:
         if name in values or name in _META_ARGUMENTS or not _IDENTIFIER.fullmatch(name):
             raise InvalidRequest(f"the variable name {name!r} is reserved or invalid: rename it")
     role = "cluster" if is_cluster else "machinepool"
-    return Inputs(role, scope.get_setting("source.image"), values, variables, sensitive_names)
+    return ModuleInputs(role, scope.get_setting("source.image"), values, variables, sensitive_names)
 
 
-def render_root_module(inputs: Inputs) -> dict[str, bytes]:
+def render_root_module(inputs: ModuleInputs) -> dict[str, bytes]:
     """Return the files of the Terraform root module by name. The runner gets them as `--config`."""
     values = inputs.values | inputs.variables
     sensitive_names = {*inputs.sensitive, "bootstrap_data"}

@@ -25,7 +25,7 @@ from foretell.operator.decisions.history import (
     record_start,
 )
 from foretell.operator.decisions.inputs_hash import (
-    Inputs,
+    ModuleInputs,
     hash_exports,
     hash_for_approval,
     hash_inputs,
@@ -72,8 +72,8 @@ class _Reconciler:
     store: storage.RecordStore
     jobs: Jobs
     plans: TargetPlans
-    inputs: Inputs | None = None
-    held_inputs: Inputs | None = None
+    inputs: ModuleInputs | None = None
+    held_inputs: ModuleInputs | None = None
     """The inputs that a machine pool uses while its cluster's new exports wait for approval.
 
     They equal `inputs`, but with the exports of the pool's last successful apply.
@@ -254,7 +254,7 @@ class _Reconciler:
             if await scope.emit(event, f"{last_apply_name} {job.inputs_hash}"):
                 metrics.INPUT_CHANGES.labels(scope.target.kind).inc()
 
-    async def _start(self, job: RunnerJob, inputs: Inputs) -> None:
+    async def _start(self, job: RunnerJob, inputs: ModuleInputs) -> None:
         """Create a Job, then save it in the history, then create the Secret that its pod needs.
 
         This order keeps the pod from starting before the Job is in the history.

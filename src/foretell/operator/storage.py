@@ -20,7 +20,7 @@ from foretell.errors import Conflict, InvalidRequest
 from foretell.model.digest import MIN_KEY_BYTES
 from foretell.operator.client.client import Object
 from foretell.operator.decisions.history import FinishedJob, History, Outcome, RunnerJob, record_run
-from foretell.operator.decisions.inputs_hash import Inputs, hash_inputs
+from foretell.operator.decisions.inputs_hash import ModuleInputs, hash_inputs
 from foretell.operator.decisions.plan import TerraformPlan
 from foretell.operator.inputs import EXPORTS
 from foretell.operator.scope import (
@@ -47,9 +47,9 @@ class Record:
     """A target's inputs and Job history. They're saved together in one write."""
 
     history: History = field(default_factory=History)
-    inputs: Inputs | None = None
+    inputs: ModuleInputs | None = None
     """The inputs of the newest apply, which a destroy uses."""
-    previous_inputs: Inputs | None = None
+    previous_inputs: ModuleInputs | None = None
     """The `inputs` from before the running apply. Restored if that apply stops without a change."""
     applied_exports: dict[str, Any] | None = field(default=None, repr=False)
     """The cluster's exports that a pool's newest successful apply used."""

@@ -30,7 +30,7 @@ class PaddedLine:
 
 
 @dataclass(frozen=True, slots=True)
-class Row:
+class LinePair:
     """One row of the output, with a `mark` between its two sides.
 
     As in sdiff, the mark is a space for equal lines, `|` for changed, `<` for removed and `>` for
@@ -69,7 +69,7 @@ class _Line:
 _Pair = tuple[_Line | None, _Line | None]
 
 
-def format_side_by_side(before: str, after: str, layout: Layout) -> Iterator[Row]:
+def format_side_by_side(before: str, after: str, layout: Layout) -> Iterator[LinePair]:
     """Yield the changed lines with their context, and a row with `⋯` for lines left out.
 
     The same lines count as changed as in the unified diff from `diff_texts`.
@@ -128,13 +128,13 @@ class _RowBuilder:
         self._width = max(column_width - self._prefix_width, 1)
         self._escape = layout.escape
 
-    def make_omission_row(self, count: int) -> Row:
+    def make_omission_row(self, count: int) -> LinePair:
         """Return the row that counts the omitted unchanged lines."""
         text = f"⋯ {pluralize(count, 'unchanged line')}"
         cell = PaddedLine(self._pad("", next(_wrap_text(text, self._width))))
-        return Row(cell, " ", cell)
+        return LinePair(cell, " ", cell)
 
-    def make_rows(self, pair: _Pair, *, equal: bool) -> Iterator[Row]:
+    def make_rows(self, pair: _Pair, *, equal: bool) -> Iterator[LinePair]:
         """Yield the row for a left and a right line, or several rows if either line wraps."""
         left, right = pair
         left_text, right_text = self._prepare_text(left), self._prepare_text(right)
@@ -150,7 +150,7 @@ class _RowBuilder:
         right_cells = self._make_cells(right, right_text, right_range)
         empty = PaddedLine(self._pad("", ""))
         for left_cell, right_cell in zip_longest(left_cells, right_cells, fillvalue=empty):
-            yield Row(left_cell, mark, right_cell)
+            yield LinePair(left_cell, mark, right_cell)
 
     def _prepare_text(self, line: _Line | None) -> str:
         text = "" if line is None else line.text.replace("\n", " ").expandtabs(_TAB_WIDTH)

@@ -67,7 +67,7 @@ KUBE_APISERVER, ETCD = (
 
 
 @dataclass(frozen=True, slots=True)
-class Archive:
+class PackageFile:
     """The file of a package for one platform, such as `osx-arm64`."""
 
     platform: str
@@ -81,9 +81,9 @@ class Pin:
 
     package: str
     version: str
-    archives: tuple[Archive, ...]
+    archives: tuple[PackageFile, ...]
 
-    def get_archive(self) -> Archive:
+    def get_archive(self) -> PackageFile:
         """Return the archive for this machine. Raises Unavailable if there is none."""
         machine = f"{platform.system()} {platform.machine()}"
         for archive in self.archives:
@@ -173,7 +173,7 @@ def _make_missing_error(program: Program, reason: str) -> InvalidRequest:
     )
 
 
-async def download_executable(channel: str, archive: Archive, destination: Path) -> None:
+async def download_executable(channel: str, archive: PackageFile, destination: Path) -> None:
     """Download a package, and atomically move its executable of that name to `destination`.
 
     `channel` is a name or a URL. No conda configuration is read. Raises Unavailable.

@@ -24,7 +24,7 @@ from foretell.system.programs import (
     OPA,
     PLATFORMS,
     TOFU,
-    Archive,
+    PackageFile,
     Pin,
     Programs,
     read_pins,
@@ -68,7 +68,7 @@ class Mirror:
 
     def make_programs(self, *, on_server: bool = False, **values: Any) -> Programs:
         sha256 = hashlib.sha256(make_package(b"pinned")).hexdigest()
-        archives = tuple(Archive(name, FILE, sha256) for name in PLATFORMS.values())
+        archives = tuple(PackageFile(name, FILE, sha256) for name in PLATFORMS.values())
         pins_file = self.folder / "pins.json"
         pins_file.write_bytes(
             msgspec.json.encode({"kustomize": Pin("kustomize", "1.2.3", archives)})

@@ -9,7 +9,7 @@ from threading import Thread
 
 import pytest
 
-from foretell.terraform.apply.result import Changes, Drift, PlanSummary
+from foretell.terraform.apply.result import ApplyCounts, Drift, PlanSummary
 from foretell.terraform.plan.hash import EMPTY_HASH
 from tests.runner_pod import VALUE, FakePod, get_error_kind_and_step, list_steps
 from tests.unit.terraform.plan.plan_samples import SECRET
@@ -54,7 +54,7 @@ def test_only_the_approved_plan_is_applied(pod: FakePod) -> None:
     pod.write_module(resource("b") + resource("a"))
     applied = pod.run("apply", "--expect-plan", approved)
     assert list_steps(applied) == "init validate plan show-json apply"
-    assert (applied.error, applied.plan, applied.changes) == (None, None, Changes(2, 0, 0))
+    assert (applied.error, applied.plan, applied.changes) == (None, None, ApplyCounts(2, 0, 0))
     assert f"{DATA}.a: Creating...\n" in pod.log
     assert "id=" not in pod.log
     assert SECRET in pod.state.read_text()
@@ -71,12 +71,12 @@ def test_without_changes_a_run_ends_after_the_plan(pod: FakePod) -> None:
     for flag in ("--guard-deletes", f"--expect-plan={EMPTY_HASH}"):
         result = pod.run("apply", flag)
         assert list_steps(result) == "init validate plan"
-        assert (result.error, result.changes) == (None, Changes(0, 0, 0))
+        assert (result.error, result.changes) == (None, ApplyCounts(0, 0, 0))
 
 
 def test_the_guard_blocks_deletions_until_they_are_approved(pod: FakePod) -> None:
     pod.write_module("".join(map(resource, "abcd")))
-    assert pod.run("apply", "--guard-deletes").changes == Changes(4, 0, 0)
+    assert pod.run("apply", "--guard-deletes").changes == ApplyCounts(4, 0, 0)
     state = pod.state.read_text()
     create_first = "triggers_replace = 1\nlifecycle { create_before_destroy = true }"
     kept = resource("b", create_first) + resource("d", "input = 2")
@@ -90,12 +90,12 @@ def test_the_guard_blocks_deletions_until_they_are_approved(pod: FakePod) -> Non
     assert plan
     assert (plan.create, plan.update, plan.replace, plan.delete) == (0, 1, 2, 1)
     approved = pod.run("apply", "--guard-deletes", "--expect-plan", plan.hash)
-    assert approved.changes == Changes(2, 1, 3)
+    assert approved.changes == ApplyCounts(2, 1, 3)
 
     pod.write_module(resource("a", "triggers_replace = 2") + kept)
     flags = "--guard-deletes", "--inputs-hash=h2:a"
     assert get_error_kind_and_step(pod.run("apply", *flags)) == ("blocked", None)
-    assert pod.run("apply", *flags, "--allow-deletes-hash=h2:a").changes == Changes(1, 0, 1)
+    assert pod.run("apply", *flags, "--allow-deletes-hash=h2:a").changes == ApplyCounts(1, 0, 1)
 
 
 def test_unguarded_operations_need_no_key(pod: FakePod) -> None:
@@ -108,9 +108,9 @@ def test_unguarded_operations_need_no_key(pod: FakePod) -> None:
     drifted = pod.run("drift")
     assert list_steps(drifted) == "init apply-refresh-only plan show-json"
     assert (drifted.drift, drifted.plan) == (Drift(True, 0, 0, 1, 0, (f"{DATA}.a",)), None)
-    assert pod.run("apply").changes == Changes(1, 0, 1)
+    assert pod.run("apply").changes == ApplyCounts(1, 0, 1)
     destroyed = pod.run("destroy")
-    assert (list_steps(destroyed), destroyed.changes) == ("init destroy", Changes(0, 0, 1))
+    assert (list_steps(destroyed), destroyed.changes) == ("init destroy", ApplyCounts(0, 0, 1))
 
 
 def test_an_output_alone_needs_approval(pod: FakePod) -> None:
@@ -159,7 +159,7 @@ def test_imports_moves_and_forgotten_objects_are_counted_but_are_not_drift(pod: 
     entries = f"{DATA}.found (import)", f"{DATA}.gone (forget)", f"{DATA}.new (move)"
     assert plan == PlanSummary(plan.hash, 0, 0, 0, import_=1, move=1, forget=1, resources=entries)
     state = pod.state.read_text()
-    assert pod.run("apply", "--guard-deletes").changes == Changes(0, 0, 0, import_=1)
+    assert pod.run("apply", "--guard-deletes").changes == ApplyCounts(0, 0, 0, import_=1)
     pod.state.write_text(state)
     assert pod.run("drift").drift == NO_DRIFT
 

@@ -4,14 +4,14 @@ import pytest
 
 from foretell.errors import InvalidRequest
 from foretell.operator.decisions.inputs_hash import (
-    Inputs,
+    ModuleInputs,
     hash_exports,
     hash_for_approval,
     hash_inputs,
 )
 from foretell.text.exact_json import dump_canonical, loads
 
-MACHINE = Inputs(
+MACHINE = ModuleInputs(
     "machine",
     "ghcr.io/example/machine-module:v1.2.3",
     {

@@ -4,12 +4,17 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from foretell.report.side_by_side import Layout, Row, format_side_by_side, measure_display_width
+from foretell.report.side_by_side import (
+    Layout,
+    LinePair,
+    format_side_by_side,
+    measure_display_width,
+)
 
 WIDE = Layout(width=80)
 
 
-def format_rows(before: str, after: str, layout: Layout = WIDE) -> list[Row]:
+def format_rows(before: str, after: str, layout: Layout = WIDE) -> list[LinePair]:
     return list(format_side_by_side(before, after, layout))
 
 

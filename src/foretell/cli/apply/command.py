@@ -37,7 +37,7 @@ from foretell.system.tree import find_work_tree, is_inside_any, make_private_fol
 from foretell.terraform.apply.approved import ApplyOutcome, ApprovedApply, apply_approved
 from foretell.terraform.apply.masking import Masker
 from foretell.terraform.apply.operations import Operation, RunControl, RunRequest
-from foretell.terraform.apply.result import Changes, ErrorKind
+from foretell.terraform.apply.result import ApplyCounts, ErrorKind
 from foretell.terraform.cli import find_terraform
 from foretell.terraform.driver import ERRORED_STATE
 from foretell.terraform.fingerprints import load_fingerprint
@@ -250,7 +250,7 @@ def _read_input_files(folder: Path, names: list[str]) -> Iterator[str]:
                 yield file.read_text("utf-8", "replace")
 
 
-def _describe_success(changes: Changes | None) -> str:
+def _describe_success(changes: ApplyCounts | None) -> str:
     if changes is None:
         return "Applied the approved plan."
     counts = f"{changes.add} added, {changes.change} changed, {changes.destroy} destroyed"

@@ -39,7 +39,7 @@ from foretell.report.rows import (
     format_change_heading,
     make_change_rows,
 )
-from foretell.report.side_by_side import Layout, PaddedLine, Row, format_side_by_side
+from foretell.report.side_by_side import Layout, LinePair, PaddedLine, format_side_by_side
 from foretell.report.terminal import (
     MAX_DIFF_LINES,
     make_console,
@@ -144,7 +144,7 @@ def _print_side_by_side(console: Console, change: ResourceChange, display: Displ
     print_omitted_line_count(console, sum(1 for _ in rows), "unified")
 
 
-def _format_row(row: Row) -> Text:
+def _format_row(row: LinePair) -> Text:
     left_style, right_style = _SIDE_STYLES[row.mark]
     text = (
         _format_cell(row.left, left_style)

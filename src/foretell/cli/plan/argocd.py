@@ -23,7 +23,7 @@ from foretell.kubernetes.argocd.application import ApplicationSummary
 from foretell.kubernetes.argocd.inventory import BASE_BRANCH, build_inventory, make_identifier
 from foretell.kubernetes.argocd.server.config import ProposedCommit
 from foretell.kubernetes.argocd.server.discovery import (
-    Discovery,
+    ArgoDiscovery,
     convert_applications,
     discover_applications,
 )
@@ -180,7 +180,7 @@ async def _read_inventories(options: ArgoPlanOptions) -> AffectedApplications:
     )
 
 
-def _collect_parent_render_errors(discovery: Discovery) -> dict[str, str]:
+def _collect_parent_render_errors(discovery: ArgoDiscovery) -> dict[str, str]:
     """Return the render errors of apps of apps and ApplicationSets, by Application identifier.
 
     A parent's error is reported on the parent and on each of its children. Raises InvalidRequest

@@ -183,7 +183,7 @@ class ClusterObject:
         )
 
 
-class Snapshot:
+class ClusterState:
     """The objects of a cluster at one time."""
 
     def __init__(self, objects: Iterable[ClusterObject]) -> None:
@@ -245,10 +245,10 @@ class Transition:
         after = [_read_object(item, row) for row in cluster.rows for item in row.unmasked.proposed]
         self.declared = [*self.neighbors, *after]
         """The objects that the proposed manifests have."""
-        self.before = Snapshot((*self.neighbors, *before))
+        self.before = ClusterState((*self.neighbors, *before))
         changes = [change for row in cluster.rows for change in _read_changes(row)]
         self.changes = [change for change in changes if change.is_made]
-        self.after = Snapshot(_apply_effects(self.declared, changes))
+        self.after = ClusterState(_apply_effects(self.declared, changes))
         sides = (item for change in self.changes for item in (change.before, change.after))
         self._changed = {item.identity for item in sides if item}
 

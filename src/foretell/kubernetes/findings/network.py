@@ -9,8 +9,8 @@ from collections.abc import Iterator
 from foretell.kubernetes.diff.identity import KubeObject
 from foretell.kubernetes.findings.cluster import (
     ClusterObject,
+    ClusterState,
     RawFinding,
-    Snapshot,
     Transition,
     join_objects,
 )
@@ -22,7 +22,7 @@ from foretell.text.nested import find_strings, get_field, get_map, get_maps
 _DNS_PORT = 53
 
 
-def find_blocked_dns(snapshot: Snapshot) -> Iterator[RawFinding]:
+def find_blocked_dns(snapshot: ClusterState) -> Iterator[RawFinding]:
     """Find pods whose egress policies don't allow DNS. Policies elsewhere may still allow it."""
     for item, policies in _map_policies(snapshot, "Egress").items():
         rules = (rule for policy in policies for rule in get_maps(policy.value, "spec", "egress"))
@@ -55,7 +55,7 @@ def check_lost_addresses(cluster: Transition) -> Iterator[RawFinding]:
             yield item.report(Severity.NOTE, Check.LOST_ADDRESS, ("spec", "type"), message)
 
 
-def find_duplicate_routes(snapshot: Snapshot) -> Iterator[RawFinding]:
+def find_duplicate_routes(snapshot: ClusterState) -> Iterator[RawFinding]:
     """Find Ingresses of one class with the same host and path."""
     first_users: dict[str, ClusterObject] = {}
     for item in snapshot.list_kind(("networking.k8s.io", "Ingress")):
@@ -74,7 +74,9 @@ def find_duplicate_routes(snapshot: Snapshot) -> Iterator[RawFinding]:
                     yield item.report(Severity.NOTE, Check.DUPLICATE_ROUTE, field, message, first)
 
 
-def _map_policies(snapshot: Snapshot, direction: str) -> dict[ClusterObject, list[ClusterObject]]:
+def _map_policies(
+    snapshot: ClusterState, direction: str
+) -> dict[ClusterObject, list[ClusterObject]]:
     """Return the workloads that policies isolate in this direction, each with those policies."""
     policies = defaultdict(list)
     for policy in snapshot.list_kind(("networking.k8s.io", "NetworkPolicy")):

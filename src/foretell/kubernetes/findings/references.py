@@ -8,8 +8,8 @@ from foretell.kubernetes.findings import operators
 from foretell.kubernetes.findings.cluster import (
     Address,
     ClusterObject,
+    ClusterState,
     RawFinding,
-    Snapshot,
     Transition,
     join_objects,
 )
@@ -197,7 +197,7 @@ def _find_account(item: ClusterObject) -> Address:
     return Address("ServiceAccount", item.identity.namespace, str(name))
 
 
-def _list_bindings(snapshot: Snapshot, account: Address) -> list[ClusterObject]:
+def _list_bindings(snapshot: ClusterState, account: Address) -> list[ClusterObject]:
     return [
         binding
         for binding in snapshot.list_kind(*_BINDINGS)

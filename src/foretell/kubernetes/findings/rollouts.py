@@ -9,7 +9,7 @@ from foretell.kubernetes.diff.minor_changes import (
     parse_quantity,
     remove_empty_fields,
 )
-from foretell.kubernetes.findings.cluster import ClusterObject, RawFinding, Snapshot, Transition
+from foretell.kubernetes.findings.cluster import ClusterObject, ClusterState, RawFinding, Transition
 from foretell.kubernetes.findings.links import Link, list_links, list_mounts
 from foretell.kubernetes.findings.pods import (
     DEPLOYMENT,
@@ -68,7 +68,7 @@ def check_stale_config(cluster: Transition) -> Iterator[RawFinding]:
             yield item.report(Severity.NOTE, Check.NO_RESTART, link.path, message, config)
 
 
-def find_wrong_units(snapshot: Snapshot) -> Iterator[RawFinding]:
+def find_wrong_units(snapshot: ClusterState) -> Iterator[RawFinding]:
     """Find quantities that are valid, but absurd, such as `512m` of memory."""
     for item in snapshot.list_kind(*POD_PATHS):
         for path, container in list_containers(item.pod):
@@ -82,7 +82,7 @@ def find_wrong_units(snapshot: Snapshot) -> Iterator[RawFinding]:
                         yield item.report(severity, Check.WRONG_UNIT, field, message)
 
 
-def find_shared_claims(snapshot: Snapshot) -> Iterator[RawFinding]:
+def find_shared_claims(snapshot: ClusterState) -> Iterator[RawFinding]:
     """Find Deployments with several pods, and a claim that only one node can mount."""
     for item in snapshot.list_kind(DEPLOYMENT):
         for link in list_links(item) if (item.replicas or 0) > 1 else ():

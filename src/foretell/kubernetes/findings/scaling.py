@@ -7,7 +7,7 @@ from collections import defaultdict
 from collections.abc import Iterator
 from typing import Any
 
-from foretell.kubernetes.findings.cluster import ClusterObject, RawFinding, Snapshot, Transition
+from foretell.kubernetes.findings.cluster import ClusterObject, ClusterState, RawFinding, Transition
 from foretell.kubernetes.findings.links import list_links
 from foretell.kubernetes.findings.pods import ROLLING_KINDS
 from foretell.model.finding import Check, Severity
@@ -30,7 +30,7 @@ def check_dropped_replicas(cluster: Transition) -> Iterator[RawFinding]:
             yield item.report(Severity.NOTE, Check.REPLICAS, _REPLICAS, message)
 
 
-def find_contested_replicas(snapshot: Snapshot) -> Iterator[RawFinding]:
+def find_contested_replicas(snapshot: ClusterState) -> Iterator[RawFinding]:
     """Find workloads whose replicas are set by their manifest and an autoscaler, or by two."""
     for item, (scaler, *others) in _map_autoscalers(snapshot).items():
         if item.replicas:
@@ -63,7 +63,7 @@ def check_budgets(cluster: Transition) -> Iterator[RawFinding]:
             yield budget.report(severity, Check.DISRUPTION_BUDGET, ("spec",), message, item)
 
 
-def _map_autoscalers(snapshot: Snapshot) -> dict[ClusterObject, list[ClusterObject]]:
+def _map_autoscalers(snapshot: ClusterState) -> dict[ClusterObject, list[ClusterObject]]:
     scalers = defaultdict(list)
     for scaler in snapshot.list_kind(*_AUTOSCALERS):
         for link in list_links(scaler):
@@ -73,7 +73,7 @@ def _map_autoscalers(snapshot: Snapshot) -> dict[ClusterObject, list[ClusterObje
 
 
 def _list_missing_requests(
-    snapshot: Snapshot,
+    snapshot: ClusterState,
 ) -> Iterator[tuple[ClusterObject, ClusterObject, str]]:
     """Yield an autoscaler, its workload, and a resource that one of the containers lacks."""
     with_defaults = {item.identity.namespace for item in snapshot.list_kind(("", "LimitRange"))}
@@ -104,7 +104,7 @@ def _list_utilizations(scaler: ClusterObject) -> list[str]:
 
 
 def _list_blocked_evictions(
-    snapshot: Snapshot,
+    snapshot: ClusterState,
 ) -> Iterator[tuple[ClusterObject, ClusterObject, str]]:
     """Yield a budget, a workload whose pods it never lets go, and the reason."""
     budgets = snapshot.list_kind(_BUDGET)

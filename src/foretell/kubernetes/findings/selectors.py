@@ -6,8 +6,8 @@ from typing import Any, NamedTuple
 from foretell.kubernetes.diff.identity import GroupKind
 from foretell.kubernetes.findings.cluster import (
     ClusterObject,
+    ClusterState,
     RawFinding,
-    Snapshot,
     Transition,
     join_objects,
 )
@@ -144,7 +144,7 @@ def check_target_ports(cluster: Transition) -> Iterator[RawFinding]:
             yield service.report(Severity.BREAKS, Check.MISSING_KEY_OR_PORT, path, message, cause)
 
 
-def find_probes_without_port(snapshot: Snapshot) -> Iterator[RawFinding]:
+def find_probes_without_port(snapshot: ClusterState) -> Iterator[RawFinding]:
     """Find probes that name a port which their container doesn't have."""
     for item in snapshot.list_kind(*POD_PATHS):
         for path, container in list_containers(item.pod):
@@ -162,7 +162,7 @@ def find_probes_without_port(snapshot: Snapshot) -> Iterator[RawFinding]:
 
 
 def list_backends(
-    snapshot: Snapshot, service: ClusterObject, kinds: Sequence[GroupKind] = SERVING_KINDS
+    snapshot: ClusterState, service: ClusterObject, kinds: Sequence[GroupKind] = SERVING_KINDS
 ) -> list[ClusterObject]:
     """Return the workloads whose pods a Service selects."""
     selector = get_map(service.value, "spec", "selector")

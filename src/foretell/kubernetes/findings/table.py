@@ -12,7 +12,7 @@ from foretell.kubernetes.findings import (
     scaling,
     selectors,
 )
-from foretell.kubernetes.findings.cluster import ClusterInput, RawFinding, Snapshot, Transition
+from foretell.kubernetes.findings.cluster import ClusterInput, ClusterState, RawFinding, Transition
 from foretell.kubernetes.findings.validation.trial import Validation
 from foretell.kubernetes.findings.validation.verdicts import list_verdicts
 from foretell.model.finding import Check, Finding, Severity, sort_findings
@@ -22,7 +22,7 @@ CheckFunction = Callable[[Transition], Iterable[RawFinding]]
 _ROLLOUT_CHECKS = (Check.RESTART, Check.DOWNTIME)
 
 
-def _only_new(find: Callable[[Snapshot], Iterable[RawFinding]]) -> CheckFunction:
+def _only_new(find: Callable[[ClusterState], Iterable[RawFinding]]) -> CheckFunction:
     """Return a check for the problems that `find` sees after the change, and not before."""
 
     def check(cluster: Transition) -> Iterator[RawFinding]:

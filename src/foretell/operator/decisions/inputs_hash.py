@@ -16,7 +16,7 @@ _ROLES: Final = ("cluster", "machine", "machinepool")
 
 
 @dataclass(frozen=True, slots=True)
-class Inputs:
+class ModuleInputs:
     """The inputs of a Terraform module.
 
     `values` come from Cluster API, and `variables` from the user. `sensitive` has the names of the
@@ -33,7 +33,7 @@ class Inputs:
         return replace(self, values=self.values | values)
 
 
-def hash_inputs(inputs: Inputs) -> str:
+def hash_inputs(inputs: ModuleInputs) -> str:
     """Return the hash of a Terraform module's image, Cluster API values and variables.
 
     Raises InvalidRequest if the role is unknown, or if `inputs.values` has a number such as 1.5.
@@ -56,7 +56,7 @@ def hash_inputs(inputs: Inputs) -> str:
     return _hash(document)
 
 
-def hash_for_approval(inputs: Inputs) -> str:
+def hash_for_approval(inputs: ModuleInputs) -> str:
     """Return the inputs hash, ignoring a machine pool's bootstrap data, which rotates."""
     is_pool = inputs.role == "machinepool"
     return hash_inputs(inputs.with_values(bootstrap_data="") if is_pool else inputs)

@@ -18,7 +18,7 @@ from foretell.system.confinement import Confinement
 from foretell.system.process import Supervisor
 from foretell.terraform.apply.masking import Masker
 from foretell.terraform.apply.result import (
-    Changes,
+    ApplyCounts,
     ErrorKind,
     RunError,
     RunnerStep,
@@ -232,7 +232,7 @@ class Runner:
         # The result of an apply includes the plan only if the plan was rejected.
         self._result = replace(self._result, plan=None)
         if actual_hash == EMPTY_HASH and not plan.action_invocations:
-            self._result = replace(self._result, changes=Changes(0, 0, 0))
+            self._result = replace(self._result, changes=ApplyCounts(0, 0, 0))
         else:
             options = self._request.apply_options
             await self._apply_or_destroy("apply", *options, str(self._plan_file))

@@ -97,7 +97,7 @@ class Drift(_Document, frozen=True):
     resources: tuple[str, ...]
 
 
-class Changes(_Document, frozen=True):
+class ApplyCounts(_Document, frozen=True):
     """The counts that the runtime printed after an apply or a destroy."""
 
     add: int
@@ -116,7 +116,7 @@ class RunResult(_Document, frozen=True, kw_only=True):
     steps: tuple[RunnerStep, ...]
     drift: Drift | None
     error: RunError | None
-    changes: Changes | None = None
+    changes: ApplyCounts | None = None
     plan: PlanSummary | None = None
 
 

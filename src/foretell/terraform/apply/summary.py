@@ -4,7 +4,7 @@ import re
 from collections.abc import Callable, Sequence
 from typing import Final
 
-from foretell.terraform.apply.result import MAX_TAIL_BYTES, Changes, Drift, PlanSummary
+from foretell.terraform.apply.result import MAX_TAIL_BYTES, ApplyCounts, Drift, PlanSummary
 from foretell.terraform.plan.counts import MAX_RESOURCES
 from foretell.terraform.plan.hash import hash_plan
 from foretell.terraform.plan.plan import Change, ParsedPlan
@@ -71,11 +71,11 @@ def describe_deletions(deletions: Sequence[Change], mask: Mask) -> str:
     return description
 
 
-def parse_change_counts(output: bytes) -> Changes | None:
+def parse_change_counts(output: bytes) -> ApplyCounts | None:
     """Return the counts of the last `Apply complete!` or `Destroy complete!` line, if any."""
     lines = _SUMMARY_LINE.findall(output)
     if not lines:
         return None
     counts = {verb: int(number) for number, verb in re.findall(rb"(\d+) (\w+)", lines[-1])}
     verbs = b"added", b"changed", b"destroyed", b"imported"
-    return Changes(*(counts.get(verb, 0) for verb in verbs))
+    return ApplyCounts(*(counts.get(verb, 0) for verb in verbs))

@@ -90,7 +90,7 @@ _SOFT_FAILED_NOTE: Final = "an overridable policy failed"
 
 
 @dataclass(frozen=True, slots=True)
-class PlannedChange:
+class LoggedChange:
     """One change in the log. `remove` means that Terraform forgets the object."""
 
     address: str
@@ -102,7 +102,7 @@ class PlannedChange:
 class PlanLog:
     """A parsed log. For a plain-text log, only `excerpt` is set."""
 
-    changes: tuple[PlannedChange, ...] = ()
+    changes: tuple[LoggedChange, ...] = ()
     changed_outputs: int = 0
     errors: tuple[str, ...] = ()
     excerpt: str = ""
@@ -163,7 +163,7 @@ def _read_events(text: bytes) -> Iterator[Mapping[str, Any]]:
                 yield event
 
 
-def _read_changes(events: list[Mapping[str, Any]]) -> Iterator[PlannedChange]:
+def _read_changes(events: list[Mapping[str, Any]]) -> Iterator[LoggedChange]:
     for event in events:
         change = event.get("change")
         if event["type"] != "planned_change" or not isinstance(change, Mapping):
@@ -175,7 +175,7 @@ def _read_changes(events: list[Mapping[str, Any]]) -> Iterator[PlannedChange]:
             and isinstance(resource, Mapping)
         ):
             addr, type_ = resource.get("addr"), resource.get("resource_type")
-            yield PlannedChange(str(addr), str(type_ or ""), action)
+            yield LoggedChange(str(addr), str(type_ or ""), action)
 
 
 def _count_changed_outputs(event: Mapping[str, Any]) -> int:

@@ -8,8 +8,8 @@ from foretell.errors import InvalidRequest
 from foretell.terraform.plan.plan import (
     ActionInvocation,
     Change,
-    Check,
     Deferred,
+    FailedCheck,
     ParsedPlan,
     read_entry_address,
 )
@@ -227,12 +227,12 @@ def _read_action_invocation(entry: dict[str, Any], field_path: str) -> ActionInv
     )
 
 
-def _read_failing_checks(document: dict[str, Any]) -> Iterator[Check]:
+def _read_failing_checks(document: dict[str, Any]) -> Iterator[FailedCheck]:
     for entry, field_path in _read_objects(document, "checks", "checks"):
         if str(entry.get("status")) in _FAILED_STATUSES:
             address = entry.get("address")
             name = address.get("to_display") if isinstance(address, dict) else None
-            yield Check(
+            yield FailedCheck(
                 str(name or "?"),
                 str(entry["status"]),
                 tuple(_read_check_messages(entry, field_path)),

@@ -103,7 +103,7 @@ class ActionInvocation:
 
 
 @dataclass(frozen=True, slots=True, repr=False)
-class Check:
+class FailedCheck:
     """A failed `check` block, condition or validation."""
 
     address: str
@@ -128,7 +128,7 @@ class ParsedPlan:
     deferred: tuple[Deferred, ...]
     deferred_action_invocations: tuple[ActionInvocation, ...]
     action_invocations: tuple[ActionInvocation, ...]
-    checks: tuple[Check, ...]
+    checks: tuple[FailedCheck, ...]
     applyable: bool | None
     complete: bool | None
     errored: bool | None

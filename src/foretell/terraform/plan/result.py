@@ -19,7 +19,7 @@ from foretell.model.result import (
     abbreviate_plan_hashes,
 )
 from foretell.terraform.plan.hash import hash_plan
-from foretell.terraform.plan.plan import ActionInvocation, Change, Check, Deferred, ParsedPlan
+from foretell.terraform.plan.plan import ActionInvocation, Change, Deferred, FailedCheck, ParsedPlan
 from foretell.terraform.plan.plan_text import (
     describe_reason,
     format_address,
@@ -119,7 +119,7 @@ def _list_notes(verdict: PlanVerdict) -> Iterator[str]:
     yield from verdict.notes
 
 
-def _describe_failed_checks(checks: Sequence[Check]) -> Iterator[str]:
+def _describe_failed_checks(checks: Sequence[FailedCheck]) -> Iterator[str]:
     """Yield the address and first message of the first few failed checks."""
     for check in checks[:_MAX_CHECKS_IN_NOTES]:
         message = next(iter(check.messages), check.status)

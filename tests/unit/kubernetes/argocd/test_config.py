@@ -8,7 +8,7 @@ from foretell.errors import AgentRejected
 from foretell.kubernetes.argocd.server.client import Application
 from foretell.kubernetes.argocd.server.config import CONFIG
 from foretell.kubernetes.argocd.server.sources import (
-    BuildEnvironment,
+    BuildVariables,
     infer_source_type,
     make_name_independent,
 )
@@ -72,7 +72,7 @@ def test_the_error_for_a_wrong_config_names_every_wrong_key() -> None:
 
 
 SOURCE: dict[str, Any] = {"repoURL": "https://git.example.test/a.git", "path": "app"}
-BUILD_ENVIRONMENT = BuildEnvironment("web", "shop", [ApplicationSource(SOURCE)])
+BUILD_ENVIRONMENT = BuildVariables("web", "shop", [ApplicationSource(SOURCE)])
 
 
 def make_original(**status: Any) -> Application:
@@ -116,7 +116,7 @@ def test_the_type_of_a_source_comes_from_its_fields_or_the_original(
 )
 def test_only_build_variables_of_the_application_are_replaced(text: str, expected: str) -> None:
     source = {**SOURCE, "targetRevision": "4a6bd27", "plugin": {"env": [{"value": text}]}}
-    environment = BuildEnvironment(
+    environment = BuildVariables(
         "web", "shop", [ApplicationSource({**SOURCE, "targetRevision": "main"})]
     )
     assert environment.substitute(ApplicationSource(source), 0).fields["plugin"]["env"] == [

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from foretell.errors import InvalidRequest
 from foretell.terraform.apply.result import (
-    Changes,
+    ApplyCounts,
     Drift,
     ErrorKind,
     Image,
@@ -54,7 +54,7 @@ def test_the_tail_is_cut_between_characters() -> None:
 
 def test_changes_and_tail_are_dropped_before_resources_are_halved() -> None:
     error, plan = replace(BLOCKED, tail="x" * 500), replace(PLAN, resources=LONG_NAMES)
-    result = round_trip(changes=Changes(1, 1, 1), error=error, plan=plan)
+    result = round_trip(changes=ApplyCounts(1, 1, 1), error=error, plan=plan)
     assert (result.changes, result.error) == (None, BLOCKED)
     assert result.plan == replace(PLAN, resources=LONG_NAMES[:12], truncated=True)
 

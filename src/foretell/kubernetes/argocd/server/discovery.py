@@ -47,7 +47,7 @@ _MISSING_PERMISSION = (
 
 
 @dataclass(frozen=True, slots=True)
-class Discovery:
+class ArgoDiscovery:
     """The Applications that a commit affects.
 
     `unknown` has an error message for each app of apps or ApplicationSet whose children couldn't be
@@ -77,7 +77,7 @@ async def discover_applications(
     live_apps: Sequence[Application],
     commit: ProposedCommit,
     change: CommitRange,
-) -> Discovery:
+) -> ArgoDiscovery:
     """Return the Applications that a commit affects, following apps of apps and ApplicationSets.
 
     `live_apps` are all Applications of the server. If a live Application belongs to an
@@ -112,7 +112,7 @@ class _ApplicationFinder:
         }
         self._errors: dict[tuple[str, NamespacedName], str] = {}
 
-    async def run(self, change: CommitRange) -> Discovery:
+    async def run(self, change: CommitRange) -> ArgoDiscovery:
         """Expand apps of apps and ApplicationSets, and return the affected Applications."""
         application_sets = await self._read_application_sets()
         for _ in range(MAX_DEPTH):
@@ -133,7 +133,7 @@ class _ApplicationFinder:
             if application.parent in render_errors and not application.definition_change:
                 note = f"cannot tell how {application.parent} would define this Application"
                 applications[index] = replace(application, definition_change=note)
-        return Discovery(find_affected_applications(applications, change), render_errors)
+        return ArgoDiscovery(find_affected_applications(applications, change), render_errors)
 
     def _list_applications(self) -> list[ApplicationSummary]:
         """Return all Applications, with changes from rendered apps of apps and ApplicationSets."""

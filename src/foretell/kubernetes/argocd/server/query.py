@@ -17,7 +17,7 @@ from foretell.kubernetes.argocd.server.config import (
 )
 from foretell.kubernetes.argocd.server.sources import (
     TARGET_REVISION_VARIABLE,
-    BuildEnvironment,
+    BuildVariables,
     infer_source_type,
     join_target_revisions,
     make_name_independent,
@@ -285,7 +285,7 @@ def embed_application_name(
     name, namespace = application.name, application.namespace
     is_qualified = namespace not in ("", get_argocd_namespace(live_app))
     app_name = f"{namespace}_{name}" if is_qualified else name
-    environment = BuildEnvironment(app_name, application.spec.project, application.spec.sources)
+    environment = BuildVariables(app_name, application.spec.project, application.spec.sources)
     return make_name_independent(sources, types, name, environment)
 
 

@@ -80,7 +80,7 @@ def _describe_source(index: int, source: ApplicationSource) -> str:
 
 
 @dataclass(frozen=True, slots=True)
-class BuildEnvironment:
+class BuildVariables:
     """The values of Argo CD's build variables for the original Application.
 
     `sources` provide `$ARGOCD_APP_SOURCE_TARGET_REVISION`. They have the original `targetRevision`,
@@ -114,7 +114,7 @@ def make_name_independent(
     sources: Sequence[ApplicationSource],
     types: Sequence[str],
     application_name: str,
-    environment: BuildEnvironment,
+    environment: BuildVariables,
 ) -> list[ApplicationSource]:
     """Return sources that render the same in an Application of any name."""
     sources = [

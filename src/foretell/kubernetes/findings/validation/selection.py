@@ -15,7 +15,12 @@ from foretell.kubernetes.diff.identity import (
 )
 from foretell.kubernetes.diff.object_rules import list_ignore_rules, read_object_rules
 from foretell.kubernetes.diff.releases import DeployTool
-from foretell.kubernetes.findings.cluster import ClusterInput, ClusterObject, Snapshot, Transition
+from foretell.kubernetes.findings.cluster import (
+    ClusterInput,
+    ClusterObject,
+    ClusterState,
+    Transition,
+)
 from foretell.kubernetes.findings.pods import POD_PATHS
 from foretell.kubernetes.findings.refusals import asks_for_recreation
 from foretell.kubernetes.findings.validation.stand_ins import StandIns
@@ -153,7 +158,7 @@ def plan_baseline(cluster_input: ClusterInput, result: TrialResult) -> Trial:
 def _make_trial(
     pairs: Sequence[tuple[ClusterObject | None, ClusterObject]],
     cluster: Transition,
-    after: Snapshot,
+    after: ClusterState,
 ) -> Trial:
     judged = [item for _, item in pairs]
     known = set(judged)
@@ -183,7 +188,9 @@ def _make_trial(
     return Trial(tuple(steps), cluster.input.kube_version)
 
 
-def _list_context(judged: Sequence[ClusterObject], cluster: Snapshot) -> Iterator[ClusterObject]:
+def _list_context(
+    judged: Sequence[ClusterObject], cluster: ClusterState
+) -> Iterator[ClusterObject]:
     """Yield the objects that decide whether the judged ones are admitted."""
     if not judged:
         return
@@ -237,7 +244,7 @@ def _list_rival_services(
     return list(dict.fromkeys(rivals))
 
 
-def _assign_class(step: TrialStep, cluster: Snapshot) -> tuple[TrialStep, str]:
+def _assign_class(step: TrialStep, cluster: ClusterState) -> tuple[TrialStep, str]:
     """Give a claim the class that the cluster has assigned to it, and return its name."""
     assert step.before is not None
     assert step.after is not None
