@@ -13,7 +13,7 @@ from pathlib import Path
 import msgspec
 from rattler import Gateway, RepoDataRecord
 
-from foretell.system.programs import PLATFORMS, Archive, Pin, read_pins
+from foretell.system.programs import PLATFORMS, PackageFile, Pin, read_pins
 
 IGNORED_DEPENDENCIES = {
     "__glibc",
@@ -43,7 +43,7 @@ async def update_pin(gateway: Gateway, pin: Pin) -> Pin:
         results = await gateway.query(["conda-forge"], [platform], [spec], recursive=False)
         if records := [record for result in results for record in result if is_usable(record)]:
             record = max(records, key=lambda record: (record.build_number, record.file_name))
-            archives.append(Archive(platform, record.file_name, record.sha256.hex()))
+            archives.append(PackageFile(platform, record.file_name, record.sha256.hex()))
         else:
             print(f"{spec}: no self-contained package for {platform}", file=sys.stderr)
     return replace(pin, archives=tuple(archives))

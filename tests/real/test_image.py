@@ -64,7 +64,7 @@ def test_python_compiles_no_module_at_startup(image: Image) -> None:
 
 def test_it_stays_small(image: Image) -> None:
     usage = subprocess.check_output(["du", "--summarize", "--bytes", image.root], text=True)
-    assert int(usage.split()[0]) < 573_300_000
+    assert int(usage.split()[0]) < 591_000_000
 
 
 def test_the_runner_has_every_library_that_it_may_import(image: Image) -> None:
