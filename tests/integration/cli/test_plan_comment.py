@@ -277,7 +277,7 @@ async def test_an_error_does_not_show_the_token(gitlab, capsys) -> None:
     [
         ("GITLAB_CI", "", "Forgejo Actions, GitHub Actions and GitLab"),
         ("CI_MERGE_REQUEST_IID", "", "needs a merge request pipeline"),
-        ("CI_JOB_URL", "", "needs the job's variable CI_JOB_URL"),
+        ("CI_COMMIT_SHA", "", "needs the job's variable CI_COMMIT_SHA"),
         ("FORETELL_GITLAB_TOKEN", "", "CI_JOB_TOKEN can't write comments"),
         ("FORETELL_GITLAB_TOKEN", "expired", "the role Developer and the scope api"),
         ("FORETELL_GITLAB_STATUS_CHECK", "plan", "no status check 'plan' (it has: Plan)"),

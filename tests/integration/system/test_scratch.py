@@ -20,6 +20,7 @@ PROGRAM = """
 import asyncio, sys
 from pathlib import Path
 from foretell.terraform.local.running_plans import create_working_directory
+from foretell.terraform.stack import read_stack
 from datetime import timedelta
 from foretell.system.process import Limits, run
 from foretell.system.sandbox import FunctionSandbox
@@ -35,7 +36,8 @@ async def main():
             functions.run(eval, "all(True for _ in iter(int, 1))"),
         )
 
-with create_working_directory(Path(sys.argv[1]), "i-1", Path(sys.argv[2]), ".") as directory:
+stack = read_stack(Path(sys.argv[2]), ".")
+with create_working_directory(Path(sys.argv[1]), "i-1", stack) as directory:
     (directory.data_dir / "backend").write_text("canary")
     directory.data_dir.chmod(0o500)
     asyncio.run(main())
@@ -78,7 +80,7 @@ def test_a_killed_process_leaves_no_children_and_no_files(tmp_path: Path) -> Non
         assert (Path(folder) / "password").exists()
         assert Path(folder).stat().st_mode & 0o777 == 0o700
         wait_until(lambda: len(find_children(folder)) >= 4)
-        assert list(plans.glob("*/data/backend"))
+        assert list(plans.glob("*/tree/.terraform/backend"))
         process.kill()
     wait_until(lambda: not find_children(folder))
     wait_until(lambda: not Path(folder).exists())

@@ -3,6 +3,8 @@
 from dataclasses import replace
 from datetime import timedelta
 
+import pytest
+
 from foretell.engine.report import report
 from foretell.engine.store.reports import ReportLocation
 from foretell.engine.submit import cancel
@@ -60,10 +62,16 @@ async def test_a_retry_plans_a_target_again_if_its_rules_have_changed(fleet: Fle
     assert "denied by pinned-images" in text
 
 
-async def test_a_retry_keeps_an_unsupported_target(fleet: Fleet) -> None:
+@pytest.mark.parametrize(("selector", "planned"), [("false", 2), ("true", 9)])
+async def test_a_retry_keeps_an_unsupported_target_unless_rules_apply(
+    fleet: Fleet, selector: str, planned: int
+) -> None:
+    async with fleet.api.store.begin() as tx:
+        (policy,) = await tx.list_policies(fleet.api.workspaces["shop"].id)
+    await fleet.put_items([replace(policy, selector=selector)])
     fleet.outcome = Unsupported("out of order")
     await retry(fleet, await fleet.plan())
-    assert sorted(fleet.planned) == ["af-south-01", "me-central-01"]
+    assert len(fleet.planned) == planned
 
 
 async def test_only_a_planner_can_retry_and_only_the_newest_plan(fleet: Fleet) -> None:
