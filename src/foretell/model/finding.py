@@ -26,6 +26,7 @@ class Check(StrEnum):
     MISSING_OBJECT = "missing-object"
     MISSING_KEY_OR_PORT = "missing-key-or-port"
     LOST_PERMISSIONS = "lost-permissions"
+    DEPENDENCY_CYCLE = "dependency-cycle"
     DELETED_SCOPE = "deleted-scope"
     EMPTY_SELECTOR = "empty-selector"
     WIDER_SELECTOR = "wider-selector"

@@ -18,7 +18,8 @@ from foretell.text.nested import FieldPath, find_by_pointer, get_at, get_map, ge
 class Link:
     """A reference at `path`. `part` is the key, port or listener that it needs, or "".
 
-    Without `is_required`, the object works even if the target is missing.
+    Without `is_required`, the object works even if the target is missing. With `is_implied`, the
+    part may be a leftover, so only its removal counts.
     """
 
     path: FieldPath
@@ -26,6 +27,7 @@ class Link:
     part: str = ""
     verb: str = "uses"
     is_required: bool = True
+    is_implied: bool = False
 
 
 class _Field(NamedTuple):
@@ -41,12 +43,14 @@ class _Field(NamedTuple):
     verb: str = "uses"
 
 
+PULLS = "pulls images with"
 _ITEMS = ("/items/*/key",)
 _POD_FIELDS = (
     _Field("/spec", "ServiceAccount", "serviceAccountName", verb="runs as"),
+    _Field("/spec", "ServiceAccount", "serviceAccount", verb="runs as"),
     _Field("/spec", "PriorityClass", "priorityClassName"),
     _Field("/spec", "RuntimeClass", "runtimeClassName"),
-    _Field("/spec/imagePullSecrets/*", "Secret", verb="pulls images with"),
+    _Field("/spec/imagePullSecrets/*", "Secret", verb=PULLS),
     _Field("/spec/volumes/*/persistentVolumeClaim", "PersistentVolumeClaim", "claimName"),
     _Field("/spec/volumes/*/configMap", "ConfigMap", parts=_ITEMS, verb="mounts"),
     _Field("/spec/volumes/*/secret", "Secret", "secretName", _ITEMS, "mounts"),
@@ -80,7 +84,7 @@ _FIELDS: Mapping[GroupKind, Sequence[_Field]] = {
         _Field("/spec", "StorageClass", "storageClassName"),
         _Field("/spec", "PersistentVolume", "volumeName"),
     ),
-    ("", "ServiceAccount"): (_Field("/imagePullSecrets/*", "Secret", verb="pulls images with"),),
+    ("", "ServiceAccount"): (_Field("/imagePullSecrets/*", "Secret", verb=PULLS),),
     ("networking.k8s.io", "Ingress"): (
         _Field(
             "/spec/rules/*/http/paths/*/backend/service", "Service", "name", _PORTS, "routes to"
@@ -88,6 +92,8 @@ _FIELDS: Mapping[GroupKind, Sequence[_Field]] = {
         _Field("/spec/defaultBackend/service", "Service", parts=_PORTS, verb="routes to"),
         _Field("/spec/tls/*", "Secret", "secretName"),
         _Field("/spec", "IngressClass", "ingressClassName"),
+        _Field("/metadata/annotations", "ClusterIssuer", "cert-manager.io/cluster-issuer"),
+        _Field("/metadata/annotations", "Issuer", "cert-manager.io/issuer"),
     ),
     ("autoscaling", "HorizontalPodAutoscaler"): (
         _Field("/spec/scaleTargetRef", "Deployment", verb="scales"),
@@ -152,6 +158,7 @@ def list_links(item: ClusterObject) -> Iterator[Link]:
             for link in _read_field(item, POD_PATHS[kind], field):
                 is_unused = link.verb == "mounts" and not list_mounts(item, link)
                 yield replace(link, is_required=False) if is_unused else link
+                yield from _list_mounted_keys(item, link)
 
 
 def list_mounts(item: ClusterObject, link: Link) -> list[KubeObject]:
@@ -170,6 +177,15 @@ def list_parts(item: ClusterObject) -> set[str]:
     return {*map(str, keys), *map(str, names)}
 
 
+def _list_mounted_keys(item: ClusterObject, link: Link) -> Iterator[Link]:
+    """Yield the keys that are mounted with `subPath`. A missing one becomes an empty folder."""
+    is_plain = link.verb == "mounts" and "projected" not in link.path
+    if is_plain and not link.part and not get_maps(get_at(item.value, link.path[:-1]), "items"):
+        for mount in list_mounts(item, link):
+            if key := _get_text(mount, "subPath"):
+                yield replace(link, part=key, is_implied=True)
+
+
 def _read_field(item: ClusterObject, base: FieldPath, field: _Field) -> Iterator[Link]:
     root = get_at(item.value, base)
     for path in find_by_pointer(root, field.pointer):
@@ -186,6 +202,8 @@ def _read_field(item: ClusterObject, base: FieldPath, field: _Field) -> Iterator
             is_required=reference.get("optional") is not True,
         )
         yield link
+        if field.verb == "calls" and "port" not in reference:
+            yield replace(link, part="443", is_implied=True)
         for pointer in field.parts:
             for part_path in find_by_pointer(reference, pointer):
                 if isinstance(part := get_at(reference, part_path), str | int):

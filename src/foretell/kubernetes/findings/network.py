@@ -3,6 +3,7 @@
 Source: the Kubernetes docs, "Network Policies", "Service" and "Ingress".
 """
 
+import re
 from collections import defaultdict
 from collections.abc import Iterator
 
@@ -14,12 +15,15 @@ from foretell.kubernetes.findings.cluster import (
     Transition,
     join_objects,
 )
-from foretell.kubernetes.findings.pods import POD_PATHS
+from foretell.kubernetes.findings.operators import is_created_again
+from foretell.kubernetes.findings.pods import POD_PATHS, list_moved_ports, list_settings
+from foretell.kubernetes.findings.references import find_renamed
 from foretell.kubernetes.findings.selectors import SERVICE
 from foretell.model.finding import Check, Severity
 from foretell.text.nested import find_strings, get_field, get_map, get_maps
 
 _DNS_PORT = 53
+_HOST = re.compile(r"(://|@)?(?<![\w.-])([\w.-]++)(:\d)?")
 
 
 def find_blocked_dns(snapshot: ClusterState) -> Iterator[RawFinding]:
@@ -45,14 +49,72 @@ def check_isolated_pods(cluster: Transition) -> Iterator[RawFinding]:
         yield policy.report(Severity.NOTE, Check.NETWORK_POLICY, ("spec",), message, items[0])
 
 
+def check_lost_policies(cluster: Transition) -> Iterator[RawFinding]:
+    """Find pods that lose a policy, and get no other one in its place."""
+    for direction in ("Ingress", "Egress"):
+        after, by_loss = _map_policies(cluster.after, direction), defaultdict(list)
+        for item, policies in _map_policies(cluster.before, direction).items():
+            remaining = after.get(item, [])
+            if item.identity in cluster.after.objects and not any(
+                map(cluster.is_changed, remaining)
+            ):
+                for policy in (other for other in policies if other in cluster.removed):
+                    by_loss[policy, bool(remaining)].append(item)
+        for (policy, is_isolated), items in by_loss.items():
+            effect = "may lose traffic that it allowed" if is_isolated else "is unrestricted"
+            message = f"Without {policy}, the {direction.lower()} of {join_objects(items)} {effect}"
+            yield policy.report(Severity.NOTE, Check.NETWORK_POLICY, (), message)
+
+
+def check_allowed_ports(cluster: Transition) -> Iterator[RawFinding]:
+    """Find ingress policies that keep the old number of a port, if none allows the new one."""
+    for old, item, _ in cluster.updates:
+        moved = list_moved_ports(old.pod, item.pod)
+        policies = _map_policies(cluster.after, "Ingress").get(item, []) if moved else []
+        rules = [(one, rule) for one in policies for rule in get_maps(one.value, "spec", "ingress")]
+        ports = [
+            (policy, port) for policy, rule in rules for port in get_maps(rule, "ports") or [{}]
+        ]
+        allowed = {str(port.get("port")): policy for policy, port in ports}
+        if not all(map(str.isdigit, allowed)) or any("endPort" in port for _, port in ports):
+            continue  # a name, a range, or a rule for all ports may cover it
+        for number, new in moved.items():
+            if (policy := allowed.get(number)) and new not in allowed:
+                message = (
+                    f"{policy} still allows port `{number}` of {item}, and not its new `{new}`"
+                )
+                path = ("spec", "ingress")
+                yield policy.report(Severity.BREAKS, Check.NETWORK_POLICY, path, message, item)
+
+
 def check_lost_addresses(cluster: Transition) -> Iterator[RawFinding]:
     """Find Services that stop being reachable from outside the cluster."""
     for old, item in cluster.list_lasting(SERVICE):
         before, after = (get_field(side.value, "spec", "type") for side in (old, item))
         if before in ("LoadBalancer", "NodePort") and after not in (before, "LoadBalancer"):
-            lost = "load balancer and its address" if before == "LoadBalancer" else "node ports"
-            message = f"{item} loses its {lost}"
+            lost = "external address" if before == "LoadBalancer" else "node ports"
+            message = f"{item} is no longer a `{before}`, and loses its {lost}"
             yield item.report(Severity.NOTE, Check.LOST_ADDRESS, ("spec", "type"), message)
+    for old in cluster.removed:
+        is_balanced = get_field(old.value, "spec", "type") == "LoadBalancer"
+        if is_balanced and (new := find_renamed(cluster, old)):
+            message = f"{new} replaces {old}, so its `LoadBalancer` can get another address"
+            yield new.report(Severity.NOTE, Check.LOST_ADDRESS, ("metadata", "name"), message)
+
+
+def check_host_names(cluster: Transition) -> Iterator[RawFinding]:
+    """Find the DNS name of a removed Service in containers, ConfigMaps and other Services."""
+    for service in (item for item in cluster.removed if item.identity.group_kind == SERVICE):
+        if is_created_again(cluster, service.address):
+            continue
+        for item in cluster.after.list_kind(SERVICE, ("", "ConfigMap"), *POD_PATHS):
+            alias = get_field(item.value, "spec", "externalName")
+            texts = find_strings([alias, item.value.get("data"), list_settings(item.pod)])
+            if any(_has_host(text, service, item.identity.namespace) for text in texts):
+                message = f"{item} still has the host name of {service}, which this change removes"
+                is_certain = alias and not cluster.input.has_gaps
+                severity = Severity.BREAKS if is_certain else Severity.NOTE
+                yield item.report(severity, Check.MISSING_OBJECT, (), message, service)
 
 
 def find_duplicate_routes(snapshot: ClusterState) -> Iterator[RawFinding]:
@@ -87,6 +149,17 @@ def _map_policies(
             for item in snapshot.select(policy.identity.namespace, selector, tuple(POD_PATHS)):
                 policies[item].append(policy)
     return dict(policies)
+
+
+def _has_host(text: str, service: ClusterObject, namespace: str) -> bool:
+    """Return whether a text in `namespace` names the Service. A bare name needs a URL or a port."""
+    name, home = service.identity.name, service.identity.namespace
+    return name in text and any(
+        f"{host}.".startswith(f"{name}.{home}.svc.")
+        or host == f"{name}.{home}"
+        or (host == name and namespace == home and bool(scheme or port))
+        for scheme, host, port in _HOST.findall(text)
+    )
 
 
 def _may_allow_dns(rule: KubeObject) -> bool:

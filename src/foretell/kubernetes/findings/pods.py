@@ -28,8 +28,10 @@ _CONTROLLER_LABELS = (
     "apps.kubernetes.io/pod-index",
     "job-name",
     "controller-uid",
+    "kubernetes.io/metadata.name",
 )
-"""The ends of the labels that controllers add to pods."""
+"""The ends of the labels that controllers add to pods and namespaces."""
+_NUMBER = re.compile(r"\d++")
 _UNRESOLVED = re.compile(
     r"\$\{|\$[A-Z_]{2}|\{\{|ENC\[|placeholder-|ref\+\w{1,20}://|<(?!nil>|no value>)\w"
 )
@@ -52,6 +54,35 @@ def list_ports(pod: KubeObject) -> set[str]:
     """Return the names and the numbers of the ports that the containers declare."""
     ports = (port for _, item in list_containers(pod) for port in get_maps(item, "ports"))
     return {str(port[key]) for port in ports for key in ("name", "containerPort") if key in port}
+
+
+def list_moved_ports(old: KubeObject, new: KubeObject) -> dict[str, str]:
+    """Map each number that a pod gives up to the new number of the same port."""
+    before, after = (
+        {
+            (str(item.get("name")), str(port.get("name", index))): str(port.get("containerPort"))
+            for _, item in list_containers(pod)
+            for index, port in enumerate(get_maps(item, "ports"))
+        }
+        for pod in (old, new)
+    )
+    return {
+        number: after[key]
+        for key, number in before.items()
+        if number not in after.values() and after.get(key, "").isdigit()
+        if after[key] not in before.values() and not mentions_port(new, number)
+    }
+
+
+def mentions_port(pod: KubeObject, number: str) -> bool:
+    """Return whether an argument or a variable has this number, so the pod may listen on it."""
+    return any(number in _NUMBER.findall(text) for text in list_settings(pod))
+
+
+def list_settings(pod: KubeObject) -> list[str]:
+    """Return the texts in the commands, arguments and variables of a pod's containers."""
+    keys = ("command", "args", "env")
+    return list(find_strings([item.get(key) for _, item in list_containers(pod) for key in keys]))
 
 
 def matches_selector(selector: Mapping[str, Any], labels: Mapping[str, Any]) -> bool:

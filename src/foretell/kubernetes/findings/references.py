@@ -1,8 +1,8 @@
 """Checks for references that held before the change, and don't afterwards."""
 
+import re
 from collections.abc import Iterator
-from difflib import get_close_matches
-from string import digits
+from difflib import SequenceMatcher
 
 from foretell.kubernetes.findings import operators
 from foretell.kubernetes.findings.cluster import (
@@ -13,15 +13,14 @@ from foretell.kubernetes.findings.cluster import (
     Transition,
     join_objects,
 )
-from foretell.kubernetes.findings.links import Link, list_links, list_parts
-from foretell.kubernetes.findings.pods import POD_PATHS, is_unresolved
+from foretell.kubernetes.findings.links import PULLS, Link, list_links, list_parts
+from foretell.kubernetes.findings.pods import is_unresolved
 from foretell.model.finding import Check, Severity
-from foretell.text.nested import get_field, get_maps
+from foretell.text.nested import get_field
 
 _PART_NOUNS = {"ConfigMap": "key", "Secret": "key", "Service": "port", "Gateway": "listener"}
-_BINDINGS = [("rbac.authorization.k8s.io", kind) for kind in ("RoleBinding", "ClusterRoleBinding")]
-_TYPO_SIMILARITY = 0.8
-_WITHOUT_DIGITS = str.maketrans("", "", digits)
+_MIN_TYPO_LENGTH, _MAX_NAME_LENGTH = 5, 253
+_SERIAL = re.compile(r"\d|\b[a-z]\b")
 
 
 def check_removed_objects(cluster: Transition) -> Iterator[RawFinding]:
@@ -35,16 +34,12 @@ def check_removed_objects(cluster: Transition) -> Iterator[RawFinding]:
         if link.part or link.target not in gone or operators.is_created_again(cluster, link.target):
             continue
         cause = removed[link.target]
-        verb = "renames" if _find_renamed(cluster, cause) else "deletes"
+        verb = "renames" if find_renamed(cluster, cause) else "deletes"
         message = f"{item} still {link.verb} {link.target}, which this change {verb}"
         if cause.address != link.target:
             message = f"{item} still {link.verb} {link.target}, which {cause} no longer creates"
-        severity = Severity.BREAKS
-        if link.target.kind == "StorageClass" and _is_existing_claim(cluster, item):
-            severity, message = Severity.NOTE, f"{message}. A bound claim keeps its volume"
-        elif cluster.input.has_gaps and not cause.identity.group.endswith("toolkit.fluxcd.io"):
-            severity = Severity.NOTE
-            message += ", unless a source that isn't rendered has it"
+        doubt = _find_doubt(cluster, item, link, cause)
+        severity, message = Severity.NOTE if doubt else Severity.BREAKS, message + doubt
         yield item.report(severity, Check.MISSING_OBJECT, link.path, message, cause)
 
 
@@ -85,7 +80,7 @@ def check_missing_parts(cluster: Transition) -> Iterator[RawFinding]:
             continue
         old_target = cluster.before.find(link.target)
         is_lost = old_target is not None and link.part in list_parts(old_target)
-        if not is_lost and not list_parts(target):
+        if not is_lost and (link.is_implied or not list_parts(target)):
             continue  # an empty object is there for a controller to fill
         if link.target.kind == "Secret" and operators.is_created_again(cluster, link.target):
             continue
@@ -99,20 +94,15 @@ def check_missing_parts(cluster: Transition) -> Iterator[RawFinding]:
         yield item.report(Severity.BREAKS, Check.MISSING_KEY_OR_PORT, link.path, message, cause)
 
 
-def check_lost_permissions(cluster: Transition) -> Iterator[RawFinding]:
-    """Find workloads that move to another ServiceAccount, while bindings stay with the old one."""
-    for old, item in cluster.successors:
-        before, after = _find_account(old), _find_account(item)
-        if before == after or item.identity.group_kind not in POD_PATHS:
-            continue
-        is_renamed = cluster.before.find(before) and not cluster.after.find(before)
-        if not is_renamed or _list_bindings(cluster.after, after):
-            continue
-        for binding in _list_bindings(cluster.after, before):
-            message = f"{item} now runs as {after}, but {binding} still grants its role to {before}"
-            yield binding.report(
-                Severity.BREAKS, Check.LOST_PERMISSIONS, ("subjects",), message, item
-            )
+def check_dependency_cycles(cluster: Transition) -> Iterator[RawFinding]:
+    """Find Flux objects whose new `dependsOn` leads back to them."""
+    for item in (change.after for change in cluster.changes if change.after):
+        old = cluster.before.objects.get(item.identity)
+        known = [link.target for link in _list_dependencies(old)]
+        for link in _list_dependencies(item):
+            if link.target not in known and item.address in _follow(cluster.after, link.target):
+                message = f"{item} and {link.target} depend on each other, so neither is deployed"
+                yield item.report(Severity.BREAKS, Check.DEPENDENCY_CYCLE, link.path, message)
 
 
 def check_deleted_scopes(cluster: Transition) -> Iterator[RawFinding]:
@@ -151,29 +141,61 @@ def _is_existing_claim(cluster: Transition, item: ClusterObject) -> bool:
     return item.identity.kind == "PersistentVolumeClaim" and item.identity in cluster.before.objects
 
 
-def _find_renamed(cluster: Transition, old: ClusterObject) -> ClusterObject | None:
+def find_renamed(cluster: Transition, old: ClusterObject) -> ClusterObject | None:
     """Return a new object in its namespace that has the same content."""
     content = {**old.value, "metadata": None}
     siblings = (item for item in cluster.added if item.identity.scope == old.identity.scope)
     return next((item for item in siblings if {**item.value, "metadata": None} == content), None)
 
 
+def is_typo(name: str, other: str) -> bool:
+    """Return whether two names differ by one letter. `db-1` and `db-2` are siblings instead."""
+    name, other = (_SERIAL.sub("", text[:_MAX_NAME_LENGTH]) for text in (name, other))
+    length = max(len(name), len(other))
+    if length < _MIN_TYPO_LENGTH or abs(len(name) - len(other)) > 1:
+        return False
+    blocks = SequenceMatcher(None, name, other).get_matching_blocks()
+    return sum(block.size for block in blocks) == length - 1
+
+
 def _find_similar(cluster: Transition, previous: Address, target: Address) -> ClusterObject | None:
     """Return the object that stayed in its namespace, replaces `previous`, or has a typo."""
     snapshot = cluster.after
     if not snapshot.find(previous) and (old := cluster.before.find(previous)):
-        return _find_renamed(cluster, old)
-    if (previous.kind, previous.name) == (target.kind, target.name):
+        return find_renamed(cluster, old)
+    # Unlike ConfigMaps and Secrets, Services are rarely created by hand.
+    is_variant = target.kind == "Service" and target.name.startswith(f"{previous.name}-")
+    if is_variant or (previous.kind, previous.name) == (target.kind, target.name):
         return snapshot.find(previous)
-    names = [
-        address.name
-        for address in snapshot.by_address
-        if (address.kind, address.namespace) == (target.kind, target.namespace)
-        # `db-1` and `db-2` are siblings.
-        and address.name.translate(_WITHOUT_DIGITS) != target.name.translate(_WITHOUT_DIGITS)
-    ]
-    matches = get_close_matches(target.name, names, 1, _TYPO_SIMILARITY)
-    return snapshot.find(target._replace(name=matches[0])) if matches else None
+    siblings = (item for address, item in snapshot.by_address.items() if address[:2] == target[:2])
+    return next((item for item in siblings if is_typo(item.identity.name, target.name)), None)
+
+
+def _find_doubt(cluster: Transition, item: ClusterObject, link: Link, cause: ClusterObject) -> str:
+    """Return the end of a message that says why a removal may be harmless, or ""."""
+    if link.target.kind == "StorageClass" and _is_existing_claim(cluster, item):
+        return ". A bound claim keeps its volume"
+    pull_secrets = (other.target for other in list_links(item) if other.verb == PULLS)
+    if link.verb == PULLS and any(map(cluster.after.find, pull_secrets)):
+        return ". Its other pull secrets may suffice"
+    if cluster.input.has_gaps and not cause.identity.group.endswith("toolkit.fluxcd.io"):
+        return ", unless a source that isn't rendered has it"
+    return ""
+
+
+def _list_dependencies(item: ClusterObject | None) -> list[Link]:
+    links = list_links(item) if item and get_field(item.value, "spec", "dependsOn") else ()
+    return [link for link in links if link.verb == "depends on"]
+
+
+def _follow(snapshot: ClusterState, start: Address) -> set[Address]:
+    """Return `start` and all that it depends on, also indirectly."""
+    seen, pending = set[Address](), [start]
+    while pending:
+        if (address := pending.pop()) not in seen:
+            seen.add(address)
+            pending += (link.target for link in _list_dependencies(snapshot.find(address)))
+    return seen
 
 
 def _lacks_part(target: ClusterObject, part: str) -> bool:
@@ -190,19 +212,3 @@ def _lacked_part(cluster: Transition, item: ClusterObject, link: Link) -> bool:
     links = (other for other in (list_links(old) if old else ()) if other.part == link.part)
     targets = (cluster.before.find(other.target) for other in links if other.is_required)
     return any(target and _lacks_part(target, link.part) for target in targets)
-
-
-def _find_account(item: ClusterObject) -> Address:
-    name = get_field(item.pod, "spec", "serviceAccountName") or "default"
-    return Address("ServiceAccount", item.identity.namespace, str(name))
-
-
-def _list_bindings(snapshot: ClusterState, account: Address) -> list[ClusterObject]:
-    return [
-        binding
-        for binding in snapshot.list_kind(*_BINDINGS)
-        for subject in get_maps(binding.value, "subjects")
-        if (subject.get("kind"), subject.get("namespace") or binding.identity.namespace)
-        == account[:2]
-        and subject.get("name") == account.name
-    ]

@@ -18,21 +18,21 @@ from foretell.kubernetes.findings.pods import (
     STATEFUL_SET,
     list_containers,
 )
+from foretell.kubernetes.findings.selectors import find_successor
 from foretell.model.finding import Check, Severity
 from foretell.text.nested import get_at, get_field, get_map
 
 _TEMPLATE = ("spec", "template")
 _RELOADER = "reloader.stakater.com"
-_TOO_MANY_CPUS = 10_000
+_MANY_CPUS, _TOO_MANY_CPUS = 100, 10_000
+_FEW_NODES = "which few nodes have. Use `m` for thousandths"
 _TOO_LITTLE_MEMORY = 1024**2
 
 
 def check_restarts(cluster: Transition) -> Iterator[RawFinding]:
     """Find the workloads whose pods are replaced, and those that keep their outdated pods."""
     for item in _list_new_templates(cluster):
-        spec = get_map(item.value, "spec")
-        if spec.get("paused") is True or get_field(spec, "updateStrategy", "type") == "OnDelete":
-            reason = "it's paused" if spec.get("paused") else "its strategy is `OnDelete`"
+        if reason := _explain_no_rollout(item):
             message = f"The pod template of {item} changes, but nothing restarts it: {reason}"
             yield item.report(Severity.NOTE, Check.NO_RESTART, _TEMPLATE, message)
             continue
@@ -78,19 +78,65 @@ def find_wrong_units(snapshot: ClusterState) -> Iterator[RawFinding]:
                         field = (*item.pod_path, *path, "resources", bound, name)
                         message = f"{item} sets `{bound}.{name}` to `{value}`, {effect}"
                         is_fatal = (bound, name) in (("limits", "memory"), ("requests", "cpu"))
+                        is_fatal &= effect != _FEW_NODES
                         severity = Severity.BREAKS if is_fatal else Severity.NOTE
                         yield item.report(severity, Check.WRONG_UNIT, field, message)
+    for item in snapshot.list_kind(("", "PersistentVolumeClaim")):
+        field = ("spec", "resources", "requests", "storage")
+        if effect := _explain_wrong_unit("storage", value := get_at(item.value, field)):
+            message = f"{item} sets `requests.storage` to `{value}`, {effect}"
+            yield item.report(Severity.NOTE, Check.WRONG_UNIT, field, message)
 
 
 def find_shared_claims(snapshot: ClusterState) -> Iterator[RawFinding]:
     """Find Deployments with several pods, and a claim that only one node can mount."""
     for item in snapshot.list_kind(DEPLOYMENT):
-        for link in list_links(item) if (item.replicas or 0) > 1 else ():
-            claim = snapshot.find(link.target) if link.target.kind.endswith("Claim") else None
-            modes = get_field(claim.value, "spec", "accessModes") if claim else None
-            if modes in (["ReadWriteOnce"], ["ReadWriteOncePod"]):
-                message = f"{item} has several pods, but only one node can mount {link.target}"
-                yield item.report(Severity.NOTE, Check.SHARED_CLAIM, link.path, message, claim)
+        for link, mode in (
+            _list_exclusive_claims(snapshot, item) if (item.replicas or 0) > 1 else ()
+        ):
+            message = (
+                f"{item} has several pods, but only one node can mount {link.target} (`{mode}`)"
+            )
+            claim = snapshot.find(link.target)
+            yield item.report(Severity.NOTE, Check.SHARED_CLAIM, link.path, message, claim)
+
+
+def check_blocked_rollouts(cluster: Transition) -> Iterator[RawFinding]:
+    """Find rolling updates whose new pod needs a claim that the old one still has."""
+    for item in _list_new_templates(cluster):
+        is_single = item.identity.group_kind == DEPLOYMENT and item.replicas in (None, 1)
+        if is_single and not (_explain_downtime(item) or _explain_no_rollout(item)):
+            for link, mode in _list_exclusive_claims(cluster.after, item):
+                message = f"The rolling update of {item} can hang: {link.target} is `{mode}`"
+                yield item.report(Severity.NOTE, Check.SHARED_CLAIM, link.path, message)
+
+
+def check_stopped_workloads(cluster: Transition) -> Iterator[RawFinding]:
+    """Find workloads that are scaled to 0 or suspended."""
+    for old, item, _ in cluster.updates:
+        if item.pod and item.is_idle and not old.is_idle and not item.is_hook:
+            key, value = ("replicas", "0") if item.replicas == 0 else ("suspend", "true")
+            message = f"{item} stops running: `{key}` is {value}"
+            yield item.report(Severity.NOTE, Check.DOWNTIME, ("spec", key), message)
+
+
+def check_renamed_stateful_sets(cluster: Transition) -> Iterator[RawFinding]:
+    """Find StatefulSets with claims that get another name. Their claims are named after them."""
+    for old in (item for item in cluster.removed if item.identity.group_kind == STATEFUL_SET):
+        new = find_successor(cluster, old)
+        if new and get_field(old.value, "spec", "volumeClaimTemplates"):
+            message = f"{new} replaces {old}, and starts with new, empty claims"
+            yield new.report(Severity.NOTE, Check.RECREATED, ("metadata", "name"), message)
+
+
+def _list_exclusive_claims(
+    snapshot: ClusterState, item: ClusterObject
+) -> Iterator[tuple[Link, str]]:
+    for link in list_links(item):
+        claim = snapshot.find(link.target) if link.target.kind.endswith("Claim") else None
+        modes = get_field(claim.value, "spec", "accessModes") if claim else None
+        if modes in (["ReadWriteOnce"], ["ReadWriteOncePod"]):
+            yield link, modes[0]
 
 
 def _list_new_templates(cluster: Transition) -> Iterator[ClusterObject]:
@@ -105,6 +151,16 @@ def _read_template(item: ClusterObject) -> Any:
     kind = item.identity.group_kind
     value = normalize_quantities(remove_empty_fields(item.value, kind), kind)
     return remove_defaults(get_at(value, _TEMPLATE))
+
+
+def _explain_no_rollout(item: ClusterObject) -> str:
+    strategy = get_map(item.value, "spec", "updateStrategy")
+    partition = get_field(strategy, "rollingUpdate", "partition")
+    if get_field(item.value, "spec", "paused") is True:
+        return "it's paused"
+    if isinstance(partition, int) and item.replicas and partition >= item.replicas:
+        return "its `partition` excludes all pods"
+    return "its strategy is `OnDelete`" if strategy.get("type") == "OnDelete" else ""
 
 
 def _explain_downtime(item: ClusterObject) -> str:
@@ -156,8 +212,12 @@ def _is_reloaded(item: ClusterObject, config: ClusterObject) -> bool:
 
 def _explain_wrong_unit(name: str, value: Any) -> str:
     amount = parse_quantity(value)
-    if amount and name in ("memory", "ephemeral-storage") and amount < _TOO_LITTLE_MEMORY:
+    if (
+        amount
+        and name in ("memory", "ephemeral-storage", "storage")
+        and amount < _TOO_LITTLE_MEMORY
+    ):
         return "which is less than 1 MiB. Use `Mi` or `Gi`"
     if amount and name == "cpu" and amount > _TOO_MANY_CPUS:
         return "which no node has. Use `m` for thousandths"
-    return ""
+    return _FEW_NODES if amount and name == "cpu" and amount >= _MANY_CPUS else ""

@@ -1,15 +1,23 @@
-"""Checks for autoscalers and disruption budgets.
+"""Checks for autoscalers, quotas and disruption budgets.
 
 Source: the Kubernetes docs, "Horizontal Pod Autoscaling" and "Specifying a Disruption Budget".
 """
 
 from collections import defaultdict
 from collections.abc import Iterator
+from decimal import Decimal
 from typing import Any
 
-from foretell.kubernetes.findings.cluster import ClusterObject, ClusterState, RawFinding, Transition
+from foretell.kubernetes.diff.minor_changes import parse_quantity
+from foretell.kubernetes.findings.cluster import (
+    ClusterObject,
+    ClusterState,
+    RawFinding,
+    Transition,
+    join_objects,
+)
 from foretell.kubernetes.findings.links import list_links
-from foretell.kubernetes.findings.pods import ROLLING_KINDS
+from foretell.kubernetes.findings.pods import DEPLOYMENT, ROLLING_KINDS, STATEFUL_SET
 from foretell.model.finding import Check, Severity
 from foretell.text.nested import get_field, get_map, get_maps
 
@@ -52,15 +60,53 @@ def check_autoscaler_requests(cluster: Transition) -> Iterator[RawFinding]:
             yield scaler.report(severity, Check.AUTOSCALER, ("spec", "metrics"), message, item)
 
 
+def check_lost_autoscalers(cluster: Transition) -> Iterator[RawFinding]:
+    """Find workloads that lose their autoscaler, and don't get `replicas` in its place."""
+    scaled = _map_autoscalers(cluster.after)
+    for old, (scaler, *_) in _map_autoscalers(cluster.before).items():
+        item = cluster.after.objects.get(old.identity)
+        if item and item not in scaled and item.replicas is None:
+            message = f"{scaler} no longer scales {item}, which keeps its current number of pods"
+            yield item.report(Severity.NOTE, Check.AUTOSCALER, (), message, scaler)
+
+
+def find_exceeded_quotas(snapshot: ClusterState) -> Iterator[RawFinding]:
+    """Find quotas that the replicas of the known workloads exceed together."""
+    for quota in snapshot.list_kind(("", "ResourceQuota")):
+        spec = get_map(quota.value, "spec")
+        if spec.keys() != {"hard"}:
+            continue  # with scopes, it counts only some pods
+        workloads = snapshot.select(quota.identity.namespace, {}, (DEPLOYMENT, STATEFUL_SET))
+        for name, text in get_map(spec, "hard").items():
+            uses = {item: _measure_use(item, str(name)) for item in workloads}
+            limit = parse_quantity(text)
+            if limit is not None and sum(uses.values()) > limit >= 0:
+                users = sorted(filter(uses.get, uses), key=lambda item: -uses[item])
+                message = f"The pods of {join_objects(users)} exceed `{name}` of {quota} together"
+                path = ("spec", "hard", name)
+                yield quota.report(Severity.NOTE, Check.REFUSED_PODS, path, message, users[0])
+
+
 def check_budgets(cluster: Transition) -> Iterator[RawFinding]:
     """Find pods that can no longer be evicted."""
-    known = {budget.identity for budget, _, _ in _list_blocked_evictions(cluster.before)}
+    known = {side for *sides, _ in _list_blocked_evictions(cluster.before) for side in sides}
     for budget, item, reason in _list_blocked_evictions(cluster.after):
-        if budget.identity not in known:
+        if known.isdisjoint((budget, item)):
             old = cluster.before.objects.get(item.identity)
             severity = Severity.BREAKS if old and not old.is_idle else Severity.NOTE
             message = f"{reason}, so draining a node hangs"
             yield budget.report(severity, Check.DISRUPTION_BUDGET, ("spec",), message, item)
+
+
+def _measure_use(item: ClusterObject, name: str) -> Decimal:
+    """Return the least that a workload's pods use of a quota's resource, such as `limits.cpu`."""
+    bound, _, resource = name.rpartition(".")
+    values = (
+        get_field(container, "resources", bound or "requests", resource)
+        for container in get_maps(item.pod, "spec", "containers")
+    )
+    amounts = [Decimal(1)] if name in ("pods", "count/pods") else map(parse_quantity, values)
+    return sum(filter(None, amounts), Decimal()) * (item.replicas or 0)
 
 
 def _map_autoscalers(snapshot: ClusterState) -> dict[ClusterObject, list[ClusterObject]]:

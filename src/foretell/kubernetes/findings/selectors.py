@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
-from foretell.kubernetes.diff.identity import GroupKind
+from foretell.kubernetes.diff.identity import NAMESPACE, GroupKind
 from foretell.kubernetes.findings.cluster import (
     ClusterObject,
     ClusterState,
@@ -11,13 +11,16 @@ from foretell.kubernetes.findings.cluster import (
     Transition,
     join_objects,
 )
+from foretell.kubernetes.findings.links import list_parts
 from foretell.kubernetes.findings.operators import may_exist_elsewhere
 from foretell.kubernetes.findings.pods import (
     POD_PATHS,
+    ROLLING_KINDS,
     SERVING_KINDS,
     is_unresolved,
     list_containers,
     list_ports,
+    mentions_port,
 )
 from foretell.model.finding import Check, Severity
 from foretell.text.nested import find_by_pointer, find_strings, get_at, get_map, get_maps
@@ -32,13 +35,23 @@ class _Selecting(NamedTuple):
     kinds: Sequence[GroupKind] = tuple(POD_PATHS)
 
 
+_REQUIRED_AFFINITY = (
+    "/spec/template/spec/affinity/podAffinity/requiredDuringSchedulingIgnoredDuringExecution"
+)
+_MONITORS = {
+    ("monitoring.coreos.com", "PodMonitor"): "podMetricsEndpoints",
+    ("monitoring.coreos.com", "ServiceMonitor"): "endpoints",
+}
 _SELECTORS: Mapping[GroupKind, Sequence[_Selecting]] = {
     ("policy", "PodDisruptionBudget"): (_Selecting("/spec/selector"),),
     ("networking.k8s.io", "NetworkPolicy"): (
         _Selecting("/spec/podSelector"),
         _Selecting("/spec/ingress/*/from/*/podSelector"),
         _Selecting("/spec/egress/*/to/*/podSelector"),
+        _Selecting("/spec/ingress/*/from/*/namespaceSelector", [NAMESPACE]),
+        _Selecting("/spec/egress/*/to/*/namespaceSelector", [NAMESPACE]),
     ),
+    **dict.fromkeys(ROLLING_KINDS, (_Selecting(f"{_REQUIRED_AFFINITY}/*/labelSelector"),)),
     ("monitoring.coreos.com", "PodMonitor"): (_Selecting("/spec/selector"),),
     ("monitoring.coreos.com", "ServiceMonitor"): (_Selecting("/spec/selector", [SERVICE]),),
 }
@@ -84,23 +97,53 @@ def _check_selector(
         selector, old_selector = get_at(item.value, path), get_at(old.value, path)
         if not isinstance(selector, dict) or not isinstance(old_selector, dict):
             continue
-        if "namespaceSelector" in get_at(item.value, path[:-1]) or is_unresolved(selector):
+        is_remote = {"namespaceSelector", "namespaces"} & set(get_at(item.value, path[:-1]))
+        if (is_remote and NAMESPACE not in kinds) or is_unresolved(selector):
             continue
         before = cluster.before.select(namespace, old_selector, kinds)
-        lost = [other for other in before if other.identity in cluster.after.objects]
-        if not lost or cluster.after.select(namespace, selector, kinds):
+        if not before or cluster.after.select(namespace, selector, kinds):
             continue
-        if _has_unresolved_labels(cluster, lost):
+        successors = filter(None, (find_successor(cluster, other) for other in before))
+        covered = _list_covered(cluster, item, pointer, kinds)
+        lost = [other for other in successors if other not in covered]
+        if not lost or _has_unresolved_labels(cluster, lost):
             continue
         is_edited = selector != old_selector
-        is_open = is_edited and may_exist_elsewhere(
-            cluster, namespace, list(find_strings(selector))
+        is_open = is_edited and (
+            NAMESPACE in kinds
+            or may_exist_elsewhere(cluster, namespace, list(find_strings(selector)))
         )
         severity = Severity.NOTE if is_open else Severity.BREAKS
         message = f"A selector of {item} no longer matches {join_objects(lost)}"
         yield item.report(
             severity, Check.EMPTY_SELECTOR, path, message, item if is_edited else lost[0]
         )
+
+
+def find_successor(cluster: Transition, old: ClusterObject) -> ClusterObject | None:
+    """Return an object's proposed version. For a workload, it may be a new one with its images."""
+
+    def list_images(item: ClusterObject) -> list[Any]:
+        return [container.get("image") for _, container in list_containers(item.pod)]
+
+    siblings = (item for item in cluster.added if item.identity.scope == old.identity.scope)
+    renamed = (item for item in siblings if old.pod and list_images(item) == list_images(old))
+    return cluster.after.objects.get(old.identity) or next(renamed, None)
+
+
+def _list_covered(
+    cluster: Transition, item: ClusterObject, pointer: str, kinds: Sequence[GroupKind]
+) -> set[ClusterObject]:
+    """Return what another rule of `item` selects, or a changed object that may replace it."""
+    peers = cluster.after.list_kind(item.identity.group_kind)
+    return {
+        selected
+        for peer in peers
+        if peer == item or (cluster.is_changed(peer) and peer.identity.scope == item.identity.scope)
+        for path in find_by_pointer(peer.value, pointer)
+        if isinstance(selector := get_at(peer.value, path), dict)
+        for selected in cluster.after.select(item.identity.namespace, selector, kinds)
+    }
 
 
 def check_added_backends(cluster: Transition) -> Iterator[RawFinding]:
@@ -137,6 +180,8 @@ def check_target_ports(cluster: Transition) -> Iterator[RawFinding]:
             has_same_pods = not any(map(cluster.is_changed, after))
             if target.isdigit() and not (is_renumbered or has_same_pods):
                 continue
+            if any(mentions_port(item.pod, target) for item in after):
+                continue
             names = join_objects(after)
             message = f"{service} targets port `{target}`, which {names} doesn't have"
             path = ("spec", "ports", index, "targetPort")
@@ -144,21 +189,29 @@ def check_target_ports(cluster: Transition) -> Iterator[RawFinding]:
             yield service.report(Severity.BREAKS, Check.MISSING_KEY_OR_PORT, path, message, cause)
 
 
-def find_probes_without_port(snapshot: ClusterState) -> Iterator[RawFinding]:
-    """Find probes that name a port which their container doesn't have."""
-    for item in snapshot.list_kind(*POD_PATHS):
-        for path, container in list_containers(item.pod):
-            names = [port.get("name") for port in get_maps(container, "ports")]
-            for probe in ("startupProbe", "readinessProbe", "livenessProbe"):
-                for action in ("httpGet", "tcpSocket"):
-                    port = get_map(container, probe, action).get("port")
-                    is_name = isinstance(port, str) and not port.isdigit()
-                    if is_name and port not in names and not is_unresolved([port, *names]):
-                        message = f"The `{probe}` of {item} uses port `{port}`, which doesn't exist"
-                        field = (*item.pod_path, *path, probe, action, "port")
-                        yield item.report(
-                            Severity.BREAKS, Check.MISSING_KEY_OR_PORT, field, message
-                        )
+def check_monitored_ports(cluster: Transition) -> Iterator[RawFinding]:
+    """Find monitors that scrape a named port which their Services or pods no longer have."""
+    for kind, key in _MONITORS.items():
+        for old, item in cluster.list_lasting(kind):
+            before, after = (
+                _list_monitored(*side) for side in ((cluster.before, old), (cluster.after, item))
+            )
+            old_ports, ports = (
+                {port for other in side for port in list_ports(other.pod) | list_parts(other)}
+                for side in (before, after)
+            )
+            for path in find_by_pointer(item.value, f"/spec/{key}/*/port") if after else ():
+                port = str(get_at(item.value, path))
+                if port in old_ports - ports and not is_unresolved(list(ports)):
+                    message = f"{item} scrapes port `{port}`, which {after[0]} no longer has"
+                    check = Check.MISSING_KEY_OR_PORT
+                    yield item.report(Severity.BREAKS, check, path, message, after[0])
+
+
+def _list_monitored(snapshot: ClusterState, monitor: ClusterObject) -> list[ClusterObject]:
+    (field,) = _SELECTORS[monitor.identity.group_kind]
+    selector = get_map(monitor.value, "spec", "selector")
+    return snapshot.select(monitor.identity.namespace, selector, field.kinds)
 
 
 def list_backends(

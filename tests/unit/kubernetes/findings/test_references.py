@@ -126,6 +126,23 @@ KEPT = renamed(CONFIG, "flags", annotations={"helm.sh/resource-policy": "keep"})
 LESS = CONFIG | {"data": {"theme": "dark"}}
 UNUSED_VOLUME = mounter({"configMap": {"name": "flags"}}, is_mounted=False)
 DATABASE = make("postgresql.cnpg.io/v1/Cluster", "api", spec={"instances": 2})
+SINGLE_FILE = workload(
+    container={"volumeMounts": [{"name": "files", "mountPath": "/f", "subPath": "beta"}]},
+    pod={"volumes": [{"name": "files", "configMap": {"name": "flags"}}]},
+)
+EXPANDER = workload(
+    container={"envFrom": [{"configMapRef": {"name": "flags"}}], "args": ["$(beta)"]}
+)
+PULLER = workload(pod={"imagePullSecrets": [{"name": "db"}, {"name": "hub"}]})
+WEBHOOK, APPS = USERS["webhook"][1], USERS["dependsOn"][1]
+ALIAS = make("v1/Service", "alias", ELSEWHERE, spec={"externalName": "api.app.svc.cluster.local"})
+LOST = "breaks lost-permissions"
+
+
+def caller(url: str) -> KubeObject:
+    return workload("client", container={"args": [url]})
+
+
 CASES: dict[str, tuple[list[KubeObject], list[KubeObject], list[str]]] = {
     "optional": ([CONFIG, reader(optional=True)], [reader(optional=True)], []),
     "no pods": ([CONFIG, reader(replicas=0)], [reader(replicas=0)], []),
@@ -171,8 +188,45 @@ CASES: dict[str, tuple[list[KubeObject], list[KubeObject], list[str]]] = {
     "binding stays behind": (
         [*account("bot"), binding("bot")],
         [*account("robot"), binding("bot")],
-        ["breaks lost-permissions"],
+        [LOST],
     ),
+    "binding has a typo": (
+        [*account("builder"), binding("builder")],
+        [*account("builder"), binding("biulder")],
+        [LOST],
+    ),
+    "binding goes": ([*account("bot"), binding("bot")], account("bot"), ["note lost-permissions"]),
+    "account without pods": (
+        [account("bot")[0], binding("bot")],
+        [account("ci")[0], binding("bot")],
+        [LOST],
+    ),
+    "binding outlives its account": ([*account("bot"), binding("bot")], [binding("bot")], []),
+    "to a sibling": ([CONFIG, reader()], [CONFIG, reader("flags-eu")], ["note missing-object"]),
+    "to a variant of a Service": (
+        [service(), ingress()],
+        [service(), ingress("api-v2")],
+        [MISSING],
+    ),
+    "one of two pull secrets": (
+        [SECRET, renamed(SECRET, "hub"), PULLER],
+        [SECRET, PULLER],
+        ["note missing-object"],
+    ),
+    "subPath": ([CONFIG, SINGLE_FILE], [LESS, SINGLE_FILE], [NO_PART, "note no-restart"]),
+    "subPath that never held": ([LESS], [LESS, SINGLE_FILE], []),
+    "variable": ([CONFIG, EXPANDER], [LESS, EXPANDER], [NO_PART, "note no-restart"]),
+    "variable that never held": ([LESS], [LESS, EXPANDER], []),
+    "default port": ([service(port=443), WEBHOOK], [service(), WEBHOOK], [NO_PART]),
+    "cycle": (
+        [make(FLUX, "base"), APPS],
+        [make(FLUX, "base", spec={"dependsOn": [{"name": "apps"}]}), APPS],
+        ["breaks dependency-cycle"],
+    ),
+    "no cycle": ([make(FLUX, "base")], [make(FLUX, "base"), APPS], []),
+    "alias": ([service(), ALIAS], [ALIAS], [MISSING]),
+    "host": ([service(), caller("http://api/")], [caller("http://api/")], ["note missing-object"]),
+    "other host": ([service(), caller("api.app.io:80/api")], [caller("api.app.io:80/api")], []),
     "binding follows": ([*account("bot"), binding("bot")], [*account("ci"), binding("ci")], []),
 }
 

@@ -49,6 +49,34 @@ def with_disk(replicas: int) -> list[KubeObject]:
 
 
 SCALED = workload(container=REQUESTS)
+PROBE = {"readinessProbe": {"tcpSocket": {"port": 3000}}}
+MOVED = {"ports": [{"name": "web", "containerPort": 4000}]}
+FENCE = policy("Ingress", ingress=[{"ports": [{"port": 3000}]}])
+QUOTA = make("v1/ResourceQuota", "share", spec={"hard": {"requests.cpu": "2"}})
+MONITOR = make(
+    "monitoring.coreos.com/v1/PodMonitor",
+    "metrics",
+    spec={"selector": PODS, "podMetricsEndpoints": [{"port": "web"}]},
+)
+AFFINITY = {"requiredDuringSchedulingIgnoredDuringExecution": [{"labelSelector": PODS}]}
+FOLLOWER = workload("cache", pod={"affinity": {"podAffinity": AFFINITY}})
+
+
+def admitting(key: str, *apps: str) -> KubeObject:
+    peers = [{key: {"matchLabels": {"app": app}}} for app in apps]
+    spec = {"podSelector": {}, "ingress": [{"from": peers}]}
+    return make("networking.k8s.io/v1/NetworkPolicy", "door", spec=spec)
+
+
+def namespace(app: str) -> KubeObject:
+    return make("v1/Namespace", "edge", {"labels": {"app": app}})
+
+
+def stateful(name: str = "api", **fields: Any) -> KubeObject:
+    claims = [{"metadata": {"name": "data"}}]
+    return workload(name, volumeClaimTemplates=claims, **fields) | {"kind": "StatefulSet"}
+
+
 CASES: dict[str, tuple[list[KubeObject], list[KubeObject], list[str]]] = {
     "pods lose the label": ([API, service()], [RELABELED, service()], [EMPTY]),
     "pods go": ([API, service()], [service()], [EMPTY]),
@@ -119,6 +147,93 @@ CASES: dict[str, tuple[list[KubeObject], list[KubeObject], list[str]]] = {
         [workload(container=NEW_IMAGE, strategy={"type": "Recreate"})],
         ["note downtime"],
     ),
+    "partition": (
+        [stateful()],
+        [
+            stateful(
+                container=NEW_IMAGE, replicas=2, updateStrategy={"rollingUpdate": {"partition": 2}}
+            )
+        ],
+        ["note no-restart"],
+    ),
+    "no pods": ([API], [workload(replicas=0)], ["note downtime"]),
+    "new claims": ([stateful()], [stateful("store")], ["note recreated"]),
+    "old pod has the claim": (
+        with_disk(1),
+        [with_disk(1)[0], replace_at(with_disk(1)[1], {("spec", "template", "metadata"): {}})],
+        ["note shared-claim"],
+    ),
+    "probe stays behind": (
+        [workload(container=PROBE)],
+        [workload(container=PROBE | MOVED)],
+        [NO_PORT],
+    ),
+    "probe of a second port": (
+        [workload(container=PROBE)],
+        [workload(container=PROBE | MOVED | {"args": ["--health=:3000"]})],
+        [],
+    ),
+    "port from an argument": (
+        [workload(container={"args": ["--admin=:81"]}), service()],
+        [workload(container={"args": ["--admin=:81"]}), service(target=81)],
+        [],
+    ),
+    "monitored port": ([API, MONITOR], [with_port(name="main"), MONITOR], [NO_PORT]),
+    "allowed port": ([API, FENCE], [workload(container=MOVED), FENCE], ["breaks network-policy"]),
+    "all ports allowed": (
+        [API, policy("Ingress", ingress=[{}])],
+        [workload(container=MOVED), policy("Ingress", ingress=[{}])],
+        [],
+    ),
+    "policy goes": ([API, FENCE], [API], ["note network-policy"]),
+    "namespace loses the label": (
+        [namespace("api"), admitting("namespaceSelector", "api")],
+        [namespace("backend"), admitting("namespaceSelector", "api")],
+        [EMPTY],
+    ),
+    "another peer matches": (
+        [API, admitting("podSelector", "api", "backend")],
+        [RELABELED, admitting("podSelector", "api", "backend")],
+        [],
+    ),
+    "affinity": ([API, FOLLOWER], [RELABELED, FOLLOWER], [EMPTY]),
+    "budget misses a new name": ([API, budget()], [workload("shop"), budget()], [EMPTY]),
+    "tight budget is renamed": (
+        [API, budget(minAvailable=1)],
+        [API, budget("tight", minAvailable=1)],
+        [],
+    ),
+    "autoscaler goes": ([SCALED, scaler()], [SCALED], ["note autoscaler"]),
+    "quota is full": ([QUOTA], [QUOTA, workload(container=REQUESTS, replicas=2)], []),
+    "over the quota": (
+        [QUOTA],
+        [QUOTA, workload(container=REQUESTS, replicas=3)],
+        ["note refused-pods"],
+    ),
+    "new load balancer": (
+        [service(type="LoadBalancer")],
+        [service("edge", type="LoadBalancer")],
+        ["note lost-address"],
+    ),
+    "many CPUs": (
+        [API],
+        [workload(container={"resources": {"requests": {"cpu": 250}}})],
+        ["note wrong-unit"],
+    ),
+    "tiny claim": (
+        [],
+        [
+            make(
+                "v1/PersistentVolumeClaim", "disk", spec={"resources": {"requests": {"storage": 5}}}
+            )
+        ],
+        ["note wrong-unit"],
+    ),
+    "root": (
+        [API],
+        [workload(pod={"securityContext": {"runAsNonRoot": True, "runAsUser": 0}})],
+        ["breaks refused-pods"],
+    ),
     "paused": ([API], [workload(container=NEW_IMAGE, paused=True)], ["note no-restart"]),
 }
 
@@ -162,7 +277,8 @@ def list_paths(value: Any, path: FieldPath = ()) -> list[FieldPath]:
 def test_fields_of_any_type_are_tolerated(wrong: Any) -> None:
     egress = [{"to": [{"podSelector": PODS}], "ports": [{"port": 53}]}]
     objects = [
-        workload(container=ENV | REQUESTS, replicas=2),
+        workload(container=ENV | REQUESTS | PROBE | {"args": ["$(A)"]}, replicas=2),
+        *(QUOTA, MONITOR, FENCE | {"metadata": {"name": "gate"}}),
         *(
             service(),
             scaler(minReplicas=1),
