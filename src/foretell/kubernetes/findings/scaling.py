@@ -80,7 +80,9 @@ def find_exceeded_quotas(snapshot: ClusterState) -> Iterator[RawFinding]:
         for name, text in get_map(spec, "hard").items():
             uses = {item: _measure_use(item, str(name)) for item in workloads}
             limit = parse_quantity(text)
-            if limit is not None and sum(uses.values()) > limit >= 0:
+            largest = max((use / (item.replicas or 1) for item, use in uses.items()), default=0)
+            # The API server reports a pod that exceeds it alone.
+            if limit is not None and 0 <= largest <= limit < sum(uses.values()):
                 users = sorted(filter(uses.get, uses), key=lambda item: -uses[item])
                 message = f"The pods of {join_objects(users)} exceed `{name}` of {quota} together"
                 path = ("spec", "hard", name)

@@ -205,6 +205,11 @@ CASES: dict[str, tuple[list[KubeObject], list[KubeObject], list[str]]] = {
     ),
     "autoscaler goes": ([SCALED, scaler()], [SCALED], ["note autoscaler"]),
     "quota is full": ([QUOTA], [QUOTA, workload(container=REQUESTS, replicas=2)], []),
+    "one pod is over the quota": (
+        [QUOTA],
+        [QUOTA, workload(container={"resources": {"requests": {"cpu": 3}}}, replicas=1)],
+        [],
+    ),
     "over the quota": (
         [QUOTA],
         [QUOTA, workload(container=REQUESTS, replicas=3)],
