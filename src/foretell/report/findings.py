@@ -1,7 +1,7 @@
 """Group the findings of all targets into the lines that every report starts with."""
 
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from foretell.model.finding import Check, Finding, Severity
@@ -13,6 +13,7 @@ from foretell.text.wording import format_count
 MAX_LINES = {Severity.FAILS: 20, Severity.BREAKS: 20, Severity.NOTE: 8}
 """How many findings of each severity a report lists. JSON has all of them."""
 _MAX_NAMED_TARGETS = 2
+_MAX_LINES_PER_REASON = 2
 _LABELS = {Severity.FAILS: "Will fail", Severity.BREAKS: "Breaks", Severity.NOTE: "Note"}
 _TONES = {Severity.FAILS: "denied", Severity.BREAKS: "warning", Severity.NOTE: "note"}
 
@@ -43,13 +44,14 @@ class FindingLine(NamedTuple):
 def list_finding_lines(targets: Sequence[TargetRollup]) -> list[FindingLine]:
     """Return a line for each distinct finding, the worst first. All restarts share one line."""
     groups = defaultdict[tuple[Severity, str, str, str], dict[str, TargetRollup]](dict)
-    restarts = []
+    restarts, shared_messages = [], _merge_unchecked(targets)
     for rollup in targets:
         for finding in rollup.findings:
             if (finding.severity, finding.check) == (Severity.NOTE, Check.RESTART):
                 restarts.append((finding, rollup))
             else:
-                key = finding.severity, finding.check, finding.message, _get_note(finding, rollup)
+                message = shared_messages.get(finding.message, finding.message)
+                key = finding.severity, finding.check, message, _get_note(finding, rollup)
                 groups[key][rollup.target.id] = rollup
     lines = []
     for severity, limit in MAX_LINES.items():
@@ -84,6 +86,26 @@ def list_changes_without_failure(rollup: TargetRollup) -> list[ResourceChange]:
     return [change for change in rollup.resources if change.title not in titles]
 
 
+def _merge_unchecked(targets: Sequence[TargetRollup]) -> Mapping[str, str]:
+    """Map the messages "OBJECTS: REASON" to one message, if many have the same reason."""
+    by_reason = defaultdict[str, dict[str, Finding]](dict)
+    for finding in (finding for rollup in targets for finding in rollup.findings):
+        reason = finding.message.partition(": ")[2]
+        if finding.check == Check.NOT_CHECKED and finding.object and reason:
+            by_reason[reason][finding.message] = finding
+    merged: dict[str, str] = {}
+    for reason, findings in by_reason.items():
+        if len(findings) > _MAX_LINES_PER_REASON:
+            name = _remove_namespace(next(iter(findings.values())).object)
+            merged |= dict.fromkeys(findings, f"{name} and other objects: {reason}")
+    return merged
+
+
+def _remove_namespace(title: str) -> str:
+    parts = title.split("/")
+    return f"{parts[0]}/{parts[-1]}"
+
+
 def _get_note(finding: Finding, rollup: TargetRollup) -> str:
     """Return the name of the check, and who has overridden it."""
     verdicts = (item for item in rollup.verdicts if item.is_finding and item.rule == finding.check)
@@ -94,8 +116,7 @@ def _get_note(finding: Finding, rollup: TargetRollup) -> str:
 
 def _describe_restarts(restarts: Sequence[tuple[Finding, TargetRollup]]) -> FindingLine:
     # Environments often have a namespace of their own, so it doesn't count.
-    titles = (finding.object.split("/") for finding, _ in restarts)
-    names = list(dict.fromkeys(f"{parts[0]}/{parts[-1]}" for parts in titles))
+    names = list(dict.fromkeys(_remove_namespace(finding.object) for finding, _ in restarts))
     names.sort(key=lambda name: not name.startswith("StatefulSet/"))
     place = _describe_place(list({rollup.target.id: rollup for _, rollup in restarts}.values()))
     text = f" {' and '.join(names)}{place}"

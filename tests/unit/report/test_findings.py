@@ -72,6 +72,20 @@ def test_lines_are_grouped_and_the_worst_come_first() -> None:
     ]
 
 
+def test_many_unchecked_objects_with_one_reason_share_a_line() -> None:
+    def unchecked(name: str, reason: str) -> Finding:
+        return Finding(
+            Severity.NOTE, "not-checked", f"Cage/ns/{name}", "", f"Cage/{name}: {reason}"
+        )
+
+    targets = [target_with(name, unchecked(name, "no CRD")) for name in "abc"]
+    targets.append(target_with("d", unchecked("d", "unresolved")))
+    assert list(map(str, list_finding_lines(Scenario(targets).report().targets))) == [
+        "Not checked on 3 clusters: Cage/a and other objects: no CRD",
+        "Not checked on prod / d: Cage/d: unresolved",
+    ]
+
+
 @pytest.mark.parametrize(
     "render",
     [
