@@ -33,7 +33,7 @@ from foretell.text.diff.fields import FieldChange, find_field_changes
 from foretell.text.diff.unified import diff_texts
 from foretell.text.encoded_text import decode_for_display, describe_encoding
 from foretell.text.line_endings import unify_line_endings
-from foretell.text.nested import get_map, is_equal
+from foretell.text.nested import find_differences, get_at, get_map, is_equal
 from foretell.text.yaml import Writer
 
 _MASKED_NOTE = "a masked part changes"
@@ -66,7 +66,6 @@ class _MaskedPair:
 
     before: KubeObject | None
     after: KubeObject | None
-    exposes_secret: bool
 
 
 class Differ:
@@ -105,7 +104,7 @@ class Differ:
             after=after,
             unmasked=unmasked,
             change=change,
-            exposes_secret=masked.exposes_secret and change is not None,
+            exposes_secret=change is not None and self._exposes_secret(unmasked),
             is_approximate=is_approximate,
             original=pair if filtered.has_ignored_changes else None,
         )
@@ -117,17 +116,26 @@ class Differ:
         return self._describe(pair, pair, masked, (diff.before, diff.after), is_masked_change=False)
 
     def _mask(self, before: KubeObject | None, after: KubeObject | None) -> _MaskedPair:
-        """Mask both versions of an object. In the new version, mark each secret that changed.
-
-        `exposes_secret` is true if the new version contains a secret but isn't a Secret.
-        """
+        """Mask both versions of an object. In the new version, mark each secret that changed."""
         old_value, new_value = map(self._secrets.mask_manifest, (before, after))
-        exposes_secret = new_value is not after and not is_secret_manifest(after)
         return _MaskedPair(
-            old_value,
-            annotate_changes(self._secrets, before, after, old_value, new_value),
-            exposes_secret,
+            old_value, annotate_changes(self._secrets, before, after, old_value, new_value)
         )
+
+    def _exposes_secret(self, pair: Pair) -> bool:
+        """Return whether the change adds a secret to an object that isn't a Secret."""
+        if is_secret_manifest(pair.after) or not (secrets := self._list_secrets(pair.after)):
+            return False
+        return not secrets <= self._list_secrets(pair.before)
+
+    def _list_secrets(self, value: KubeObject | None) -> set[str]:
+        masked = self._secrets.mask_manifest(value)
+        paths = () if masked is value else find_differences(value, masked)
+        return {
+            text[start:end]
+            for text in (str(get_at(value, path)) for path in paths)
+            for start, end in self._secrets.find_spans(text) or [(0, len(text))]
+        }
 
     def _dump(self, value: KubeObject | None) -> str:
         return "" if value is None else self._writer.dump(value)

@@ -289,6 +289,14 @@ def test_copy_of_a_value_is_masked_in_other_objects(copy: str) -> None:
     )
 
 
+@pytest.mark.parametrize(("password", "has_warning"), [("0ld-s3cr3t", False), ("n3w-s3cr3t", True)])
+def test_only_a_secret_that_the_change_adds_has_a_warning(password: str, has_warning: bool) -> None:
+    before = config_map("c", url="https://app:0ld-s3cr3t@a.test")
+    result = diff([before], [config_map("c", url=f"https://app:{password}@b.test")])
+    assert_absent("s3cr3t", repr(result))
+    assert bool(result.warnings) == has_warning
+
+
 @pytest.mark.parametrize(
     "content",
     [
