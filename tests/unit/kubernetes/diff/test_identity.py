@@ -55,9 +55,17 @@ def test_default_namespace_is_used_if_the_namespace_is_empty(absent: dict[str, A
     assert list_changes(result) == [("modify", "b/c")]
 
 
-def test_cluster_scoped_kind_has_no_default_namespace() -> None:
-    role = {"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "ClusterRole"}
-    result = diff([], [role | {"metadata": {"name": "c"}}], default_namespace="b")
+@pytest.mark.parametrize(
+    ("group", "kind"),
+    [
+        ("rbac.authorization.k8s.io", "ClusterRole"),
+        ("policy.networking.k8s.io", "AdminNetworkPolicy"),
+        ("config.openshift.io", "OAuth"),
+    ],
+)
+def test_cluster_scoped_kind_has_no_default_namespace(group: str, kind: str) -> None:
+    value = {"apiVersion": f"{group}/v1", "kind": kind, "metadata": {"name": "c"}}
+    result = diff([], [value], default_namespace="b")
     assert list_changes(result) == [("add", "/c")]
 
 
