@@ -104,6 +104,17 @@ async def test_a_new_fault_is_an_error_and_an_old_one_a_note(
     assert reason in done.message
 
 
+async def test_only_the_row_with_an_old_fault_has_its_note(planner: Planner) -> None:
+    files = {
+        ROOT: "\n---\n".join((flux(postBuild={"substitute": {"A": "a"}}), flux("jobs"))),
+        "apps/web.yaml": config_map(a="${OLD}"),
+        "jobs/a.yaml": config_map("a"),
+    }
+    edits = {"apps/b.yaml": config_map("b"), "jobs/c.yaml": config_map("c")}
+    rows = (await planner.commit(files, edits, applicationRows=True)).parts
+    assert [name for name, row in rows.items() if "would refuse" in row.message] == ["apps"]
+
+
 async def test_a_field_that_the_crd_lacks_is_an_error_only_if_it_is_new(planner: Planner) -> None:
     files = {ROOT: flux(), "apps/web.yaml": config_map()}
     typo = {ROOT: flux(targetNamspace="shop")}

@@ -301,7 +301,7 @@ class ManifestsAgent(ManifestAgent[FolderConfig]):
         incomparable |= find_incomparable_objects(after, before)
         if incomparable:
             after = await self.tools.isolation.run(align_references, before, after, incomparable)
-        proposed = replace(proposed, tree=after, notes=(*proposed.notes, *notes))
+        proposed = replace(proposed, tree=after, owner_notes=tuple(notes))
         return replace(current, tree=before), proposed
 
 

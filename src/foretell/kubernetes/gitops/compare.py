@@ -76,6 +76,8 @@ class TreeRender(Manifests):
     tree: ObjectTree = field(default_factory=ObjectTree)
     is_in_pull_request_repository: bool = False
     notes: tuple[str, ...] = ()
+    owner_notes: tuple[tuple[str, str], ...] = ()
+    """Pairs of an owner's title and a note, which only the row of that owner shows."""
     changes: Changes | None = None
     renderer: SourceRenderer | None = field(default=None, repr=False)
     computed_inputs: Mapping[str, Mapping[str, Any]] = field(default_factory=dict, repr=False)
@@ -222,7 +224,10 @@ class RowComparer:
         current, proposed = trees.current, trees.proposed
         mask = Secrets(get_name_patterns(self.context.compare), secrets).mask_text
         results = []
-        warnings = list(proposed.notes if proposed else ())
+        warnings = list[str]()
+        if proposed:
+            warnings += proposed.notes
+            warnings += (note for owner, note in proposed.owner_notes if owner in row.titles)
         # "" is the target's own cluster.
         objects = (item for side in row.sides for item in (*side.objects, *side.variants))
         clusters = {item.cluster for item in objects} or {""}

@@ -15,8 +15,8 @@ _MAX_NOTES = 5
 
 def resolve_refusals(
     current: ObjectTree, proposed: ObjectTree
-) -> tuple[ObjectTree, ObjectTree, list[str]]:
-    """Return both trees, and a note for each fault that both have.
+) -> tuple[ObjectTree, ObjectTree, list[tuple[str, str]]]:
+    """Return both trees, and the owner and a note for each fault that both have.
 
     Any other fault stays a gap, and keeps the owner's objects from being compared.
     """
@@ -26,7 +26,7 @@ def resolve_refusals(
     tolerated.sort(key=lambda gap: gap.reason in old_reasons)
     first_gaps = {(gap.owner, gap.check): gap for gap in reversed(tolerated)}
     notes = [
-        f"Flux would refuse {gap.owner} with or without this change: {gap.reason}"
+        (gap.owner, f"Flux would refuse {gap.owner} with or without this change: {gap.reason}")
         for gap in tolerated
         if first_gaps[gap.owner, gap.check] is gap
     ]
