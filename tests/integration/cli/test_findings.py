@@ -92,6 +92,19 @@ def test_claim_that_moves_can_lose_its_data(capsys: pytest.CaptureFixture[str]) 
     assert plan(capsys) == (0, ["spare: note recreated PersistentVolumeClaim/store/disk"])
 
 
+@pytest.mark.parametrize(
+    ("is_moved", "advice"), [(True, "Protect it from deletion"), (False, "overwrite each other")]
+)
+def test_owners_are_reported_once(
+    capsys: pytest.CaptureFixture[str], is_moved: bool, advice: str
+) -> None:
+    Path("spare/disk.yaml").write_text(FILES["shop/disk.yaml"])
+    if is_moved:
+        Path("shop/disk.yaml").unlink()
+    run(["plan", "--local", "--base", "HEAD"])
+    assert " ".join(capsys.readouterr().out.split()).count(advice) == 1
+
+
 def test_argo_cd_applies_client_side(capsys: pytest.CaptureFixture[str]) -> None:
     Path("shop/config.yaml").write_text(manifest("ConfigMap", "shop", data={"a": "b " * 140_000}))
     assert plan(capsys) == (3, ["shop: fails too-large ConfigMap/store/shop"])

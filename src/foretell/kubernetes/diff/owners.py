@@ -33,7 +33,7 @@ from foretell.kubernetes.diff.releases import Deployer, DeployTool, ReleaseObjec
 from foretell.kubernetes.diff.sides import Sides
 from foretell.kubernetes.diff.upgrades import ObjectKey, find_moves, find_unmanaged_crds
 from foretell.model.impact import assess_change
-from foretell.model.result import Action, Effect, ResourceChange
+from foretell.model.result import Action, Effect, Impact, ResourceChange
 from foretell.text.nested import FieldPath, find_differences, format_path, get_dotted
 from foretell.text.wording import join_names
 
@@ -101,6 +101,7 @@ class Owners:
                 scope = DeletedScope.find(item.case.before, decide(item).effect)
                 scopes += [scope] if scope else []
         predictions = [(item, decide(item)) for item in objects]
+        diffs = [item.apply(prediction, differ, sides) for item, prediction in predictions]
         warnings = [
             *(text for owner in self.changes for text in _describe_owner(owner)),
             *(
@@ -109,9 +110,8 @@ class Owners:
                 if not owner.suspension
                 for text in moves.make_warnings(owner.latest.deployer)
             ),
-            *_describe_objects(predictions),
+            *_describe_objects(predictions, diffs),
         ]
-        diffs = [item.apply(prediction, differ, sides) for item, prediction in predictions]
         return diffs, list(dict.fromkeys(warnings))
 
     def _make_object(
@@ -297,13 +297,25 @@ def _describe_new_identity(before: ReleaseObjects, after: ReleaseObjects, part: 
     return f"{subject} changes from {old} to {new}: {effect}"
 
 
-def _describe_objects(predictions: Sequence[tuple[_OwnedObject, Prediction]]) -> Iterator[str]:
-    """Yield warnings about delays, and about objects that move or have several owners."""
+def _describe_objects(
+    predictions: Sequence[tuple[_OwnedObject, Prediction]], diffs: Sequence[ObjectDiff]
+) -> Iterator[str]:
+    """Yield warnings about delays, and about objects that move or have several owners.
+
+    A move that loses data and a second owner that is new are findings instead.
+    """
+    losing_owners = {
+        prediction.old_owner
+        for (_, prediction), diff in zip(predictions, diffs, strict=True)
+        if prediction.effect is Effect.RECREATED
+        if diff.change and diff.change.impact is Impact.DATA_LOSS
+    }
     identities = defaultdict[str, list[Identity]](list)
     for item, prediction in predictions:
         case = item.case
         old, new = (_list_titles(claims) for claims in (case.old_claims, case.new_claims))
-        if prediction.effect is Effect.RECREATED and prediction.old_owner is not None:
+        is_moved = prediction.effect is Effect.RECREATED and prediction.old_owner is not None
+        if is_moved and prediction.old_owner not in losing_owners:
             text = (
                 f"{prediction.old_owner or 'the old owner'} can delete this before "
                 f"{join_names(new) or 'the new owner'} adopts it. Protect it from deletion in an "
@@ -311,7 +323,7 @@ def _describe_objects(predictions: Sequence[tuple[_OwnedObject, Prediction]]) ->
             )
             identities[text].append(item.diff.identity)
         is_hook = case.after is not None and read_hook_phases(case.after)
-        if len(new) > 1 and not is_hook and (case.is_changed or old != new):
+        if len(old) > 1 and len(new) > 1 and not is_hook and (case.is_changed or old != new):
             text = (
                 f"{join_names(new[:-1])} and {new[-1]} both deploy this, and overwrite each other"
             )

@@ -16,7 +16,10 @@ def check_recreated_data(cluster: Transition) -> Iterator[RawFinding]:
     for _, item, facts in cluster.updates:
         if facts.effect is Effect.RECREATED and facts.impact is Impact.DATA_LOSS:
             reason = f": {facts.reason}" if facts.reason else ""
-            message = f"{item} is created again, and can lose its data{reason}"
+            message = (
+                f"{item} is created again, and can lose its data{reason}. "
+                "Protect it from deletion in an earlier commit"
+            )
             yield item.report(Severity.NOTE, Check.RECREATED, (), message)
 
 
@@ -27,7 +30,8 @@ def check_several_owners(cluster: Transition) -> Iterator[RawFinding]:
         for identity, owners in _map_owners(row.releases).items():
             item = cluster.after.objects.get(identity)
             if item and len(before.get(identity, ())) < 2 <= len(owners) and not item.is_hook:
-                message = f"{item} is deployed by {' and '.join(sorted(owners))}"
+                names = " and ".join(sorted(owners))
+                message = f"{item} is deployed by {names}, which overwrite each other"
                 yield item.report(Severity.NOTE, Check.SEVERAL_OWNERS, (), message)
 
 

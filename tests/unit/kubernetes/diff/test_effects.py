@@ -185,7 +185,7 @@ def test_a_deleted_or_renamed_owner(
     else:
         (change,) = renamed.changes
         assert (change.effect, change.impact) == ("recreated", Impact.DATA_LOSS)
-        assert f"{owner.owner} can delete this before Owner/ci/new adopts" in renamed.warnings[0]
+        assert f"{owner.owner} can delete it first" in change.reason
 
 
 def test_argo_cd_never_deletes_a_crd() -> None:
@@ -436,10 +436,20 @@ def test_an_object_that_moves(old: ReleaseObjects, new: ReleaseObjects, expected
     assert bool(effect) == bool(expected)
 
 
+def test_a_move_gets_a_warning_unless_it_is_a_finding() -> None:
+    def move(*objects: Json) -> tuple[str, ...]:
+        return plan([(flux("a"), [*objects])], [(flux("b"), [*objects])]).warnings
+
+    assert "ci/a can delete this before Kustomization/ci/b adopts" in move(settings("slow"))[0]
+    assert move(settings("slow"), claim()) == ()
+
+
 def test_two_owners_are_named() -> None:
     one = [(flux("a"), [claim()]), (flux("b"), [])]
     both = [(flux("a"), [claim()]), (flux("b"), [claim()])]
-    assert "Kustomization/ci/a and Kustomization/ci/b both deploy" in plan(one, both).warnings[-1]
+    edited = [(owner, [claim({"team": "red"})]) for owner, _ in both]
+    assert "ci/a and Kustomization/ci/b both deploy" in plan(both, edited).warnings[-1]
+    assert "both deploy" not in str(plan(one, both).warnings)  # a new second owner is a finding
     assert describe(plan(both, one)).startswith("recreated: its old owner Kustomization/ci/b")
 
 
