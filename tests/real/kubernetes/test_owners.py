@@ -207,6 +207,15 @@ async def test_the_changed_one_of_two_definitions_is_shown(planner: Planner, pat
     )
 
 
+async def test_a_shared_object_is_in_the_row_that_changes_it(planner: Planner) -> None:
+    root = application("a", "a") + application("b", "b")
+    files = {ROOT: root, "a/a.yaml": settings("slow"), "b/b.yaml": settings("slow")}
+    done = await planner.commit(files, {"a/a.yaml": settings("fast")}, applicationRows=True)
+    assert [change.summary for change in done.parts["a"].results[0].resources] == [
+        "mode slow → fast"
+    ]
+
+
 async def test_argo_cd_ignores_fields_by_jq(planner: Planner) -> None:
     root = application(
         "web",

@@ -119,16 +119,17 @@ def divide_trees(
 
     The names in `listed` get a row even if no application has them.
     An object that moves between applications belongs to its new one, so it doesn't show as deleted.
+    If several applications define it, it belongs to the one whose definition changes.
     """
     rows = {
         name: Row(name, [RowSide() for _ in trees])
         for name in (CLUSTER_ROW, *sorted({*row_names.values(), *listed}))
     }
     rows[CLUSTER_ROW].titles.add("")
+    objects = [item for tree in trees for item in (*tree.second_render, *tree.objects)]
     row_by_key = {
         item.key: rows[_list_row_names(item, row_names)[-1]]
-        for tree in trees
-        for item in (*tree.second_render, *tree.objects)
+        for item in (*objects, *_list_new_definitions(trees[0], trees[-1]))
     }
     for tree in trees:
         for item in (*tree.objects, *tree.second_render):
@@ -145,6 +146,13 @@ def divide_trees(
                 row.sides[index].releases.append((cluster, node.release))
         _add_nested(tree, {name: row.sides[index] for name, row in rows.items()}, row_names)
     return rows
+
+
+def _list_new_definitions(before: ObjectTree, after: ObjectTree) -> list[RenderedObject]:
+    """Return the objects that a Flux or Argo CD object adds or changes."""
+    known = {(item.owners[-1], item.key, item.text) for item in before.objects}
+    owned = (item for item in after.objects if item.owners[-1])
+    return [item for item in owned if (item.owners[-1], item.key, item.text) not in known]
 
 
 def _add_nested(
