@@ -25,7 +25,11 @@ _AGENT_CONFIGS: dict[Tool, dict[str, Any]] = {
     Tool.MANIFESTS: {"path": _PATH, "exclude": "{{ resource.config.exclude }}"},
     Tool.HELMFILE: {"path": _PATH, "environment": "{{ resource.config.environment }}"},
     Tool.JSONNET: {"path": _PATH},
-    Tool.TERRAFORM: {"repository": {"url": ".", "path": _PATH}, "varFiles": _FILES},
+    Tool.TERRAFORM: {
+        "repository": {"url": ".", "path": _PATH},
+        "varFiles": _FILES,
+        "workspace": "{{ resource.config.workspace }}",
+    },
 }
 
 
@@ -99,6 +103,7 @@ def _describe_resource(target: DiscoveredTarget) -> dict[str, Any]:
             config |= {"releaseName": target.release_name, "files": list(target.files)}
         case Tool.TERRAFORM:
             config["files"] = [file.removeprefix(f"{target.path}/") for file in target.files]
+            config["workspace"] = target.workspace
         case Tool.HELMFILE:
             config["environment"] = target.helmfile_environment
         case Tool.MANIFESTS:

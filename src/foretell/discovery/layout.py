@@ -69,6 +69,12 @@ class RepositoryLayout:
             elif path.endswith(".tf") and _ROOT_MODULE.search(files.read(path)):
                 self.root_modules.add(posixpath.dirname(path))
 
+    def uses_workspaces(self, folder: str, position: int) -> bool:
+        """Return whether a Terraform folder reads its workspace's name in one revision."""
+        revision = self.files.revisions[position]
+        files = (file for file in self.files.list_children(folder) if file.endswith(".tf"))
+        return any(b"terraform.workspace" in (revision.read(file) or b"") for file in files)
+
     def _find_jsonnet(self, paths: Sequence[str]) -> JsonnetFiles:
         paths = [
             path

@@ -63,6 +63,7 @@ class DiscoveredTarget:
     exclude: tuple[str, ...] = ()
     release_name: str = ""
     helmfile_environment: str = ""
+    workspace: str | None = None
     cluster_secrets: tuple[str, ...] = ()
 
     @property
@@ -252,7 +253,15 @@ class _TargetBuilder:
             and next(parent for parent in list_parents(file) if parent in modules) == folder
         ]
         has_environment = bool(read_names(folder).environment)
-        return self._split_by_environment(folder, targets, [] if has_environment else var_files)
+        candidates = [] if has_environment else var_files
+        targets = list(self._split_by_environment(folder, targets, candidates))
+        # An environment that the change adds has no workspace yet.
+        first = min(self._files.list_revisions(folder))
+        names = {item.environment for item in targets if item.files and item.revision == first}
+        workspaces = names if self._layout.uses_workspaces(folder, first) else set()
+        for item in targets:
+            has_workspace = item.environment in workspaces
+            yield replace(item, workspace=item.environment) if has_workspace else item
 
     def _split_by_environment(
         self, path: str, targets: Sequence[DiscoveredTarget], candidates: Sequence[str]

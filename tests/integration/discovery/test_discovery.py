@@ -368,6 +368,18 @@ def test_terraform_is_opt_in(discover: Discover) -> None:
     assert list_targets(found.head) == {"infra/prod/infra": "infra prod.tfvars"}
 
 
+@pytest.mark.parametrize(("name", "expected"), [("terraform.workspace", "prod"), ("var.a", None)])
+def test_terraform_workspaces(discover: Discover, name: str, expected: str | None) -> None:
+    files = {
+        "infra/main.tf": f'provider "aws" {{ profile = {name} }}',
+        "infra/prod.tfvars": "",
+        "inventory.yaml": "discovery: {overrides: {infra: {plan: {enabled: true}}}}",
+    }
+    resources = discover(files, {"infra/dev.tfvars": ""}).head.inventory.resources
+    workspaces = {item.metadata["environment"]: item.config["workspace"] for item in resources}
+    assert workspaces == {"prod": expected, "dev": None}
+
+
 def test_an_inventory_without_deployments_adds_to_discovery(discover: Discover) -> None:
     inventory = """\
 maskNames: [pin]
