@@ -160,10 +160,11 @@ def _describe_unexpected_error(error: Exception) -> object:
         error = error.exceptions[0]
     if isinstance(error, ForetellError | OSError):
         return error
+    package = os.path.join(os.path.dirname(os.path.dirname(__file__)), "")
     frames = [
-        f"{frame.filename.rpartition('/foretell/')[2]}:{frame.lineno}"
+        f"{frame.filename.removeprefix(package)}:{frame.lineno}"
         for frame in extract_tb(error.__traceback__)
-        if "/foretell/" in frame.filename
+        if frame.filename.startswith(package)
     ]
     location = " < ".join(reversed(frames[-3:])) or "a library"
     return (
