@@ -14,6 +14,7 @@ from foretell.cli.app import run
 from foretell.engine.store.rows import Workspace
 from foretell.inventory.identity import make_workspace_id
 from foretell.inventory.load import parse_inventory
+from foretell.kubernetes.gitops import follow
 from foretell.kubernetes.gitops.render import SourceRenderer
 from tests.canary import assert_absent
 from tests.ci_jobs import GITHUB_TOKEN, Branches, make_github_variables, write_event
@@ -72,6 +73,7 @@ async def server(database: str, tmp_path: Path, real_program, monkeypatch) -> As
         "opa": real_program("opa"),
         "cache_dir": tmp_path / "server",
         "private_hosts": ("127.0.0.1",),
+        "validate_objects": False,
     }
 
     async def plan(branches: Branches, policies: Any = ()) -> tuple[str, str | None]:
@@ -124,13 +126,13 @@ async def test_the_comment_is_that_of_a_pipeline(
     upstream = {"apps/app4/web.yaml": DEPLOYMENT.replace("web:1", "web:9")}
     branches = Branches(tmp_path / "shop", files, changes, upstream)
     rendered: list[str] = []
-    render = SourceRenderer.render
+    render = follow._render_source
 
     def count_render(renderer: SourceRenderer, source: Any) -> Any:
         rendered.append(source.location.path)
         return render(renderer, source)
 
-    monkeypatch.setattr(SourceRenderer, "render", count_render)
+    monkeypatch.setattr(follow, "_render_source", count_render)
     comment, conclusion = await server.plan(branches)
     assert sorted(rendered) == ["apps/app3", "apps/app3", "clusters/eu"]
     assert conclusion == "neutral"
