@@ -16,6 +16,12 @@ inputs:
   token:
     description: A token that can write to pull requests and checks.
     default: ${{ github.token }}
+  save-terraform:
+    description: A folder. Only run Terraform, and save its plans there for a later job.
+    default: ""
+  load-terraform:
+    description: A folder with the plans of an earlier job. Terraform doesn't run in this one.
+    default: ""
 
 runs:
   using: composite
@@ -28,11 +34,14 @@ runs:
       run: |
         if [ -n "$(ls -A)" ]; then exists=true; else exists=false; fi
         echo "exists=$exists" >> "$GITHUB_OUTPUT"
+        # Gitea and Forgejo have no merge commit, so the merge base needs the history.
+        if [ -n "${GITEA_ACTIONS:-}" ]; then depth=0; else depth=2; fi
+        echo "depth=$depth" >> "$GITHUB_OUTPUT"
 
     - uses: actions/checkout@d23441a48e516b6c34aea4fa41551a30e30af803 # v6.1.0
       if: steps.checkout.outputs.exists != 'true'
       with:
-        fetch-depth: 2
+        fetch-depth: ${{ steps.checkout.outputs.depth }}
         persist-credentials: false
 
     - id: python
@@ -53,7 +62,9 @@ runs:
         hash=$(git hash-object --stdin <<< "$PYTHON $files")
         echo "key=foretell-${ImageOS:-$RUNNER_OS}-$RUNNER_ARCH-$hash" >> "$GITHUB_OUTPUT"
 
+    # The job that ran Terraform could have written to the cache.
     - id: cache
+      if: inputs.load-terraform == ''
       uses: actions/cache/restore@27d5ce7f107fe9357f9df03efb73ab90386fccae # v5.0.5
       with:
         path: ${{ runner.temp }}/foretell
@@ -84,24 +95,37 @@ runs:
     - name: Fetch the base
       shell: bash
       working-directory: ${{ inputs.working-directory }}
+      env:
+        DEPTH: ${{ steps.checkout.outputs.depth }}
       run: |
-        git rev-parse --quiet --verify HEAD^ > /dev/null ||
-          git fetch --quiet --no-tags --depth=2 origin "$(git rev-parse HEAD)" || {
-            echo "::error::Cannot fetch the base. Run actions/checkout first, with fetch-depth: 2"
-            exit 1
-          }
+        if [ "$DEPTH" = 0 ]; then
+          [ "$(git rev-parse --is-shallow-repository)" = false ] ||
+            git fetch --quiet --no-tags --unshallow origin "$(git rev-parse HEAD)" \
+              "+refs/heads/$GITHUB_BASE_REF:refs/remotes/origin/$GITHUB_BASE_REF"
+        else
+          git rev-parse --quiet --verify HEAD^ > /dev/null ||
+            git fetch --quiet --no-tags --depth=2 origin "$(git rev-parse HEAD)"
+        fi || {
+          echo "::error::Cannot fetch the base. Run actions/checkout first, with fetch-depth: $DEPTH"
+          exit 1
+        }
 
     - name: Plan
       shell: bash
-      working-directory: ${{ inputs.working-directory }}
+      working-directory: .
       env:
+        FOLDER: ${{ inputs.working-directory }}
         FILE: ${{ inputs.file }}
         DEPLOYMENT: ${{ inputs.deployment }}
         GITHUB_TOKEN: ${{ inputs.token }}
+        FORETELL_SAVE_TERRAFORM: ${{ inputs.save-terraform }}
+        FORETELL_LOAD_TERRAFORM: ${{ inputs.load-terraform }}
       run: |
         # The runner would read a line of a diff that starts with :: as a command.
         resume=$(head -c 32 /dev/urandom | git hash-object --stdin)
         echo "::stop-commands::$resume"
         trap 'echo "::$resume::"' EXIT
+        # Unlike `working-directory`, this keeps the folder's name if it has become a link.
+        cd -- "$FOLDER"
         "$RUNNER_TEMP/foretell/bin/foretell" plan --local --comment \
           ${FILE:+--file "$FILE"} --deployment "$DEPLOYMENT" 2>&1

@@ -13,12 +13,21 @@ from pathlib import Path
 import msgspec
 from rattler import Gateway, RepoDataRecord
 
-from foretell.system.programs import PLATFORMS, Archive, Pin, read_pins
+from foretell.system.programs import PLATFORMS, PackageFile, Pin, read_pins
 
-IGNORED_DEPENDENCIES = {"__glibc", "__osx", "libgcc", "kubernetes-node"}
+IGNORED_DEPENDENCIES = {
+    "__glibc",
+    "__osx",
+    "libgcc",
+    "libgcc-ng",
+    "git",
+    "kubernetes-helm",
+    "kubernetes-node",
+}
 """Only one executable is unpacked. It may need what every system has, but no other libraries.
 
-`kubernetes-node` contains other executables, which the API server doesn't run.
+`kubernetes-node` contains other executables, which the API server doesn't run. Foretell needs `git`
+and helm anyway.
 """
 
 
@@ -34,7 +43,7 @@ async def update_pin(gateway: Gateway, pin: Pin) -> Pin:
         results = await gateway.query(["conda-forge"], [platform], [spec], recursive=False)
         if records := [record for result in results for record in result if is_usable(record)]:
             record = max(records, key=lambda record: (record.build_number, record.file_name))
-            archives.append(Archive(platform, record.file_name, record.sha256.hex()))
+            archives.append(PackageFile(platform, record.file_name, record.sha256.hex()))
         else:
             print(f"{spec}: no self-contained package for {platform}", file=sys.stderr)
     return replace(pin, archives=tuple(archives))

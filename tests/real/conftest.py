@@ -19,6 +19,7 @@ from foretell.testing.agents import agent_tools
 from tests.real.api_server import Kubernetes, start_kubernetes
 from tests.real.argo_server import ArgoCd, start_argo_cd
 from tests.real.debian_root import build_debian_root
+from tests.real.gitea_server import Gitea, start_gitea
 from tests.real.gitops import CANARY, Planner
 from tests.real.image import Image, build_image
 from tests.real.operator_cluster import Cluster, start_cluster
@@ -74,6 +75,12 @@ def real_program(request: pytest.FixtureRequest) -> Callable[[str], Path]:
     whose names are literals in a file of this folder.
     """
     return lambda name: _find(name, request.node)
+
+
+@pytest.fixture(scope="session")
+def find_real_program() -> Callable[[str], Path]:
+    """Return `real_program` for fixtures that outlive a test."""
+    return lambda name: _find(name, None)
 
 
 @pytest.fixture(scope="session")
@@ -202,6 +209,13 @@ def argo_cd() -> Iterator[ArgoCd]:
 
 
 @pytest.fixture(scope="session")
+def gitea() -> Iterator[Gitea]:
+    """Start a real Gitea for this session. Each test creates its own repository."""
+    with start_gitea(_find("gitea", None)) as started:
+        yield started
+
+
+@pytest.fixture(scope="session")
 def kubernetes() -> Iterator[Kubernetes]:
     """Start a real API server without Argo CD for this session."""
     with tempfile.TemporaryDirectory(prefix="foretell-kubernetes-") as folder:
@@ -212,6 +226,15 @@ def kubernetes() -> Iterator[Kubernetes]:
                 yield started
         finally:
             processes.stop()
+
+
+@pytest.fixture(scope="session")
+def api_server_programs(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """Return a folder for KUBEBUILDER_ASSETS."""
+    folder = tmp_path_factory.mktemp("assets")
+    for name in ("etcd", "kube-apiserver"):
+        (folder / name).symlink_to(_find(name, None))
+    return folder
 
 
 @pytest.fixture(scope="session")

@@ -20,7 +20,7 @@ COMMANDS: Final = {
     "diff": ("diff.command", "Compare Kubernetes manifests and show what changes."),
     "plan": ("plan.command", "Show what a version would change on every target."),
     "show": ("show", "Show a plan that is stored on a server."),
-    "apply": ("apply", "Apply exactly the Terraform or OpenTofu plan that was approved."),
+    "apply": ("apply.command", "Apply exactly the Terraform or OpenTofu plan that was approved."),
     "serve": ("service", "Run the API, the web UI and a worker in one process."),
     "worker": ("service", "Run an additional worker for a server."),
     "migrate": ("service", "Migrate the database schema."),
@@ -160,10 +160,11 @@ def _describe_unexpected_error(error: Exception) -> object:
         error = error.exceptions[0]
     if isinstance(error, ForetellError | OSError):
         return error
+    package = os.path.join(os.path.dirname(os.path.dirname(__file__)), "")
     frames = [
-        f"{frame.filename.rpartition('/foretell/')[2]}:{frame.lineno}"
+        f"{frame.filename.removeprefix(package)}:{frame.lineno}"
         for frame in extract_tb(error.__traceback__)
-        if "/foretell/" in frame.filename
+        if frame.filename.startswith(package)
     ]
     location = " < ".join(reversed(frames[-3:])) or "a library"
     return (

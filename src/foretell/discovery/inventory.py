@@ -23,7 +23,13 @@ _AGENT_CONFIGS: dict[Tool, dict[str, Any]] = {
     Tool.APP_OF_APPS: {"path": _PATH, "helm": _RELEASE},
     Tool.KUSTOMIZE: {"path": _PATH},
     Tool.MANIFESTS: {"path": _PATH, "exclude": "{{ resource.config.exclude }}"},
-    Tool.TERRAFORM: {"repository": {"url": ".", "path": _PATH}, "varFiles": _FILES},
+    Tool.HELMFILE: {"path": _PATH, "environment": "{{ resource.config.environment }}"},
+    Tool.JSONNET: {"path": _PATH},
+    Tool.TERRAFORM: {
+        "repository": {"url": ".", "path": _PATH},
+        "varFiles": _FILES,
+        "workspace": "{{ resource.config.workspace }}",
+    },
 }
 
 
@@ -36,7 +42,8 @@ def describe_targets(
         targets_by_slug[target.deployment].append(target)
     return {
         "jobAgents": [
-            _describe_agent(tool, settings) for tool in sorted({target.tool for target in targets})
+            _describe_agent(tool, targets, settings)
+            for tool in sorted({target.tool for target in targets})
         ],
         "environments": [
             {"name": name, "resourceSelector": _select("resource.metadata.environment", name)}
@@ -75,12 +82,16 @@ def _select(field: str, value: str) -> str:
     return f"{field} == {json.dumps(value, ensure_ascii=False)}"
 
 
-def _describe_agent(tool: Tool, settings: DiscoveryModel) -> dict[str, Any]:
+def _describe_agent(
+    tool: Tool, targets: Sequence[DiscoveredTarget], settings: DiscoveryModel
+) -> dict[str, Any]:
     config = dict(_AGENT_CONFIGS[tool])
     if tool not in (Tool.HELM, Tool.TERRAFORM):
         config["applicationRows"] = True
-        keys = {"repo_aliases", "branch", "allowed_sources"}
+        keys = {"repo_aliases", "branch", "allowed_sources", "clusters", "plugins"}
         config |= settings.model_dump(include=keys, by_alias=True, exclude_defaults=True)
+        if any(target.cluster_secrets for target in targets):
+            config["clusterSecrets"] = "{{ resource.config.clusterSecrets | default([]) }}"
     agent_type = Tool.MANIFESTS if tool is Tool.APP_OF_APPS else tool
     return {"name": tool.value, "type": agent_type.value, "config": config}
 
@@ -92,10 +103,15 @@ def _describe_resource(target: DiscoveredTarget) -> dict[str, Any]:
             config |= {"releaseName": target.release_name, "files": list(target.files)}
         case Tool.TERRAFORM:
             config["files"] = [file.removeprefix(f"{target.path}/") for file in target.files]
+            config["workspace"] = target.workspace
+        case Tool.HELMFILE:
+            config["environment"] = target.helmfile_environment
         case Tool.MANIFESTS:
             config["exclude"] = list(target.exclude)
-        case Tool.KUSTOMIZE:
+        case Tool.KUSTOMIZE | Tool.JSONNET:
             pass
+    if target.cluster_secrets:
+        config["clusterSecrets"] = list(target.cluster_secrets)
     return {
         "identifier": f"{target.deployment}/{target.environment}/{target.resource}",
         "name": target.resource,

@@ -4,18 +4,20 @@ import posixpath
 import re
 from collections.abc import Iterator, Sequence
 
-from foretell.discovery.files import RepositoryFiles, join
+from foretell.discovery.files import RepositoryFiles
+from foretell.discovery.helmfiles import Helmfiles
+from foretell.discovery.jsonnet import JSONNET_EXTENSIONS, JsonnetFiles
 from foretell.discovery.references import (
     GitOpsObject,
     find_gitops_objects,
-    find_helmfile_paths,
     find_included_paths,
     find_values,
     find_words,
     has_field,
 )
 from foretell.kubernetes.sources.folders import KUSTOMIZATION_FILES
-from foretell.text.paths import list_parents
+from foretell.model.inventory import CLUSTER_LABEL
+from foretell.text.paths import join, list_parents
 
 _YAML = (".yaml", ".yml")
 _SKIPPED_PATH = re.compile(
@@ -23,8 +25,6 @@ _SKIPPED_PATH = re.compile(
     r"|archived?|deprecated|disabled)/)",
     re.IGNORECASE,
 )
-_HELMFILE = re.compile(r"(^|/)helmfile[^/]*(/[^/]+)?\.ya?ml(\.gotmpl)?$")
-_HELMFILE_KEY = re.compile(r"(?m)^(releases|helmfiles|environments):")
 _API_VERSION = re.compile(r"(?m)^apiVersion: *[\"']?([\w.-]*)")
 _NOT_KUBERNETES = re.compile(r"skaffold|backstage|kind\.x-k8s|k3d\.io|kustomize\.config")
 _METADATA = re.compile(r"(?m)^(metadata|items):")
@@ -36,8 +36,8 @@ class RepositoryLayout:
     """The charts, kustomizations and other deployment files of all revisions.
 
     `manifests` are files with Kubernetes objects outside of charts and kustomizations, and
-    `data_files` are YAML files without such objects. `gitops_objects` and `helmfiles` map a file to
-    what it deploys. `root_modules` are Terraform folders.
+    `data_files` are YAML files without such objects. `gitops_objects` maps a file to what it
+    deploys. `root_modules` are Terraform folders.
     """
 
     def __init__(self, files: RepositoryFiles) -> None:
@@ -49,9 +49,10 @@ class RepositoryLayout:
         self.manifests: list[str] = []
         self.data_files: list[str] = []
         self.gitops_objects: dict[str, list[GitOpsObject]] = {}
-        self.helmfiles: dict[str, list[str]] = {}
+        self.helmfiles = Helmfiles(files, is_skipped)
         self.root_modules: set[str] = set()
         self.components: set[str] = set()
+        self.cluster_secrets: set[str] = set()
         self._included: dict[str, dict[str, set[int]]] = {}
         self._mentioned_folders: dict[str, set[str]] = {}
         paths = sorted(files.files)
@@ -61,11 +62,32 @@ class RepositoryLayout:
                 self.charts[folder] = files.read(path)
             elif name in KUSTOMIZATION_FILES:
                 self._add_kustomization(folder, path)
+        self.jsonnet = self._find_jsonnet(paths)
         for path in paths:
             if path.endswith((*_YAML, ".yaml.gotmpl", ".yml.gotmpl")):
                 self._add_yaml_file(path)
             elif path.endswith(".tf") and _ROOT_MODULE.search(files.read(path)):
                 self.root_modules.add(posixpath.dirname(path))
+
+    def uses_workspaces(self, folder: str, position: int) -> bool:
+        """Return whether a Terraform folder reads its workspace's name in one revision."""
+        revision = self.files.revisions[position]
+        files = (file for file in self.files.list_children(folder) if file.endswith(".tf"))
+        return any(b"terraform.workspace" in (revision.read(file) or b"") for file in files)
+
+    def _find_jsonnet(self, paths: Sequence[str]) -> JsonnetFiles:
+        paths = [
+            path
+            for path in paths
+            if path.endswith(JSONNET_EXTENSIONS)
+            and not is_skipped(path)
+            and self.find_chart(path) is None
+        ]
+        jsonnet = JsonnetFiles(self.files, paths)
+        for path in jsonnet.programs:
+            if objects := list(find_gitops_objects(self.files.read(path))):
+                self.gitops_objects[path] = objects
+        return jsonnet
 
     def _add_kustomization(self, folder: str, file: str) -> None:
         self.kustomizations[folder] = file
@@ -88,12 +110,11 @@ class RepositoryLayout:
         text = self.files.read(path)
         if objects := list(find_gitops_objects(text)):
             self.gitops_objects[path] = objects
-        if _HELMFILE.search(path) and _HELMFILE_KEY.search(text):
-            folder = posixpath.dirname(path)
-            self.helmfiles[path] = [join(folder, other) for other in find_helmfile_paths(text)]
-        elif not path.endswith(_YAML):
+        if CLUSTER_LABEL in text and "cluster" in find_values(re.escape(CLUSTER_LABEL), text):
+            self.cluster_secrets.add(path)
+        if path in self.helmfiles.paths or not path.endswith(_YAML):
             return
-        elif not (api_version := _API_VERSION.search(text)):
+        if not (api_version := _API_VERSION.search(text)):
             self.data_files.append(path)
         elif (
             not any(self.is_package(folder) for folder in list_parents(path))
@@ -152,13 +173,18 @@ class RepositoryLayout:
             if url.startswith("file://"):
                 yield from self.files.find(join(chart, url.removeprefix("file://")))
 
+    def _is_tanka_chart(self, chart: str) -> bool:
+        files = self.files.files
+        return any(join(folder, "chartfile.yaml") in files for folder in list_parents(chart))
+
     def find_included_paths(self) -> set[str]:
-        """Return the bases, patches and chart dependencies.
+        """Return the bases, patches, chart dependencies and files that Jsonnet imports.
 
         A kustomization that stands on its own in one revision isn't among them. Otherwise, a new
         overlay on top of it would hide its changes.
         """
         paths = {path for chart in self.charts for path in self._list_local_dependencies(chart)}
+        paths |= self.jsonnet.imported | set(filter(self._is_tanka_chart, self.charts))
         revisions_by_path: dict[str, set[int]] = {}
         for folder, included in self._included.items():
             if not is_skipped(self.kustomizations[folder]):

@@ -14,10 +14,11 @@ _SEPARATOR = re.compile(r"\n---")
 _GITOPS_API = re.compile(r"apiVersion\"?: *[\"']?(?:argoproj|[a-z.]+\.fluxcd|fluxcd\.\w+)\.io/")
 _GITOPS_KIND = re.compile(
     r"kind\"?: *[\"']?(Application(?:Set)?|Kustomization|HelmRelease|GitRepository"
-    r"|ArtifactGenerator|FluxInstance)\b"
+    r"|ArtifactGenerator|FluxInstance|ResourceSet)\b"
 )
 _TOP_LEVEL_KIND = re.compile(r"(?m)^kind: *[\"']?(\w+)")
 _PATH_PATCH = re.compile(r"/spec/(?:source/|sources/\d+/)?path\b")
+_CLUSTERS_KEY = re.compile(r"\bclusters[\"']?:")
 _SCALAR = r"[\"']?+([^\s\"',\]}{\[]++)"
 _LIST_ITEM = re.compile(rf"(?:- |[\[,])\s{{0,80}}+{_SCALAR}(?<!:)(?![\"']?:)")
 _WORD = re.compile(r"(?:[:,\[] *+|- ++|[\"'])((?:\./)?\w[\w./*-]*+)(?![\"']?:)")
@@ -40,6 +41,7 @@ class GitOpsObject:
     other_paths: tuple[str, ...] = ()
     """Values files and components."""
     has_computed_path: bool = False
+    has_cluster_generator: bool = False
 
 
 def find_gitops_objects(text: str) -> Iterator[GitOpsObject]:
@@ -69,6 +71,9 @@ def _read_object(kind: str, document: str) -> GitOpsObject:
             return GitOpsObject(kind, _find_name("metadata", document), tuple(urls))
         case "HelmRelease":
             paths = find_values("chart", document) if "GitRepository" in document else []
+        case "ResourceSet":
+            keys = "path|chart" if "GitRepository" in document else "path"
+            paths = find_values(keys, document) if "sourceRef" in document else []
         case "ArtifactGenerator":
             paths = [origin.partition("/")[2] for origin in find_values("from", document)]
         case "Kustomization":
@@ -84,6 +89,7 @@ def _read_object(kind: str, document: str) -> GitOpsObject:
         paths=tuple(literal_paths),
         other_paths=tuple(_find_values_files_and_components(document, literal_paths)),
         has_computed_path=literal_paths != paths,
+        has_cluster_generator=kind == "ApplicationSet" and bool(_CLUSTERS_KEY.search(document)),
     )
 
 

@@ -12,7 +12,9 @@ from dataclasses import dataclass, replace
 from enum import StrEnum
 
 from foretell.discovery.aliases import RepositoryAliases
-from foretell.discovery.files import RepositoryFiles, is_within, matches_any
+from foretell.discovery.files import RepositoryFiles, is_within
+from foretell.discovery.helmfiles import DEFAULT_ENVIRONMENT, read_helmfile_names
+from foretell.discovery.jsonnet import get_target_path
 from foretell.discovery.layout import RepositoryLayout, is_skipped
 from foretell.discovery.names import (
     is_generic,
@@ -27,7 +29,8 @@ from foretell.discovery.references import find_values
 from foretell.discovery.roots import ReferenceGraph, Roots, ValuesFiles, list_installable_charts
 from foretell.discovery.values import EnvironmentFiles, find_values_files
 from foretell.inventory.load.schema import DiscoveryModel
-from foretell.text.paths import list_parents
+from foretell.kubernetes.jsonnet.tanka import MAIN_FILE
+from foretell.text.paths import join, list_parents, matches_any
 
 
 class Tool(StrEnum):
@@ -37,6 +40,8 @@ class Tool(StrEnum):
     APP_OF_APPS = "app-of-apps"
     KUSTOMIZE = "kustomize"
     MANIFESTS = "manifests"
+    HELMFILE = "helmfile"
+    JSONNET = "jsonnet"
     TERRAFORM = "terraform"
 
 
@@ -45,6 +50,7 @@ class DiscoveredTarget:
     """A chart, folder or file to plan in one environment, in the revision at position `revision`.
 
     `files` are its values or variables files, and `exclude` has globs relative to `path`.
+    `cluster_secrets` are the paths of other targets that register clusters with its Argo CD.
     """
 
     revision: int
@@ -56,6 +62,9 @@ class DiscoveredTarget:
     files: tuple[str, ...] = ()
     exclude: tuple[str, ...] = ()
     release_name: str = ""
+    helmfile_environment: str = ""
+    workspace: str | None = None
+    cluster_secrets: tuple[str, ...] = ()
 
     @property
     def names(self) -> tuple[str, str, str]:
@@ -70,7 +79,6 @@ class Discovery:
     targets: Sequence[DiscoveredTarget]
     repo_aliases: Sequence[str]
     questions: Sequence[Question]
-    helmfiles: Sequence[str]
 
 
 def discover(files: RepositoryFiles, name: str, url: str, settings: DiscoveryModel) -> Discovery:
@@ -82,7 +90,7 @@ def discover(files: RepositoryFiles, name: str, url: str, settings: DiscoveryMod
     roots = Roots(layout, graph, values_files)
     builder = _TargetBuilder(layout, graph, roots, settings)
     targets = _keep_names_of_moved_targets(builder.build_all(values_files), files, graph)
-    targets = _name_targets(targets, name)
+    targets = _name_targets(_share_cluster_secrets(targets, layout, graph), name)
     answered = [*settings.include, *settings.exclude]
     questions = [
         question
@@ -91,8 +99,7 @@ def discover(files: RepositoryFiles, name: str, url: str, settings: DiscoveryMod
     ]
     if not settings.repo_aliases:
         questions += aliases.questions
-    helmfiles = [file for file in layout.helmfiles if not is_skipped(file)]
-    return Discovery(targets, aliases.urls, questions, helmfiles)
+    return Discovery(targets, aliases.urls, questions)
 
 
 class _TargetBuilder:
@@ -113,14 +120,19 @@ class _TargetBuilder:
         """Return the targets of the roots, of the included paths and of Terraform folders."""
         layout, files, settings = self._layout, self._files, self._settings
         roots = {path for path in self._roots.paths if not matches_any(path, settings.exclude)}
-        manifests = roots & files.files
+        manifests = (roots & files.files).difference(layout.jsonnet.programs)
         included = {path for pattern in settings.include for path in files.find(pattern)}
         targets = list(self._build_manifests(sorted(manifests - included)))
         for path in sorted((roots - manifests) | included):
             if path in layout.charts and path not in layout.kustomizations:
                 targets += self._build_chart(path, values_files.get(path, ()))
+            elif path.endswith(".jsonnet") or join(path, MAIN_FILE) in files.files:
+                targets += self._build_jsonnet(path)
             else:
                 targets += self._build_folder(path)
+        for path in layout.helmfiles.roots:
+            if not matches_any(path, settings.exclude):
+                targets += self._build_helmfile(path)
         for folder in sorted(layout.root_modules):
             is_module = "modules" in folder.split("/") or is_skipped(f"{folder}/")
             if not is_module and not matches_any(folder, settings.exclude):
@@ -141,6 +153,14 @@ class _TargetBuilder:
             revisions = files.list_revisions(marker).union(*map(files.list_revisions, yaml_files))
         return _make_targets(Tool.MANIFESTS, path, revisions)
 
+    def _build_jsonnet(self, path: str) -> Iterator[DiscoveredTarget]:
+        """Yield the targets of a Jsonnet file, or of a folder with a `main.jsonnet`."""
+        file = path if path in self._files.files else join(path, MAIN_FILE)
+        path = get_target_path(file)
+        revisions = self._files.list_revisions(file)
+        for target in _make_targets(Tool.JSONNET, path.removesuffix(".jsonnet"), revisions):
+            yield replace(target, path=path)
+
     def _build_manifests(self, manifests: Sequence[str]) -> Iterator[DiscoveredTarget]:
         """Yield a target for each outermost folder of plain manifests."""
         layout, roots = self._layout, self._roots
@@ -156,6 +176,8 @@ class _TargetBuilder:
             *layout.kustomizations,
             *roots.deployed,
             *roots.included,
+            *layout.jsonnet.programs,
+            *map(get_target_path, layout.jsonnet.programs),
         }
         for path, group in groups.items():
             others = self._list_other_paths(path, separate, set(group))
@@ -167,9 +189,13 @@ class _TargetBuilder:
     def _list_other_paths(self, folder: str, separate: set[str], own: set[str]) -> Iterator[str]:
         """Yield the paths in a folder of manifests that aren't planned with it."""
         for path in self._files.list_children(folder):
+            # A change must not hide its new manifests by naming their folder `fixtures`. And no
+            # manifest is skipped for its own name, because kubectl applies hidden files too.
+            is_old = 0 in self._files.list_revisions(path)
+            name = path if path in self._files.files else f"{path}/"
             is_other = (
                 path in separate
-                or is_skipped(path if path in self._files.files else f"{path}/")
+                or (is_old and is_skipped(f"{folder}/" if path in self._layout.manifests else name))
                 or matches_any(path, self._settings.exclude)
             )
             if is_other and own.isdisjoint(self._files.list_files(path)):
@@ -199,6 +225,22 @@ class _TargetBuilder:
         ]
         return self._split_by_environment(chart, targets, values_files)
 
+    def _build_helmfile(self, path: str) -> Iterator[DiscoveredTarget]:
+        """Yield a target for each environment of a helmfile."""
+        names = read_helmfile_names(path)
+        for revision, environments in self._layout.helmfiles.list_environments(path).items():
+            for name in environments:
+                is_named_by_path = name == DEFAULT_ENVIRONMENT and names.environment
+                yield DiscoveredTarget(
+                    revision,
+                    Tool.HELMFILE,
+                    path,
+                    names.deployment,
+                    names.environment if is_named_by_path else name,
+                    names.cluster,
+                    helmfile_environment=name,
+                )
+
     def _build_root_module(self, folder: str) -> Iterator[DiscoveredTarget]:
         """Yield a target for each environment of a Terraform folder."""
         targets = list(_make_targets(Tool.TERRAFORM, folder, self._files.list_revisions(folder)))
@@ -211,7 +253,15 @@ class _TargetBuilder:
             and next(parent for parent in list_parents(file) if parent in modules) == folder
         ]
         has_environment = bool(read_names(folder).environment)
-        return self._split_by_environment(folder, targets, [] if has_environment else var_files)
+        candidates = [] if has_environment else var_files
+        targets = list(self._split_by_environment(folder, targets, candidates))
+        # An environment that the change adds has no workspace yet.
+        first = min(self._files.list_revisions(folder))
+        names = {item.environment for item in targets if item.files and item.revision == first}
+        workspaces = names if self._layout.uses_workspaces(folder, first) else set()
+        for item in targets:
+            has_workspace = item.environment in workspaces
+            yield replace(item, workspace=item.environment) if has_workspace else item
 
     def _split_by_environment(
         self, path: str, targets: Sequence[DiscoveredTarget], candidates: Sequence[str]
@@ -284,6 +334,43 @@ def _keep_names_of_moved_targets(
     return [rename(target) if target in removed else target for target in targets]
 
 
+def _share_cluster_secrets(
+    targets: Sequence[DiscoveredTarget], layout: RepositoryLayout, graph: ReferenceGraph
+) -> list[DiscoveredTarget]:
+    """Give each target with a `clusters` generator the cluster Secrets of the targets without one.
+
+    If there are several such targets, each gets only the Secrets that may be for its environment.
+    """
+    if not layout.cluster_secrets:
+        return list(targets)
+    generators = {
+        file
+        for file, objects in layout.gitops_objects.items()
+        if any(item.has_cluster_generator for item in objects)
+    }
+    hubs, secrets = set(), set()
+    for target in targets:
+        excluded = [f"{target.path}/{pattern}" for pattern in target.exclude]
+        reach = graph.find_reach(target.path).paths & (generators | layout.cluster_secrets)
+        files = {file for file in reach if not matches_any(file, excluded)}
+        if files & generators:
+            hubs.add((target.path, target.environment))
+        elif target.tool is Tool.KUSTOMIZE and files & graph.list_parts(target.path):
+            secrets.add((target.path, target.environment))
+        else:
+            secrets |= {(file, target.environment) for file in files.intersection(layout.manifests)}
+    environments = {environment for _, environment in hubs} - {""}
+
+    def add_secrets(target: DiscoveredTarget) -> DiscoveredTarget:
+        others = environments - {target.environment}
+        paths = {path for path, environment in secrets if environment not in others}
+        return replace(target, cluster_secrets=tuple(sorted(paths)))
+
+    return [
+        add_secrets(item) if (item.path, item.environment) in hubs else item for item in targets
+    ]
+
+
 def _ask_about_removed(
     targets: Sequence[DiscoveredTarget], files: RepositoryFiles
 ) -> Iterator[Question]:
@@ -293,7 +380,7 @@ def _ask_about_removed(
     paths = {
         target.path
         for target in targets
-        if target.names not in kept and target.tool is not Tool.TERRAFORM
+        if target.names not in kept and target.tool not in (Tool.TERRAFORM, Tool.HELMFILE)
     }
     for path in sorted(paths):
         if last not in files.list_revisions(path):

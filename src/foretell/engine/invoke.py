@@ -9,7 +9,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 
-from foretell.engine.agent.interface import Agent, Agents
+from foretell.engine.agent.interface import Agent, Agents, describe_missing_agent
 from foretell.engine.parts import list_parts
 from foretell.engine.store.interface import Store, Tx
 from foretell.engine.store.rows import FinalStatus, Job, PlannedPart, Step
@@ -18,7 +18,7 @@ from foretell.errors import AgentRejected, AgentUnavailable
 from foretell.model.context import DispatchContext
 from foretell.model.plan import InvocationId, PlanReason, PlanStatus
 from foretell.model.result import Done, Invocation, Pending, Status, Unsupported, find_kind_problem
-from foretell.model.verdict import RESERVED_INPUT_KEYS, Verdict
+from foretell.model.verdict import RESERVED_INPUT_KEYS, Verdict, judge_findings
 from foretell.system.clock import Clock
 from foretell.text.wording import pluralize
 
@@ -51,7 +51,7 @@ async def invoke(
     response = await run_attempt(agents, clock, invocation)
     verdicts: Sequence[Verdict] = ()
     parts = list_parts(invocation.context, response) if isinstance(response, Done) else []
-    if isinstance(response, Done) and invocation.has_policies:
+    if invocation.has_policies and not isinstance(response, Requeue):
         async with store.begin() as tx:
             policies = await tx.list_policies(invocation.context.workspace_id)
         verdicts, parts = await gate.evaluate_outcome(policies, invocation.context, response, parts)
@@ -80,11 +80,15 @@ async def _save_response(
             is_saved = await tx.save_message(invocation.id, response.message)
             next_job = Job(Step.INVOKE, invocation.id, response.delay)
         case Done():
+            verdicts = (*judge_findings(response.results), *verdicts)
+            parts = [part.with_finding_verdicts() for part in parts]
             is_saved = await tx.save_done(invocation.id, response, verdicts, now)
             if is_saved:
                 await tx.insert_parts(invocation.target_id, invocation.id, parts, now)
         case FinalStatus():
             is_saved = await tx.save_final_status(invocation.id, response, now)
+            if is_saved and verdicts:
+                await tx.insert_verdicts(invocation.id, verdicts, now)
     if is_saved:
         await tx.enqueue([next_job])
     return is_saved
@@ -98,11 +102,7 @@ async def run_attempt(agents: Agents, clock: Clock, invocation: Invocation) -> A
     """
     agent = agents.find(invocation.context.agent.type)
     if agent is None:
-        installed = ", ".join(agents.list_types()) or "none"
-        message = (
-            f"no agent of type {invocation.context.agent.type!r} is installed. Change the job "
-            f"agent's `type`, or install its plug-in. Installed: {installed}"
-        )
+        message = describe_missing_agent(invocation.context.agent.type, agents)
         return FinalStatus(Status.UNSUPPORTED, "", message)
     if failure := _make_status_if_stopped_or_overdue(invocation, clock.now()):
         await abandon_invocation(agents, invocation)

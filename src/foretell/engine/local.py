@@ -6,13 +6,14 @@ from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
 
 from foretell.engine.agent.interface import Agents, AgentTools
-from foretell.engine.agent.registry import Registry
+from foretell.engine.agent.registry import GROUP, Registry
 from foretell.engine.in_memory import PlanRunner
 from foretell.engine.installation_key import read_installation_key
 from foretell.inventory.secrets import SecretResolver
 from foretell.inventory.selectors import Selectors
 from foretell.inventory.template import Templates
 from foretell.model.digest import MIN_KEY_BYTES
+from foretell.system.api_server import ApiServers
 from foretell.system.clock import Clock, SystemClock
 from foretell.system.memory_cache import MemoryCache
 from foretell.system.programs import Programs
@@ -20,10 +21,11 @@ from foretell.system.rate_limit import InMemoryRateLimiter, RateLimiter
 from foretell.system.sandbox import Isolation, ThreadIsolation
 from foretell.system.scratch import remove_leftovers
 from foretell.system.settings import Settings, make_agent_settings
+from foretell.system.settings.agents import find_entry_points
 from foretell.system.tree import make_private_folder
 
 
-def make_tools(
+def make_tools(  # noqa: PLR0913
     settings: Settings,
     templates: Templates,
     rate_limiter: RateLimiter,
@@ -31,23 +33,29 @@ def make_tools(
     *,
     clock: Clock | None = None,
     isolation: Isolation | None = None,
+    in_pipeline: bool = False,
 ) -> AgentTools:
     """Return the services that agents use. `clock` defaults to the system clock.
 
     `isolation` is the sandbox for untrusted content. Without it, as in a local plan, agents can
     read the user's files and environment, and they parse content in this process.
     """
-    trusted = isolation is None
+    agent_settings = make_agent_settings(
+        settings, trusted=isolation is None, in_pipeline=in_pipeline
+    )
+    is_local = agent_settings.is_local
+    programs = Programs(settings, on_server=not is_local)
     return AgentTools(
         clock=clock or SystemClock(),
-        secrets=SecretResolver(os.environ, None if trusted else settings.secret_roots),
+        secrets=SecretResolver(os.environ, None if is_local else settings.secret_roots),
         templates=templates,
         cache=MemoryCache(),
         isolation=isolation or ThreadIsolation(),
-        programs=Programs(settings, on_server=not trusted),
+        programs=programs,
         rate_limiter=rate_limiter,
         secret_key=secret_key,
-        settings=make_agent_settings(settings, trusted=trusted),
+        settings=agent_settings,
+        api_servers=ApiServers(programs) if settings.validate_objects else None,
     )
 
 
@@ -58,29 +66,43 @@ def find_installed_agents(settings: Settings) -> Agents:
 
 
 @asynccontextmanager
-async def open_runner(settings: Settings, *, has_rules: bool) -> AsyncIterator[PlanRunner]:
+async def open_runner(
+    settings: Settings, *, has_rules: bool, isolation: Isolation | None = None, only_agent: str = ""
+) -> AsyncIterator[PlanRunner]:
     """Yield a `PlanRunner` for local plans, which need no server or database.
 
-    OPA support is loaded only with `has_rules`, because it's slow to import.
+    OPA support is loaded only with `has_rules`, because it's slow to import. With `isolation`,
+    the repository's files aren't trusted, as on a server. With `only_agent`, the targets of other
+    types of agents are unsupported.
     """
     make_private_folder(settings.cache_dir)
     remove_leftovers(settings.cache_dir)
     secret_key = read_installation_key(settings)
     async with AsyncExitStack() as stack:
         templates = await stack.enter_async_context(Templates())
-        tools = make_tools(settings, templates, InMemoryRateLimiter(), secret_key)
+        tools = make_tools(
+            settings,
+            templates,
+            InMemoryRateLimiter(),
+            secret_key,
+            isolation=isolation,
+            in_pipeline=isolation is not None,
+        )
+        stack.push_async_callback(tools.aclose)
         validator = None
         if has_rules:
             from foretell.policy.opa import Opa
 
             validator = Opa(tools.programs)
+        installed = [point for point in find_entry_points(GROUP) if only_agent in ("", point.name)]
         yield PlanRunner(
-            agents=await stack.enter_async_context(Registry(tools)),
+            agents=await stack.enter_async_context(Registry(tools, installed)),
             validator=validator,
-            selectors=Selectors(),
+            selectors=Selectors(tools.isolation),
             clock=tools.clock,
             secrets=tools.secrets,
             concurrency=asyncio.Semaphore(settings.worker_concurrency),
             limits=settings.make_plan_limits(),
             plan_ttl=settings.plan_ttl,
+            isolation=tools.isolation,
         )

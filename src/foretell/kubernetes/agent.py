@@ -6,7 +6,7 @@ needs its own order of steps calls `compare_manifests` alone, as the agent `argo
 
 import asyncio
 from abc import abstractmethod
-from collections.abc import Awaitable, Collection, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import asdict, astuple, dataclass, field, replace
 from typing import Any, Generic, TypeVar
 
@@ -27,8 +27,14 @@ from foretell.kubernetes.diff import (
     make_kind_result,
 )
 from foretell.kubernetes.diff.comparison import deletes_from_cluster
-from foretell.kubernetes.diff.releases import ObjectKey, ReleaseObjects, Upgrades, remove_objects
-from foretell.kubernetes.ignore_rules import open_compare_options
+from foretell.kubernetes.diff.effects import DeletedScope
+from foretell.kubernetes.diff.object_rules import JqFilters
+from foretell.kubernetes.diff.owners import Owners
+from foretell.kubernetes.diff.releases import ReleaseObjects
+from foretell.kubernetes.diff.upgrades import ObjectKey, remove_objects
+from foretell.kubernetes.findings.cluster import ClusterInput, ComparedRow
+from foretell.kubernetes.findings.collect import collect_findings
+from foretell.kubernetes.ignore_rules import IgnoreRules, open_compare_options
 from foretell.kubernetes.inputs import InputFinder, encode
 from foretell.model.context import DispatchContext, Side
 from foretell.model.digest import Key, derive_key_with_id, digest
@@ -63,7 +69,10 @@ class Manifests:
     `cache_key`, the content is hashed. `values` are the renderer's input, and `related` has other
     objects of the same target. Secrets found in `values` or `related` are also masked in `text`.
 
-    `releases` say who deploys the objects of `text`. That decides what happens to hooks and CRDs.
+    `releases` say who deploys the objects of `text`. That decides what happens to each of them.
+    `deleted_scopes` are the Namespaces and CRDs that the change deletes outside of this render.
+    `kube_version` is the cluster's version of Kubernetes, "" if unknown.
+    `variants` has other objects that the side can deploy. Only rules get them.
     """
 
     text: str = field(repr=False)
@@ -74,16 +83,20 @@ class Manifests:
     values: Any = field(default=None, repr=False)
     related: str = field(default="", repr=False)
     releases: tuple[ReleaseObjects, ...] = ()
+    deleted_scopes: tuple[DeletedScope, ...] = ()
+    kube_version: str = ""
+    variants: str = field(default="", repr=False)
 
     def digest(self) -> str:
         """Return a cache key for the render, valid in this process."""
         if self.cache_key:
-            return digest("manifests", self.cache_key, repr(self.releases))
-        content = self.text, self.second_render, self.values, self.related
-        return digest("manifests", *content, list(map(astuple, self.releases)))
+            return digest("manifests", self.cache_key, repr(self.releases), self.variants)
+        content = self.text, self.second_render, self.values, self.related, self.variants
+        owners = list(map(astuple, self.releases)), list(map(astuple, self.deleted_scopes))
+        return digest("manifests", *content, *owners)
 
     def without(self, keys: Collection[ObjectKey]) -> "Manifests":
-        """Return the render without these objects. Their secrets are still masked."""
+        """Return the render with these objects as variants. Their secrets are still masked."""
         if not keys:
             return self
         return replace(
@@ -92,6 +105,7 @@ class Manifests:
             second_render=self.second_render
             and remove_objects(self.second_render, keys, self.namespace),
             related=f"{self.related}\n---\n{self.text}",
+            variants=f"{self.variants}\n---\n{self.text}",
         )
 
 
@@ -101,7 +115,8 @@ class DiffConfig:
 
     `placeholders` stand for secrets, and are masked. `subject` names the source in messages, as in
     "the chart renders no objects". Turn off `use_cache` if no two targets have the same objects.
-    `related` has other manifests of the same target: their secrets are masked too.
+    `related` has other manifests of the same target: their secrets are masked too. Turn off
+    `has_findings` if the objects aren't deployed, or are checked together with others.
     """
 
     settings: CompareSettings
@@ -109,6 +124,7 @@ class DiffConfig:
     subject: str
     kind: Kind = MANIFEST
     use_cache: bool = True
+    has_findings: bool = True
     related: tuple[str, ...] = field(default=(), repr=False)
 
 
@@ -134,13 +150,28 @@ async def compare_manifests(
     Raises AgentRejected if a side isn't valid Kubernetes YAML.
     """
 
-    def compare_in_child_process() -> Awaitable[ManifestDiff]:
+    kube_version = proposed.kube_version if proposed else ""
+
+    async def compare_in_child_process() -> ManifestDiff:
         # Compare by identity here, because the child process gets copies of the two sides.
         is_same_render = current is proposed
         hmac_key = derive_key_with_id(tools.secret_key, "content")
-        return tools.isolation.run(
+        diff = await tools.isolation.run(
             compare_renders, current, proposed, diff_config, hmac_key, is_same_render=is_same_render
         )
+        result = diff.result
+        if not (diff_config.has_findings and result.unmasked):
+            return diff
+        before, after = (side.releases if side else () for side in (current, proposed))
+        row = ComparedRow(result.resources, result.unmasked, "", after, before)
+        cluster = ClusterInput(
+            [row],
+            diff_config.settings,
+            kube_version=kube_version,
+            placeholders=diff_config.placeholders,
+        )
+        findings = await collect_findings(cluster, tools.isolation, tools.api_servers)
+        return replace(diff, result=replace(result, findings=findings.get("", ())))
 
     if not diff_config.use_cache:
         return await compare_in_child_process()
@@ -151,7 +182,7 @@ async def compare_manifests(
         sorted(diff_config.placeholders),
         diff_config.related,
         asdict(diff_config.settings),
-        (diff_config.subject, diff_config.kind),
+        (diff_config.subject, diff_config.kind, diff_config.has_findings, kube_version),
     )
     return await tools.cache.get_or_create(cache_key, compare_in_child_process)
 
@@ -170,20 +201,34 @@ def compare_renders(
     changes", even if redacted values of Secrets would otherwise make it "unknown".
     """
 
+    expressions = {
+        expression: release.owner
+        for release in (proposed.releases if proposed else ())
+        for entry in release.deployer.ignored
+        for expression in entry.jq
+    }
+
     async def compare_with_ignore_rules() -> ManifestDiff:
-        async with open_compare_options(diff_config.settings) as (options, rules):
+        async with (
+            open_compare_options(diff_config.settings) as (options, rules),
+            IgnoreRules() as owner_rules,  # like Argo CD, don't warn if an expression fails
+        ):
+            jq_filters = {
+                expression: owner_rules.make_jq_filter(f"an ignore rule of {owner}", expression)
+                for expression, owner in expressions.items()
+            }
             # Use a thread: a jq `ignore` rule blocks while it waits for this event loop to run jq.
             diff = await asyncio.to_thread(
-                _diff_manifests, current, proposed, diff_config, options, hmac_key
+                _diff_manifests, current, proposed, diff_config, options, hmac_key, jq_filters
             )
             rule_warnings = map(Secrets(values=diff_config.placeholders).mask_text, rules.warnings)
             return replace(diff, warnings=(*diff.warnings, *rule_warnings))
 
-    if diff_config.settings.ignore:
+    if diff_config.settings.ignore or expressions:
         diff = asyncio.run(compare_with_ignore_rules())
     else:
         options = CompareOptions(names=get_name_patterns(diff_config.settings))
-        diff = _diff_manifests(current, proposed, diff_config, options, hmac_key)
+        diff = _diff_manifests(current, proposed, diff_config, options, hmac_key, {})
     return replace(diff, result=replace(diff.result, has_changes=False)) if is_same_render else diff
 
 
@@ -193,12 +238,13 @@ def _diff_manifests(
     diff_config: DiffConfig,
     options: CompareOptions,
     hmac_key: Key,
+    jq_filters: JqFilters,
 ) -> ManifestDiff:
     """Return the masked diff and its warnings. A side that is None counts as having no objects."""
     namespace = (proposed or current or Manifests("")).namespace
     before, after = (side or Manifests("", namespace=namespace) for side in (current, proposed))
-    upgrades = Upgrades(before.releases, after.releases)
-    before, after = before.without(upgrades.entering), after.without(upgrades.leaving)
+    owners = Owners(before.releases, after.releases, after.deleted_scopes, jq_filters)
+    before, after = before.without(owners.entering), after.without(owners.leaving)
     has_random_values = any(side.second_render not in (None, side.text) for side in (before, after))
     options = replace(
         options,
@@ -206,6 +252,8 @@ def _diff_manifests(
         current_namespace=before.namespace,
         current_second_render=before.second_render if has_random_values else None,
         proposed_second_render=after.second_render if has_random_values else None,
+        current_variants=before.variants,
+        proposed_variants=after.variants,
         current_source=before.name or "the current side",
         proposed_source=after.name or "the proposed side",
     )
@@ -215,7 +263,7 @@ def _diff_manifests(
     for text in filter(None, (*diff_config.related, before.related, after.related)):
         collect_secrets(text, secrets)
     try:
-        comparison = upgrades.correct(compare(before.text, after.text, options, secrets))
+        comparison = compare(before.text, after.text, options, secrets, owners)
     except InvalidRequest as error:
         message = secrets.mask_text(f"cannot read what {diff_config.subject} renders: {error}")
         raise AgentRejected(message) from error
@@ -226,23 +274,12 @@ def _diff_manifests(
     if comparison.incomparable:
         # Omit the hash: different Secrets would get the same hash if their values are redacted.
         result = replace(result, content_hash="", plan_key_id="")
-    if renames := upgrades.describe_renames():
+    if any(owner.new_identity for owner in owners.changes):
         result = replace(result, has_changes=True)
-    warnings = (
-        *collect_warnings(comparison, diff_config.subject),
-        *_describe_deleted_crds(result),
-        *upgrades.describe_moves(),
-        *renames,
-    )
+    elif any(owner.is_resumed for owner in owners.changes):
+        result = replace(result, has_changes=result.has_changes or None)
+    warnings = collect_warnings(comparison, diff_config.subject)
     return ManifestDiff(result, tuple(map(secrets.mask_text, warnings)))
-
-
-def _describe_deleted_crds(result: KindResult) -> list[str]:
-    return [
-        f"deleting {change.name} also deletes all its custom resources"
-        for change in result.resources
-        if change.kind == "CustomResourceDefinition" and deletes_from_cluster(change)
-    ]
 
 
 @dataclass(frozen=True, slots=True)
@@ -280,6 +317,7 @@ class TargetDiff:
     is_affected: bool = True
     changed_files: tuple[str, ...] | None = None
     parts: Mapping[str, "TargetDiff"] = field(default_factory=dict)
+    is_input_complete: bool | None = None
 
     def to_outcome(self) -> Done:
         """Return the diff as the outcome of an agent."""
@@ -290,6 +328,7 @@ class TargetDiff:
             is_affected=self.is_affected,
             changed_files=self.changed_files,
             parts={name: part.to_outcome() for name, part in self.parts.items()},
+            is_input_complete=self.is_input_complete,
         )
 
 
@@ -310,9 +349,12 @@ class ManifestAgent(Agent, Generic[C]):
     """The subject of messages, as in "the chart renders no objects"."""
     unknown_current_hint = "record the current version, or compare with a base revision"
     """Advice that is added to the warning that the deployed version is unknown."""
+    collects_own_findings = False
+    """Whether the subclass checks the objects of several comparisons together."""
 
     def __init__(self, tools: AgentTools) -> None:
         self.tools = tools
+        self.connection_keys = self.config_reader.connection_keys
         self.sources = Sources(tools.settings)
         self._inputs = MemoryCache(_MAX_CACHED_INPUTS)
 
@@ -336,7 +378,7 @@ class ManifestAgent(Agent, Generic[C]):
 
     async def plan(self, context: DispatchContext, state: JsonObject | None) -> Outcome:
         """Render and compare both sides in one call."""
-        is_local = self.tools.settings.trusted
+        is_local = self.tools.settings.is_local
         with (
             limit_local_attempts(context.attempt, is_local=is_local),
             reject_unreachable_hosts(is_local),
@@ -358,7 +400,8 @@ class ManifestAgent(Agent, Generic[C]):
         if context.revisions is None:
             return None
         changes = await self.sources.compare(*context.revisions)
-        return InputFinder(changes, self.tools.isolation, self._inputs)
+        validates = self.tools.api_servers is not None
+        return InputFinder(changes, self.tools.isolation, self._inputs, validates)
 
     async def compare_sides(
         self,
@@ -371,7 +414,9 @@ class ManifestAgent(Agent, Generic[C]):
 
         `placeholders` are the strings that the renderer got in place of secrets.
         """
-        diff_config = DiffConfig(context.compare, placeholders, self.subject)
+        diff_config = DiffConfig(
+            context.compare, placeholders, self.subject, has_findings=not self.collects_own_findings
+        )
         diff = await compare_manifests(self.tools, current, proposed, diff_config)
         warnings = diff.warnings
         if proposed is None and any(map(deletes_from_cluster, diff.result.resources)):

@@ -5,11 +5,12 @@ same input. It contains references to secrets, never their values.
 """
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import asdict, dataclass, field
 from typing import Any
 
 from foretell.errors import InvalidRequest
 from foretell.model.inventory import (
+    CLUSTER_LABEL,
     COMPARE_ALL,
     AgentSpec,
     CompareSettings,
@@ -29,6 +30,8 @@ from foretell.model.plan import (
     WorkspaceId,
 )
 from foretell.model.target import SelectorMatcher, Target
+
+_CLUSTER_KEYS = ("server", "project", "annotations")
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,12 +63,14 @@ class Source:
     """A repository at one commit. Relative paths of an agent's config are read there.
 
     `repository` is a path. On a server, it's "" until a worker has fetched the commit from `url`,
-    which is a text or a secret reference.
+    which is a text or a secret reference. If `merges_into` has a merge base and the tip of a
+    branch, the worker then replaces the commit with the result of merging it into that tip.
     """
 
     repository: str
     revision: str
     url: str | JsonObject | None = None
+    merges_into: tuple[str, str] | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,7 +90,7 @@ class Side:
     use the inventory's values, so that a client can't change where the server connects.
 
     `request_config` is merged over `agent_config`. Templates and secret references in
-    `request_config` aren't resolved.
+    `request_config` aren't resolved. `clusters` are the resources that are clusters of Argo CD.
     """
 
     version: Version
@@ -97,6 +102,7 @@ class Side:
     source: Source | None = None
     inventory_variables: JsonObject | None = None
     request_config: JsonObject = field(default_factory=dict)
+    clusters: tuple[JsonObject, ...] = ()
 
     def build_template_variables(self) -> dict[str, Any]:
         """Return the variables for templates.
@@ -125,6 +131,25 @@ class AgentRef:
 
 
 @dataclass(frozen=True, slots=True)
+class TargetIdentity:
+    """What the selectors and rules of policies know about a target and its agent."""
+
+    deployment: JsonObject
+    environment: JsonObject
+    resource: JsonObject
+    agent: AgentRef
+
+    def to_dict(self) -> dict[str, Any]:
+        """Return the values that a policy's selector can use."""
+        return {
+            "deployment": self.deployment,
+            "environment": self.environment,
+            "resource": self.resource,
+            "jobAgent": asdict(self.agent),
+        }
+
+
+@dataclass(frozen=True, slots=True)
 class PartRef:
     """The resource that stands for an Argo CD Application or a Flux Kustomization of a cluster."""
 
@@ -145,11 +170,16 @@ class DispatchContext:
     It's saved before each call, so an agent can detect that the previous call was interrupted.
 
     `revisions` has the base and the head if the plan compares two revisions of a repository. An
-    agent may then skip the sources that are the same in both, unless `plans_all` is set.
+    agent may then skip the sources that are the same in both, unless `plans_all` is set. With
+    `needs_all_objects`, an affected target or part has to include their objects, for the rules.
+    If it `has_mandatory_rules`, an agent reports each new value that they can't see as unknown.
 
     `parts` are the Argo CD Applications and Flux Kustomizations of a cluster that the inventory
     lists as resources. The agent returns their outcomes in `Done.parts`. If the request selects
     parts but not their cluster, `part` names the one that this target stands for.
+
+    `base_identities` describe the target as the base revision does, if that differs. Policies also
+    apply under these, so that new names or metadata can't take a target out of a policy.
     """
 
     invocation_id: InvocationId
@@ -163,8 +193,11 @@ class DispatchContext:
     compare: CompareSettings = COMPARE_ALL
     revisions: tuple[Source, Source] | None = None
     plans_all: bool = False
+    needs_all_objects: bool = False
+    has_mandatory_rules: bool = False
     part: str = ""
     parts: tuple[PartRef, ...] = ()
+    base_identities: tuple[TargetIdentity, ...] = ()
 
     @property
     def side(self) -> Side:
@@ -173,6 +206,12 @@ class DispatchContext:
         if side is None:
             raise InvalidRequest(f"invocation {self.invocation_id} has no side to compare")
         return side
+
+    @property
+    def identity(self) -> TargetIdentity:
+        """Return the identity of `side`."""
+        side = self.side
+        return TargetIdentity(side.deployment, side.environment, side.resource, self.agent)
 
 
 def merge_config(*layers: JsonObject) -> dict[str, Any]:
@@ -233,6 +272,19 @@ def _pick_highest_priority(
     return candidates[0]
 
 
+def list_argo_clusters(resources: Sequence[Resource]) -> tuple[JsonObject, ...]:
+    """Describe the resources whose metadata has the label of an Argo CD cluster."""
+    return tuple(
+        {
+            "name": resource.name,
+            "labels": dict(resource.metadata),
+            **{key: resource.config[key] for key in _CLUSTER_KEYS if key in resource.config},
+        }
+        for resource in resources
+        if resource.metadata.get(CLUSTER_LABEL) == "cluster"
+    )
+
+
 @dataclass(frozen=True, slots=True)
 class SideBuilder:
     """Builds the `Side` objects of one deployment. `source` is the commit that defines it."""
@@ -240,6 +292,7 @@ class SideBuilder:
     deployment: Deployment
     matches: SelectorMatcher
     source: Source | None = None
+    clusters: tuple[JsonObject, ...] = ()
 
     def build_side(
         self,
@@ -266,4 +319,5 @@ class SideBuilder:
             source=self.source,
             inventory_variables=None if variables is None else resolved,
             request_config=request_config or {},
+            clusters=self.clusters,
         )

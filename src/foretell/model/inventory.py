@@ -9,8 +9,12 @@ from datetime import timedelta
 from enum import StrEnum
 from typing import Any
 
+from foretell.model.finding import Severity
 from foretell.model.override import OverrideRequirement
 from foretell.model.plan import AgentId, DeploymentId, EnvironmentId, JsonObject, ResourceId
+
+CLUSTER_LABEL = "argocd.argoproj.io/secret-type"
+"""With the value `cluster`, marks a Secret or a resource as a cluster of Argo CD."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,11 +60,15 @@ class CompareSettings:
     `mask_names` and `show_names` are case-insensitive globs for field names. The values of matching
     fields are masked or shown, whether or not they look like secrets. Changes that `ignore` hides
     are still counted in reports.
+
+    `checks` gives the findings of a check another severity, or turns it off (None). The last entry
+    of a check counts.
     """
 
     ignore: tuple[IgnoreEntry, ...] = ()
     mask_names: tuple[str, ...] = ()
     show_names: tuple[str, ...] = ()
+    checks: tuple[tuple[str, Severity | None], ...] = ()
 
 
 COMPARE_ALL = CompareSettings()
@@ -196,6 +204,9 @@ class Policy:
 
     Overriding a denial takes `overrides_count` people with the role `overrides_role`. If that role
     is "", nobody can override.
+
+    A mandatory rule blocks a change that it can't see completely, unless `warns_if_incomplete`.
+    `undeployed_paths` are globs for files that don't block although no target reads them.
     """
 
     id: str
@@ -204,6 +215,8 @@ class Policy:
     rules: tuple["PolicyRule", ...] = ()
     overrides_role: str = ""
     overrides_count: int = 1
+    warns_if_incomplete: bool = False
+    undeployed_paths: tuple[str, ...] = ()
 
     @property
     def ref(self) -> str:

@@ -49,12 +49,14 @@ class ResourceCounts:
     """Counts of changed objects. A replacement counts as one `add` and one `delete`.
 
     An object that is removed from the deployment but stays in the cluster counts only as `kept`.
+    A change that the object's owner doesn't make counts only as `unapplied`.
     """
 
     add: int = 0
     modify: int = 0
     delete: int = 0
     kept: int = 0
+    unapplied: int = 0
 
     def __add__(self, other: "ResourceCounts") -> "ResourceCounts":
         return ResourceCounts(
@@ -62,6 +64,7 @@ class ResourceCounts:
             self.modify + other.modify,
             self.delete + other.delete,
             self.kept + other.kept,
+            self.unapplied + other.unapplied,
         )
 
 
@@ -244,7 +247,10 @@ def count_changes(changes: Iterable[ResourceChange]) -> ResourceCounts:
     """Count the objects that are added, modified, deleted, or removed but kept in the cluster."""
     total = ResourceCounts()
     for change in changes:
-        total += ResourceCounts(kept=1) if change.is_kept else _COUNTS_BY_ACTION[change.action]
+        if not change.is_applied:
+            total += ResourceCounts(unapplied=1)
+        else:
+            total += ResourceCounts(kept=1) if change.is_kept else _COUNTS_BY_ACTION[change.action]
     return total
 
 
@@ -407,7 +413,7 @@ def choose_exit_code(
     """Return the exit code of `foretell plan`.
 
     - 1: an error, or no target is selected and `allow_empty` is False
-    - 3: a mandatory rule denied a change
+    - 3: a mandatory rule denied a change, or a finding says that it will fail
     - 2: a target has changes or an unknown result, and `detailed` is True
     - 0: everything else
     """
@@ -464,6 +470,7 @@ def describe_counts(counts: ResourceCounts) -> str:
         (counts.modify, "modified"),
         (counts.delete, "deleted"),
         (counts.kept, "kept"),
+        (counts.unapplied, "not applied"),
     )
     return ", ".join(f"{count} {label}" for count, label in parts if count)
 
@@ -474,6 +481,9 @@ def format_summary_line(targets: Sequence[TargetRollup], summary: Summary) -> st
         return "no target selected"
     line = f"{summary.changed} of {pluralize(summary.total, 'target')} affected"
     resource_counts = _describe_resource_counts(count_distinct_changes(targets))
+    verdicts = (verdict for target in targets for verdict in target.verdicts)
+    failures = sum(count_denials(verdict) for verdict in verdicts if verdict.is_finding)
+    violations = summary.violations - failures
     has_several_errors = summary.validation_errors > 1
     noun = "objects" if summary.suppressed > 1 else "object"
     problems = [
@@ -483,7 +493,8 @@ def format_summary_line(targets: Sequence[TargetRollup], summary: Summary) -> st
             (summary.unknown, "unknown"),
             (summary.unsupported, "not supported"),
             (summary.computing, describe_unsettled(targets)),
-            (summary.violations, "violations" if summary.violations > 1 else "violation"),
+            (failures, "changes will fail" if failures > 1 else "change will fail"),
+            (violations, "violations" if violations > 1 else "violation"),
             (summary.overridden, "overridden"),
             (summary.validation_errors, "rules errored" if has_several_errors else "rule errored"),
             (summary.suppressed, f"{noun} with only suppressed changes"),

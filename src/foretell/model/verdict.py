@@ -4,14 +4,16 @@ A verdict is *passed* only if its rule was evaluated and denied nothing. A rule 
 evaluate fails the check, and without rules there is no verdict.
 """
 
+from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import asdict, dataclass, field
+from dataclasses import asdict, dataclass, field, replace
 from enum import StrEnum
 from typing import Any
 
 from foretell.errors import InvalidRequest
 from foretell.model.context import DispatchContext
 from foretell.model.digest import digest
+from foretell.model.finding import Finding, Severity
 from foretell.model.inventory import Policy
 from foretell.model.override import (
     NOT_OVERRIDABLE,
@@ -21,6 +23,8 @@ from foretell.model.override import (
     list_overriders,
 )
 from foretell.model.plan import JsonObject
+from foretell.model.result import KindChanges
+from foretell.model.roles import Role
 from foretell.model.target import SelectorMatcher
 
 RESERVED_INPUT_KEYS = frozenset(
@@ -31,13 +35,17 @@ RESERVED_INPUT_KEYS = frozenset(
         "resource",
         "proposed_version",
         "current_version",
+        "findings",
     }
 )
 """Top-level keys of the policy document that can't be names of kinds."""
+FINDINGS_POLICY = "findings"
+"""The built-in policy whose rules are the checks. It denies findings with the severity `fails`."""
+_INCOMPLETE = "the rule can't see all changes of this target"
 
 
 class VerdictStatus(StrEnum):
-    """The outcome of one rule for one invocation."""
+    """The outcome of one rule for one invocation, the worst last."""
 
     PASSED = "passed"
     DENIED = "denied"
@@ -58,6 +66,7 @@ class Rule:
     mandatory: bool = True
     override_requirement: OverrideRequirement = NOT_OVERRIDABLE
     error: str = ""
+    warns_if_incomplete: bool = False
 
     def digest(self) -> str:
         """Return a digest that changes whenever the rule does."""
@@ -92,6 +101,11 @@ class Verdict:
     rule_digest: str = field(default="", compare=False)
 
     @property
+    def is_finding(self) -> bool:
+        """Whether it stands for findings, which reports show in their own place."""
+        return self.policy == FINDINGS_POLICY
+
+    @property
     def overridden_by(self) -> tuple[str, ...]:
         """The people who overrode this denial. Empty until the required number is reached."""
         is_denied = self.status is VerdictStatus.DENIED
@@ -105,17 +119,6 @@ class Verdict:
         if self.status is VerdictStatus.ERRORED:
             return True
         return self.status is VerdictStatus.DENIED and self.mandatory and not self.overridden_by
-
-
-def make_selector_scope(context: DispatchContext) -> dict[str, Any]:
-    """Return the values that a policy's selector can use."""
-    side, agent = context.side, context.agent
-    return {
-        "deployment": side.deployment,
-        "environment": side.environment,
-        "resource": side.resource,
-        "jobAgent": {"id": agent.id, "name": agent.name, "type": agent.type},
-    }
 
 
 def find_rules(
@@ -150,6 +153,7 @@ def list_rules(policy: Policy, error: str = "") -> tuple[Rule, ...]:
             mandatory=rule.mandatory,
             override_requirement=policy.override_requirement,
             error=error,
+            warns_if_incomplete=policy.warns_if_incomplete,
         )
         for rule in policy.rules
     )
@@ -165,11 +169,14 @@ class KindDocument:
     changes: tuple[JsonObject, ...] = ()
 
 
-def build_rule_input(context: DispatchContext, kinds: Mapping[str, KindDocument]) -> dict[str, Any]:
+def build_rule_input(
+    context: DispatchContext, kinds: Mapping[str, KindDocument], findings: Iterable[Finding] = ()
+) -> dict[str, Any]:
     """Return the input of policy rules. Each kind of result, such as `manifest`, is a key."""
     side = context.side
     return {
         **{kind: _document_to_dict(document) for kind, document in kinds.items()},
+        "findings": [asdict(item) | {"severity": item.severity.value} for item in findings],
         "agent_type": context.agent.type,
         "deployment": dict(side.deployment),
         "environment": dict(side.environment),
@@ -189,6 +196,24 @@ def _document_to_dict(document: KindDocument) -> dict[str, Any]:
     }
 
 
+def judge_findings(results: Iterable[KindChanges]) -> tuple[Verdict, ...]:
+    """Return a mandatory denial for each check with a finding that fails. An admin can override."""
+    messages = defaultdict[str, list[str]](list)
+    for finding in (finding for result in results for finding in result.findings):
+        if finding.severity is Severity.FAILS:
+            messages[finding.check].append(finding.message)
+    return tuple(
+        Verdict(
+            FINDINGS_POLICY,
+            check,
+            VerdictStatus.DENIED,
+            denials=tuple(map(Denial, texts)),
+            override_requirement=OverrideRequirement(Role.ADMIN.value),
+        )
+        for check, texts in sorted(messages.items())
+    )
+
+
 def make_errored_verdicts(rules: Sequence[Rule], message: str) -> tuple[Verdict, ...]:
     """Return an errored verdict for each rule."""
     return tuple(
@@ -202,3 +227,31 @@ def make_errored_verdicts(rules: Sequence[Rule], message: str) -> tuple[Verdict,
         )
         for rule in rules
     )
+
+
+def require_complete_input(verdict: Verdict, rule: Rule) -> Verdict:
+    """Return the verdict on a target whose changes the rule hasn't seen completely."""
+    if not rule.mandatory or verdict.status is not VerdictStatus.PASSED:
+        return verdict
+    if rule.warns_if_incomplete:
+        return replace(verdict, warnings=(*verdict.warnings, _INCOMPLETE))
+    message = (
+        f"{_INCOMPLETE}. Make the target plannable, or set onIncomplete to warn in the policy on "
+        "the target branch"
+    )
+    return replace(verdict, status=VerdictStatus.DENIED, denials=(Denial(message),))
+
+
+def make_skipped_verdict(rule: Rule) -> Verdict:
+    """Return the verdict on a target that may change, but that no agent has planned."""
+    (verdict,) = make_errored_verdicts([rule], rule.error)
+    if not rule.error:
+        verdict = require_complete_input(replace(verdict, status=VerdictStatus.PASSED), rule)
+    return replace(verdict, rule_digest=rule.digest())
+
+
+def merge_verdicts(verdicts: Iterable[Verdict]) -> tuple[Verdict, ...]:
+    """Return the worst verdict of each rule, sorted by policy and name."""
+    ranked = sorted(verdicts, key=lambda verdict: list(VerdictStatus).index(verdict.status))
+    worst = {(verdict.policy, verdict.rule): verdict for verdict in ranked}
+    return tuple(worst[key] for key in sorted(worst))

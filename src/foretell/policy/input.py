@@ -6,9 +6,10 @@ from typing import Any, Final
 
 from foretell.errors import InvalidRequest
 from foretell.model.context import DispatchContext
+from foretell.model.finding import sort_findings
 from foretell.model.impact import get_impact
 from foretell.model.plan import JsonObject
-from foretell.model.result import ChangeValues, KindResult, ResourceChange
+from foretell.model.result import Action, ChangeValues, KindResult, ResourceChange
 from foretell.model.verdict import KindDocument, build_rule_input
 from foretell.secrets.masking import Secrets
 from foretell.secrets.names import SecretNames
@@ -27,7 +28,9 @@ def make_policy_input(context: DispatchContext, results: Sequence[KindResult]) -
     Raises InvalidRequest if manifests can't be parsed. Otherwise, a rule that looks for objects
     would find none and pass. The error doesn't quote any values from the manifests.
     """
-    document = build_rule_input(context, {result.kind: _parse_result(result) for result in results})
+    kinds: dict[str, KindDocument] = {result.kind: _parse_result(result) for result in results}
+    findings = sort_findings(finding for result in results for finding in result.findings)
+    document = build_rule_input(context, kinds, findings)
     resource = document["resource"]
     if "config" in resource:  # it may contain a literal password instead of a secret reference
         names = SecretNames(context.compare.mask_names, context.compare.show_names)
@@ -46,6 +49,9 @@ def _parse_result(result: KindResult) -> KindDocument:
             f"cannot evaluate rules: the {result.kind!r} text can't be parsed as Kubernetes "
             f"objects: {error.message}"
         ) from error
+    if variants := result.unmasked and result.unmasked.variants:
+        changes += tuple(_format_change(item.change, item.values) for item in variants)
+        proposed = [*proposed, *(value for item in variants for value in item.values.after)]
     return KindDocument(current, proposed, result.has_changes, changes)
 
 
@@ -76,11 +82,12 @@ def _parse_change_values(result: KindResult) -> Sequence[ChangeValues]:
 
 
 def _format_change(change: ResourceChange, values: ChangeValues) -> JsonObject:
+    is_only_ignored = change.action is Action.NO_OP and change.is_suppressed and values.fields
     return {
         "kind": change.kind,
         "name": values.name,
         "namespace": values.namespace,
-        "action": change.action.value,
+        "action": (Action.MODIFY if is_only_ignored else change.action).value,
         "file": change.file or None,
         "before": values.before,
         "after": values.after,
@@ -97,6 +104,9 @@ def _format_change(change: ResourceChange, values: ChangeValues) -> JsonObject:
         ],
         "immutable_fields": list(change.immutable_fields),
         "hook_phases": list(change.hook_phases),
+        "effect": change.effect.value,
+        "reason": change.reason,
+        "owner": change.owner,
         "kept": change.is_kept,
         "forgotten": change.is_forgotten,
         "regenerated": change.is_regenerated,

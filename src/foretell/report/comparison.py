@@ -15,9 +15,11 @@ from foretell.model.rollup import (
     aggregate_target,
 )
 from foretell.model.summary import Summary, describe_changes, summarize
+from foretell.model.verdict import judge_findings
 from foretell.report.diff_groups import DiffGroup, group_diffs
 from foretell.report.document import make_change_document
 from foretell.report.edits import Edit, count_images, group_edits
+from foretell.report.findings import FindingLine, list_finding_lines
 from foretell.report.rows import ChangeRow, list_table_rows
 from foretell.text.wording import format_count
 
@@ -38,6 +40,10 @@ class TargetReport:
     @cached_property
     def edits(self) -> tuple[Edit, ...]:
         return group_edits([self.target])
+
+    @property
+    def finding_lines(self) -> list[FindingLine]:
+        return list_finding_lines([self.target])
 
     @property
     def headline(self) -> str:
@@ -70,12 +76,15 @@ class TargetReport:
 
     def make_document(self, *, full: bool = False) -> dict[str, Any]:
         """Return the JSON document. With `full`, each change includes `before` and `after`."""
+        counts = asdict(self.summary.resource_changes)
+        del counts["unapplied"]  # only an owner can withhold a change
         return {
             "hasChanges": self.target.has_changes,
+            "findings": self.target.findings,
             "images": list(count_images(self.edits)),
             "changes": [make_change_document(item, full=full) for item in self.target.resources],
             "summary": {
-                **asdict(self.summary.resource_changes),
+                **counts,
                 **asdict(self.summary.line_changes),
                 "suppressed": self.summary.suppressed,
                 "unknown": self.unknown_objects,
@@ -103,7 +112,13 @@ def make_unnamed_target(result: ResultState) -> TargetRollup:
         resource_name="",
         resource_identifier="",
         invocations=(
-            InvocationState(InvocationId(""), agent, Status.COMPLETED, results=(result,)),
+            InvocationState(
+                InvocationId(""),
+                agent,
+                Status.COMPLETED,
+                results=(result,),
+                verdicts=judge_findings([result]),
+            ),
         ),
     )
     return aggregate_target(target)

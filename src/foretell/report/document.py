@@ -14,6 +14,7 @@ import msgspec
 from foretell.errors import InvalidRequest
 from foretell.model.commit import CommitReport, Coverage
 from foretell.model.context import AgentRef
+from foretell.model.finding import Finding
 from foretell.model.impact import describe_change, get_impact
 from foretell.model.override import NOT_OVERRIDABLE, Override, OverrideRequirement
 from foretell.model.plan import (
@@ -30,6 +31,7 @@ from foretell.model.plan import (
 )
 from foretell.model.result import (
     Action,
+    Effect,
     Impact,
     Kind,
     KindResult,
@@ -98,6 +100,7 @@ class ChangeDocument(Document, kw_only=True):
 
     `impact` is the change's risk category, and `summary` describes its most important field.
     `tags` are the labels that reports show: the facts, such as `isKept`, in words, and the `notes`.
+    `effect` is what happens to the deployed object, and `reason` says why or when.
     """
 
     kind: str
@@ -121,6 +124,10 @@ class ChangeDocument(Document, kw_only=True):
     is_forgotten: bool = False
     is_regenerated: bool = False
     is_suppressed: bool = False
+    is_applied: bool = True
+    effect: Effect | None = None
+    reason: str = ""
+    owner: str = ""
 
 
 class TargetChangeDocument(ChangeDocument, kw_only=True):
@@ -144,7 +151,11 @@ class DiffDocument(Document, kw_only=True):
 
 
 class ResultDocument(Document, kw_only=True):
-    """The result of one kind, without the current and proposed text."""
+    """The result of one kind, without the current and proposed text.
+
+    `approval` is the hash for `foretell apply`. While a rule blocks the target, it's left out, and
+    `contentHash` is empty.
+    """
 
     id: Id
     kind: str
@@ -152,11 +163,13 @@ class ResultDocument(Document, kw_only=True):
     has_changes: bool | None
     content_hash: str = ""
     plan_key_id: str | None = None
+    approval: str | msgspec.UnsetType = msgspec.UNSET
     additions: int = 0
     deletions: int = 0
     suppressed: int = 0
     diff: str | None = None
     fields: tuple[FieldChange, ...] = ()
+    findings: tuple[Finding, ...] = ()
 
 
 class VerdictDocument(Document, kw_only=True):
@@ -218,6 +231,7 @@ class TargetDocument(Document, kw_only=True):
     message: str | None = None
     has_changes: bool | None
     affected: bool = True
+    findings: tuple[Finding, ...] = ()
     diff: DiffDocument | None
     agents: tuple[AgentDocument, ...]
 
@@ -287,12 +301,16 @@ class TerraformPlanDocument(Document, kw_only=True):
 
 
 class ChangedFileDocument(Document, kw_only=True):
-    """A changed file, and the ids of the plan's targets that read it."""
+    """A changed file, and the ids of the plan's targets that read it.
+
+    `blocks` is set if it fails the check, because no rule can see its effect.
+    """
 
     path: str
     coverage: Coverage
     targets: tuple[Id, ...] = ()
     note: str = ""
+    blocks: bool | msgspec.UnsetType = msgspec.UNSET
 
 
 class PlanDocument(Document, kw_only=True):
@@ -304,7 +322,8 @@ class PlanDocument(Document, kw_only=True):
     `terraformPlans` lists the unfinished TerraformPlans whose hash matches a result. It's null if
     the server can't read the cluster.
 
-    Only `foretell plan --local` sets `changedFiles` and `questions`.
+    Only `foretell plan --local` sets `changedFiles` and `questions`. With `--comment`, it sets
+    `inventoryChanges` if there are any.
     """
 
     id: Id
@@ -328,6 +347,7 @@ class PlanDocument(Document, kw_only=True):
     terraform_plans: tuple[TerraformPlanDocument, ...] | msgspec.UnsetType | None = msgspec.UNSET
     changed_files: tuple[ChangedFileDocument, ...] | msgspec.UnsetType = msgspec.UNSET
     questions: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET
+    inventory_changes: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET
 
 
 class PlanEndDocument(Document, kw_only=True):
@@ -428,13 +448,24 @@ def make_commit_documents(report: CommitReport) -> list[PlanDocument]:
     for plan in report.plans:
         target_ids = {rollup.target.id for rollup in plan.targets}
         files = tuple(
-            ChangedFileDocument(path=file.path, coverage=file.coverage, targets=ids, note=file.note)
+            ChangedFileDocument(
+                path=file.path,
+                coverage=file.coverage,
+                targets=ids,
+                note=file.note,
+                blocks=file.blocks or msgspec.UNSET,
+            )
             for file in report.files
             if (ids := tuple(filter(target_ids.__contains__, file.targets))) or not file.targets
         )
         document = make_report_document(plan)
         documents.append(
-            msgspec.structs.replace(document, changed_files=files, questions=report.questions)
+            msgspec.structs.replace(
+                document,
+                changed_files=files,
+                questions=report.questions,
+                inventory_changes=report.inventory_changes or msgspec.UNSET,
+            )
         )
     return documents
 
@@ -523,6 +554,7 @@ def make_target_document(rollup: TargetRollup, mode: DiffMode = DiffMode.FULL) -
         message=rollup.message or None,
         has_changes=rollup.has_changes,
         affected=rollup.is_affected,
+        findings=rollup.findings,
         diff=_make_diff_document(rollup, mode),
         agents=tuple(_make_agent_document(agent, mode) for agent in rollup.agents),
     )
@@ -582,11 +614,13 @@ def _make_result_document(result: ResultState, mode: DiffMode) -> ResultDocument
         has_changes=result.has_changes,
         content_hash=result.content_hash,
         plan_key_id=result.plan_key_id or None,
+        approval=result.approval or msgspec.UNSET,
         additions=result.additions,
         deletions=result.deletions,
         suppressed=result.suppressed,
         diff=result.diff if mode is DiffMode.FULL else None,
         fields=result.fields if mode is DiffMode.FULL else (),
+        findings=result.findings,
     )
 
 
@@ -599,7 +633,7 @@ def make_full_result_document(
         kind=result.kind,
         status=status,
         has_changes=result.has_changes,
-        content_hash=result.content_hash,
+        content_hash="" if result.approval else result.content_hash,  # a rule may block it
         current=result.current,
         proposed=result.proposed,
         diff=result.diff,
@@ -741,12 +775,14 @@ def _read_result(document: ResultDocument, changes: tuple[ResourceChange, ...]) 
         has_changes=document.has_changes,
         content_hash=document.content_hash,
         plan_key_id=document.plan_key_id or "",
+        approval=document.approval or "",
         diff=document.diff,
         additions=document.additions,
         deletions=document.deletions,
         resources=changes,
         suppressed=document.suppressed,
         fields=document.fields,
+        findings=document.findings,
     )
 
 

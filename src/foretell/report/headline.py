@@ -12,6 +12,7 @@ from foretell.model.rollup import TargetRollup
 from foretell.model.summary import Summary
 from foretell.model.verdict import VerdictStatus
 from foretell.report.edits import is_partly_unknown
+from foretell.report.findings import is_breaking, is_failing, list_changes_without_failure
 from foretell.text.wording import format_count, join_names
 
 
@@ -94,12 +95,26 @@ def build_commit_headline(report: CommitReport) -> list[Clause]:
     if count := sum(map(is_partly_unknown, report.targets)):
         text = format_count(count, "target is partly unknown", "targets are partly unknown")
         clauses.append(Clause(text, DisplayStatus.UNKNOWN))
-    if count := len(report.uncovered_files):
-        text = format_count(count, "changed file is not covered", "changed files are not covered")
-        clauses.append(Clause(text, DisplayStatus.UNKNOWN))
+    blocked, uncovered = _describe_files(report)
+    clauses = [*blocked, *clauses, *uncovered]
+    if report.inventory_changes:
+        text = "the inventory changes" if clauses else "The inventory changes"
+        clauses.append(Clause(text, DisplayStatus.CHANGED))
     if not report.plans:
         return clauses or [Clause("There is no deployment to plan", DisplayStatus.UNKNOWN)]
     return [*clauses, _describe_result(summary)] if summary.changed or not clauses else clauses
+
+
+def _describe_files(report: CommitReport) -> tuple[list[Clause], list[Clause]]:
+    """Return a clause about the files that block, and one about the others that aren't covered."""
+    blocked, uncovered = [], []
+    if count := len(report.blocking_files):
+        text = format_count(count, "file blocks this", "files block this")
+        blocked.append(Clause(text, DisplayStatus.BLOCKED))
+    if count := len(report.uncovered_files) - count:
+        text = format_count(count, "changed file is not covered", "changed files are not covered")
+        uncovered.append(Clause(text, DisplayStatus.UNKNOWN))
+    return blocked, uncovered
 
 
 def format_headline(clauses: Sequence[Clause]) -> str:
@@ -110,14 +125,15 @@ def format_headline(clauses: Sequence[Clause]) -> str:
 
 def changes_immutable_field(target: TargetRollup) -> bool:
     """Return whether the target gets an update that its API server rejects."""
-    return any(change.immutable_fields for change in target.resources)
+    return any(change.is_refused for change in list_changes_without_failure(target))
 
 
 def _list_problems(
     summary: Summary, targets: Sequence[TargetRollup]
 ) -> Iterator[tuple[str, DisplayStatus]]:
-    if summary.blocking:
-        yield _describe_denials(summary, targets), DisplayStatus.BLOCKED
+    yield from _list_findings(targets)
+    if summary.blocking and (denials := _describe_denials(summary, targets)):
+        yield denials, DisplayStatus.BLOCKED
     if summary.validation_errors:
         text = f"{format_count(summary.validation_errors, 'rule evaluation')} failed"
         yield text, DisplayStatus.BLOCKED
@@ -135,15 +151,25 @@ def _list_problems(
         yield text, DisplayStatus.UNKNOWN
 
 
+def _list_findings(targets: Sequence[TargetRollup]) -> Iterator[tuple[str, DisplayStatus]]:
+    if count := sum(map(is_failing, targets)):
+        yield f"{format_count(count, 'target')} will fail", DisplayStatus.BLOCKED
+    if count := sum(map(is_breaking, targets)):
+        text = format_count(count, "target breaks something", "targets break something")
+        yield text, DisplayStatus.DELETES
+
+
 def _describe_denials(summary: Summary, targets: Sequence[TargetRollup]) -> str:
     rules = {
         (verdict.policy, verdict.rule)
         for target in targets
         for verdict in target.verdicts
-        if verdict.blocks and verdict.status is VerdictStatus.DENIED
+        if verdict.blocks and verdict.status is VerdictStatus.DENIED and not verdict.is_finding
     }
     if rules:
         return format_count(len(rules), "rule denies this", "rules deny this")
+    if any(map(is_failing, targets)):
+        return ""
     return format_count(summary.blocking, "violation blocks this", "violations block this")
 
 

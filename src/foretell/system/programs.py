@@ -1,4 +1,4 @@
-"""Find helm, kustomize, OPA and OpenTofu: the setting, then PATH, then a pinned download.
+"""Find helm, helmfile, kustomize, OPA and OpenTofu: the setting, then PATH, then a pinned download.
 
 Downloads come from the channel conda-forge. `programs.json` pins each package by version and
 SHA-256, so neither the channel nor a mirror has to be trusted. See ADR 22.
@@ -6,6 +6,7 @@ SHA-256, so neither the channel nor a mirror has to be trusted. See ADR 22.
 
 import asyncio
 import hashlib
+import os
 import platform
 import re
 import sys
@@ -39,23 +40,34 @@ _URL: Final = re.compile(r"\b\w++://[^\s)]+")
 
 @dataclass(frozen=True, slots=True)
 class Program:
-    """`name` is the executable. `alternatives` are used if they're on PATH and `name` isn't."""
+    """`name` is the executable. `alternatives` are used if they're on PATH and `name` isn't.
+
+    `folder_variable` is an environment variable with a folder that is searched before PATH.
+    """
 
     name: str
     advice: str
     alternatives: tuple[str, ...] = ()
+    folder_variable: str = ""
 
 
 HELM: Final = Program("helm", "Install helm 3.17 or newer on PATH, or set FORETELL_HELM")
+HELMFILE: Final = Program(
+    "helmfile", "Install helmfile 1.5 or newer on PATH, or set FORETELL_HELMFILE"
+)
 KUSTOMIZE: Final = Program(
     "kustomize", "Install kustomize 5 or kubectl on PATH, or set FORETELL_KUSTOMIZE", ("kubectl",)
 )
 OPA: Final = Program("opa", "Install opa 1.0 or newer on PATH, or set FORETELL_OPA")
 TOFU: Final = Program("tofu", "Install OpenTofu on PATH")
+KUBE_APISERVER, ETCD = (
+    Program(name, "Install it on PATH, or set KUBEBUILDER_ASSETS", (), "KUBEBUILDER_ASSETS")
+    for name in ("kube-apiserver", "etcd")
+)
 
 
 @dataclass(frozen=True, slots=True)
-class Archive:
+class PackageFile:
     """The file of a package for one platform, such as `osx-arm64`."""
 
     platform: str
@@ -69,9 +81,9 @@ class Pin:
 
     package: str
     version: str
-    archives: tuple[Archive, ...]
+    archives: tuple[PackageFile, ...]
 
-    def get_archive(self) -> Archive:
+    def get_archive(self) -> PackageFile:
         """Return the archive for this machine. Raises Unavailable if there is none."""
         machine = f"{platform.system()} {platform.machine()}"
         for archive in self.archives:
@@ -95,22 +107,34 @@ class Programs:
         self, settings: "Settings", *, on_server: bool = False, pins_file: Path = PINS_FILE
     ) -> None:
         self._settings, self._on_server, self._pins_file = settings, on_server, pins_file
-        self._paths = {HELM: settings.helm, KUSTOMIZE: settings.kustomize, OPA: settings.opa}
+        self._paths = {
+            HELM: settings.helm,
+            HELMFILE: settings.helmfile,
+            KUSTOMIZE: settings.kustomize,
+            OPA: settings.opa,
+        }
         self._lock = asyncio.Lock()
         self._failures: dict[Program, tuple[float, str]] = {}
 
-    async def find(self, program: Program) -> Path:
-        """Return the executable. Raises InvalidRequest if it's missing and can't be downloaded."""
+    async def find(self, program: Program, variant: str = "") -> Path:
+        """Return the executable. Raises InvalidRequest if it's missing and can't be downloaded.
+
+        `variant` is the version to download if it's pinned too, such as `1.32`.
+        """
         if configured := self._paths.get(program):
             return configured
+        folder = os.environ.get(program.folder_variable)
+        if folder and (installed := search_path(os.path.join(folder, program.name))):
+            return installed
         for name in (program.name, *program.alternatives):
             if installed := search_path(name):
                 return installed
-        return await self.find_pinned(program)
+        return await self.find_pinned(program, variant)
 
-    async def find_pinned(self, program: Program) -> Path:
+    async def find_pinned(self, program: Program, variant: str = "") -> Path:
         """Return the pinned version from the cache, or download it. Raises InvalidRequest."""
-        pin = read_pins(self._pins_file)[program.name]
+        pins = read_pins(self._pins_file)
+        pin = pins.get(f"{program.name}-{variant}") or pins[program.name]
         path = (
             self._settings.cache_dir / "programs" / f"{program.name}-{pin.version}" / program.name
         )
@@ -149,7 +173,7 @@ def _make_missing_error(program: Program, reason: str) -> InvalidRequest:
     )
 
 
-async def download_executable(channel: str, archive: Archive, destination: Path) -> None:
+async def download_executable(channel: str, archive: PackageFile, destination: Path) -> None:
     """Download a package, and atomically move its executable of that name to `destination`.
 
     `channel` is a name or a URL. No conda configuration is read. Raises Unavailable.

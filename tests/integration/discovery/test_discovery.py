@@ -298,7 +298,46 @@ def test_a_chart_of_applications_is_planned_for_each_environment(discover: Disco
 
 def test_the_charts_of_a_helmfile_are_not_planned_on_their_own(discover: Discover) -> None:
     helmfile = "releases:\n- name: web\n  chart: ../charts/{{ .Release.Name }}"
-    assert list_paths(discover({**CHART, "deploy/helmfile.yaml.gotmpl": helmfile})) == []
+    assert list_paths(discover({**CHART, "deploy/helmfile.yaml.gotmpl": helmfile})) == [
+        "deploy/helmfile.yaml.gotmpl"
+    ]
+
+
+@pytest.mark.parametrize(
+    ("files", "targets"),
+    [
+        (
+            {"helmfile.yaml": "environments: {prod: {values: [a]}, dev: {}}\n---\nreleases: []"},
+            {"fleet/dev/fleet": "helmfile.yaml", "fleet/prod/fleet": "helmfile.yaml"},
+        ),
+        (
+            {
+                "web/helmfile.d/a.yaml": "bases: [../envs.yaml]\n---\nreleases: []",
+                "web/helmfile.d/b.yaml.gotmpl": "helmfiles:\n- path: ../../apps/*/helmfile.yaml",
+                "web/envs.yaml": "environments:\n{{ if true }}\n  prod:\n    values: []\n{{ end }}",
+                "apps/db/helmfile.yaml": "helmfiles: [more.yaml]",
+                "apps/db/more.yaml": "releases:\n- chart: ../../charts/web",
+                **CHART,
+            },
+            {"web/prod/web": "web/helmfile.d", "web/default/web": "web/helmfile.d"},
+        ),
+        ({"db/helmfile-prod.yaml": "releases: []"}, {"db/prod/db": "db/helmfile-prod.yaml"}),
+    ],
+)
+def test_a_helmfile_has_a_target_for_each_environment(
+    discover: Discover, files: Files, targets: dict[str, str]
+) -> None:
+    assert list_targets(discover(files).head) == targets
+
+
+def test_a_chart_of_argo_cd_and_of_a_helmfile_is_planned_for_both(discover: Discover) -> None:
+    application = manifest("Application", "web", source={"repoURL": URL, "path": "charts/web"})
+    files = {
+        **CHART,
+        "apps/web.yaml": application,
+        "helmfile.yaml": "releases: [{chart: charts/web}]",
+    }
+    assert sorted(list_paths(discover(files))) == ["apps", "helmfile.yaml"]
 
 
 @pytest.mark.parametrize(
@@ -327,6 +366,18 @@ def test_terraform_is_opt_in(discover: Discover) -> None:
     settings = "discovery: {overrides: {infra: {plan: {enabled: true, timeout: 5m}}}}"
     found = discover(files | {"infra/prod.tfvars": "", "inventory.yaml": settings})
     assert list_targets(found.head) == {"infra/prod/infra": "infra prod.tfvars"}
+
+
+@pytest.mark.parametrize(("name", "expected"), [("terraform.workspace", "prod"), ("var.a", None)])
+def test_terraform_workspaces(discover: Discover, name: str, expected: str | None) -> None:
+    files = {
+        "infra/main.tf": f'provider "aws" {{ profile = {name} }}',
+        "infra/prod.tfvars": "",
+        "inventory.yaml": "discovery: {overrides: {infra: {plan: {enabled: true}}}}",
+    }
+    resources = discover(files, {"infra/dev.tfvars": ""}).head.inventory.resources
+    workspaces = {item.metadata["environment"]: item.config["workspace"] for item in resources}
+    assert workspaces == {"prod": expected, "dev": None}
 
 
 def test_an_inventory_without_deployments_adds_to_discovery(discover: Discover) -> None:
@@ -392,6 +443,24 @@ def test_a_flux_instance_names_a_cluster(discover: Discover) -> None:
     assert list_paths(discover(files)) == ["clusters/eu"]
 
 
+def test_a_resource_set_owns_the_paths_of_its_templates(discover: Discover) -> None:
+    config_map = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\n"
+    files = {
+        "clusters/eu/tenants.yaml": "apiVersion: fluxcd.controlplane.io/v1\nkind: ResourceSet\n"
+        "metadata: {name: a}\nspec:\n  resources:\n  - kind: Kustomization\n"
+        "    spec: {path: ./tenants/<< inputs.team >>, sourceRef: {name: flux-system}}",
+        "tenants/red/a.yaml": config_map,
+    }
+    assert list_paths(discover(files)) == ["clusters/eu"]
+
+
+def test_a_hidden_manifest_is_planned_with_its_folder(discover: Discover) -> None:
+    config_map = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\n"
+    files = {"app/a.yaml": config_map, "app/.b.yaml": config_map, "app/.lint.yaml": "a: b"}
+    inventory = repr(discover(files).head.inventory)
+    assert (".lint.yaml" in inventory, ".b.yaml" in inventory) == (True, False)
+
+
 def test_values_are_found_beside_a_chart_but_not_in_an_application(discover: Discover) -> None:
     files = {
         **chart("services/api/chart"),
@@ -415,3 +484,39 @@ def test_only_its_own_kind_or_type_makes_a_component_or_a_library(discover: Disc
         "dapr/kustomization.yaml": "patches:\n  - target:\n      kind: Component",
     }
     assert list_paths(discover(files)) == ["dapr", "web"]
+
+
+def test_jsonnet_programs_with_kubernetes_objects_are_targets(discover: Discover) -> None:
+    files = {
+        **CHART,
+        "chartfile.yaml": "",
+        "jsonnetfile.json": "{}",
+        "environments/prod/main.jsonnet": "import 'web.libsonnet'",
+        "lib/web.libsonnet": "std.parseYaml(importstr 'web.yaml')",
+        "lib/web.yaml": DEPLOYMENT,
+        "vendor/a/environments/prod/main.jsonnet": "{apiVersion: 'v1'}",
+        "jobs/backup.jsonnet": "import 'job.jsonnet'",
+        "jobs/job.jsonnet": "{apiVersion: 'batch/v1'}",
+        "dashboards/main.jsonnet": "{title: 'Web'}",
+        "argocd/web.yaml": application("web", "web"),
+        "web/main.jsonnet": "{apiVersion: 'v1'}",
+    }
+    assert list_targets(discover(files).head) == {
+        "argocd/fleet/argocd": "argocd",
+        "fleet/prod/fleet": "environments/prod",
+        "jobs-backup/fleet/jobs-backup": "jobs/backup.jsonnet",
+    }
+
+
+def test_a_clusters_generator_gets_the_secrets_of_other_targets(discover: Discover) -> None:
+    secret = manifest("Secret", "a, labels: {argocd.argoproj.io/secret-type: cluster}")
+    generator = manifest("ApplicationSet", "all", generators=[{"clusters": {}}])
+    files = {f"argocd/{name}/set.yaml": generator for name in ("dev", "prod")}
+    files |= {f"secrets/{name}/a.yaml": secret for name in ("dev", "prod")}
+    resources = discover(files).head.inventory.resources
+    assert {item.config["path"]: item.config.get("clusterSecrets") for item in resources} == {
+        "argocd/dev": ["secrets/dev/a.yaml"],
+        "argocd/prod": ["secrets/prod/a.yaml"],
+        "secrets/dev": None,
+        "secrets/prod": None,
+    }

@@ -16,12 +16,15 @@ from structlog.testing import capture_logs
 
 from foretell.errors import InvalidRequest
 from foretell.system.programs import (
+    ETCD,
     HELM,
+    HELMFILE,
+    KUBE_APISERVER,
     KUSTOMIZE,
     OPA,
     PLATFORMS,
     TOFU,
-    Archive,
+    PackageFile,
     Pin,
     Programs,
     read_pins,
@@ -65,7 +68,7 @@ class Mirror:
 
     def make_programs(self, *, on_server: bool = False, **values: Any) -> Programs:
         sha256 = hashlib.sha256(make_package(b"pinned")).hexdigest()
-        archives = tuple(Archive(name, FILE, sha256) for name in PLATFORMS.values())
+        archives = tuple(PackageFile(name, FILE, sha256) for name in PLATFORMS.values())
         pins_file = self.folder / "pins.json"
         pins_file.write_bytes(
             msgspec.json.encode({"kustomize": Pin("kustomize", "1.2.3", archives)})
@@ -162,7 +165,19 @@ async def test_nothing_is_downloaded_for_a_platform_without_a_pin(
 
 def test_the_pinned_archives_have_the_pinned_versions() -> None:
     pins = read_pins()
-    assert set(pins) == {HELM.name, KUSTOMIZE.name, OPA.name, TOFU.name}
+    programs = (ETCD, HELM, HELMFILE, KUBE_APISERVER, KUSTOMIZE, OPA, TOFU)
+    assert {name.partition("-1.")[0] for name in pins} == {program.name for program in programs}
     for pin in pins.values():
         assert pin.archives
         assert all(a.file.startswith(f"{pin.package}-{pin.version}-") for a in pin.archives)
+
+
+@pytest.mark.parametrize(("variant", "version"), [("1.32", "1.32.3"), ("1.20", "1.34.3")])
+async def test_a_pinned_variant_comes_before_the_default(
+    tmp_path: Path, variant: str, version: str
+) -> None:
+    path = tmp_path / "programs" / f"kube-apiserver-{version}" / "kube-apiserver"
+    path.parent.mkdir(parents=True)
+    path.touch()
+    programs = Programs(Settings(cache_dir=tmp_path, download_programs=False))
+    assert await programs.find_pinned(KUBE_APISERVER, variant) == path

@@ -30,6 +30,7 @@ from tests.real.gitops import (
     manifest,
 )
 from tests.real.kubernetes.test_flux_and_argo_files import (
+    IN_DEFAULT,
     OWN_CHART,
     OWN_SOURCE,
     ROOT,
@@ -68,7 +69,7 @@ def count_runs(planner: Planner) -> dict[str, int]:
 
 
 def flux(name: str, **spec: Any) -> str:
-    return manifest("Kustomization", name, sourceRef=OWN_SOURCE, path=name, **spec)
+    return manifest("Kustomization", name, path=name, **IN_DEFAULT, **spec)
 
 
 def assert_unaffected(done: Done) -> None:
@@ -107,8 +108,24 @@ async def test_an_unrelated_change_renders_and_pulls_nothing(planner: Planner) -
 async def test_only_the_changed_source_is_rendered(planner: Planner) -> None:
     done = await planner.commit(FLEET, EDITED_CHART | README)
     assert list_changes(done) == ["modify ConfigMap/shop/chart"]
-    assert (done.changed_files, done.message, done.failure) == ((VALUES,), "", "")
+    assert (done.changed_files, done.failure) == ((VALUES,), "")
+    assert done.message == ""
     assert count_runs(planner) == {"template": 2}
+
+
+@pytest.mark.parametrize(("chart", "builds"), [("charts/web", 1), ("stable/queue", 0)])
+async def test_a_release_from_git_is_followed_only_if_this_repository_has_its_chart(
+    planner: Planner, chart: str, builds: int
+) -> None:
+    spec = {"spec": {"chart": chart, "sourceRef": OWN_SOURCE}}
+    files = {
+        **CHART,
+        ROOT: flux("releases"),
+        "releases/kustomization.yaml": "resources: [release.yaml]",
+        "releases/release.yaml": manifest("HelmRelease", "release", chart=spec),
+    }
+    assert_unaffected(await planner.commit(files, README))
+    assert count_runs(planner).get("build", 0) == builds
 
 
 async def test_all_renders_unaffected_sources_too(planner: Planner) -> None:
@@ -191,7 +208,8 @@ async def test_a_parents_unknown_variable_matters_to_a_changed_child(planner: Pl
         "apps/web.yaml": manifest("HelmRelease", "web", chart=OWN_CHART, values={"a": "${A}"}),
     }
     assert_unaffected(await planner.commit(files, README))
-    assert "Secrets aren't read" in (await planner.commit(files, EDITED_CHART)).message
+    done = await planner.commit(files, EDITED_CHART)
+    assert "a placeholder for a value from Secret/default/vars" in done.message
 
 
 async def test_a_variable_that_moves_to_a_secret_is_no_change(planner: Planner) -> None:
@@ -223,10 +241,15 @@ async def test_a_secret_of_an_unaffected_neighbor_is_masked(
     assert_absent(CANARY, repr(done))
 
 
-async def test_a_changed_source_ignore_is_unknown(planner: Planner) -> None:
-    files = {ROOT: flux("apps"), "apps/web.yaml": DEPLOYMENT}
+@pytest.mark.parametrize(
+    ("spec", "has_changes"), [({}, True), ({"postBuild": {"substitut": {}}}, None)]
+)
+async def test_a_source_ignore_is_an_input(
+    planner: Planner, spec: dict[str, Any], has_changes: bool | None
+) -> None:
+    files = {ROOT: flux("apps", **spec), "apps/web.yaml": DEPLOYMENT}
     done = await planner.commit(files, {".sourceignore": "web.yaml"})
-    assert (done.results[0].has_changes, done.changed_files) == (None, (".sourceignore",))
+    assert (done.results[0].has_changes, done.changed_files) == (has_changes, (".sourceignore",))
 
 
 async def test_a_plugin_shows_the_diff_of_its_files(planner: Planner) -> None:
@@ -247,7 +270,6 @@ async def test_a_plugin_shows_the_diff_of_its_files(planner: Planner) -> None:
         manifest("Kustomization", "web", sourceRef=OWN_SOURCE, path="overlays/${STAGE}"),
         flux("overlays/production", patchesJson6902=[{}]).replace("name: overlays/", "name: "),
         application(path="transformed"),
-        application(path="jsonnet"),
     ],
 )
 async def test_a_source_that_cannot_be_rendered_may_read_what_it_names(
@@ -257,7 +279,6 @@ async def test_a_source_that_cannot_be_rendered_may_read_what_it_names(
         ROOT: root,
         "transformed/kustomization.yaml": "transformers: [a.yaml]\nresources: [../base]",
         "transformed/a.yaml": manifest("Plugin", "a"),
-        "jsonnet/main.jsonnet": "std.parseYaml(importstr '../base/web.yaml')",
     }
     assert_unaffected(await planner.commit(files, README))
     done = await planner.commit(files, SCALED)
@@ -393,7 +414,8 @@ async def test_the_inputs_of_all_sources_have_a_limit(
 
 
 async def test_a_chart_that_cannot_be_pulled_is_unknown_for_both_agents(planner: Planner) -> None:
-    chart = {"repoURL": UNREACHABLE, "chart": "web", "helm": {"valueFiles": ["$git/values.yaml"]}}
+    helm = {"valueFiles": ["$git/values.yaml"]}
+    chart = {"repoURL": UNREACHABLE, "chart": "web", "targetRevision": "1.0.0", "helm": helm}
     sources = [chart, {"repoURL": URL, "ref": "git"}]
     files = {ROOT: manifest("Application", "web", sources=sources), "values.yaml": "a: 1"}
     edits = {"values.yaml": f"{{a: 2, password: {CANARY}}}"}
@@ -431,3 +453,10 @@ async def test_only_a_random_function_needs_a_second_render(
     files["a.yaml"] = manifest("Values", "a", a=value)
     await planner.commit(files, {}, HelmAgent, plans_all=True, **config)
     assert count_runs(planner) == {"template": count}
+
+
+async def test_chart_that_drops_a_value_in_use(planner: Planner) -> None:
+    edits, values = {VALUES: "{a: chart, c: chart}"}, {"a": "x", "b": "x", "z": "x"}
+    done = await planner.commit(CHART, edits, HelmAgent, chart="charts/web", values=values)
+    messages = [item.message for item in done.results[0].findings if item.check == "unknown-values"]
+    assert messages == ["The chart web 1.0.0 no longer has the value `b`"]

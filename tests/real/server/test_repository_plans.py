@@ -14,6 +14,7 @@ from foretell.cli.app import run
 from foretell.engine.store.rows import Workspace
 from foretell.inventory.identity import make_workspace_id
 from foretell.inventory.load import parse_inventory
+from foretell.kubernetes.gitops import follow
 from foretell.kubernetes.gitops.render import SourceRenderer
 from tests.canary import assert_absent
 from tests.ci_jobs import GITHUB_TOKEN, Branches, make_github_variables, write_event
@@ -67,10 +68,12 @@ async def server(database: str, tmp_path: Path, real_program, monkeypatch) -> As
     github.add_app(77, "foretell", app_key(), owners=["acme"])
     settings = {
         "helm": real_program("helm4"),
+        "helmfile": real_program("helmfile"),
         "kustomize": real_program("kustomize"),
         "opa": real_program("opa"),
         "cache_dir": tmp_path / "server",
         "private_hosts": ("127.0.0.1",),
+        "validate_objects": False,
     }
 
     async def plan(branches: Branches, policies: Any = ()) -> tuple[str, str | None]:
@@ -123,13 +126,13 @@ async def test_the_comment_is_that_of_a_pipeline(
     upstream = {"apps/app4/web.yaml": DEPLOYMENT.replace("web:1", "web:9")}
     branches = Branches(tmp_path / "shop", files, changes, upstream)
     rendered: list[str] = []
-    render = SourceRenderer.render
+    render = follow._render_source
 
     def count_render(renderer: SourceRenderer, source: Any) -> Any:
         rendered.append(source.location.path)
         return render(renderer, source)
 
-    monkeypatch.setattr(SourceRenderer, "render", count_render)
+    monkeypatch.setattr(follow, "_render_source", count_render)
     comment, conclusion = await server.plan(branches)
     assert sorted(rendered) == ["apps/app3", "apps/app3", "clusters/eu"]
     assert conclusion == "neutral"
@@ -145,10 +148,18 @@ async def test_the_comment_is_that_of_a_pipeline(
         monkeypatch.setenv(name, value)
     permissions = {"checks": "write", "pull_requests": "write"}
     server.github.add_token(GITHUB_TOKEN, "github-actions[bot]", permissions)
-    revisions = ["--base", branches.merge_base, "--head", branches.head]
+    revisions = ["--head", branches.head]
     assert await asyncio.to_thread(run, ["plan", "--local", "--comment", *revisions]) == 0
     _, from_pipeline = server.github.comments.values()
     assert from_pipeline.body.partition("\n")[2] == comment
+
+
+async def test_it_plans_a_helmfile(server: Server, tmp_path) -> None:
+    helmfile = "releases: [{name: web, chart: charts/web, values: [{a: VALUE}]}]"
+    files = {**CHART, "helmfile.yaml": helmfile}
+    changes = {"helmfile.yaml": helmfile.replace("VALUE", "edited")}
+    comment, _ = await server.plan(Branches(tmp_path / "shop", files, changes, {"README.md": "a"}))
+    assert "a: edited" in comment
 
 
 async def test_a_repository_chooses_no_url_secret_program_or_rule(server: Server, tmp_path) -> None:
@@ -201,7 +212,40 @@ async def test_a_pull_request_cannot_exclude_itself_from_the_rules(
     branches = Branches(tmp_path / "shop", {"apps/web.yaml": DEPLOYMENT}, changes, {"a": ""})
     comment, conclusion = await server.plan(branches, POLICIES)
     assert conclusion == "failure"
-    assert "a server plans with the inventory of the merge base" in comment
+    assert "discovery.exclude changed" in comment
+
+
+async def test_the_target_branch_decides_and_rules_need_complete_input(
+    server: Server, tmp_path
+) -> None:
+    paths = {"late": "late", "unknown": "unknown", "off": "off"}
+    deployments = [
+        {"name": name, "jobAgentConfig": {"path": path}, "plan": {"enabled": name != "off"}}
+        for name, path in paths.items()
+    ]
+    inventory = {
+        "jobAgents": [{"name": "manifests", "type": "manifests"}],
+        "environments": [{"name": "prod"}],
+        "resources": [{"identifier": "eu"}],
+    }
+    files = {f"{path}/web.yaml": DEPLOYMENT for path in paths}
+    files["inventory.yaml"] = json.dumps({**inventory, "deployments": []})
+    upstream = {"inventory.yaml": json.dumps({**inventory, "deployments": deployments})}
+    source = {"repoURL": "https://git.invalid/x.git", "path": "x"}
+    changes = {
+        "late/web.yaml": DEPLOYMENT.replace("web:1", "web:2"),
+        "unknown/app.yaml": manifest("Application", "x", source=source),
+        "off/web.yaml": DEPLOYMENT.replace("web:1", "web:3"),
+        "other/web.yaml": DEPLOYMENT,
+    }
+    rule = {"name": "never", "rego": 'package never\ndeny contains "no" if false'}
+    policies = [{"name": "guard", "rules": [{"planValidationOpa": rule}]}]
+    branches = Branches(tmp_path / "shop", files, changes, upstream)
+    comment, conclusion = await server.plan(branches, policies)
+    assert conclusion == "failure"
+    assert "web:2" in comment
+    assert "**2 blocking violations** on off / prod / eu, unknown / prod / eu" in comment
+    assert "1 file blocks this" in comment
 
 
 async def test_a_pinned_commit_comes_from_the_url_of_the_workspace(

@@ -429,3 +429,11 @@ def test_invisible_characters_are_replaced(character: str) -> None:
 def test_an_empty_code_span_is_closed() -> None:
     tokens = PARSER.parseInline(f"{format_code('')} x {format_code('')}")[0].children or ()
     assert [token.type for token in tokens] == ["code_inline", "text", "code_inline"]
+
+
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [("a [[b|//c]]", "a \\[\u200b\\[b\\|//c\\]\\]"), ("[a", "\u200b\\[a")],
+)
+def test_brackets_are_no_link_or_formula_on_gitea(text: str, expected: str) -> None:
+    assert escape_inline(text) == expected

@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+from contextlib import aclosing, nullcontext
 from dataclasses import dataclass, replace
 from enum import StrEnum
 from itertools import islice
@@ -18,12 +19,16 @@ from foretell.cli.diff.sources import (
     read_revision,
     read_side,
 )
-from foretell.cli.options import CommandExit
+from foretell.cli.options import CommandExit, ValidateOption
 from foretell.cli.output import write, write_json
 from foretell.errors import InvalidRequest, NotFound
 from foretell.kubernetes.diff import CompareOptions, Comparison, compare
 from foretell.kubernetes.diff.report import make_target_report
+from foretell.kubernetes.findings.cluster import ClusterInput, ComparedRow
+from foretell.kubernetes.findings.collect import collect_findings
 from foretell.kubernetes.ignore_rules import IgnoreRules
+from foretell.model.finding import Finding
+from foretell.model.inventory import CompareSettings
 from foretell.model.plan import PlanStatus
 from foretell.model.result import ResourceChange
 from foretell.model.summary import choose_exit_code
@@ -34,18 +39,22 @@ from foretell.report.rows import (
     format_change_heading,
     make_change_rows,
 )
-from foretell.report.side_by_side import Layout, PaddedLine, Row, format_side_by_side
+from foretell.report.side_by_side import Layout, LinePair, PaddedLine, format_side_by_side
 from foretell.report.terminal import (
     MAX_DIFF_LINES,
     make_console,
     print_diffs,
+    print_findings,
     print_highlights,
     print_omitted_line_count,
     print_table,
 )
 from foretell.secrets.names import SecretNames
+from foretell.system.api_server import ApiServers
 from foretell.system.git import Checkouts
 from foretell.system.git.changes import get_outdated_branch_warning
+from foretell.system.programs import Programs
+from foretell.system.sandbox import ThreadIsolation
 from foretell.system.tree import WORKTREE, find_work_tree
 from foretell.text.invisible import escape_invisible
 
@@ -96,6 +105,7 @@ def write_comparison(report: TargetReport, names: tuple[str, str], display: Disp
 
 
 def _print_comparison(console: Console, report: TargetReport, display: DisplayOptions) -> None:
+    print_findings(console, report.finding_lines)
     if display.output is DiffOutput.TABLE:
         print_highlights(console, report.edits)
         if rows := report.list_rows():
@@ -134,7 +144,7 @@ def _print_side_by_side(console: Console, change: ResourceChange, display: Displ
     print_omitted_line_count(console, sum(1 for _ in rows), "unified")
 
 
-def _format_row(row: Row) -> Text:
+def _format_row(row: LinePair) -> Text:
     left_style, right_style = _SIDE_STYLES[row.mark]
     text = (
         _format_cell(row.left, left_style)
@@ -214,6 +224,7 @@ def diff(  # noqa: PLR0913 - a command's options are its parameters
     line_numbers: Annotated[
         bool, typer.Option("--line-numbers", help="Number the lines of side-by-side output.")
     ] = False,
+    validate: ValidateOption = True,
     detailed_exitcode: Annotated[
         bool,
         typer.Option("--detailed-exitcode", help="Exit with 2 if there are or may be changes."),
@@ -222,8 +233,8 @@ def diff(  # noqa: PLR0913 - a command's options are its parameters
     """Compare Kubernetes manifests and show what changes.
 
     Secret values are never shown. Differences hidden by --ignore are counted.
-    Exit codes: 1 for an error or wrong usage, 2 if there are or may be changes (only with
-    --detailed-exitcode), otherwise 0.
+    Exit codes: 1 for an error or wrong usage, 3 if the change will fail, 2 if there are or may be
+    changes (only with --detailed-exitcode), otherwise 0.
 
     Examples:
 
@@ -242,7 +253,8 @@ def diff(  # noqa: PLR0913 - a command's options are its parameters
         context=context_lines,
     )
     comparison, side_names = asyncio.run(_read_and_compare(request, options))
-    report = make_target_report(comparison)
+    findings = asyncio.run(_check(comparison, options, validate=validate))
+    report = make_target_report(comparison, findings)
     write_comparison(report, side_names, DisplayOptions(output, context_lines, full, line_numbers))
     raise CommandExit(
         choose_exit_code(PlanStatus.COMPLETED, report.summary, detailed=detailed_exitcode)
@@ -281,6 +293,24 @@ async def _read_and_compare(
         )
         warnings = (*before.warnings, *after.warnings, *comparison.warnings, *rules.warnings)
     return replace(comparison, warnings=warnings), (before.name, after.name)
+
+
+async def _check(
+    comparison: Comparison, options: CompareOptions, *, validate: bool
+) -> tuple[Finding, ...]:
+    assert comparison.unmasked, "a comparison has real values"
+    settings = CompareSettings(mask_names=options.names.mask, show_names=options.names.show)
+    cluster = ClusterInput([ComparedRow(comparison.changes, comparison.unmasked)], settings)
+    servers = _make_api_servers() if validate and comparison.changes else None
+    async with aclosing(servers) if servers else nullcontext():
+        return (await collect_findings(cluster, ThreadIsolation(), servers)).get("", ())
+
+
+def _make_api_servers() -> ApiServers | None:
+    from foretell.system.settings import read_settings  # slow to import
+
+    settings = read_settings()
+    return ApiServers(Programs(settings)) if settings.validate_objects else None
 
 
 async def _read_sides(request: DiffRequest) -> tuple[DiffSide, DiffSide]:

@@ -8,13 +8,9 @@ from typing import Annotated
 
 import typer
 
-from foretell.cli.repository import (
-    choose_inventory_path,
-    discover_work_tree,
-    locate_inventory,
-)
+from foretell.cli.repository import discover_work_tree, locate_inventory
 from foretell.discovery.inventory import is_enabled
-from foretell.discovery.revisions import DiscoveredRepository
+from foretell.discovery.revisions import DiscoveredRepository, choose_inventory_path
 from foretell.discovery.targets import DiscoveredTarget
 from foretell.inventory.load import load_inventory
 from foretell.inventory.load.schema import DiscoveryModel
@@ -61,7 +57,6 @@ def discover(
         return
     targets = (target for target in repository.targets if is_enabled(target, repository.settings))
     _print_columns([_HEADER, *sorted(map(_make_row, targets))])
-    _print_helmfiles(repository)
     for question in repository.questions:
         typer.echo(escape_invisible(f"question: {question.text}"))
 
@@ -84,12 +79,6 @@ def print_deployments(repository: DiscoveredRepository) -> None:
         ],
         indent="  ",
     )
-    _print_helmfiles(repository)
-
-
-def _print_helmfiles(repository: DiscoveredRepository) -> None:
-    for path in repository.helmfiles:
-        typer.echo(escape_invisible(f"not planned: {path} and its charts, which need helmfile"))
 
 
 def _print_columns(rows: list[tuple[str, ...]], indent: str = "") -> None:

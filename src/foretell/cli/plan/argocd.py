@@ -23,7 +23,7 @@ from foretell.kubernetes.argocd.application import ApplicationSummary
 from foretell.kubernetes.argocd.inventory import BASE_BRANCH, build_inventory, make_identifier
 from foretell.kubernetes.argocd.server.config import ProposedCommit
 from foretell.kubernetes.argocd.server.discovery import (
-    Discovery,
+    ArgoDiscovery,
     convert_applications,
     discover_applications,
 )
@@ -60,6 +60,7 @@ class ArgoPlanOptions:
     deployment: str = ""
     ca_file: str = ""
     context_lines: int | None = None
+    validates: bool = True
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,6 +81,8 @@ async def plan_argo_cd(options: ArgoPlanOptions, progress: ProgressCallback) -> 
     Raises ForetellError if Argo CD or the repository can't be read.
     """
     settings = read_settings()
+    if not options.validates:
+        settings = settings.model_copy(update={"validate_objects": False})
     configure_logging(settings)
     options = await _fill_defaults_from_git(options, Checkouts(settings.cache_dir / "checkouts"))
     inventories = await _read_inventories(options)
@@ -177,7 +180,7 @@ async def _read_inventories(options: ArgoPlanOptions) -> AffectedApplications:
     )
 
 
-def _collect_parent_render_errors(discovery: Discovery) -> dict[str, str]:
+def _collect_parent_render_errors(discovery: ArgoDiscovery) -> dict[str, str]:
     """Return the render errors of apps of apps and ApplicationSets, by Application identifier.
 
     A parent's error is reported on the parent and on each of its children. Raises InvalidRequest

@@ -6,7 +6,9 @@ Modules that only one mode needs are imported when it runs, so that `--help` is 
 import asyncio
 import signal
 from collections.abc import Callable, Coroutine
+from dataclasses import replace
 from enum import Enum
+from functools import partial
 from pathlib import Path
 from threading import current_thread, main_thread
 from typing import TYPE_CHECKING, Annotated, Any, Final, TypeVar
@@ -24,6 +26,7 @@ from foretell.cli.options import (
     Server,
     ServerOption,
     TokenOption,
+    ValidateOption,
     WorkspaceOption,
     require_options,
 )
@@ -31,7 +34,9 @@ from foretell.errors import InvalidRequest
 from foretell.system.tree import WORKTREE
 
 if TYPE_CHECKING:
+    from foretell.cli.plan.local import LocalPlanOptions
     from foretell.cli.progress import ProgressCallback
+    from foretell.model.commit import CommitReport
     from foretell.model.summary import PlanReport
 
 
@@ -55,6 +60,7 @@ _MODES_BY_OPTION: Final = {
     "all": (PlanMode.LOCAL,),
     "comment": (PlanMode.LOCAL,),
     "policy_input": (PlanMode.LOCAL,),
+    "validate": (PlanMode.LOCAL, PlanMode.ARGO_CD),
     "workspace": (PlanMode.SERVER,),
     "tag": (PlanMode.SERVER, PlanMode.LOCAL),
     "repo": (PlanMode.SERVER, PlanMode.ARGO_CD),
@@ -165,8 +171,8 @@ def plan(  # noqa: PLR0913 - a command's options are its parameters
         bool,
         typer.Option(
             "--comment",
-            help="In GitHub Actions or GitLab CI/CD: plan the job's pull request, and update its"
-            " comment and check.",
+            help="In a CI job of GitHub, GitLab, Gitea or Forgejo: plan the job's pull request, and"
+            " update its comment and check.",
         ),
     ] = False,
     policy_input: Annotated[
@@ -175,6 +181,7 @@ def plan(  # noqa: PLR0913 - a command's options are its parameters
             metavar="FOLDER", help="Write the policy input of each target to this folder."
         ),
     ] = None,
+    validate: ValidateOption = True,
     workspace: WorkspaceOption = "",
     tag: Annotated[str, typer.Option(help="The version's tag.")] = "",
     repo: Annotated[
@@ -256,17 +263,17 @@ def plan(  # noqa: PLR0913 - a command's options are its parameters
                 context_lines,
                 policy_input,
                 plans_all=all,
+                validates=validate,
             )
             if comment:
-                from foretell.cli.plan.comment import with_pull_request
-
-                local_options = asyncio.run(with_pull_request(local_options, base, head or "HEAD"))
-            report = _run_with_progress(lambda progress: plan_locally(local_options, progress))
+                report = _plan_in_job(replace(local_options, base=base, head=head or "HEAD"))
+            else:
+                report = _run_with_progress(partial(plan_locally, local_options))
         case PlanMode.ARGO_CD:
             from foretell.cli.plan.argocd import ArgoPlanOptions, plan_argo_cd
 
             argo_options = ArgoPlanOptions(
-                argocd, repo, sha, base, target_branch, deployment, ca_file, context_lines
+                argocd, repo, sha, base, target_branch, deployment, ca_file, context_lines, validate
             )
             report = _run_with_progress(lambda progress: plan_argo_cd(argo_options, progress))
         case PlanMode.SERVER:
@@ -296,6 +303,16 @@ def plan(  # noqa: PLR0913 - a command's options are its parameters
         passed = code in (0, EXIT_CHANGES)
         asyncio.run(comment_on_pull_request(report, local_options, passed=passed))
     raise CommandExit(code)
+
+
+def _plan_in_job(options: "LocalPlanOptions") -> "CommitReport":
+    """Plan the pull request of a CI job. A job that only runs Terraform exits instead."""
+    from foretell.cli.plan import comment
+
+    if folder := comment.find_folder_for_terraform_plans():
+        typer.echo(_run_with_progress(partial(comment.save_terraform_plans, options, folder)))
+        raise CommandExit(0)
+    return _run_with_progress(partial(comment.plan_pull_request, options))
 
 
 def _print_show_command(report: "PlanReport", workspace: str, deployment: str) -> None:

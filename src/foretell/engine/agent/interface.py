@@ -18,6 +18,7 @@ from foretell.model.result import (
     Outcome,
 )
 from foretell.system.agent_settings import AgentSettings
+from foretell.system.api_server import ApiServers
 from foretell.system.clock import Clock
 from foretell.system.memory_cache import MemoryCache
 from foretell.system.programs import Programs
@@ -54,11 +55,13 @@ class Agent(ABC):
     optional_request_keys: frozenset[str] = frozenset()
     """Config keys that a request may set only if the inventory allows it."""
     repository_keys: frozenset[str] = frozenset()
-    """Config keys that a repository's own inventory may set on a server.
+    """Config keys that a repository's own inventory may set on a server, or in a pull request.
 
     Leave it empty if the agent runs code from the repository, or doesn't call `fetch_revisions`.
     Never add a key that makes the server connect to a URL, or that holds a credential.
     """
+    connection_keys: frozenset[str] = frozenset()
+    """Config keys that get real secrets. A pull request can't put a new URL or secret there."""
 
     @abstractmethod
     async def plan(self, context: DispatchContext, state: JsonObject | None) -> Outcome:
@@ -97,12 +100,21 @@ class Agents(Protocol):
         """Return the error message of each entry point that fails to load."""
 
 
+def describe_missing_agent(type: str, agents: Agents) -> str:
+    """Return the message for a job agent whose type isn't installed."""
+    installed = ", ".join(agents.list_types()) or "none"
+    return (
+        f"no agent of type {type!r} is installed. Change the job agent's `type`, or install its "
+        f"plug-in. Installed: {installed}"
+    )
+
+
 @dataclass(frozen=True, slots=True)
 class AgentTools:
     """The tools that every agent gets.
 
     `secret_key` is the installation's secret key of at least 32 bytes, to derive keys from
-    (`model.digest`).
+    (`model.digest`). `api_servers` is None if validation is turned off.
     """
 
     clock: Clock
@@ -114,3 +126,9 @@ class AgentTools:
     rate_limiter: RateLimiter
     secret_key: bytes = field(repr=False)
     settings: AgentSettings
+    api_servers: ApiServers | None = None
+
+    async def aclose(self) -> None:
+        """Stop the programs that the tools have started."""
+        if self.api_servers:
+            await self.api_servers.aclose()

@@ -7,7 +7,6 @@ from foretell.kubernetes.diff.identity import (
     KUSTOMIZE_HASH,
     Identity,
     KubeObject,
-    disables_pruning,
     read_hook_phases,
 )
 from foretell.kubernetes.diff.ignore import apply_ignore_rules
@@ -34,7 +33,7 @@ from foretell.text.diff.fields import FieldChange, find_field_changes
 from foretell.text.diff.unified import diff_texts
 from foretell.text.encoded_text import decode_for_display, describe_encoding
 from foretell.text.line_endings import unify_line_endings
-from foretell.text.nested import get_map, is_equal
+from foretell.text.nested import find_differences, get_at, get_map, is_equal
 from foretell.text.yaml import Writer
 
 _MASKED_NOTE = "a masked part changes"
@@ -48,7 +47,7 @@ class ObjectDiff:
 
     `exposes_secret` is true if a changed object contains a secret but isn't a Secret.
     `is_approximate` is true if a smaller diff may exist. `unmasked` has both versions with their
-    secrets, but without ignored differences.
+    secrets, but without ignored differences. `original` has those too, if there are any.
     """
 
     identity: Identity
@@ -58,6 +57,7 @@ class ObjectDiff:
     change: ResourceChange | None = None
     exposes_secret: bool = False
     is_approximate: bool = False
+    original: Pair | None = field(default=None, repr=False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,7 +66,6 @@ class _MaskedPair:
 
     before: KubeObject | None
     after: KubeObject | None
-    exposes_secret: bool
 
 
 class Differ:
@@ -105,22 +104,38 @@ class Differ:
             after=after,
             unmasked=unmasked,
             change=change,
-            exposes_secret=masked.exposes_secret and change is not None,
+            exposes_secret=change is not None and self._exposes_secret(unmasked),
             is_approximate=is_approximate,
+            original=pair if filtered.has_ignored_changes else None,
         )
+
+    def describe_unchanged(self, diff: ObjectDiff) -> ResourceChange:
+        """Return a change for an object whose manifest stays the same."""
+        pair = diff.unmasked
+        masked = self._mask(pair.before, pair.after)
+        return self._describe(pair, pair, masked, (diff.before, diff.after), is_masked_change=False)
 
     def _mask(self, before: KubeObject | None, after: KubeObject | None) -> _MaskedPair:
-        """Mask both versions of an object. In the new version, mark each secret that changed.
-
-        `exposes_secret` is true if the new version contains a secret but isn't a Secret.
-        """
-        old_value, new_value = self._secrets.mask_value(before), self._secrets.mask_value(after)
-        exposes_secret = new_value is not after and not is_secret_manifest(after)
+        """Mask both versions of an object. In the new version, mark each secret that changed."""
+        old_value, new_value = map(self._secrets.mask_manifest, (before, after))
         return _MaskedPair(
-            old_value,
-            annotate_changes(self._secrets, before, after, old_value, new_value),
-            exposes_secret,
+            old_value, annotate_changes(self._secrets, before, after, old_value, new_value)
         )
+
+    def _exposes_secret(self, pair: Pair) -> bool:
+        """Return whether the change adds a secret to an object that isn't a Secret."""
+        if is_secret_manifest(pair.after) or not (secrets := self._list_secrets(pair.after)):
+            return False
+        return not secrets <= self._list_secrets(pair.before)
+
+    def _list_secrets(self, value: KubeObject | None) -> set[str]:
+        masked = self._secrets.mask_manifest(value)
+        paths = () if masked is value else find_differences(value, masked)
+        return {
+            text[start:end]
+            for text in (str(get_at(value, path)) for path in paths)
+            for start, end in self._secrets.find_spans(text) or [(0, len(text))]
+        }
 
     def _dump(self, value: KubeObject | None) -> str:
         return "" if value is None else self._writer.dump(value)
@@ -154,7 +169,6 @@ class Differ:
             result_kind=_RESULT_KIND,
             immutable_fields=_find_immutable(unmasked) if action is Action.MODIFY else (),
             hook_phases=tuple(map(mask, read_hook_phases(manifest))),
-            is_kept=pair.after is None and _has_keep_annotation(manifest),
             is_regenerated=_is_regenerated(pair),
         )
 
@@ -285,10 +299,3 @@ def _describe_rename(direction: str, other: Identity, identity: Identity) -> str
         return f"renamed {direction} {other.name}"
     namespace = f"namespace {other.namespace}" if other.namespace else "no namespace"
     return f"moved {direction} {namespace}"
-
-
-def _has_keep_annotation(value: KubeObject) -> bool:
-    """Return whether an annotation for Helm, Argo CD or Flux keeps the object after its removal."""
-    annotations = get_map(value, "metadata", "annotations")
-    helm_policy = str(annotations.get("helm.sh/resource-policy", ""))
-    return helm_policy.strip().lower() == "keep" or disables_pruning(annotations)

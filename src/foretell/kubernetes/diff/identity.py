@@ -15,6 +15,8 @@ from foretell.text.wording import pluralize
 KubeObject = dict[str, Any]
 """A parsed Kubernetes object."""
 GroupKind = tuple[str, str]
+NAMESPACE: GroupKind = ("", "Namespace")
+CRD: GroupKind = ("apiextensions.k8s.io", "CustomResourceDefinition")
 
 KUSTOMIZE_HASH = re.compile(r"-[2456789bcdfghkmt]{10}$")
 """The content hash that kustomize appends to the name of a generated ConfigMap or Secret."""
@@ -73,17 +75,35 @@ CLUSTER_SCOPED: frozenset[GroupKind] = frozenset(
         "resource.k8s.io": "DeviceClass ResourceSlice",
         "scheduling.k8s.io": "PriorityClass",
         "cert-manager.io": "ClusterIssuer",
-        "external-secrets.io": "ClusterSecretStore ClusterExternalSecret",
+        "cilium.io": "CiliumBGPAdvertisement CiliumBGPClusterConfig CiliumBGPPeerConfig"
+        " CiliumClusterwideNetworkPolicy CiliumL2AnnouncementPolicy CiliumLoadBalancerIPPool",
+        "config.openshift.io": "APIServer ClusterVersion FeatureGate OAuth OperatorHub",
+        "external-secrets.io": "ClusterSecretStore ClusterExternalSecret ClusterPushSecret",
         "gateway.networking.k8s.io": "GatewayClass",
+        "karpenter.k8s.aws": "EC2NodeClass",
         "karpenter.sh": "NodePool NodeClaim",
-        "kyverno.io": "ClusterPolicy",
+        "keda.sh": "ClusterTriggerAuthentication",
+        "kyverno.io": "ClusterPolicy ClusterCleanupPolicy",
+        "machineconfiguration.openshift.io": "KubeletConfig MachineConfig MachineConfigPool",
+        "pkg.crossplane.io": "Configuration DeploymentRuntimeConfig Function Provider",
+        "policy.networking.k8s.io": "AdminNetworkPolicy BaselineAdminNetworkPolicy",
+        "security.openshift.io": "SecurityContextConstraints",
         "snapshot.storage.k8s.io": "VolumeSnapshotClass VolumeSnapshotContent",
         "storage.k8s.io": "StorageClass CSIDriver CSINode VolumeAttachment VolumeAttributesClass",
+        "templates.gatekeeper.sh": "ConstraintTemplate",
+        "trust.cert-manager.io": "Bundle",
+        "user.openshift.io": "Group User",
     }.items()
     for kind in kinds.split()
 )
 """Kinds without a namespace: those of `kubectl api-resources --namespaced=false`, and custom kinds
 that many clusters have. The scope of other kinds comes from the CRDs in the manifests."""
+
+_NAMESPACED_GROUPS = re.compile(
+    r"|apps|autoscaling|batch|policy|(?:coordination|discovery|networking)\.k8s\.io"
+    r"|rbac\.authorization\.k8s\.io|[a-z]++\.toolkit\.fluxcd\.io|fluxcd\.controlplane\.io"
+)
+"""The groups of Kubernetes and Flux in which each kind has a namespace or is in CLUSTER_SCOPED."""
 
 _MIGRATED_GROUPS = {
     **dict.fromkeys(("Deployment", "DaemonSet", "ReplicaSet"), "apps"),
@@ -105,6 +125,11 @@ def read_group_kind(manifest: Mapping[str, Any]) -> GroupKind:
     return group, kind
 
 
+def is_namespaced(kind: GroupKind) -> bool:
+    """Return whether a kind is known to have a namespace, without its CRD."""
+    return kind not in CLUSTER_SCOPED and bool(_NAMESPACED_GROUPS.fullmatch(kind[0]))
+
+
 def read_crd_scopes(manifests: Iterable[Mapping[str, Any]]) -> dict[GroupKind, bool]:
     """Map each kind that a CRD in `manifests` defines to whether it's cluster-scoped."""
     kinds = {}
@@ -123,12 +148,3 @@ def read_hook_phases(manifest: Mapping[str, Any]) -> list[str]:
     """Return the raw values of the Helm and Argo CD hook annotations, such as `pre-upgrade`."""
     annotations = get_map(manifest, "metadata", "annotations")
     return [str(annotations[key]) for key in _HOOK_ANNOTATIONS if annotations.get(key)]
-
-
-def disables_pruning(annotations: Mapping[str, Any]) -> bool:
-    """Return whether Argo CD or Flux is told to keep the object after its removal."""
-    sync_options = str(annotations.get("argocd.argoproj.io/sync-options", "")).split(",")
-    return (
-        "Prune=false" in [option.strip() for option in sync_options]
-        or str(annotations.get("kustomize.toolkit.fluxcd.io/prune", "")).strip() == "disabled"
-    )

@@ -3,144 +3,130 @@
 docs/adr/0023-render-only-what-a-commit-can-affect.md explains why each shortcut is safe.
 """
 
-import posixpath
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import suppress
 from dataclasses import dataclass, replace
-from pathlib import Path
+from itertools import product
 from typing import Any, TypeVar
 
-from foretell.errors import AgentRejected, InvalidRequest
+from foretell.errors import AgentRejected
+from foretell.kubernetes.argocd.clusters import may_use_clusters
 from foretell.kubernetes.diff.identity import KUSTOMIZE_HASH
-from foretell.kubernetes.flux.translate import Reference, list_references
-from foretell.kubernetes.gitops.follow import Node, ObjectTree, TreeWalk, render_node, run_batches
+from foretell.kubernetes.findings.needs import list_admission_words, list_search_words
+from foretell.kubernetes.flux.references import FluxReference
+from foretell.kubernetes.gitops.applications import is_application_title
+from foretell.kubernetes.gitops.cascade import follow_cascade
+from foretell.kubernetes.gitops.follow import Node, ObjectTree, render_node, run_batches
 from foretell.kubernetes.gitops.inputs import SourceInspector
+from foretell.kubernetes.gitops.placeholders import find_variables_to_hide
 from foretell.kubernetes.gitops.render import SourceRenderer
-from foretell.kubernetes.inputs import InputFinder, Inputs, encode, read_input
-from foretell.kubernetes.sources.objects import RenderedObject
-from foretell.kubernetes.sources.specs import DeploySpec, Folder, Release, RenderGap
+from foretell.kubernetes.gitops.skipped import (
+    SkippedSource,
+    is_neighbor,
+    list_values,
+    may_be_in_scope,
+    may_define_clusters,
+    may_deploy_files,
+    may_generate_secrets,
+    may_provide_any,
+    mentions_any,
+    read_possible_secrets,
+    select_sources,
+)
+from foretell.kubernetes.gitops.walk import Start, TreeWalk
+from foretell.kubernetes.inputs import InputFinder, Inputs, encode
+from foretell.kubernetes.sources.specs import (
+    DeploySpec,
+    RenderGap,
+)
+from foretell.model.context import DispatchContext
 from foretell.model.digest import digest
-from foretell.secrets.names import SecretNames, get_name_patterns
+from foretell.secrets.names import get_name_patterns
 from foretell.secrets.sensitivity import is_secret_manifest
-from foretell.text.yaml import load_documents
+from foretell.text.paths import list_parents
 
-_LINKS_TO_FILES = ("repoURL", "GitRepository", "ExternalArtifact", "HelmChart")
-"""A Flux or Argo CD object needs one of these words to deploy files of a git repository."""
-_LINKS_TO_CHARTS = ("sourceRef", "chartRef")
-_GENERATORS = {"ConfigMap": "configMapGenerator", "Secret": "secretGenerator"}
-ROOT_KEYS = {"path", "namespace", "exclude", "images", "kustomization", "substitute", "helm"}
-"""The keys of the config that matter only through the spec of the configured path."""
-_MAX_BYTES_SEARCHED_FOR_SECRETS = 100_000
+ROOT_KEYS = {
+    *("path", "namespace", "exclude", "images", "kustomization", "substitute", "helm"),
+    *("ext_vars", "tlas", "libs", "environment", "clusters", "cluster_secrets"),
+}
+"""The keys of the config that matter only through the specs of sources."""
 MAX_INPUT_BYTES = 1024**3
 """The limit for the `Inputs` of all sources, which the worker's own process keeps and searches."""
 T = TypeVar("T")
 
 
 async def render_affected(
-    finder: InputFinder, sides: Sequence[tuple[SourceRenderer, DeploySpec]], *, plans_all: bool
+    finder: InputFinder,
+    sides: Sequence[tuple[SourceRenderer, Start]],
+    context: DispatchContext,
 ) -> list[ObjectTree]:
     """Return the tree of each side that exists, with `unchanged_owners` and `changed_files`.
 
-    With `plans_all`, everything counts as affected. Raises AgentUnavailable from any source, and
-    AgentRejected if a tree is too large. All other errors become gaps.
+    With `context.plans_all`, everything counts as affected. Raises AgentUnavailable from any
+    source, and AgentRejected if a tree is too large. All other errors become gaps.
     """
-    trees = await _JointWalk(finder, [TreeWalk(*side) for side in sides], plans_all).run()
-    # A variable that only one side resolves would look like a change: see `_align_variables`.
-    unresolved = list(map(_find_variables_to_leave_unresolved, trees, reversed(trees)))
-    if not any(unresolved):
+    trees = await _JointWalk(finder, [TreeWalk(*side) for side in sides], context).run()
+    if not (hidden := find_variables_to_hide(trees[0], trees[-1])):
         return trees
-    walks = [
-        TreeWalk(replace(renderer, unresolved_variables=names), spec)
-        for (renderer, spec), names in zip(sides, unresolved, strict=True)
-    ]
-    aligned = await _JointWalk(finder, walks, plans_all).run()
+    walks = [TreeWalk(replace(side, unresolved_variables=hidden), spec) for side, spec in sides]
+    aligned = await _JointWalk(finder, walks, context).run()
     for tree, first in zip(aligned, trees, strict=True):
         tree.values += first.values  # mask the secrets of both renders
     return aligned
 
 
-def _find_variables_to_leave_unresolved(
-    tree: ObjectTree, other: ObjectTree
-) -> dict[str, list[str]]:
-    """Return the variables that `other` can't resolve, for owners that resolve some in `tree`."""
-    return {
-        title: names
-        for title, values in tree.values
-        if (names := other.unresolved_variables.get(title)) is not None
-        and (title not in tree.unresolved_variables or not values.keys().isdisjoint(names))
-    }
-
-
 @dataclass(eq=False, slots=True)
 class _Entry:
-    """A node of one side. Nodes with the same `key` render the same if they read the same files.
-
-    `references` are the objects that its spec names, if some of them couldn't be read.
-    """
+    """A node of one side. Nodes with the same `key` render the same if they read the same files."""
 
     walk: TreeWalk
     node: Node
     key: str
     inputs: Inputs
-    references: Sequence[Reference] = ()
-
-
-@dataclass(frozen=True, slots=True)
-class _SkippedSource:
-    """What is known about a node that isn't rendered. Its objects are in `cluster`."""
-
-    cluster: str
-    inputs: Inputs
-
-    def may_define(self, kind: str, namespace: str, name: str) -> bool:
-        """Return whether its own inputs have the words to define or refer to such an object."""
-        mentions = self.inputs.mentions
-        return mentions(name, namespace) and (
-            mentions(kind) or (kind in _GENERATORS and mentions(_GENERATORS[kind]))
-        )
-
-    def may_pull(self, namespace: str, name: str) -> bool:
-        """Return whether it deploys a remote chart that may define an object of this name."""
-        mentions = self.inputs.mentions
-        return mentions(name, namespace) and (
-            self.inputs.has_remote_charts or any(map(mentions, _LINKS_TO_CHARTS))
-        )
 
 
 class _JointWalk:
     """Walks the current and the proposed side. A side that doesn't exist has no walk."""
 
-    def __init__(self, finder: InputFinder, walks: Sequence[TreeWalk], plans_all: bool) -> None:
+    def __init__(
+        self, finder: InputFinder, walks: Sequence[TreeWalk], context: DispatchContext
+    ) -> None:
         self._finder, self._changes, self._walks = finder, finder.changes, walks
-        self._plans_all = plans_all or len(walks) == 1
-        self._source_ignore_files = [
-            path for path in finder.changes.files if posixpath.basename(path) == ".sourceignore"
-        ]
+        self._plans_all = context.plans_all or len(walks) == 1
+        self._needs_all_objects = context.needs_all_objects
+        self._has_mandatory_rules = context.has_mandatory_rules
         self._settings = {
             walk: encode(walk.renderer.config.model_dump(exclude=ROOT_KEYS)) for walk in walks
         }
         self._entries: list[_Entry] = []
         self._input_bytes = 0
+        self._chart_names = frozenset[str]()
         self._affected: set[str] = set()
         self._needed: set[str] = set()
         """The keys to render: the affected ones, and those that an affected one may depend on."""
+        self._searched_changes: set[tuple[str, str]] = set()
         self._shared_trees: dict[tuple[str, tuple[str, ...], str], ObjectTree] = {}
 
     async def run(self) -> list[ObjectTree]:
         """Return the tree of each walk."""
+        self._chart_names = await self._finder.list_chart_names()
         for walk in self._walks:
             await self._add_entries(walk, walk.nodes)
         steps = (
             self._render_needed,
             self._visit_complete_owners,
             self._find_missing_references,
+            self._find_cluster_secrets,
             self._find_changed_specs,
             self._visit_incomplete_owners,
             self._find_neighbors,
+            self._find_cascades,
+            self._find_dependents,
+            self._complete_rows,
         )
         # Each step returns whether it made progress. An earlier step goes first.
         while True:
+            self._entries = [entry for entry in self._entries if not entry.node.is_discarded]
             for step in steps:
                 if await step():
                     break
@@ -149,22 +135,21 @@ class _JointWalk:
 
     async def _add_entries(self, walk: TreeWalk, nodes: Sequence[Node]) -> None:
         inspector = SourceInspector(self._finder, walk.renderer)
-        incomplete = [node for node in nodes if node.rank]
-        found = dict(zip(incomplete, await self._list_references(walk, incomplete), strict=True))
-        charts = {Reference.to(item): item for item in walk.candidates if item.kind == "HelmChart"}
+        charts = {
+            FluxReference.to(item): item for item in walk.candidates if item.kind == "HelmChart"
+        }
         for node in nodes:
-            spec, owner, references = node.spec, node.owner, found.get(node, [])
+            spec, owner = node.spec, node.owner
             if isinstance(spec, DeploySpec):
                 identity, inputs = encode(spec), await inspector.find_inputs(spec)
             else:
                 assert owner is not None, "the config is always a spec"
                 identity = encode((spec, owner.text))
-                inputs = await inspector.find_possible_inputs(owner)
-                for reference in charts.keys() & references:
-                    inputs |= await inspector.find_possible_inputs(charts[reference])
+                inputs = await inspector.find_possible_inputs(owner, walk.candidates)
+                for chart in map(charts.__getitem__, charts.keys() & node.references):
+                    inputs |= await inspector.find_possible_inputs(chart, walk.candidates)
             key = digest("node", self._settings[walk], node.cluster, node.title, identity)
-            inputs = self._add_source_ignore(inputs) if owner else inputs
-            self._add_entry(_Entry(walk, node, key, inputs, references))
+            self._add_entry(_Entry(walk, node, key, inputs))
 
     def _add_entry(self, entry: _Entry) -> None:
         self._input_bytes += entry.inputs.estimate_bytes()
@@ -176,26 +161,16 @@ class _JointWalk:
         elif self._may_deploy_files(entry):
             self._needed.add(entry.key)
 
-    def _add_source_ignore(self, inputs: Inputs) -> Inputs:
-        """Add the changed `.sourceignore` files in the folders above the inputs."""
-        folders = inputs.paths | {""} if inputs.paths and self._source_ignore_files else set()
-        files = (path for path in self._source_ignore_files if posixpath.dirname(path) in folders)
-        return inputs | Inputs(frozenset(files))
-
     def _reads_changes(self, entry: _Entry) -> bool:
-        return not entry.inputs.paths.isdisjoint(self._changes.paths)
+        inputs, changes = entry.inputs, self._changes
+        is_watched = any(
+            path in changes.files or path in changes.folders for path in inputs.watched
+        )
+        return is_watched or not inputs.paths.isdisjoint(changes.paths)
 
     def _may_deploy_files(self, entry: _Entry) -> bool:
         follows = entry.walk.renderer.config.follow
-        return follows and any(map(entry.inputs.mentions, _LINKS_TO_FILES))
-
-    async def _list_references(
-        self, walk: TreeWalk, nodes: Sequence[Node]
-    ) -> list[list[Reference]]:
-        owners = [node.owner for node in nodes if node.owner]
-        if not owners:
-            return []
-        return await self._finder.isolation.run(list_references, owners, walk.candidates)
+        return follows and may_deploy_files(entry.inputs, self._chart_names)
 
     async def _render_needed(self) -> bool:
         """Render the needed nodes of one side. The other side then reuses the unchanged ones."""
@@ -204,8 +179,9 @@ class _JointWalk:
         async for entry, tree in run_batches(self._render, entries):
             entry.walk.add_tree(entry.node, tree)
             owner = entry.node.owner
-            if tree.gaps and owner and owner.kind == "ApplicationSet":
-                # The Applications that it failed to generate would read files too.
+            lacks_objects = any(gap.lacks_objects for gap in tree.gaps)
+            if lacks_objects and owner and owner.kind in ("ApplicationSet", "ResourceSet"):
+                # The owners that it failed to generate would read files too.
                 inspector = SourceInspector(self._finder, entry.walk.renderer)
                 entry.inputs |= await inspector.find_possible_inputs(owner)
                 self._mark_affected([entry.key] if self._reads_changes(entry) else [])
@@ -234,13 +210,26 @@ class _JointWalk:
         return len(self._entries) > count
 
     async def _find_missing_references(self) -> bool:
-        """Select the skipped sources that may define an object that a waiting owner needs."""
-        missing = set[Reference]()
+        """Select the skipped sources that may define an object that an owner needs.
+
+        A Secret is only worth the search if its user is rendered.
+        """
+        missing = set[FluxReference]()
         for walk in self._walks:
-            found = await self._list_references(walk, await walk.list_waiting())
-            defined = set(map(Reference.to, walk.candidates))
-            missing |= {item for items in found for item in items} - defined
-        return bool(missing) and await self._search_skipped(_may_provide_any, missing)
+            waiting = (item for node in await walk.list_waiting() for item in node.references)
+            references = {item for item in waiting if item.kind != "Secret"}
+            for entry in self._entries:
+                if entry.walk is walk and entry.key in self._needed:
+                    references.update(entry.node.references)
+            missing |= references - walk.defined
+        return bool(missing) and await self._search_skipped(may_provide_any, missing)
+
+    async def _find_cluster_secrets(self) -> bool:
+        """Select the skipped sources that may define a cluster, if an ApplicationSet needs them."""
+        owners = (entry.node.owner for entry in self._entries if entry.node.owner)
+        return any(map(may_use_clusters, owners)) and self._mark_needed(
+            entry.key for entry in self._list_skipped() if may_define_clusters(entry.inputs)
+        )
 
     async def _find_changed_specs(self) -> bool:
         """Select the nodes that were added or removed, or whose spec changed."""
@@ -259,29 +248,79 @@ class _JointWalk:
         objects = before | after
         changed = {key: objects[key, text] for key, text in before.keys() ^ after.keys()}
         added_or_removed = {key for key, _ in before} ^ {key for key, _ in after}
-        # A Secret isn't read, so it can change without a change in the specs that name it.
-        references = set(map(_to_reference, changed.values()))
-        users = (entry.key for entry in self._entries if references.intersection(entry.references))
+        # An object that can't be read can change without a change in the specs that name it.
+        references = set(map(FluxReference.to, changed.values()))
+        users = (
+            item.key for item in self._entries if references.intersection(item.node.references)
+        )
         if self._mark_affected(users):
             return True
-        by_name = defaultdict[str, list[tuple[Reference, bool]]](list)
+        by_name = defaultdict[str, list[tuple[FluxReference, bool]]](list)
         for key, item in changed.items():
             name, is_added_or_removed = KUSTOMIZE_HASH.sub("", item.name), key in added_or_removed
-            for reference in {Reference.to(item), _to_reference(item)}:
+            for reference in {
+                FluxReference.to(item),
+                replace(FluxReference.to(item), kind=item.kind),
+            }:
                 by_name[name].append((reference, is_added_or_removed))
-        return bool(by_name) and await self._search_skipped(_is_neighbor, by_name)
+        return bool(by_name) and await self._search_skipped(is_neighbor, by_name)
+
+    async def _find_cascades(self) -> bool:
+        """Select the unchanged sources whose objects go with an owner, a Namespace or a CRD."""
+        if self._plans_all or not (self._affected or self._find_unpaired_keys()):
+            return False
+        trees = [walk.build_tree() for walk in self._walks]
+        cascade = await self._finder.isolation.run(
+            follow_cascade, *trees, self._list_changed_files()
+        )
+        nodes = ((entry.key, entry.node) for entry in self._entries)
+        keys = (key for key, node in nodes if (node.cluster, node.title) in cascade.disturbed)
+        if self._mark_affected(keys):
+            return True
+        scopes = cascade.deleted_scopes
+        return bool(scopes) and await self._search_skipped(may_be_in_scope, scopes)
+
+    async def _find_dependents(self) -> bool:
+        """Select the unchanged sources whose objects may need something that the change removes.
+
+        If an API server judges the change, also select those that decide what it admits.
+        """
+        before, after = (
+            {item.key: item.text for item in walk.list_objects()}
+            for walk in (self._walks[0], self._walks[-1])
+        )
+        pairs = {(text, after.get(key, "")) for key, text in before.items()}
+        if self._finder.validates:
+            pairs |= {("", text) for key, text in after.items() if key not in before}
+        changes = {(old, new) for old, new in pairs if old != new} - self._searched_changes
+        self._searched_changes |= changes
+        if not (changes and self._list_skipped()):
+            return False
+        run = self._finder.isolation.run
+        words = await run(list_search_words, [pair for pair in changes if pair[0]])
+        if self._finder.validates:
+            words |= await run(list_admission_words, changes)
+        return bool(words) and await self._search_skipped(mentions_any, words)
+
+    async def _complete_rows(self) -> bool:
+        """Select the other sources of each affected row, if rules read unchanged objects."""
+        if not self._needs_all_objects:
+            return False
+        affected = self._affected | self._find_unpaired_keys()
+        rows = {_find_row(entry) for entry in self._entries if entry.key in affected}
+        return self._mark_needed(entry.key for entry in self._entries if _find_row(entry) in rows)
 
     async def _search_skipped(
-        self, is_needed: Callable[[_SkippedSource, T], bool], objects: T
+        self, is_needed: Callable[[SkippedSource, T], bool], objects: T
     ) -> bool:
         """Select skipped sources. Each is searched for each object, so that runs in the sandbox."""
         sources = {
-            entry.key: _SkippedSource(entry.node.cluster, entry.inputs)
+            entry.key: SkippedSource(entry.node.cluster, entry.inputs)
             for entry in self._list_skipped()
         }
         if not sources:
             return False
-        keys = await self._finder.isolation.run(_select_sources, sources, is_needed, objects)
+        keys = await self._finder.isolation.run(select_sources, sources, is_needed, objects)
         return self._mark_needed(keys)
 
     def _list_skipped(self) -> list[_Entry]:
@@ -297,39 +336,57 @@ class _JointWalk:
         self._affected |= keys
         return self._mark_needed(keys)
 
+    def _list_changed_files(self) -> dict[str, frozenset[str]]:
+        """Return the changed files that each affected owner reads."""
+        changed_files = defaultdict[str, frozenset[str]](frozenset)
+        for entry in self._entries:
+            if entry.key in self._affected:
+                changed_files[entry.node.title] |= entry.inputs.paths & self._changes.files
+        return dict(changed_files)
+
     async def _build_trees(self) -> list[ObjectTree]:
         self._affected |= self._find_unpaired_keys()
         affected = [entry for entry in self._entries if entry.key in self._affected]
-        changed_files = defaultdict[str, frozenset[str]](frozenset)
-        for entry in affected:
-            changed_files[entry.node.title] |= entry.inputs.paths & self._changes.files
+        changed_files = self._list_changed_files()
         titles = {entry.node.title for entry in self._entries}
         trees = [self._build_tree(walk) for walk in self._walks]
         for tree in trees:
             tree.unchanged_owners = frozenset(titles - changed_files.keys())
-            tree.changed_files = dict(changed_files)
-            tree.generates_secrets = any(
-                entry.inputs.mentions(_GENERATORS["Secret"]) for entry in affected
-            )
+            tree.changed_files = changed_files
+            tree.generates_secrets = any(may_generate_secrets(entry.inputs) for entry in affected)
+        if self._has_mandatory_rules:
+            trees[-1].gaps += self._list_gaps_of_old_specs()
         if affected and (skipped := self._list_skipped()):
             trees[-1].values += await self._read_skipped_values(skipped)
         return trees
+
+    def _list_gaps_of_old_specs(self) -> Iterator[RenderGap]:
+        """Yield a gap for each new or edited file that only an owner's old spec would read.
+
+        The cluster may keep that spec, for a while or for good, and then deploys the file.
+        """
+        unpaired = self._find_unpaired_keys()
+        old = [item for item in self._entries if item.walk is not self._walks[-1]]
+        old = [item for item in old if item.key in unpaired and item.node.owner]
+        files = {
+            path for path in self._changes.files if old and (self._changes.head / path).is_file()
+        }
+        for entry in self._entries:
+            if entry.walk is self._walks[-1]:
+                files -= entry.inputs.paths
+        for entry, path in product(old, sorted(files)):
+            is_found = path.endswith((".yaml", ".yml", ".json", ".jsonnet")) and any(
+                folder and folder in entry.inputs.searched for folder in list_parents(path)
+            )
+            if is_found or path in entry.inputs.paths:
+                reason = f"its old spec can still deploy {path}. Change that file separately"
+                yield RenderGap(reason, entry.node.title, lacks_objects=False)
 
     def _build_tree(self, walk: TreeWalk) -> ObjectTree:
         """Return one side's tree, without the gaps and notes of unaffected sources."""
         entries = [entry for entry in self._entries if entry.walk is walk]
         unaffected = {entry.node for entry in entries if entry.key not in self._affected}
-        tree = walk.build_tree(silent=unaffected)
-        variable_errors = {
-            node.title: node.spec.variable_errors
-            for node in unaffected
-            if isinstance(node.spec, DeploySpec)
-        }
-        for node in (entry.node for entry in entries if entry.node not in unaffected):
-            if node.owner and "${" in node.owner.text:  # its parent's gap now matters
-                reasons = variable_errors.get(node.owner.owners[-1], ())
-                tree.gaps += (RenderGap(text, node.title, lacks_objects=False) for text in reasons)
-        return tree
+        return walk.build_tree(silent=unaffected)
 
     async def _read_skipped_values(
         self, skipped: Sequence[_Entry]
@@ -337,12 +394,10 @@ class _JointWalk:
         """Return the values and files of skipped sources, so that their secrets are masked."""
         renderer = self._walks[-1].renderer
         entries = [entry for entry in skipped if entry.walk is self._walks[-1]]
-        values = [
-            (entry.node.title, item) for entry in entries for item in _list_values(entry.node)
-        ]
+        values = [(entry.node.title, item) for entry in entries for item in list_values(entry.node)]
         paths = sorted({path for entry in entries for path in entry.inputs.paths})
         documents = await self._finder.isolation.run(
-            _read_possible_secrets, renderer.root, paths, get_name_patterns(renderer.compare)
+            read_possible_secrets, renderer.root, paths, get_name_patterns(renderer.compare)
         )
         for entry in entries:
             for path in sorted(documents.keys() & entry.inputs.paths):
@@ -354,76 +409,7 @@ class _JointWalk:
         return values
 
 
-def _to_reference(item: RenderedObject) -> Reference:
-    """Return how a spec names the object. An ExternalSecret, for example, stands for its Secret."""
-    reference = Reference.to(item)
-    return replace(reference, kind="Secret") if item.kind.endswith("Secret") else reference
-
-
-def _select_sources(
-    sources: Mapping[str, _SkippedSource],
-    is_needed: Callable[[_SkippedSource, T], bool],
-    objects: T,
-) -> list[str]:
-    return [key for key, source in sources.items() if is_needed(source, objects)]
-
-
-def _may_provide_any(source: _SkippedSource, references: Iterable[Reference]) -> bool:
-    return any(_may_provide(source, reference) for reference in references)
-
-
-def _may_provide(source: _SkippedSource, reference: Reference) -> bool:
-    kind, namespace, name = reference.kind, reference.namespace, reference.name
-    if kind == "Secret" or reference.cluster != source.cluster:
-        return False
-    if source.inputs.has_remote_files:
-        return True
-    if kind == "ConfigMap":
-        return source.may_define(kind, namespace, name) or source.may_pull(namespace, name)
-    # Every HelmRelease names its source, but only the source itself has this API group.
-    return source.may_define(kind, namespace, name) and source.inputs.mentions("source.toolkit")
-
-
-def _is_neighbor(
-    source: _SkippedSource, changes: Mapping[str, Sequence[tuple[Reference, bool]]]
-) -> bool:
-    """Return whether a skipped source must be rendered to report the changes of other sources.
-
-    `changes` has the changed objects by name, each with whether it's added or removed.
-    """
-    if source.inputs.mentions(_GENERATORS["Secret"]):
-        return True  # only its render tells which secrets to mask
-    return any(
-        source.may_define(item.kind, item.namespace, name)
-        or (is_added_or_removed and source.may_pull(item.namespace, name))
-        for name in filter(source.inputs.mentions, changes)
-        for item, is_added_or_removed in changes[name]
-        if item.cluster == source.cluster
-    )
-
-
-def _list_values(node: Node) -> Iterator[Mapping[str, Any]]:
-    """Yield the variables and the inline Helm values of a node."""
-    if isinstance(node.spec, RenderGap):
-        return
-    if node.spec.variables:
-        yield node.spec.variables.values
-    for source in node.spec.sources:
-        release = source.release if isinstance(source, Folder) else source
-        if isinstance(release, Release):
-            yield from (layer for layer in release.values if isinstance(layer, Mapping))
-
-
-def _read_possible_secrets(
-    root: Path, paths: Sequence[str], names: SecretNames
-) -> dict[str, list[dict[str, Any]]]:
-    """Return the maps in each small YAML file that has a word such as `password`."""
-    documents = {}
-    for path in paths:
-        content = read_input(root, path) if path.endswith((".yaml", ".yml", ".json")) else b""
-        is_small = 0 < len(content) <= _MAX_BYTES_SEARCHED_FOR_SECRETS
-        if is_small and names.may_occur_in(content.decode(errors="replace")):
-            with suppress(InvalidRequest):  # a template, for example
-                values = (item.value for item in load_documents(content, source=path))
-                documents[path] = [value for value in values if isinstance(value, dict)]
-    return documents
+def _find_row(entry: _Entry) -> str:
+    """Return the title of the application whose row has the entry's objects, or ""."""
+    owners = reversed(entry.node.owners) if entry.walk.renderer.config.application_rows else ()
+    return next((title for title in owners if is_application_title(title)), "")

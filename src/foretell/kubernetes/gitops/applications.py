@@ -5,13 +5,14 @@ the objects that it deploys, except for those of nested applications that have a
 """
 
 from collections import Counter, defaultdict
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 from foretell.kubernetes.diff.releases import ReleaseObjects
-from foretell.kubernetes.gitops.follow import SPEC_READERS, ObjectTree
-from foretell.kubernetes.sources.objects import RenderedObject
+from foretell.kubernetes.gitops.follow import ObjectTree
+from foretell.kubernetes.gitops.readers import SPEC_READERS
+from foretell.kubernetes.sources.objects import RenderedObject, join_documents
 from foretell.kubernetes.sources.specs import RenderGap
 from foretell.text.wording import shorten
 
@@ -36,6 +37,7 @@ class RowSide:
     objects: list[RenderedObject] = field(default_factory=list)
     second_render: list[RenderedObject] = field(default_factory=list)
     related: list[RenderedObject] = field(default_factory=list)
+    variants: list[RenderedObject] = field(default_factory=list)
     values: list[Mapping[str, Any]] = field(default_factory=list, repr=False)
     releases: list[tuple[str, ReleaseObjects]] = field(default_factory=list)
 
@@ -62,7 +64,10 @@ class Row:
         if self.gaps or len(self.sides) < 2:
             return False
         before, after = (
-            {(item.key, item.text) for item in (*side.objects, *side.second_render)}
+            {
+                (item.key, item.text, item.owners[-1])
+                for item in (*side.objects, *side.second_render)
+            }
             for side in self.sides
         )
         owners = [
@@ -72,6 +77,11 @@ class Row:
         ]
         own_path = [""] if self.name == CLUSTER_ROW else []
         return before == after and all(title in unchanged_owners for title in (*own_path, *owners))
+
+
+def is_application_title(title: str) -> bool:
+    """Return whether the title of an owner is that of an application."""
+    return any(title.startswith(f"{kind}/") for _, kind in _APPLICATION_TYPES)
 
 
 def list_applications(objects: Iterable[RenderedObject]) -> list[RenderedObject]:
@@ -109,16 +119,17 @@ def divide_trees(
 
     The names in `listed` get a row even if no application has them.
     An object that moves between applications belongs to its new one, so it doesn't show as deleted.
+    If several applications define it, it belongs to the one whose definition changes.
     """
     rows = {
         name: Row(name, [RowSide() for _ in trees])
         for name in (CLUSTER_ROW, *sorted({*row_names.values(), *listed}))
     }
     rows[CLUSTER_ROW].titles.add("")
+    objects = [item for tree in trees for item in (*tree.second_render, *tree.objects)]
     row_by_key = {
         item.key: rows[_list_row_names(item, row_names)[-1]]
-        for tree in trees
-        for item in (*tree.second_render, *tree.objects)
+        for item in (*objects, *_list_new_definitions(trees[0], trees[-1]))
     }
     for tree in trees:
         for item in (*tree.objects, *tree.second_render):
@@ -130,17 +141,26 @@ def divide_trees(
             row_by_key[item.key].sides[index].objects.append(item)
         for item in tree.second_render:
             row_by_key[item.key].sides[index].second_render.append(item)
-        for (cluster, owner), release in tree.releases.items():
+        for (cluster, owner), node in tree.nodes.items():
             for row in rows_by_title[owner]:
-                row.sides[index].releases.append((cluster, release))
+                row.sides[index].releases.append((cluster, node.release))
         _add_nested(tree, {name: row.sides[index] for name, row in rows.items()}, row_names)
     return rows
+
+
+def _list_new_definitions(before: ObjectTree, after: ObjectTree) -> list[RenderedObject]:
+    """Return the objects that a Flux or Argo CD object adds or changes."""
+    known = {(item.owners[-1], item.key, item.text) for item in before.objects}
+    owned = (item for item in after.objects if item.owners[-1])
+    return [item for item in owned if (item.owners[-1], item.key, item.text) not in known]
 
 
 def _add_nested(
     tree: ObjectTree, sides: Mapping[str, RowSide], row_names: Mapping[str, str]
 ) -> None:
-    """Fill in `related` and `values` of each row's share of `tree`."""
+    """Fill in `related`, `values` and `variants` of each row's share of `tree`."""
+    for item in tree.variants:
+        sides[_list_row_names(item, row_names)[-1]].variants.append(item)
     names_by_title = defaultdict(set)
     for item in tree.objects:
         names = _list_row_names(item, row_names)
@@ -150,6 +170,24 @@ def _add_nested(
     for owner, values in tree.values:
         for name in names_by_title[owner] or [CLUSTER_ROW]:
             sides[name].values.append(values)
+
+
+def list_releases(
+    side: RowSide, objects: Iterable[RenderedObject], cluster: str
+) -> Iterator[ReleaseObjects]:
+    """Yield a row's releases in one cluster, each with its share of `objects`."""
+    groups = defaultdict[tuple[str, bool], list[RenderedObject]](list)
+    for item in objects:
+        groups[item.owners[-1], item.is_in_crds].append(item)
+    for release_cluster, release in side.releases:
+        if release_cluster == cluster:
+            templates, crds = groups[release.owner, False], groups[release.owner, True]
+            yield replace(
+                release,
+                text=join_documents(templates) if release.deployer.runs_helm else "",
+                crds_folder=join_documents(crds),
+                members=tuple(item.identity for item in (*templates, *crds)),
+            )
 
 
 def _list_row_names(item: RenderedObject, row_names: Mapping[str, str]) -> list[str]:

@@ -1,7 +1,6 @@
 """Compare two rendered trees row by row, and only the rows that can change."""
 
 import posixpath
-from collections import defaultdict
 from collections.abc import (
     Awaitable,
     Callable,
@@ -13,7 +12,7 @@ from collections.abc import (
 )
 from dataclasses import dataclass, field, replace
 from itertools import filterfalse
-from typing import Self
+from typing import Any, Self
 
 from foretell.engine.agent.errors import mask_errors
 from foretell.errors import AgentRejected
@@ -23,7 +22,7 @@ from foretell.kubernetes.agent import (
     TargetDiff,
 )
 from foretell.kubernetes.diff.comparison import SCHEME
-from foretell.kubernetes.diff.releases import ReleaseObjects
+from foretell.kubernetes.diff.effects import find_scope
 from foretell.kubernetes.gitops.affected import ROOT_KEYS
 from foretell.kubernetes.gitops.applications import (
     CLUSTER_ROW,
@@ -32,15 +31,20 @@ from foretell.kubernetes.gitops.applications import (
     assign_gaps,
     divide_trees,
     list_applications,
+    list_releases,
     name_rows,
 )
+from foretell.kubernetes.gitops.findings import ComparedClusters
 from foretell.kubernetes.gitops.follow import ObjectTree
 from foretell.kubernetes.gitops.gaps import (
     describe_gaps,
     find_incomparable_objects,
+    find_overwritten_objects,
     list_comparison_gaps,
     list_gaps_for_duplicate_objects,
+    make_comparison_gap,
 )
+from foretell.kubernetes.gitops.render import SourceRenderer
 from foretell.kubernetes.gitops.shared_secrets import find_shared_secrets
 from foretell.kubernetes.sources.config import FolderConfig
 from foretell.kubernetes.sources.objects import RenderedObject, join_documents
@@ -53,6 +57,7 @@ from foretell.model.digest import digest
 from foretell.model.result import UNRENDERED, KindResult, Unmasked
 from foretell.secrets.masking import Secrets
 from foretell.secrets.names import get_name_patterns
+from foretell.system.api_server import ApiServers
 from foretell.system.reads import Changes
 from foretell.system.sandbox import Isolation
 
@@ -62,15 +67,20 @@ class TreeRender(Manifests):
     """The objects of one side. `text` is empty, because each cluster is compared separately.
 
     `render_without_variables` renders again, and leaves the given Flux variables unresolved.
-    `changes` is set if the tree knows its changed files.
+    `changes` is set if the tree knows its changed files. `renderer` renders its sources.
+    `computed_inputs` has the settings and values of owners that aren't objects, by title. They're
+    shown if the owner can't be rendered.
     """
 
     config: FolderConfig = field(kw_only=True, repr=False)
     tree: ObjectTree = field(default_factory=ObjectTree)
     is_in_pull_request_repository: bool = False
-    source_ignore_digest: str = ""
     notes: tuple[str, ...] = ()
+    owner_notes: tuple[tuple[str, str], ...] = ()
+    """Pairs of an owner's title and a note, which only the row of that owner shows."""
     changes: Changes | None = None
+    renderer: SourceRenderer | None = field(default=None, repr=False)
+    computed_inputs: Mapping[str, Mapping[str, Any]] = field(default_factory=dict, repr=False)
     render_without_variables: (
         Callable[[Mapping[str, Sequence[str]]], Awaitable["TreeRender"]] | None
     ) = field(default=None, repr=False)
@@ -109,10 +119,26 @@ class _Trees:
     def affect(self, row: Row) -> bool:
         """Return False if it's proven that the row can't change."""
         side = self.sides[-1]
-        unchanged_owners = side.tree.unchanged_owners
+        unchanged_owners, scopes = side.tree.unchanged_owners, side.tree.deleted_scopes
+        objects = row.sides[-1].objects if scopes else ()
+        if any(find_scope(scopes.get(item.cluster, ()), item.identity) for item in objects):
+            return True
         return not (
             unchanged_owners and row.is_unaffected(unchanged_owners, follows=side.config.follow)
         )
+
+    def repair(self, row: Row) -> bool:
+        """Return whether the row has gaps only because the change fixes errors of the base.
+
+        Rules then get the objects that can't be compared as variants.
+        """
+        if not (self.current and self.proposed):
+            return False
+        gaps = set(row.gaps)
+        errors = {gap for gap in self.current.tree.gaps if gap.is_error} & gaps
+        added = {make_comparison_gap(item, "added") for item in self.left_out[-1]}
+        is_rendered = gaps.isdisjoint(self.proposed.tree.gaps)
+        return bool(errors) and is_rendered and gaps <= errors | added
 
     def list_changed_files(self, row: Row) -> tuple[str, ...] | None:
         """Return the changed files that the row's sources read, or None if that isn't tracked."""
@@ -127,6 +153,7 @@ class RowComparer:
     """Compares two trees. `compare_objects` compares the objects of one row in one cluster."""
 
     isolation: Isolation
+    api_servers: ApiServers | None
     compare_objects: Callable[
         [Manifests | None, Manifests | None, DispatchContext, frozenset[str]], Awaitable[TargetDiff]
     ]
@@ -143,16 +170,24 @@ class RowComparer:
         affected = [row for row in rows.values() if trees.affect(row)]
         shared_secrets = await self._find_shared_secrets(trees, affected)
         diffs = dict.fromkeys(rows, UNAFFECTED)
+        compared = ComparedClusters(
+            self.context.compare,
+            trees.sides[-1].config.kube_version or "",
+            has_gaps=bool(proposed and any(gap.lacks_objects for gap in proposed.tree.gaps)),
+            placeholders=placeholders,
+            api_servers=self.api_servers,
+        )
         for row in affected:
             secrets = placeholders.union(shared_secrets.get(row.name, ()))
             try:
                 with mask_errors(secrets):
-                    diff = await self._compare_row(trees, row, secrets)
+                    diff = await self._compare_row(trees, row, secrets, compared)
             except AgentRejected as error:
                 if len(rows) == 1:
                     raise
                 diff = TargetDiff((KindResult(UNRENDERED, "", "", None),), failure=error.message)
             diffs[row.name] = replace(diff, changed_files=trees.list_changed_files(row))
+        diffs = await compared.add_findings(diffs, list(rows.values()), self.isolation)
         parts = {name: diff for name, diff in diffs.items() if name != CLUSTER_ROW}
         return replace(diffs[self.context.part], parts=parts)
 
@@ -182,21 +217,27 @@ class RowComparer:
         )
         return dict.fromkeys(names, values)
 
-    async def _compare_row(self, trees: _Trees, row: Row, secrets: frozenset[str]) -> TargetDiff:
+    async def _compare_row(
+        self, trees: _Trees, row: Row, secrets: frozenset[str], compared: ComparedClusters
+    ) -> TargetDiff:
         """Compare a row's objects, separately for each cluster that they're deployed to."""
         current, proposed = trees.current, trees.proposed
         mask = Secrets(get_name_patterns(self.context.compare), secrets).mask_text
         results = []
-        warnings = list(proposed.notes if proposed else ())
+        warnings = list[str]()
+        if proposed:
+            warnings += proposed.notes
+            warnings += (note for owner, note in proposed.owner_notes if owner in row.titles)
         # "" is the target's own cluster.
-        clusters = {item.cluster for side in row.sides for item in side.objects} or {""}
+        objects = (item for side in row.sides for item in (*side.objects, *side.variants))
+        clusters = {item.cluster for item in objects} or {""}
         for cluster in sorted(clusters):
-            before = current and _select_objects(current, row.sides[0], trees.left_out[0], cluster)
-            after = proposed and _select_objects(
-                proposed, row.sides[-1], trees.left_out[-1], cluster
-            )
+            old, new = row.sides[0], row.sides[-1]
+            before = current and _select_objects(current, old, new, trees.left_out[0], cluster)
+            after = proposed and _select_objects(proposed, new, old, trees.left_out[-1], cluster)
             diff = await self.compare_objects(before, after, self.context, secrets)
             result = diff.results[0]
+            compared.add(cluster, row, result, before, after)
             if proposed and proposed.is_in_pull_request_repository:
                 result = _attach_source_files(result, row.sides[-1].objects, cluster)
             results.append(_tag_cluster(result, mask(cluster)))
@@ -235,13 +276,23 @@ class RowComparer:
             for render in (trees.current, trees.proposed)
         )
         files = {file for owner in owners for file in side.tree.changed_files.get(owner, ())}
-        if not files and before == after:  # otherwise, each row would collect all secrets
+        computed = {
+            owner: [
+                render.computed_inputs.get(owner, {}) if render else {}
+                for render in (trees.current, trees.proposed)
+            ]
+            for owner in sorted(owners)
+            if any(owner in render.computed_inputs for render in trees.sides)
+        }
+        # Otherwise, each row would collect all secrets.
+        if not (files or computed) and before == after:
             return KindResult(UNRENDERED, "", "", has_changes=None)
         unmasked = diff.results[0].unmasked
         inputs = ChangedInputs(
             roots=(side.changes.base, side.changes.head),
             files=files,
             configs=(before, after),
+            computed=computed,
             names=get_name_patterns(self.context.compare),
             secrets=secrets.union(unmasked.secrets if unmasked else ()),
             values=[values for _, values in side.tree.values],
@@ -272,11 +323,6 @@ def _make_rows(
         row_names = name_rows(applications, mask)
     rows = divide_trees(sides, row_names, listed)
     assign_gaps(rows, list(_list_gaps(sides)), inherit=bool(context.part))
-    if len({side.source_ignore_digest for side in trees.sides}) > 1:
-        for row in rows.values():
-            row.gaps.append(
-                RenderGap("a .sourceignore file changed, and only Flux can evaluate it")
-            )
     if context.part:
         del rows[CLUSTER_ROW]
     return rows
@@ -287,7 +333,11 @@ def _join_unique(objects: Iterable[RenderedObject]) -> str:
 
 
 def _select_objects(
-    render: TreeRender, side: RowSide, left_out: Collection[RenderedObject], cluster: str
+    render: TreeRender,
+    side: RowSide,
+    other_side: RowSide,
+    left_out: Collection[RenderedObject],
+    cluster: str,
 ) -> Manifests:
     """Return a row's objects in one cluster that can be compared with the other side.
 
@@ -299,32 +349,32 @@ def _select_objects(
         return item.cluster == cluster and item not in left_out
 
     objects = list(filter(is_compared, side.objects))
+    overwritten = find_overwritten_objects(objects, other_side.objects)
+    definitions = {(item.key, item.owners) for item in overwritten}
     text, second_render = (
-        _join_unique(objects),
-        _join_unique(filter(is_compared, side.second_render)),
+        _join_unique(
+            item
+            for item in items
+            if is_compared(item) and (item.key, item.owners) not in definitions
+        )
+        for items in (objects, side.second_render)
     )
+    uncompared = (item for item in (*side.objects, *side.second_render) if item in left_out)
     return Manifests(
         text,
         # Reuse the same string if both are equal, so that pickle serializes it only once.
         text if second_render == text else second_render,
         name=render.name,
         values=side.values,
-        related=join_documents((*filterfalse(is_compared, side.objects), *side.related)),
-        releases=tuple(_list_releases(side, objects, cluster)),
+        related=join_documents(
+            (*filterfalse(is_compared, side.objects), *overwritten, *side.related)
+        ),
+        releases=tuple(list_releases(side, objects, cluster)),
+        deleted_scopes=render.tree.deleted_scopes.get(cluster, ()),
+        variants=_join_unique(
+            item for item in (*uncompared, *side.variants) if item.cluster == cluster
+        ),
     )
-
-
-def _list_releases(
-    side: RowSide, objects: Iterable[RenderedObject], cluster: str
-) -> Iterator[ReleaseObjects]:
-    """Yield a row's releases in one cluster, each with its share of `objects`."""
-    groups = defaultdict[tuple[str, bool], list[RenderedObject]](list)
-    for item in objects:
-        groups[item.owners[-1], item.is_in_crds].append(item)
-    for release_cluster, release in side.releases:
-        if release_cluster == cluster:
-            templates, crds = groups[release.owner, False], groups[release.owner, True]
-            yield replace(release, text=join_documents(templates), crds_folder=join_documents(crds))
 
 
 def _list_gaps(trees: Sequence[ObjectTree]) -> Iterator[RenderGap]:
@@ -357,7 +407,8 @@ def _report_gaps(
         result, has_changes=result.has_changes or None, content_hash="", plan_key_id=""
     )
     failure = mask("; ".join(describe_gaps(errors, "cannot render")))
-    return TargetDiff((result, unrendered), (*map(mask, notes), *diff.warnings), failure)
+    warnings = (*map(mask, notes), *diff.warnings)
+    return TargetDiff((result, unrendered), warnings, failure, is_input_complete=trees.repair(row))
 
 
 def _attach_source_files(
@@ -401,5 +452,6 @@ def _merge_cluster_results(results: Sequence[KindResult]) -> KindResult:
             proposed=[item for part in unmasked for item in part.proposed],
             changes=tuple(change for part in unmasked for change in part.changes),
             secrets=frozenset(secret for part in unmasked for secret in part.secrets),
+            variants=tuple(variant for part in unmasked for variant in part.variants),
         ),
     )

@@ -1,38 +1,40 @@
-"""Render a folder, and everything that its Flux and Argo CD objects deploy."""
+"""Render what one Flux or Argo CD object deploys, as a node of a tree."""
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from functools import partial
 from typing import Any, TypeVar
 
 from foretell.errors import AgentRejected, AgentUnavailable, ForetellError
-from foretell.kubernetes.argocd import translate as argo
-from foretell.kubernetes.diff.releases import APPLY, ReleaseObjects
-from foretell.kubernetes.flux import translate as flux
+from foretell.kubernetes.diff.effects import DeletedScope
+from foretell.kubernetes.diff.releases import ChartVersion, ReleaseObjects
+from foretell.kubernetes.flux.references import FluxReference
+from foretell.kubernetes.gitops.argo import render_application_set, render_argo_source
+from foretell.kubernetes.gitops.flux import render_resource_set, render_with_includes
+from foretell.kubernetes.gitops.readers import make_gap
 from foretell.kubernetes.gitops.render import SourceRenderer, check_render_size
 from foretell.kubernetes.sources.objects import (
     RenderedObject,
     RenderResult,
     YamlDocument,
-    find_unresolved_variables,
-    read_objects,
 )
+from foretell.kubernetes.sources.reading import read_objects
 from foretell.kubernetes.sources.specs import (
+    ApplicationSet,
+    ArgoSource,
     DeploySpec,
+    Folder,
     NotRenderable,
+    Placeholder,
     Release,
+    RemoteChart,
     RenderGap,
-    Variables,
+    ResourceSet,
+    SourceSpec,
+    find_includes,
 )
 from foretell.model.digest import digest
 
-SPEC_READERS = {
-    ("kustomize.toolkit.fluxcd.io", "Kustomization"): flux.read_kustomization,
-    ("helm.toolkit.fluxcd.io", "HelmRelease"): flux.read_helm_release,
-    ("argoproj.io", "Application"): argo.read_application,
-    ("argoproj.io", "ApplicationSet"): argo.read_application_set,
-}
 _BATCH_SIZE = 8
 """How many Flux or Argo CD objects have their sources rendered at the same time."""
 _MAX_DEPTH = 20
@@ -48,8 +50,12 @@ class ObjectTree:
 
     `values` has pairs of an owner's title and its Helm values or Flux variables. `generators` has
     pairs of an owner's title and the name of a ConfigMap or Secret generator.
-    `unresolved_variables` maps the title of a Flux Kustomization to the variables whose values only
-    the cluster knows. `releases` has each owner's release, without objects, by cluster and title.
+    `variable_sources` maps an owner's title and a variable that it uses to the objects that hide
+    the value. `placeholder_charts` has the placeholders in an owner's chart, and a digest of its
+    inputs. `synced_by` is the Flux Kustomization that deploys the configured path, if there is one.
+    `nodes` has each owner by its title and the cluster of its objects.
+    `deleted_scopes` has the Namespaces and CRDs that the change deletes, by cluster.
+    `variants` are the objects that the first upgrades of new Helm releases deploy.
 
     If the plan compares two revisions, both trees have the same `unchanged_owners` and
     `changed_files`. The sources of an unchanged owner are proven to be the same on both sides. They
@@ -64,8 +70,16 @@ class ObjectTree:
     gaps: list[RenderGap] = field(default_factory=list)
     values: list[tuple[str, Mapping[str, Any]]] = field(default_factory=list, repr=False)
     generators: list[tuple[str, str]] = field(default_factory=list)
-    unresolved_variables: dict[str, list[str]] = field(default_factory=dict)
-    releases: dict[tuple[str, str], ReleaseObjects] = field(default_factory=dict)
+    variable_sources: dict[tuple[str, str], str] = field(default_factory=dict)
+    placeholder_charts: dict[tuple[str, str], tuple[tuple[Placeholder, ...], str]] = field(
+        default_factory=dict, repr=False
+    )
+    synced_by: str = ""
+    variants: Sequence[RenderedObject] = ()
+    nodes: dict[tuple[str, str], "Node"] = field(default_factory=dict, repr=False)
+    chart: ChartVersion | None = None
+    """The chart of one node's Helm release."""
+    deleted_scopes: Mapping[str, tuple[DeletedScope, ...]] = field(default_factory=dict)
     notes: set[str] = field(default_factory=set)
     unchanged_owners: frozenset[str] = frozenset()
     changed_files: Mapping[str, frozenset[str]] | None = None
@@ -78,9 +92,14 @@ class ObjectTree:
         self.gaps += other.gaps
         self.values += other.values
         self.generators += other.generators
-        self.unresolved_variables |= other.unresolved_variables
-        self.releases |= other.releases
+        self.variable_sources |= other.variable_sources
+        self.placeholder_charts |= other.placeholder_charts
         self.notes |= other.notes
+
+    def remove_objects(self, keys: Collection[tuple[str, ...]]) -> None:
+        """Remove the objects with these keys from both renders."""
+        self.objects = [item for item in self.objects if item.key not in keys]
+        self.second_render = [item for item in self.second_render if item.key not in keys]
 
     def measure_bytes(self) -> int:
         """Return the size of the larger render."""
@@ -92,12 +111,19 @@ class ObjectTree:
 class Node:
     """What one owner deploys. `owner` is None for the configured path.
 
-    `spec` is a gap if the owner can't be read. `tree` is None until the sources are rendered.
+    `spec` is a gap if the owner can't be read. `release` has its rules, without objects. `tree` is
+    None until the sources are rendered. `references` are as in `OwnerReading`. A node is discarded
+    if its owner, or one above it, has to be read again. If an owner deploys the node's own path,
+    that owner's objects replace the node's.
     """
 
     owner: RenderedObject | None
     spec: DeploySpec | RenderGap
+    release: ReleaseObjects
     tree: ObjectTree | None = None
+    references: Sequence[FluxReference] = ()
+    is_discarded: bool = False
+    replaced_by: str = ""
 
     @property
     def title(self) -> str:
@@ -119,114 +145,25 @@ class Node:
         return destination or (self.owner.cluster if self.owner else "")
 
     @property
+    def helm_release(self) -> Release | None:
+        """Its release, if Helm itself installs it."""
+        return find_helm_release(self.spec) if isinstance(self.spec, DeploySpec) else None
+
+    def without_tree(self) -> "Node":
+        """Return the node with the chart that its tree or else its spec names."""
+        chart = self.tree.chart if self.tree else None
+        source = self.helm_release
+        if source and not chart and isinstance(source.chart, RemoteChart):
+            chart = ChartVersion(source.chart.name.rpartition("/")[2])
+        release = replace(self.release, chart=chart) if source and chart else self.release
+        return Node(self.owner, self.spec, release)
+
+    @property
     def rank(self) -> int:
-        """0 for a complete spec, 1 for one that lacks variables, and 2 for an unreadable one."""
+        """0 for a complete spec, 1 for one that lacks references, and 2 for an unreadable one."""
         if isinstance(self.spec, RenderGap):
             return 2
-        return 1 if self.spec.variable_errors else 0
-
-
-class TreeWalk:
-    """The state of a walk from one side's path through the Flux and Argo CD objects.
-
-    An owner may refer to a GitRepository or ConfigMap that another owner deploys. So it waits, and
-    its spec is read again, until no owner with a more complete spec is left. `candidates` are the
-    objects that it can refer to.
-    """
-
-    def __init__(self, renderer: SourceRenderer, deploy_spec: DeploySpec) -> None:
-        self.renderer = renderer
-        self.nodes = [Node(None, deploy_spec)]
-        self.candidates: list[RenderedObject] = []
-        self._unvisited: dict[tuple[str, str], RenderedObject] = {}
-        self._visited: set[tuple[str, str]] = set()
-        self._waiting: list[Node] | None = []
-        self._size_bytes = 0
-
-    def add_tree(self, node: Node, tree: ObjectTree) -> None:
-        """Add the render of a node. Raises AgentRejected if the side gets too large."""
-        node.tree = tree
-        self._size_bytes += tree.measure_bytes()
-        check_render_size(self._size_bytes)
-        for item in tree.objects if self.renderer.config.follow else ():
-            key = item.cluster, item.text
-            if flux.can_be_referenced(item):
-                self.candidates.append(item)
-                self._waiting = None
-            elif (item.group, item.kind) in SPEC_READERS and key not in self._visited:
-                self._unvisited[key] = item
-                self._waiting = None
-
-    async def list_waiting(self) -> list[Node]:
-        """Return a node for each owner that hasn't been visited, with its spec as of now."""
-        if self._waiting is None and self._unvisited:
-            owners, renderer = list(self._unvisited.values()), self.renderer
-            texts = (
-                [(item.cluster, item.text) for item in items] for items in (owners, self.candidates)
-            )
-            specs = await renderer.tools.cache.get_or_create(
-                digest("specs", *texts),
-                lambda: renderer.tools.isolation.run(_read_deploy_specs, owners, self.candidates),
-            )
-            self._waiting = list(map(self._make_node, owners, specs))
-        return self._waiting or []
-
-    def _make_node(self, owner: RenderedObject, spec: DeploySpec | RenderGap) -> Node:
-        unresolved_names = self.renderer.unresolved_variables.get(owner.title)
-        if isinstance(spec, DeploySpec) and spec.variables and unresolved_names is not None:
-            values = {
-                key: text
-                for key, text in spec.variables.values.items()
-                if key not in unresolved_names
-            }
-            spec = replace(spec, variables=Variables(values))
-        return Node(owner, spec)
-
-    async def visit(self, max_rank: int) -> list[Node]:
-        """Move the waiting nodes up to this rank to `nodes`, and return them."""
-        waiting = await self.list_waiting()
-        ready = [node for node in waiting if node.rank <= max_rank]
-        self._waiting = [node for node in waiting if node.rank > max_rank]
-        self.nodes += ready
-        for key in ((node.owner.cluster, node.owner.text) for node in ready if node.owner):
-            self._visited.add(key)
-            del self._unvisited[key]
-        return ready
-
-    def list_objects(self) -> list[RenderedObject]:
-        """Return the objects that are rendered so far."""
-        return [item for node in self.nodes if node.tree for item in node.tree.objects]
-
-    def build_tree(self, silent: Collection[Node] = ()) -> ObjectTree:
-        """Return the rendered nodes as one tree. The `silent` ones cause no gap or note."""
-        tree = ObjectTree()
-        # The last definition of an object wins, so the order must not depend on the walk.
-        for node in sorted(self.nodes, key=lambda node: (len(node.owners), node.owners)):
-            if (part := node.tree) and node in silent:
-                tree.extend(replace(part, second_render=part.objects, gaps=[], notes=set()))
-            elif part:
-                tree.extend(part)
-        return tree
-
-
-async def render_tree(renderer: SourceRenderer, deploy_spec: DeploySpec) -> ObjectTree:
-    """Return the objects of the spec, and everything that its Flux and Argo CD objects deploy.
-
-    A source that can't be rendered is recorded in `gaps`. These errors are raised instead:
-    AgentUnavailable from any source, and any ForetellError other than NotRenderable from the
-    sources of `deploy_spec` itself. Also raises AgentRejected if the tree is too large.
-    """
-    walk = TreeWalk(renderer, deploy_spec)
-    (root,) = walk.nodes
-    try:
-        walk.add_tree(root, await _render_spec(renderer, deploy_spec, root))
-    except NotRenderable as error:
-        return ObjectTree(gaps=[RenderGap(error.message)])
-    while waiting := await walk.list_waiting():
-        nodes = await walk.visit(min(node.rank for node in waiting))
-        async for node, tree in run_batches(partial(render_node, renderer), nodes):
-            walk.add_tree(node, tree)
-    return walk.build_tree()
+        return 1 if self.spec.lacks_references else 0
 
 
 async def run_batches(
@@ -239,24 +176,10 @@ async def run_batches(
             yield pair
 
 
-def _read_deploy_specs(
-    owners: Sequence[RenderedObject], objects: Sequence[RenderedObject]
-) -> list[DeploySpec | RenderGap]:
-    deploy_specs: list[DeploySpec | RenderGap] = []
-    for owner in owners:
-        cluster_objects = [item for item in objects if item.cluster == owner.cluster]
-        try:
-            deploy_specs.append(SPEC_READERS[owner.group, owner.kind](owner, cluster_objects))
-        except ForetellError as error:
-            deploy_specs.append(_make_gap(owner, error))
-    return deploy_specs
-
-
-def _make_gap(owner: RenderedObject | None, error: ForetellError) -> RenderGap:
-    """Record why the sources of an owner couldn't be rendered."""
-    # An object with an unresolved `${variable}` may be valid once Flux substitutes it.
-    is_error = not (isinstance(error, NotRenderable) or (owner and "${" in owner.text))
-    return RenderGap(str(error), owner.title if owner else "", is_error=is_error)
+def find_helm_release(deploy_spec: DeploySpec) -> Release | None:
+    """Return the spec's release, if Helm itself installs it."""
+    releases = (source for source in deploy_spec.sources if isinstance(source, Release))
+    return next((release for release in releases if release.deployer.runs_helm), None)
 
 
 async def render_node(renderer: SourceRenderer, node: Node) -> ObjectTree:
@@ -264,22 +187,32 @@ async def render_node(renderer: SourceRenderer, node: Node) -> ObjectTree:
     if isinstance(node.spec, RenderGap):
         return ObjectTree(gaps=[node.spec])
     try:
-        return await _render_spec(renderer, node.spec, node)
+        return await render_spec(renderer, node.spec, node)
     except AgentUnavailable:
         raise
     except ForetellError as error:
-        return ObjectTree(gaps=[_make_gap(node.owner, error)])
+        return ObjectTree(gaps=[make_gap(node.owner, error, may_fail=node.spec.may_fail)])
 
 
-def _make_release(deploy_spec: DeploySpec, owner: str) -> ReleaseObjects:
-    match deploy_spec.sources:
-        case (Release(deployer=deployer, namespace=namespace, name=name),):
-            return ReleaseObjects(deployer, name=f"{namespace}/{name}", owner=owner)
-        case _:
-            return ReleaseObjects(APPLY, owner=owner)
+async def _render_source(renderer: SourceRenderer, source: SourceSpec) -> RenderResult:
+    try:
+        match source:
+            case ApplicationSet():
+                return await render_application_set(renderer, source)
+            case ArgoSource():
+                return await render_argo_source(renderer, source)
+            case ResourceSet():
+                return await render_resource_set(renderer, source)
+            case Folder() | Release() if location := find_includes(source):
+                return await render_with_includes(renderer, source, location)
+            case _:
+                return await renderer.render(source)
+    except NotRenderable as error:
+        return RenderResult(gaps=(RenderGap(error.message),))
 
 
-async def _render_spec(renderer: SourceRenderer, deploy_spec: DeploySpec, node: Node) -> ObjectTree:
+async def render_spec(renderer: SourceRenderer, deploy_spec: DeploySpec, node: Node) -> ObjectTree:
+    """Render the sources of a node. Raises a ForetellError if one of them is invalid."""
     owners, title, cluster, file = node.owners, node.title, node.cluster, node.file
     if len(owners) > _MAX_DEPTH:
         raise AgentRejected(f"it's nested more than {_MAX_DEPTH} levels deep: remove the cycle")
@@ -287,22 +220,26 @@ async def _render_spec(renderer: SourceRenderer, deploy_spec: DeploySpec, node: 
     async def read_owned_objects(
         documents: Sequence[YamlDocument], affixes: tuple[str, ...]
     ) -> list[RenderedObject]:
+        read = await renderer.tools.isolation.run(read_objects, documents, deploy_spec)
+        tree.gaps += (replace(gap, owner=title) for gap in read.refusals)
+        tree.variable_sources |= {(title, name): x for name, x in read.variable_sources.items()}
         return [
             replace(
-                item, owners=owners, cluster=cluster, file=item.file or file, name_affixes=affixes
+                item,
+                owners=owners,
+                cluster=cluster if title else item.cluster,
+                file=item.file or file,
+                name_affixes=affixes,
             )
-            for item in await renderer.tools.isolation.run(read_objects, documents, deploy_spec)
+            for item in read.objects
         ]
 
-    gaps = [RenderGap(reason, title, lacks_objects=False) for reason in deploy_spec.variable_errors]
-    tree = ObjectTree(gaps=gaps, releases={(cluster, title): _make_release(deploy_spec, title)})
+    gaps = [replace(gap, owner=title) for gap in deploy_spec.gaps]
+    tree = ObjectTree(gaps=gaps, notes=set(deploy_spec.notes))
     if deploy_spec.variables:
         tree.values.append((title, deploy_spec.variables.values))
     for source in deploy_spec.sources:
-        try:
-            output = await renderer.render(source)
-        except NotRenderable as error:
-            output = RenderResult(gaps=(RenderGap(error.message),))
+        output = await _render_source(renderer, source)
         objects = second_render = await read_owned_objects(output.documents, output.name_affixes)
         if output.second_render is not None:
             second_render = await read_owned_objects(output.second_render, output.name_affixes)
@@ -310,8 +247,13 @@ async def _render_spec(renderer: SourceRenderer, deploy_spec: DeploySpec, node: 
         values = [(title, chart_values) for chart_values in output.values]
         generators = [(title, name) for name in output.generators]
         notes = set(output.notes)
+        tree.remove_objects({item.key for item in objects})  # in Argo CD, the last source wins
         tree.extend(ObjectTree(objects, second_render, gaps, values, generators, notes=notes))
+        tree.chart = output.chart
+        if output.chart and (placeholders := deploy_spec.placeholders):
+            inputs = digest("chart", output.chart.templates_digest, output.values)
+            tree.placeholder_charts[cluster, title] = placeholders, inputs
+            sources = {item.source for item in placeholders if item.text}
+            tree.notes |= {f"a chart gets a placeholder for a value from {x}" for x in sources}
         check_render_size(tree.measure_bytes())
-    if deploy_spec.variable_errors:
-        tree.unresolved_variables[title] = find_unresolved_variables(tree.objects)
     return tree

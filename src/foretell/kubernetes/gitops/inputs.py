@@ -1,32 +1,47 @@
 """Find the inputs of what a Flux or Argo CD object deploys, without fetching or rendering."""
 
 import posixpath
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from typing import Any, TypeVar
 
-from foretell.errors import ForetellError
-from foretell.kubernetes.argocd import application_set
+from foretell.errors import AgentRejected, ForetellError
 from foretell.kubernetes.argocd import translate as argo
-from foretell.kubernetes.flux import translate as flux
+from foretell.kubernetes.argocd.application_set import record_generator_inputs
+from foretell.kubernetes.argocd.source import find_parts, list_named_paths
+from foretell.kubernetes.argocd.steps import StepContext
+from foretell.kubernetes.flux import references as flux
+from foretell.kubernetes.flux.charts import read_artifact
+from foretell.kubernetes.gitops.argo import ArgoSteps, add_plugins
 from foretell.kubernetes.gitops.render import MAX_REMOTES, SourceRenderer
 from foretell.kubernetes.helm.inputs import find_chart_inputs
 from foretell.kubernetes.inputs import InputFinder, Inputs
+from foretell.kubernetes.jsonnet.program import prepare_program
 from foretell.kubernetes.kustomize.kustomization import KustomizeBuild, prepare_folder
-from foretell.kubernetes.sources.fields import Fields
+from foretell.kubernetes.sources.artifacts import IGNORE_FILE
 from foretell.kubernetes.sources.objects import RenderedObject, RenderResult
 from foretell.kubernetes.sources.remotes import Remote
 from foretell.kubernetes.sources.specs import (
     ApplicationSet,
+    ArgoSource,
     DeploySpec,
     Folder,
     GitPath,
+    JsonnetSource,
     NotRenderable,
     Release,
     RemoteChart,
     RenderGap,
+    ResourceSet,
+    SourceSpec,
+    Variables,
+    find_includes,
 )
 from foretell.system.reads import Reads
+
+T = TypeVar("T")
+U = TypeVar("U")
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,22 +53,58 @@ class SourceInspector:
 
     async def find_inputs(self, spec: DeploySpec) -> Inputs:
         """Return the inputs of all sources of a spec."""
-        inputs = settings = Inputs.from_settings(replace(spec, variable_errors=()))
+        # The names of the objects that it refers to would make it look like their source.
+        variables = spec.variables and Variables(spec.variables.values)
+        own = replace(spec, variables=variables, placeholders=(), notes=())
+        inputs = settings = Inputs.from_settings((own, spec.namespace or "default"))
         for source in spec.sources:
-            match source:
-                case Folder():
-                    inputs |= await self._find_folder_inputs(source, settings)
-                case Release():
-                    inputs |= await self._find_release_inputs(source, settings)
-                case ApplicationSet():
-                    inputs |= await self._find_generator_inputs(source)
+            inputs |= await self._find_source_inputs(source, settings)
         return inputs
 
-    async def find_possible_inputs(self, owner: RenderedObject) -> Inputs:
-        """Return what the sources of an owner may read, if Foretell can't render all of them."""
-        list_paths = argo.list_paths if owner.group == "argoproj.io" else flux.list_paths
-        locations = await self.finder.isolation.run(list_paths, owner)
-        return await self._find_possible_inputs(locations)
+    async def _find_source_inputs(self, source: SourceSpec, settings: Inputs) -> Inputs:
+        match source:
+            case Folder() | Release() if includes := find_includes(source):
+                return await self._find_included_inputs(source, includes)
+            case ResourceSet():
+                return Inputs()
+            case Folder():
+                return await self._find_folder_inputs(source, settings)
+            case Release():
+                return await self._find_release_inputs(source, settings)
+            case JsonnetSource():
+                return (await self.finder.run(self.renderer.root, _add_jsonnet, source))[0]
+            case ArgoSource():
+                return await self._find_argo_inputs(source, settings)
+            case ApplicationSet():
+                # After an error, the render has a gap, and then gets its possible inputs.
+                return (await self._record_step(record_generator_inputs, source))[0]
+
+    async def find_possible_inputs(
+        self, owner: RenderedObject, candidates: Sequence[RenderedObject] = ()
+    ) -> Inputs:
+        """Return what the sources of an owner may read, if Foretell can't render all of them.
+
+        `candidates` are the objects that it may refer to.
+        """
+        run_isolated = self.finder.isolation.run
+        if owner.group == "argoproj.io":
+            return await self._find_possible_inputs(await run_isolated(argo.list_paths, owner))
+        sources = [x for x in candidates if x.cluster == owner.cluster and "source." in x.group]
+        locations = await run_isolated(flux.list_paths, owner, sources)
+        return _add_ignore_files(await self._find_possible_inputs(locations))
+
+    async def _find_included_inputs(self, source: Folder | Release, location: GitPath) -> Inputs:
+        """Return the possible inputs of a source whose GitRepository includes other ones."""
+        assert location.artifact
+        if isinstance(source, Folder):
+            components = source.overrides.get("components", ())
+            paths = [f"{location.path}/{name}" for name in (".", *components)]
+        else:
+            paths = [location.path, *source.default_values]
+        locations = [replace(location, path=path) for path in paths]
+        locations += (included for _, included in location.artifact.includes)
+        inputs = Inputs(has_remote_files=not all(map(self._is_local, locations)))
+        return _add_ignore_files(inputs | await self._find_possible_inputs(locations))
 
     async def _find_possible_inputs(self, locations: Iterable[Remote]) -> Inputs:
         inputs = Inputs()
@@ -69,7 +120,8 @@ class SourceInspector:
         else:
             inputs = Inputs(has_remote_files=True)
             inputs |= await self._find_possible_inputs([folder.location])
-            releases = [folder.release] if folder.release else []
+            inputs = _add_ignore_files(inputs) if folder.location.artifact else inputs
+            releases = []
         settings |= inputs
         for release in releases:
             inputs |= await self._find_release_inputs(release, settings)
@@ -93,17 +145,49 @@ class SourceInspector:
         inputs = await self.finder.find_files(root, paths)
         if isinstance(chart, RemoteChart) or not self._may_be_local(chart):
             return inputs | Inputs(has_remote_charts=True)
+        if chart.artifact:
+            without_values = replace(release, values=(), post_renderers=())
+            inputs |= (await self.finder.run(root, _keep_reads, read_artifact, without_values))[0]
+            inputs |= await self.finder.find_files(root, release.default_values)
         return inputs | await find_chart_inputs(self.finder, root, chart.path, settings | inputs)
 
-    async def _find_generator_inputs(self, source: ApplicationSet) -> Inputs:
-        inputs = Inputs()
-        with suppress(ForetellError):  # the render then has a gap, and gets its possible inputs
-            for generator in Fields(source.spec).get_maps("generators"):
-                for git, location in application_set.list_git_generators(generator):
-                    if self._is_local(location):
-                        step_args = (_add_git_generator, git, location)
-                        inputs |= (await self.finder.run(self.renderer.root, *step_args))[0]
+    async def _find_argo_inputs(self, source: ArgoSource, settings: Inputs) -> Inputs:
+        location, resolved = source.location, None
+        if isinstance(location, RemoteChart):
+            inputs = Inputs(has_remote_charts=True)
+        elif self._is_local(location):
+            inputs, resolved = await self._record_step(
+                find_parts, add_plugins(self.renderer, source)
+            )
+        else:
+            inputs = Inputs(has_remote_files=True)
+        if resolved is None:
+            paths = await self.finder.isolation.run(list_named_paths, source)
+            return inputs | await self._find_possible_inputs(paths)
+        settings |= inputs
+        for part in resolved.parts:
+            inputs |= await self._find_source_inputs(part, settings)
+        if resolved.uses_planned_commit:
+            inputs |= Inputs(watched=frozenset(source.watched_paths))
         return inputs
+
+    async def _record_step(
+        self, step: Callable[[StepContext, T], U], source: T
+    ) -> tuple[Inputs, U | None]:
+        """Return what a step reads in the planned revision, and its result unless it fails."""
+        inputs = Inputs()
+
+        async def call(function: Callable[..., Any], *args: object) -> Any:
+            nonlocal inputs
+            inputs, result = await self.finder.run(self.renderer.root, _keep_reads, function, *args)
+            return result
+
+        result = None
+        with suppress(AgentRejected):
+            # An ApplicationSet is always rendered, so its repositories are fetched anyway.
+            steps = ArgoSteps(self.renderer, call, fetches=isinstance(source, ApplicationSet))
+            result = await steps.run(step, source)
+        return inputs, result
 
     def _is_local(self, location: Remote) -> bool:
         try:
@@ -117,6 +201,12 @@ class SourceInspector:
             return self.renderer.is_in_planned_revision(location)
         except NotRenderable:
             return posixpath.normpath(location.path) != "."  # every repository has that path
+
+
+def _add_ignore_files(inputs: Inputs) -> Inputs:
+    """Add the `.sourceignore` of each folder that leads to an input."""
+    folders = {posixpath.dirname(path) for path in inputs.paths}
+    return inputs | Inputs(frozenset(posixpath.join(folder, IGNORE_FILE) for folder in folders))
 
 
 def _add_folder(
@@ -134,8 +224,6 @@ def _add_folder(
                 return []
             case KustomizeBuild(charts=charts):
                 return list(charts.values())
-            case Release() as release:
-                return [release]
             case remote if len(remotes) < MAX_REMOTES:
                 return remote
     except (ForetellError, OSError):
@@ -144,9 +232,16 @@ def _add_folder(
     path, components = folder.location.path, folder.overrides.get("components")
     for name in (".", *(components if isinstance(components, list) else ())):
         reads.add_possible_inputs(f"{path}/{name}")
-    return [folder.release] if folder.release else []
+    return []
 
 
-def _add_git_generator(reads: Reads, generator: Fields, location: GitPath) -> None:
-    with suppress(ForetellError):
-        application_set.generate_parameters(Fields({}), generator, {location: reads.root}, reads)
+def _add_jsonnet(reads: Reads, source: JsonnetSource) -> None:
+    with suppress(ForetellError):  # the render reports it
+        prepare_program(reads, source)
+
+
+def _keep_reads(reads: Reads, step: Callable[..., T], *args: object) -> T | None:
+    """Run a step. If it fails, return None, so that its reads up to there are kept."""
+    with suppress(ForetellError, OSError):
+        return step(reads, *args)
+    return None

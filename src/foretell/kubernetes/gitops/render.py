@@ -1,4 +1,4 @@
-"""Render one source: a folder, a Helm release or an ApplicationSet."""
+"""Render one source: a folder, a Helm release or a Jsonnet file."""
 
 import asyncio
 import os
@@ -10,7 +10,7 @@ from typing import TypeVar
 from foretell.engine.agent.errors import RendererError
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentError, AgentRejected
-from foretell.kubernetes.argocd import application_set
+from foretell.kubernetes.flux.charts import build_chart
 from foretell.kubernetes.helm.chart import Chart, ChartLoader, read_chart
 from foretell.kubernetes.helm.client import (
     MAX_OUTPUT_BYTES,
@@ -19,14 +19,15 @@ from foretell.kubernetes.helm.client import (
 )
 from foretell.kubernetes.helm.config import CONFIG, ChartReference, HelmConfig
 from foretell.kubernetes.helm.render import HelmInputs, HelmOutput, HelmRenderer
-from foretell.kubernetes.kustomize.cli import run_kustomize
+from foretell.kubernetes.jsonnet.program import prepare_program
+from foretell.kubernetes.jsonnet.render import render_program
+from foretell.kubernetes.kustomize.cli import get_kustomize_version, run_kustomize
 from foretell.kubernetes.kustomize.kustomization import (
     KustomizeBuild,
     prepare_folder,
     prepare_post_renderer,
 )
 from foretell.kubernetes.sources.config import FolderConfig
-from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.objects import RenderResult, YamlDocument, join_documents
 from foretell.kubernetes.sources.releases import read_inputs, read_release_output
 from foretell.kubernetes.sources.remotes import (
@@ -37,21 +38,24 @@ from foretell.kubernetes.sources.remotes import (
     to_chart_reference,
 )
 from foretell.kubernetes.sources.specs import (
-    ApplicationSet,
+    ArgoCluster,
     Folder,
     GitPath,
+    JsonnetSource,
     NotRenderable,
     Release,
     RemoteChart,
     RemoteFile,
     RenderGap,
-    SourceSpec,
+    ToolSpec,
 )
 from foretell.kubernetes.unrendered import describe_fetch_error
 from foretell.model.digest import digest
 from foretell.model.inventory import COMPARE_ALL, CompareSettings
+from foretell.secrets.names import get_name_patterns
 from foretell.system.memory_cache import MemoryCache
 from foretell.system.network import Network
+from foretell.system.reads import Reads
 from foretell.system.sources import Sources, SourceTree
 from foretell.text.urls import parse_url_or_path
 
@@ -76,7 +80,7 @@ class SharedRenderState:
 
     fetches: MemoryCache = field(default_factory=lambda: MemoryCache(_MAX_CACHED_FETCHES))
     helm: HelmRenderer = field(default_factory=HelmRenderer)
-    kustomize_semaphore: asyncio.Semaphore = field(
+    program_semaphore: asyncio.Semaphore = field(
         default_factory=lambda: asyncio.Semaphore(os.cpu_count() or 1)
     )
 
@@ -86,7 +90,8 @@ class SourceRenderer:
     """Renders the sources of one side. `root` is the checkout of the planned repository.
 
     `unresolved_variables` maps the title of a Flux Kustomization to the variables that must stay
-    `${NAME}` in its objects, because the other side can't resolve them.
+    `${NAME}` in its objects, because the other side can't resolve them. `clusters` are those of
+    Argo CD, or None if they're unknown.
     """
 
     tools: AgentTools
@@ -97,34 +102,40 @@ class SourceRenderer:
     plan_id: str = ""
     compare: CompareSettings = COMPARE_ALL
     unresolved_variables: Mapping[str, Sequence[str]] = field(default_factory=dict)
+    clusters: Sequence[ArgoCluster] | None = None
     _source_count: int = 0
 
-    async def render(self, source: SourceSpec) -> RenderResult:
+    async def render(self, source: ToolSpec) -> RenderResult:
         """Render a source. If it can't be fetched, return a result with only a gap.
 
         Raises NotRenderable if it's unsupported, or another ForetellError if it's invalid.
         """
-        self._source_count += 1
-        if self._source_count > _MAX_SOURCES:
-            raise AgentRejected(
-                f"cannot render more than {_MAX_SOURCES:,} folders and charts: "
-                "plan a smaller folder"
-            )
-        if isinstance(source, ApplicationSet):
-            return await self._render_application_set(Fields(source.spec, "spec."))
-        origin = source.location if isinstance(source, Folder) else source.chart
-        if isinstance(gap := await self._fetch_source(origin), RenderGap):
+        self.count_source()
+        origin = source.chart if isinstance(source, Release) else source.location
+        if isinstance(gap := await self.fetch_source(origin), RenderGap):
             return RenderResult(gaps=(gap,))
-        if isinstance(source, Folder):
-            output = await self._render_folder(source)
-        else:
-            output = await self._render_release(source)
+        match source:
+            case Folder():
+                output = await self._render_folder(source)
+            case Release():
+                output = await self._render_release(source)
+            case JsonnetSource():
+                output = await self._render_jsonnet(source)
         if self.is_in_planned_revision(origin):
             return output
         # Reports must not link to files of another repository or revision.
         return replace(
             output, documents=tuple(replace(document, file="") for document in output.documents)
         )
+
+    def count_source(self) -> None:
+        """Count one more source. Raises AgentRejected if there are too many."""
+        self._source_count += 1
+        if self._source_count > _MAX_SOURCES:
+            raise AgentRejected(
+                f"cannot render more than {_MAX_SOURCES:,} folders and charts: "
+                "plan a smaller folder"
+            )
 
     def is_in_planned_revision(self, origin: GitPath | RemoteChart) -> bool:
         """Return whether `origin` is in the repository and revision being planned.
@@ -134,14 +145,16 @@ class SourceRenderer:
         return isinstance(origin, GitPath) and self._choose_repository(origin) is None
 
     def _choose_repository(self, location: GitPath) -> str | None:
-        return choose_repository(location, self.config, trusted=self.tools.settings.trusted)
+        return choose_repository(
+            location, self.config, unlisted=self.tools.settings.allows_unlisted_sources
+        )
 
-    async def _fetch_source(self, source: Remote | RemoteChart) -> Path | bytes | RenderGap:
+    async def fetch_source(self, source: Remote | RemoteChart) -> Path | bytes | RenderGap:
         """Return a checkout, a packed chart or a file's content, or a gap if the fetch fails."""
         try:
             match source:
                 case GitPath():
-                    return await self._check_out(source)
+                    return await self.check_out(source)
                 case RemoteChart():
                     return await self._pull(to_chart_reference(source))
                 case RemoteFile():
@@ -150,7 +163,7 @@ class SourceRenderer:
             return RenderGap(error.message)
 
     async def _render_folder(self, folder: Folder) -> RenderResult:
-        root = await self._check_out(folder.location)
+        root = await self.check_out(folder.location)
         fetched: dict[Remote, Path | bytes | RenderGap] = {}
         while len(fetched) <= MAX_REMOTES:
             match await self.tools.isolation.run(prepare_folder, root, folder, fetched):
@@ -158,10 +171,8 @@ class SourceRenderer:
                     return output
                 case KustomizeBuild() as build:
                     return await self.build(build)
-                case Release() as release:
-                    return await self._render_release(release)
                 case remote:  # a base or file that must be fetched first
-                    fetched[remote] = await self._fetch_source(remote)
+                    fetched[remote] = await self.fetch_source(remote)
         raise NotRenderable(f"it has more than {MAX_REMOTES} remote bases and files")
 
     async def build(self, build: KustomizeBuild) -> RenderResult:
@@ -172,6 +183,8 @@ class SourceRenderer:
         charts: dict[str, RenderResult] = {}
         size_bytes = 0
         for file, release in build.charts.items():
+            if namespaces := build.chart_namespaces.get(file):
+                release = namespaces.apply(release, await get_kustomize_version(self.tools))
             try:
                 charts[file] = await self.render(release)
             except NotRenderable as error:
@@ -189,7 +202,7 @@ class SourceRenderer:
             if second_docs != first_docs:
                 second_render = await self._run_kustomize(build, second_docs)
         except RendererError:
-            if not gaps:
+            if not (gaps := tuple(gap for gap in gaps if not gap.check)):
                 raise
             # The cause may be a patch for an object that couldn't be rendered.
             reason = f"{gaps[0].reason}. The kustomization doesn't build without it"
@@ -203,25 +216,25 @@ class SourceRenderer:
             tuple(build.generators),
             tuple(build.name_affixes),
             tuple(note for chart in charts.values() for note in chart.notes),
+            next((chart.chart for chart in charts.values()), None),
         )
 
     async def _run_kustomize(
         self, build: KustomizeBuild, charts: Mapping[str, Sequence[YamlDocument]]
     ) -> tuple[YamlDocument, ...]:
-        # Helm doesn't pass the objects of `crds/` to a post-renderer.
-        crds = [item for chart in charts.values() for item in chart if item.is_in_crds]
+        skipped = [item for chart in charts.values() for item in chart if item.skips_post_renderers]
         files = build.files | {
-            file: join_documents(item for item in chart if not item.is_in_crds).encode()
+            file: join_documents(item for item in chart if not item.skips_post_renderers).encode()
             for file, chart in charts.items()
         }
 
         async def run() -> tuple[YamlDocument, ...]:
-            async with self.shared_state.kustomize_semaphore:
+            async with self.shared_state.program_semaphore:
                 build_with_charts = replace(build, files=files)
                 return await run_kustomize(self.tools, build_with_charts, self.config.timeout)
 
-        key = digest("kustomize", [*files], *files.values())
-        return (*crds, *await self.tools.cache.get_or_create(key, run))
+        key = digest("kustomize", [*files], *files.values(), build.annotations and build.origins)
+        return (*skipped, *await self.tools.cache.get_or_create(key, run))
 
     async def _render_release(self, release: Release) -> RenderResult:
         run_isolated = self.tools.isolation.run
@@ -230,12 +243,16 @@ class SourceRenderer:
         if release.post_renderers:
             return await self.build(await run_isolated(prepare_post_renderer, release))
         config = self._make_helm_config(release)
-        chart = await self._find_chart(release.chart)
+        chart = await self._find_chart(release)
         files = [layer for layer in release.values if isinstance(layer, GitPath)]
-        checkouts = {file: await self._check_out(file) for file in files}
+        checkouts = {file: await self.check_out(file) for file in files}
         inputs = await run_isolated(read_inputs, release, config, chart, checkouts)
-        rendered = await self._run_helm(inputs)
-        notes = list(chart.warnings)
+        runs_helm = release.deployer.runs_helm
+        inputs = replace(inputs, is_upgrade=runs_helm and not release.is_install)
+        rendered = await self.run_helm(inputs)
+        notes = [*chart.warnings, *rendered.notes]
+        if release.is_install:
+            notes += inputs.list_install_notes()
         if chart.info.uses_lookup:
             notes.append("a chart calls `lookup`, which returns nothing in a plan")
         if chart.info.uses_capabilities and not inputs.api_versions:
@@ -248,7 +265,12 @@ class SourceRenderer:
             )
         gaps = (_OUTDATED_DEPENDENCY,) if chart.may_deploy_other_dependencies else ()
         values = tuple(inputs.values_to_mask)
-        return RenderResult(documents, second_render, gaps, values, notes=tuple(notes))
+        version = inputs.describe_chart()
+        # Flux gives the chart another version if the list of its values files changes.
+        version = replace(version, version="+".join((version.version, *release.default_values)))
+        return RenderResult(
+            documents, second_render, gaps, values, notes=tuple(notes), chart=version
+        )
 
     def _make_helm_config(self, release: Release) -> HelmConfig:
         """Return the release's config for helm, after validating its command-line arguments."""
@@ -262,61 +284,40 @@ class SourceRenderer:
         }
         return CONFIG.read(arguments).model_copy(update={"timeout": self.config.timeout})
 
-    async def _find_chart(self, origin: GitPath | RemoteChart) -> Chart:
+    async def _find_chart(self, release: Release) -> Chart:
+        origin, cache = release.chart, self.tools.settings.cache_dir / "charts"
         if isinstance(origin, RemoteChart):
             reference = to_chart_reference(origin)
-            return await self._open_chart(reference.name, await self._pull(reference))
-        cache = self.tools.settings.cache_dir / "charts"
-        charts = ChartLoader(
-            self.checkouts, cache, self._pull, self.tools.isolation, pulls_dependencies=True
-        )
-        return await charts.open(SourceTree(await self._check_out(origin), origin.path))
+            chart = await self.open_chart(reference.name, await self._pull(reference))
+        else:
+            charts = ChartLoader(
+                self.checkouts, cache, self._pull, self.tools.isolation, pulls_dependencies=True
+            )
+            chart = await charts.open(SourceTree(await self.check_out(origin), origin.path))
+        if release.default_values or (isinstance(origin, GitPath) and origin.artifact):
+            return await self.tools.isolation.run(build_chart, chart, release, cache)
+        return chart
 
-    async def _open_chart(self, name: str, path: Path) -> Chart:
+    async def open_chart(self, name: str, path: Path) -> Chart:
+        """Return a chart that has all its dependencies."""
         info = await self.tools.cache.get_or_create(
             digest("chart-content", str(path)), lambda: self.tools.isolation.run(read_chart, path)
         )
         return Chart(name, path, None, info)
 
-    async def _run_helm(self, inputs: HelmInputs) -> HelmOutput:
+    async def run_helm(self, inputs: HelmInputs) -> HelmOutput:
+        """Run `helm template`. Raises RendererError."""
         return await self.shared_state.helm.render_cached(self.tools, inputs, self.compare)
 
-    async def _render_application_set(self, spec: Fields) -> RenderResult:
-        applications: list[YamlDocument] = []
-        gaps = []
-        for generator in spec.get_maps("generators"):
-            try:
-                applications += await self._run_generator(spec, generator)
-            except NotRenderable as error:
-                gaps.append(RenderGap(error.message))
-            check_render_size(sum(len(application.text) for application in applications))
-        return RenderResult(tuple(applications), gaps=tuple(gaps))
+    async def _render_jsonnet(self, source: JsonnetSource) -> RenderResult:
+        reads = Reads((await self.check_out(source.location)).resolve())
+        program = await self.tools.isolation.run(prepare_program, reads, source)
+        names = get_name_patterns(self.compare)
+        async with self.shared_state.program_semaphore:
+            return await render_program(self.tools, source, program, self.config.timeout, names)
 
-    async def _run_generator(self, spec: Fields, generator: Fields) -> list[YamlDocument]:
-        run_isolated = self.tools.isolation.run
-        locations = [location for _, location in application_set.list_git_generators(generator)]
-        checkouts = {location: await self._check_out(location) for location in locations}
-        parameters = await run_isolated(
-            application_set.generate_parameters, spec, generator, checkouts
-        )
-        if not spec.get_bool("goTemplate"):
-            return await run_isolated(application_set.render_plain_templates, spec, parameters)
-        # Python can't evaluate Go templates, so Helm does it with a helper chart.
-        chart = await self._open_chart("goTemplate", application_set.GO_TEMPLATE_CHART)
-        values = await run_isolated(application_set.make_template_values, spec, parameters)
-        inputs = HelmInputs(
-            chart, "set", "default", kube_version=None, api_versions=(), values=values
-        )
-        try:
-            rendered = await self._run_helm(inputs)
-        except RendererError:
-            # Helm's message quotes the template, which may contain secrets.
-            raise NotRenderable(
-                "its template is invalid, or uses a function that only Argo CD has"
-            ) from None
-        return await run_isolated(application_set.parse_go_template_output, spec, rendered.text)
-
-    async def _check_out(self, location: GitPath) -> Path:
+    async def check_out(self, location: GitPath) -> Path:
+        """Return the checkout that has `location`. Raises NotRenderable if it can't be fetched."""
         url = self._choose_repository(location)
         revision = location.revision or "HEAD"
         if url is None:  # `location` is in the revision being planned
@@ -332,7 +333,7 @@ class SourceRenderer:
 
     async def _pull(self, reference: ChartReference) -> Path:
         settings = self.tools.settings
-        chart = authorize_chart(reference, self.config, trusted=settings.trusted)
+        chart = authorize_chart(reference, self.config, unlisted=settings.allows_unlisted_sources)
         binary = await get_helm(self.tools)
         cache = settings.cache_dir / "charts"
         return await self.fetch_once(
@@ -346,7 +347,9 @@ class SourceRenderer:
     async def _download(self, file: RemoteFile) -> bytes:
         from foretell.kubernetes.kustomize.download import download_file  # slow to import
 
-        url = authorize_file(file, self.config, trusted=self.tools.settings.trusted)
+        url = authorize_file(
+            file, self.config, unlisted=self.tools.settings.allows_unlisted_sources
+        )
         network = Network.from_settings(self.tools.settings)
         return await self.fetch_once(file.url, [file.url], lambda: download_file(url, network))
 
@@ -364,7 +367,7 @@ class SourceRenderer:
             try:
                 return await fetch()
             except AgentError as error:
-                return describe_fetch_error(error, name, is_local=self.tools.settings.trusted)
+                return describe_fetch_error(error, name, is_local=self.tools.settings.is_local)
 
         fetched = await self.shared_state.fetches.get_or_create(
             digest("fetch", self.plan_id, key), try_fetch

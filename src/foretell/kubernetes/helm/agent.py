@@ -3,6 +3,7 @@
 import asyncio
 import re
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import asdict, dataclass, field, replace
 from datetime import timedelta
 from functools import partial
@@ -25,7 +26,7 @@ from foretell.kubernetes.agent import (
 )
 from foretell.kubernetes.diff import collect_secrets
 from foretell.kubernetes.diff.comparison import SCHEME
-from foretell.kubernetes.diff.releases import HELM, ReleaseObjects, split_crds_folder
+from foretell.kubernetes.diff.releases import HELM, Deployer, ReleaseObjects, split_crds_folder
 from foretell.kubernetes.helm.chart import ChartLoader
 from foretell.kubernetes.helm.client import get_helm, pull_chart
 from foretell.kubernetes.helm.config import CONFIG, ChartReference, HelmConfig, make_chart_reference
@@ -44,6 +45,7 @@ from foretell.kubernetes.helm.render import (
     read_live_release,
     read_values_file,
 )
+from foretell.kubernetes.helm.rule_input import changes_an_owner, judge_as_new
 from foretell.kubernetes.helm.template_files import (
     attach_template_files,
     find_chart_folder,
@@ -54,7 +56,7 @@ from foretell.kubernetes.unrendered import ChangedInputs, describe_fetch_error, 
 from foretell.model.context import DispatchContext
 from foretell.model.digest import Key, derive_key_with_id, digest, digest_with_key
 from foretell.model.plan import JsonObject
-from foretell.model.result import Kind, KindResult, Unmasked
+from foretell.model.result import UNRENDERED, Kind, KindResult, Unmasked
 from foretell.secrets.change_notes import annotate_changes
 from foretell.secrets.masking import MASK, Secrets
 from foretell.secrets.names import SecretNames, get_name_patterns
@@ -87,10 +89,11 @@ class ChartRender(Manifests):
     """The chart's folder in the pull request's repository, "" if it is elsewhere."""
     uses_latest_chart: bool = False
     """Whether the config has no revision, so that all versions use the same chart."""
-    note: str = ""
-    """A warning about the live release, such as a failed last upgrade."""
+    notes: tuple[str, ...] = ()
+    """Warnings, for example that the last upgrade of the live release failed."""
     placeholders: Mapping[str, MaskedSecret] = field(default_factory=dict, repr=False)
     """The secret for each placeholder in the render."""
+    deployer: Deployer = HELM
 
 
 @dataclass(frozen=True, slots=True)
@@ -114,7 +117,13 @@ class HelmAgent(ManifestAgent[HelmConfig]):
     timeout = timedelta(minutes=10)
     request_keys = frozenset({"revision", "values"})
     optional_request_keys = frozenset({"apiVersions", "kubeVersion", "namespace", "releaseName"})
-    repository_keys = optional_request_keys | {"chart", "timeout", "values", "valuesFiles"}
+    repository_keys = optional_request_keys | {
+        "chart",
+        "revision",
+        "timeout",
+        "values",
+        "valuesFiles",
+    }
     config_reader = CONFIG
     subject = "the chart"
     unknown_current_hint = (
@@ -136,9 +145,27 @@ class HelmAgent(ManifestAgent[HelmConfig]):
     ) -> tuple[Manifests | None, Manifests | None]:
         """Render both sides, unless they are two revisions with the same inputs."""
         sides = [side for side in (current, proposed) if side]
+        with mask_errors(prefix=CURRENT_ERROR_PREFIX):
+            live = None if current else await self.read_deployed(sides[0])
+        # Both sides of an upgrade are rendered as one, so that only their inputs differ.
+        releases = {(side.config.namespace, _choose_release_name(side)) for side in sides}
+        is_upgrade = len(releases) == 1 and (current or live) is not None
+
+        async def render_side(
+            side: ConfiguredSide[HelmConfig] | None, error_prefix: str = ""
+        ) -> Manifests | None:
+            with mask_errors(prefix=error_prefix):
+                as_upgrade = is_upgrade or side is current
+                if side is None:
+                    return live
+                render = await self.render(side, is_upgrade=as_upgrade)
+                return await self._add_variants(side, render)
+
         finder = await self.make_input_finder(sides[0].context)
         if finder is None:
-            return await super().render_sides(current, proposed)
+            return await await_both_sides(
+                render_side(current, CURRENT_ERROR_PREFIX), render_side(proposed)
+            )
         inputs = [await self._find_inputs(finder, side) for side in sides]
         changed = finder.changes.paths & {path for item in inputs for path in item.paths}
         files: tuple[str, ...] | None = tuple(sorted(changed & finder.changes.files))
@@ -148,15 +175,34 @@ class HelmAgent(ManifestAgent[HelmConfig]):
 
         async def render(side: ConfiguredSide[HelmConfig] | None) -> Manifests | None:
             if side is None:
-                return await self.read_deployed(proposed) if proposed else None  # a new target
+                return live
             result = _SideOfRevision("", side=side, changes=finder.changes, changed_files=files)
             try:
                 with mask_errors(side.secrets):
-                    return replace(result, render=await self.render(side) if is_affected else None)
+                    return replace(result, render=await render_side(side) if is_affected else None)
             except AgentRejected as error:
                 return replace(result, error=error)
 
         return await await_both_sides(render(current), render(proposed))
+
+    async def _add_variants(self, side: ConfiguredSide[HelmConfig], render: Manifests) -> Manifests:
+        """Add what an upgrade of a new release deploys, or an install of an existing one.
+
+        Later plans have these objects on both sides, so rules can judge them only now.
+        """
+        assert isinstance(render, ChartRender)
+        inputs = render.inputs
+        if inputs is None or not side.context.has_mandatory_rules:
+            return render
+        if not inputs.is_upgrade or inputs.chart.info.reads_is_upgrade:
+            with suppress(RendererError):  # then it deploys nothing
+                other = await self.helm_renderer.render_cached(
+                    self.tools,
+                    replace(inputs, is_upgrade=not inputs.is_upgrade),
+                    side.context.compare,
+                )
+                return replace(render, variants=f"{other.text}\n---\n{other.second_render or ''}")
+        return render
 
     async def _find_inputs(self, finder: InputFinder, side: ConfiguredSide[HelmConfig]) -> Inputs:
         """Return the files of the planned repository that a side's render depends on."""
@@ -171,7 +217,9 @@ class HelmAgent(ManifestAgent[HelmConfig]):
             return values
         return values | await find_chart_inputs(finder, root, config.chart, values)
 
-    async def render(self, side: ConfiguredSide[HelmConfig]) -> Manifests:
+    async def render(
+        self, side: ConfiguredSide[HelmConfig], *, is_upgrade: bool = False
+    ) -> Manifests:
         """Render the chart, once for all targets with equal inputs."""
         config, source = side.config, side.raw.source
         # `source` is the repository being planned. It has the chart if there is no `repoURL`, and
@@ -192,7 +240,7 @@ class HelmAgent(ManifestAgent[HelmConfig]):
             cache=self._cache_dir / "charts",
             pull=partial(self._pull_chart, side.context),
             isolation=self.tools.isolation,
-            pulls_dependencies=self.tools.settings.trusted,
+            pulls_dependencies=self.tools.settings.allows_unlisted_sources,
         )
         chart, binary = await asyncio.gather(
             self.tools.cache.get_or_create(chart_key, lambda: loader.find(config, source, plan_id)),
@@ -206,6 +254,7 @@ class HelmAgent(ManifestAgent[HelmConfig]):
             for name in config.values_files
         ]
         inputs = make_helm_inputs(config, chart, _choose_release_name(side), values_files)
+        inputs = replace(inputs, is_upgrade=is_upgrade)
         try:
             rendered = await self.helm_renderer.render_cached(
                 self.tools, inputs, side.context.compare
@@ -224,8 +273,10 @@ class HelmAgent(ManifestAgent[HelmConfig]):
             inputs=inputs,
             folder=find_chart_folder(config, chart, side.context),
             uses_latest_chart=config.revision is None and source is None,
+            notes=rendered.notes if is_upgrade else tuple(inputs.list_install_notes()),
             placeholders=side.placeholders,
             values=inputs.computed_values,
+            deployer=replace(HELM, is_server_side=not binary.is_version_3),
         )
 
     def reads_live_state(self, config: JsonObject) -> bool:
@@ -246,7 +297,7 @@ class HelmAgent(ManifestAgent[HelmConfig]):
             text=release.text,
             namespace=side.config.namespace,
             name=f"the live release {name}",
-            note=release.note,
+            notes=(release.note,) if release.note else (),
             values=release.values,
         )
 
@@ -263,6 +314,10 @@ class HelmAgent(ManifestAgent[HelmConfig]):
             return await self._compare_renders(current, proposed, context, placeholders)
         if any(side.error for side in sides):
             diff = await self._compare_inputs(current, proposed, sides, placeholders)
+            error, repaired = sides[0].error, sides[-1].render
+            if repaired and error and error.reason not in (_NOT_PULLED, "timeout"):
+                added = await self._compare_renders(None, repaired, context, placeholders)
+                diff = judge_as_new(diff, added)
         elif any(side.render for side in sides):
             before, after = (
                 side.render if isinstance(side, _SideOfRevision) else side
@@ -331,14 +386,19 @@ class HelmAgent(ManifestAgent[HelmConfig]):
         results, warnings = diff.results, list(diff.warnings)
         if proposed and proposed.inputs and proposed.inputs.chart.may_deploy_other_dependencies:
             results = tuple(map(_replace_no_changes_with_unknown, results))
+            if results[0].has_changes:  # the objects of the other dependency are still unknown
+                results = (*results, KindResult(UNRENDERED, "", "", has_changes=None))
         if proposed is not None and proposed.folder:
             results = await self._add_template_files(results, proposed)
         if not is_live:
             values_result = await self._compare_values(current, proposed, context, placeholders)
             results = (*results, values_result)
-        if current is not None and current.note:
-            warnings.append(Secrets(values=placeholders).mask_text(current.note))
-        return TargetDiff(results, (*warnings, *_list_chart_warnings(current, proposed, context)))
+        notes = dict.fromkeys(note for side in (current, proposed) if side for note in side.notes)
+        warnings += map(Secrets(values=placeholders).mask_text, notes)
+        warnings += _list_chart_warnings(current, proposed, context)
+        is_partial = changes_an_owner(results[0]) or _starts_to_read_cluster(current, proposed)
+        is_complete = False if is_partial else None
+        return TargetDiff(results, tuple(warnings), is_input_complete=is_complete)
 
     async def _render_with_alternate_placeholders(
         self, live: ChartRender, proposed: ChartRender
@@ -411,9 +471,16 @@ class HelmAgent(ManifestAgent[HelmConfig]):
         except AgentError as error:
             if context.revisions is None:
                 raise
-            name, is_local = f"a chart from {url.server}", self.tools.settings.trusted
+            name, is_local = f"a chart from {url.server}", self.tools.settings.is_local
             message = describe_fetch_error(error, name, is_local=is_local)
             raise AgentRejected(message, reason=_NOT_PULLED) from None
+
+
+def _starts_to_read_cluster(current: ChartRender | None, proposed: ChartRender | None) -> bool:
+    """Return whether a chart of this repository now asks the cluster what to render."""
+    if not (current and current.inputs and proposed and proposed.inputs and proposed.folder):
+        return False
+    return proposed.inputs.describe_chart().reads_more_than(current.inputs.describe_chart())
 
 
 def _describe_config(config: HelmConfig) -> dict[str, Any]:
@@ -432,12 +499,18 @@ def _prepare_comparison(side: ChartRender | None) -> ChartRender | None:
     """Add the release, and the defaults of dependencies, so that their secrets are masked."""
     if side is None:
         return None
-    release = ReleaseObjects(HELM, side.text, namespace=side.namespace)
+    release = ReleaseObjects(side.deployer, side.text, namespace=side.namespace)
     if side.inputs is None:
         return replace(side, releases=(release,))
-    release = replace(release, name=f"{side.inputs.namespace}/{side.inputs.release_name}")
+    release = replace(
+        release,
+        name=f"{side.inputs.namespace}/{side.inputs.release_name}",
+        chart=side.inputs.describe_chart(),
+    )
     values = [side.values, *side.inputs.chart.info.dependency_values]
-    return replace(side, releases=(release,), values=values)
+    return replace(
+        side, releases=(release,), values=values, kube_version=side.inputs.kube_version or ""
+    )
 
 
 def _without_crds_folder(side: ChartRender) -> ChartRender:
@@ -515,8 +588,8 @@ def compare_values(
     """
     for side in (current, proposed):
         secrets.collect(side)
-    old = secrets.mask_value(current)
-    new = annotate_changes(secrets, current, proposed, old, secrets.mask_value(proposed))
+    old = secrets.mask_manifest(current)
+    new = annotate_changes(secrets, current, proposed, old, secrets.mask_manifest(proposed))
     before, after = _dump_values(old), _dump_values(new)
     fields = find_field_changes(Writer().locate(old), Writer().locate(new)) if old and new else ()
     diff = diff_texts(before, after, names=("values (current)", "values (proposed)"), fields=fields)

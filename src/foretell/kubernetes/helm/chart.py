@@ -26,7 +26,7 @@ from foretell.model.context import Source
 from foretell.system.sandbox import Isolation
 from foretell.system.scratch import make_staging_dir
 from foretell.system.sources import Sources, SourceTree
-from foretell.system.tree import remove_read_only, safe_join_tree
+from foretell.system.tree import remove_read_only, safe_join, safe_join_tree
 from foretell.text.nested import get_maps
 from foretell.text.urls import HTTP_SCHEMES, UrlOrPath, parse_url_or_path
 from foretell.text.yaml import load_documents
@@ -70,8 +70,11 @@ _CAPABILITIES = re.compile(
     rb"\.Capabilities\.APIVersions\b(?!\.Has\s+[\"`](?:" + _KUBERNETES_APIS + rb"))"
 )
 _LOOKUP_FUNCTION = re.compile(_ACTION_START + rb"\blookup\b")
+RELEASE_REVISION = re.compile(rb"[.\"`]Revision\b")
+_RELEASE_ACTION = re.compile(rb"Is(?:Upgrade|Install)\b")
 _TEMPLATE_PATTERNS = frozenset(
     {RANDOM_FUNCTION, LOW_ENTROPY_FUNCTION, CLOCK_FUNCTION, _CAPABILITIES, _LOOKUP_FUNCTION}
+    | {RELEASE_REVISION, _RELEASE_ACTION}
 )
 _TEMPLATE_COMMENT = re.compile(rb"\{\{(?:- )?/\*(?:[^*{]|\*(?!/)|\{(?!\{))*+\*/(?: -)?\}\}")
 """A comment may have words such as `now` and `values`, which would look like functions."""
@@ -137,6 +140,12 @@ class ChartInfo:
     may_repeat_random_values: bool = False
     has_external_schema: bool = False
     dependency_values: tuple[dict[str, Any], ...] = ()
+    name: str = ""
+    version: str = ""
+    reads_revision: bool = False
+    reads_is_upgrade: bool = False
+    templates_digest: str = ""
+    """Covers all files but values.yaml."""
 
     @property
     def missing_dependencies(self) -> tuple[Dependency, ...]:
@@ -266,8 +275,7 @@ def read_chart(path: Path, reader: "_ChartReader | None" = None) -> ChartInfo:
     matched: set[re.Pattern[bytes]] = set()
     reader = reader or _ChartReader()
     for name, data in reader.read_files(path):
-        digest.update(f"{len(name)}:{name}:{len(data)}:".encode())
-        digest.update(data)
+        _hash_unless_values(digest, name, data)
         for inner_name, content in reader.unpack_nested(name, data):
             if inner_name in METADATA_FILES or _DEPENDENCY_VALUES.fullmatch(inner_name):
                 metadata[inner_name] = content
@@ -282,8 +290,12 @@ def read_chart(path: Path, reader: "_ChartReader | None" = None) -> ChartInfo:
             vendored_names.update(_list_vendored_names(name, data))
     if "Chart.yaml" not in metadata:
         raise AgentRejected(f"there is no chart at {path.name}: it has no Chart.yaml")
+    definition = _parse_yaml_map(metadata["Chart.yaml"], "Chart.yaml")
+    templates_digest = digest.hexdigest()
+    digest.update(b"values:" + metadata.get("values.yaml", b""))
     return ChartInfo(
         content_digest=digest.hexdigest(),
+        templates_digest=templates_digest,
         values=_parse_yaml_map(metadata.get("values.yaml", b""), "values.yaml"),
         uses_random_functions=RANDOM_FUNCTION in matched or LOW_ENTROPY_FUNCTION in matched,
         dependencies=read_dependencies(metadata),
@@ -294,7 +306,22 @@ def read_chart(path: Path, reader: "_ChartReader | None" = None) -> ChartInfo:
         may_repeat_random_values=LOW_ENTROPY_FUNCTION in matched,
         has_external_schema=_EXTERNAL_REFERENCE in matched,
         dependency_values=tuple(_read_dependency_values(metadata)),
+        name=str(definition.get("name") or ""),
+        version=str(definition.get("version") or ""),
+        reads_revision=RELEASE_REVISION in matched,
+        reads_is_upgrade=_RELEASE_ACTION in matched,
     )
+
+
+def _hash_unless_values(digest: "hashlib._Hash", name: str, data: bytes) -> None:
+    if name != "values.yaml":
+        digest.update(f"{len(name)}:{name}:{len(data)}:".encode())
+        digest.update(data)
+
+
+def read_chart_files(path: Path) -> dict[str, bytes]:
+    """Return the files of a folder or packed chart by their path in it. Raises AgentRejected."""
+    return dict(_ChartReader().read_files(path))
 
 
 def _read_dependency_values(metadata: dict[str, bytes]) -> Iterator[dict[str, Any]]:
@@ -590,10 +617,29 @@ def add_dependencies(
     with make_staging_dir(cache) as staging_dir:
         copy = staging_dir / "chart"
         _copy_with_dependencies(chart, root, copy, pulled, (), _ChartReader())
-        info = read_chart(copy)
-        cached = cache / info.content_digest
-        if not cached.is_dir():
-            _move_into_cache(copy, cached)
+        return _add_to_cache(copy, cache)
+
+
+def store_chart(files: Mapping[str, bytes], cache: Path) -> tuple[Path, ChartInfo]:
+    """Return a chart in `cache` that has these files. Raises AgentRejected if it's invalid."""
+    with make_staging_dir(cache) as staging_dir:
+        copy = staging_dir / "chart"
+        copy.mkdir(mode=0o700)
+        for name, content in files.items():
+            path = safe_join(copy, name)
+            try:
+                path.parent.mkdir(parents=True, exist_ok=True)
+                path.write_bytes(content)
+            except (FileExistsError, IsADirectoryError, NotADirectoryError):
+                raise AgentRejected(f"{name} of a chart is both a file and a folder") from None
+        return _add_to_cache(copy, cache)
+
+
+def _add_to_cache(copy: Path, cache: Path) -> tuple[Path, ChartInfo]:
+    info = read_chart(copy)
+    cached = cache / info.content_digest
+    if not cached.is_dir():
+        _move_into_cache(copy, cached)
     os.utime(cached)
     prune_charts(cache)
     return cached, info

@@ -5,7 +5,7 @@ import json
 import os
 import re
 import tempfile
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import timedelta
 from functools import partial
@@ -15,11 +15,13 @@ from typing import Any
 from foretell.engine.agent.errors import RendererError, mask_quoted_secrets
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentRejected, AgentUnavailable, InvalidRequest
+from foretell.kubernetes.diff.releases import ChartVersion
 from foretell.kubernetes.helm.chart import (
     CLOCK_FUNCTION,
     LOW_ENTROPY_FUNCTION,
     MAX_VALUES_BYTES,
     RANDOM_FUNCTION,
+    RELEASE_REVISION,
     Chart,
     check_value_count,
 )
@@ -31,6 +33,7 @@ from foretell.kubernetes.helm.client import (
     get_helm,
 )
 from foretell.kubernetes.helm.config import HelmConfig
+from foretell.kubernetes.helm.revision import copy_with_revision
 from foretell.model.context import merge_config
 from foretell.model.digest import digest
 from foretell.model.inventory import CompareSettings
@@ -39,11 +42,19 @@ from foretell.system.network import Network
 from foretell.system.process import CompletedProcess
 from foretell.system.scratch import get_scratch_folder
 from foretell.system.tree import safe_join
-from foretell.text.nested import get_map, get_maps
+from foretell.text.nested import FieldPath, format_path, get_map, get_maps
 from foretell.text.yaml import load_documents
 
 _LOW_ENTROPY_RENDERS = 6
 """How many times to render a chart whose random values are often equal by chance."""
+_UPGRADE_REVISIONS = (2, 1001)
+"""Only the cluster knows an upgrade's revision. What differs between these counts as random."""
+_FIRST_UPGRADE_NOTE = (
+    "the chart tells an install from an upgrade, so its first upgrade may deploy other objects"
+)
+_RENDERED_AS_INSTALL_NOTE = (
+    "the chart is rendered as an install, because it fails as an upgrade if `lookup` finds nothing"
+)
 _KUBECONFIG = "kubeconfig"
 _EXEC_KEYS = ("exec", "auth-provider")
 _FILE_KEYS = ("tokenFile", "client-certificate", "client-key", "certificate-authority")
@@ -62,6 +73,8 @@ class HelmInputs:
     api_versions: tuple[str, ...]
     values: dict[str, Any] = field(repr=False)
     timeout: timedelta = RENDER_TIMEOUT
+    skips_schema_validation: bool = False
+    is_upgrade: bool = False
 
     @property
     def computed_values(self) -> dict[str, Any]:
@@ -72,6 +85,26 @@ class HelmInputs:
     def values_to_mask(self) -> list[dict[str, Any]]:
         """Return the computed values, then the defaults of dependencies. All may have secrets."""
         return [self.computed_values, *self.chart.info.dependency_values]
+
+    def describe_chart(self) -> ChartVersion:
+        """Return the chart's version, and which of the given values it has defaults for."""
+        info = self.chart.info
+        paths = dict(_match_defaults(self.values, info.values, ()))
+        known = tuple(path for path, has_default in paths.items() if has_default)
+        unknown = tuple(path for path, has_default in paths.items() if not has_default)
+        reads = {
+            "lookup": info.uses_lookup,
+            "APIs": info.uses_capabilities and not self.api_versions,
+        }
+        return ChartVersion(
+            info.name,
+            info.version,
+            info.content_digest,
+            known,
+            unknown,
+            info.templates_digest,
+            cluster_reads=tuple(name for name, is_used in reads.items() if is_used),
+        )
 
     def digest(self, binary: HelmBinary) -> str:
         """Return the cache key for rendering these inputs with `binary`."""
@@ -84,7 +117,22 @@ class HelmInputs:
             self.kube_version,
             self.api_versions,
             self.values,
+            self.is_upgrade,
+            self.skips_schema_validation,
         )
+
+    def list_install_notes(self) -> list[str]:
+        """Return the notes for a new Helm release."""
+        info = self.chart.info
+        return [_FIRST_UPGRADE_NOTE] if info.reads_is_upgrade or info.reads_revision else []
+
+
+def _match_defaults(values: Any, defaults: Any, path: FieldPath) -> Iterator[tuple[str, bool]]:
+    """Yield the path of each value, and whether it has a default. An empty map takes any key."""
+    if isinstance(values, dict) and isinstance(defaults, dict) and (defaults or not path):
+        for key, value in values.items():
+            yield format_path((*path, str(key))), key in defaults
+            yield from _match_defaults(value, defaults.get(key), (*path, str(key)))
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,6 +141,7 @@ class HelmOutput:
 
     text: str = field(repr=False)
     second_render: str | None = field(default=None, repr=False)
+    notes: tuple[str, ...] = ()
 
 
 def make_helm_inputs(
@@ -101,19 +150,19 @@ def make_helm_inputs(
     """Return the inputs, with the contents of the values files merged."""
     values: dict[str, Any] = {}
     for content in values_files:
-        values = _merge_values(values, content)
+        values = merge_values(values, content)
     return HelmInputs(
         chart=chart,
         release_name=release_name,
         namespace=config.namespace,
         kube_version=config.kube_version,
         api_versions=tuple(sorted(set(config.api_versions))),
-        values=_merge_values(values, config.values),
+        values=merge_values(values, config.values),
         timeout=config.timeout,
     )
 
 
-def _merge_values(base: dict[str, Any], override: dict[str, Any]) -> dict[str, Any]:
+def merge_values(base: dict[str, Any], override: dict[str, Any]) -> dict[str, Any]:
     """Merge maps at any depth.
 
     Unlike `merge_config`, keep null values: helm must receive them to remove a chart's defaults.
@@ -122,7 +171,7 @@ def _merge_values(base: dict[str, Any], override: dict[str, Any]) -> dict[str, A
     for key, value in override.items():
         existing = merged.get(key)
         if isinstance(existing, dict) and isinstance(value, dict):
-            merged[key] = _merge_values(existing, value)
+            merged[key] = merge_values(existing, value)
         else:
             merged[key] = value
     return merged
@@ -177,12 +226,25 @@ class HelmRenderer:
 
         If the chart may generate random values, render it again to find out which values vary.
         """
-        text = await self._run_template(binary, inputs)
         # With `tpl`, a chart can also render templates in its values.
         values = re.sub(rb"\\[nrt]", b" ", json.dumps(inputs.values).encode())
         info = inputs.chart.info
+        has_revision = inputs.is_upgrade and (
+            info.reads_revision or RELEASE_REVISION.search(values)
+        )
+        revision, other_revision = _UPGRADE_REVISIONS if has_revision else (1, 1)
+        try:
+            text = await self._run_template(binary, inputs, revision)
+        except AgentRejected as error:
+            # Many charts refuse an upgrade unless they can look up their generated passwords.
+            may_need_cluster = inputs.is_upgrade and info.uses_lookup and info.reads_is_upgrade
+            if not may_need_cluster or error.reason == "timeout":
+                raise
+            output = await self.render(binary, replace(inputs, is_upgrade=False))
+            return replace(output, notes=(_RENDERED_AS_INSTALL_NOTE,))
         may_repeat = info.may_repeat_random_values or LOW_ENTROPY_FUNCTION.search(values)
-        if not (info.uses_random_functions or may_repeat or RANDOM_FUNCTION.search(values)):
+        is_random = info.uses_random_functions or may_repeat or RANDOM_FUNCTION.search(values)
+        if not (is_random or has_revision):
             return HelmOutput(text)
         if info.reads_clock or CLOCK_FUNCTION.search(values):
             # Wait, so that timestamps in whole seconds differ between the renders.
@@ -190,20 +252,23 @@ class HelmRenderer:
         # A function such as `randInt` can repeat a result by chance, so it needs more renders.
         render_count = _LOW_ENTROPY_RENDERS if may_repeat else 2
         other_renders = await asyncio.gather(
-            *(self._run_template(binary, inputs) for _ in range(render_count - 1))
+            *(self._run_template(binary, inputs, other_revision) for _ in range(render_count - 1))
         )
         lines = set(text.splitlines())
         most_different = max(other_renders, key=lambda other: len(lines ^ set(other.splitlines())))
         return HelmOutput(text, second_render=most_different)
 
-    async def _run_template(self, binary: HelmBinary, inputs: HelmInputs) -> str:
+    async def _run_template(self, binary: HelmBinary, inputs: HelmInputs, revision: int) -> str:
         async with self._semaphore:
             with tempfile.TemporaryDirectory(dir=get_scratch_folder()) as folder:
                 self.run_count += 1
                 helm = HelmClient(binary, Path(folder), inputs.timeout)
-                completed = await _run_template(helm, inputs)
+                path = inputs.chart.path
+                if revision > 1:
+                    path = await asyncio.to_thread(copy_with_revision, path, helm.folder, revision)
+                completed = await _run_template(helm, inputs, path)
             if completed.returncode != 0:
-                paths = {inputs.chart.path: inputs.chart.path.name, helm.folder: ""}
+                paths = {path: path.name, helm.folder: ""}
                 if inputs.chart.root:  # helm names the target of a link
                     paths = {inputs.chart.root.resolve(): "", **paths}
                 reason = format_helm_error(completed, paths)
@@ -214,16 +279,18 @@ class HelmRenderer:
             return completed.stdout.decode("utf-8", "replace")
 
 
-async def _run_template(helm: HelmClient, inputs: HelmInputs) -> CompletedProcess:
+async def _run_template(helm: HelmClient, inputs: HelmInputs, chart: Path) -> CompletedProcess:
     """Run `helm template`. Pass the values on standard input, to keep secrets off the disk."""
+    skips_schema = inputs.skips_schema_validation or inputs.chart.info.has_external_schema
     return await helm.run(
         "template",
         inputs.release_name,
-        str(inputs.chart.path),
+        str(chart),
         f"--namespace={inputs.namespace}",
         "--include-crds",
         "--values=-",
-        *(["--skip-schema-validation"] if inputs.chart.info.has_external_schema else []),
+        *(["--is-upgrade"] if inputs.is_upgrade else []),
+        *(["--skip-schema-validation"] if skips_schema else []),
         *([f"--kube-version={inputs.kube_version}"] if inputs.kube_version else []),
         *(f"--api-versions={version}" for version in inputs.api_versions),
         stdin=json.dumps(inputs.values).encode(),

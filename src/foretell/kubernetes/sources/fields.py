@@ -36,6 +36,12 @@ class Fields:
     def get_str(self, key: str) -> str:
         return self._get(key, "", "text")
 
+    def get_choice(self, key: str, *choices: str) -> str:
+        """Return one of the choices, or "" if the field isn't set."""
+        if (text := self.get_str(key)) not in ("", *choices):
+            raise AgentRejected(f"{self.prefix}{key}: expected one of {', '.join(choices)}")
+        return text
+
     def get_bool(self, key: str) -> bool:
         return self._get(key, False, "true or false")
 
@@ -45,6 +51,10 @@ class Fields:
     def get_strs(self, key: str) -> list[str]:
         items = self._get_list_items(key)
         return [items.get_str(index) for index in items.value]
+
+    def get_str_map(self, key: str) -> dict[str, str]:
+        fields = self.get_map(key)
+        return {name: fields.get_str(name) for name in fields.value}
 
     def get_maps(self, key: str) -> list["Fields"]:
         items = self._get_list_items(key)

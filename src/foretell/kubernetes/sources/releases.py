@@ -1,11 +1,12 @@
 """Prepare the values of a release, and read the objects that helm renders."""
 
-import re
+import copy
 from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+from foretell.kubernetes.diff.identity import CRD, read_hook_phases
 from foretell.kubernetes.diff.releases import split_crds_folder
 from foretell.kubernetes.helm.chart import Chart, check_value_count
 from foretell.kubernetes.helm.config import HelmConfig
@@ -13,23 +14,12 @@ from foretell.kubernetes.helm.render import HelmInputs, make_helm_inputs, read_v
 from foretell.kubernetes.helm.template_files import find_template_files
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.objects import YamlDocument, parse_objects
-from foretell.kubernetes.sources.specs import GitPath, NotRenderable, Release
+from foretell.kubernetes.sources.set_values import set_values
+from foretell.kubernetes.sources.specs import GitPath, Release
 from foretell.system.tree import safe_join
+from foretell.text.nested import get_map
 
-_KEYWORDS = {"true": True, "false": False, "null": None}
-
-
-def parse_set_value(name: str, text: str, *, force_string: bool = False) -> dict[str, Any]:
-    """Return the values for `helm --set name=text`. Raises NotRenderable for lists and escapes."""
-    if "[" in name or text.startswith("{") or "\\" in text:
-        raise NotRenderable(f"parameter {name} has a list or an escape, which isn't supported")
-    value: Any = text
-    if not force_string:
-        is_number = re.fullmatch(r"0|-?[1-9][0-9]{0,17}", text)
-        value = int(text) if is_number else _KEYWORDS.get(text.lower(), text)
-    for key in reversed(re.split(r"(?<!\\)\.", name)):
-        value = {key.replace("\\.", "."): value}
-    return dict(value)
+_HELM_GENERATED = {"internal.config.kubernetes.io/helm-generated": "true"}
 
 
 def read_inputs(
@@ -46,8 +36,11 @@ def read_inputs(
         elif safe_join(checkouts[layer], layer.path).exists() or not release.ignores_missing_files:
             layers.append(read_values_file(replace(chart, root=checkouts[layer]), layer.path))
     inputs = make_helm_inputs(config, chart, release.name, layers)
-    check_value_count(inputs.values, f"release {release.name}")
-    return inputs
+    values = copy.deepcopy(inputs.values) if release.assignments else inputs.values
+    for item in release.assignments:
+        set_values(values, item.text, item.source, force_string=item.force_string)
+    check_value_count(values, f"release {release.name}")
+    return replace(inputs, values=values, skips_schema_validation=release.skips_schema_validation)
 
 
 def read_release_output(text: str, release: Release, chart: Chart) -> tuple[YamlDocument, ...]:
@@ -61,8 +54,8 @@ def read_release_output(text: str, release: Release, chart: Chart) -> tuple[Yaml
     templates, crds = (
         parse_objects(part, f"the output of chart {chart.name}") for part in split_crds_folder(text)
     )
-    # If both folders have an object, the template wins.
-    in_templates = set(map(_get_kind_and_name, templates))
+    # If both folders have a CRD, the template wins.
+    in_templates = {key for key in map(_get_kind_and_name, templates) if key[0] == CRD[1]}
     objects = [
         (value, release.deployer.runs_helm)
         for value in crds
@@ -70,10 +63,25 @@ def read_release_output(text: str, release: Release, chart: Chart) -> tuple[Yaml
     ]
     objects += [(value, False) for value in templates]
     return tuple(
-        YamlDocument.from_object(value, files.get(_get_kind_and_name(value), ""), is_in_crds)
+        _make_document(value, files.get(_get_kind_and_name(value), ""), is_in_crds, release)
         for value, is_in_crds in objects
         if not _is_skipped_hook(value, release)
     )
+
+
+def _make_document(
+    value: Mapping[str, Any], file: str, is_in_crds: bool, release: Release
+) -> YamlDocument:
+    if release.is_marked_for_kustomize:
+        annotations = get_map(value, "metadata", "annotations") | _HELM_GENERATED
+        value = {**value, "metadata": {**value["metadata"], "annotations": annotations}}
+    # Helm doesn't pass the objects of `crds/` to a post-renderer.
+    skips = is_in_crds or (bool(_read_helm_hook(value)) and not release.post_renders_hooks)
+    return replace(YamlDocument.from_object(value, file, is_in_crds), skips_post_renderers=skips)
+
+
+def _read_helm_hook(value: Mapping[str, Any]) -> str:
+    return Fields(value).get_map("metadata").get_map("annotations").get_str("helm.sh/hook")
 
 
 def _get_kind_and_name(value: Mapping[str, Any]) -> tuple[str, str]:
@@ -81,6 +89,8 @@ def _get_kind_and_name(value: Mapping[str, Any]) -> tuple[str, str]:
 
 
 def _is_skipped_hook(value: Mapping[str, Any], release: Release) -> bool:
-    phases = Fields(value).get_map("metadata").get_map("annotations").get_str("helm.sh/hook")
-    is_test = all(phase.strip().startswith("test") for phase in phases.split(","))
+    phases = _read_helm_hook(value)
+    # Argo CD's own annotation takes precedence, and can run a test in a sync.
+    all_phases = ",".join(read_hook_phases(value)).split(",")
+    is_test = all(phase.strip().startswith("test") for phase in all_phases)
     return bool(phases) and (release.skips_hooks or (release.skips_tests and is_test))

@@ -14,13 +14,19 @@ from foretell.kubernetes.sources.specs import (
     RemoteChart,
     RemoteFile,
 )
-from foretell.text.urls import HTTP_SCHEMES, Url, parse_url_or_path
+from foretell.text.urls import HTTP_SCHEMES, Url, parse_url_or_path, to_git_syntax
 
 _PINNED = re.compile(r"[0-9a-f]{7,64}|v?\d+\.\d+\.\d[\w.+-]*|refs/tags/[\w./+-]+")
 _NAME = r"\w[\w.-]*"
 _REMOTE = re.compile(r"(?i)[\w+:]+://|git::|[\w-]+@[^/]+:|github\.com[:/]")
-_SSH_WITHOUT_COLON = re.compile(r"\w[\w.-]*@[\w.-]+/")
 _INVALID_IN_QUERY = re.compile(r";|%(?![0-9a-fA-F]{2})")
+_HOST_ALIASES = {
+    "www.github.com": "github.com",
+    "ssh.github.com": "github.com",
+    "altssh.gitlab.com": "gitlab.com",
+    "altssh.bitbucket.org": "bitbucket.org",
+    "ssh.dev.azure.com": "dev.azure.com",
+}
 _BRANCH_SEGMENTS = frozenset({"main", "master", "HEAD", "heads", ".."})
 """URL segments that suggest a branch: `main/v1.2.3/app.yaml` is on `main`, not at a tag."""
 
@@ -71,17 +77,17 @@ def _looks_pinned(source: Remote) -> bool:
     return _BRANCH_SEGMENTS.isdisjoint(segments) and any(map(_PINNED.fullmatch, segments))
 
 
-def authorize_file(file: RemoteFile, config: FolderConfig, *, trusted: bool) -> Url:
+def authorize_file(file: RemoteFile, config: FolderConfig, *, unlisted: bool) -> Url:
     """Return the URL to download. Raises NotRenderable if the config doesn't allow it."""
-    if file.url not in config.allowed_sources and not (trusted and _looks_pinned(file)):
+    if file.url not in config.allowed_sources and not (unlisted and _looks_pinned(file)):
         raise NotRenderable(f"it uses {file.url}. To download that, add it to allowedSources")
     return _require_url(file.url)
 
 
-def choose_repository(location: GitPath, config: FolderConfig, *, trusted: bool) -> str | None:
+def choose_repository(location: GitPath, config: FolderConfig, *, unlisted: bool) -> str | None:
     """Return the URL to check out, or None if `location` is in the revision being planned.
 
-    Raises NotRenderable for a repository that the config doesn't list. A local plan (`trusted`)
+    Raises NotRenderable for a repository that the config doesn't list. With `unlisted`, it
     can use an unlisted repository, but only at a commit or tag: the URL could be an alias of the
     planned repository, and a checkout of its branch would miss the planned changes.
     """
@@ -94,16 +100,16 @@ def choose_repository(location: GitPath, config: FolderConfig, *, trusted: bool)
         if location.revision.removeprefix("refs/heads/") in ("", "HEAD", *branches):
             return None
         if _looks_pinned(location):
-            return planned_repo_urls[0]
+            return to_git_syntax(planned_repo_urls[0])
         raise NotRenderable(
             f"it tracks {location.revision}. If you merge into that branch, set `branch` in the "
             "agent's config to its name"
         )
     for candidate in config.allowed_sources:
         if is_same_repository(url, candidate):
-            return candidate
-    if trusted and _looks_pinned(location):
-        return location.url
+            return to_git_syntax(candidate)
+    if unlisted and _looks_pinned(location):
+        return to_git_syntax(location.url)
     raise NotRenderable(
         f"its files are in {url}. If that is the repository being planned, add the URL to "
         "repoAliases. Otherwise, add it to allowedSources"
@@ -112,12 +118,24 @@ def choose_repository(location: GitPath, config: FolderConfig, *, trusted: bool)
 
 def is_same_repository(url: Url, other_url: str) -> bool:
     """Return whether both URLs point to the same repository, over any protocol."""
-    other = parse_url_or_path(other_url)
-    if not isinstance(other, Url) or url.repository != other.repository:
+    other = parse_source_url(other_url)
+    if other is None:
         return False
+    url, other = _normalize_repository(url), _normalize_repository(other)
     # Compare ports only within one protocol: a server has different ports for SSH and HTTPS.
     is_same_protocol = (url.scheme in HTTP_SCHEMES) == (other.scheme in HTTP_SCHEMES)
-    return url.server == other.server if is_same_protocol else url.host == other.host
+    is_same_server = url.server == other.server if is_same_protocol else url.host == other.host
+    return is_same_server and url.repository == other.repository
+
+
+def _normalize_repository(url: Url) -> Url:
+    """Return a URL for comparisons. Some forges have other hosts or paths for SSH."""
+    host, path = _HOST_ALIASES.get(url.host), url.repository
+    if "dev.azure.com" in (host, url.host):
+        path = path.removeprefix("v3/").replace("/_git/", "/")
+    elif url.scheme in HTTP_SCHEMES and path.count("/") == 2:
+        path = path.removeprefix("scm/")  # Bitbucket Data Center
+    return replace(url, path=path, host=host or url.host, port=None if host else url.port)
 
 
 def to_chart_reference(chart: RemoteChart) -> ChartReference:
@@ -129,11 +147,11 @@ def to_chart_reference(chart: RemoteChart) -> ChartReference:
 
 
 def authorize_chart(
-    chart: ChartReference, config: FolderConfig, *, trusted: bool
+    chart: ChartReference, config: FolderConfig, *, unlisted: bool
 ) -> ChartReference:
     """Return the chart with the URL and credentials from `allowedSources`.
 
-    Raises NotRenderable if its repository isn't listed there, unless `trusted` (a local plan).
+    Raises NotRenderable if its repository isn't listed there, unless `unlisted` allows that.
     """
     url, name = chart.url, chart.chart
     if url.scheme == "oci" and re.fullmatch(f"(/{_NAME})+", url.path):
@@ -144,7 +162,7 @@ def authorize_chart(
     for allowed in map(parse_url_or_path, config.allowed_sources):
         if isinstance(allowed, Url) and str(allowed).rstrip("/") == str(url).rstrip("/"):
             return replace(chart, url=allowed if chart.chart else allowed.add_path(name))
-    if not trusted:
+    if not unlisted:
         raise NotRenderable(
             f"a Foretell server pulls chart {name} only if you add {url} to allowedSources"
         )
@@ -154,7 +172,7 @@ def authorize_chart(
 def parse_source_url(text: str) -> Url | None:
     """Parse the URL of a source, or return None. As in Argo CD, `git@HOST/PATH` is an SSH URL."""
     with suppress(InvalidRequest):
-        url = parse_url_or_path(f"ssh://{text}" if _SSH_WITHOUT_COLON.match(text) else text)
+        url = parse_url_or_path(to_git_syntax(text))
         return url if isinstance(url, Url) else None
     return None
 

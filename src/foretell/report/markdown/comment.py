@@ -1,6 +1,6 @@
 """Format the comment on a pull request, within GitHub's limit.
 
-If the comment is too long, diffs are shortened or left out first. Table rows and findings are left
+If the comment is too long, diffs are shortened or left out first. Table rows and remarks are left
 out next. The comment says how much is missing.
 """
 
@@ -8,7 +8,7 @@ from collections.abc import Iterable, Iterator, Sequence
 
 from foretell.model.commit import ChangedFile, CommitReport, describe_failure
 from foretell.model.plan import PlanStatus
-from foretell.model.result import Status
+from foretell.model.result import Status, abbreviate_plan_hashes
 from foretell.model.rollup import TargetRollup, select_affected
 from foretell.model.summary import (
     PlanReport,
@@ -19,23 +19,24 @@ from foretell.model.summary import (
     format_target_name,
 )
 from foretell.model.verdict import VerdictStatus
+from foretell.report.approvals import APPROVALS, list_approvals
 from foretell.report.comparison import TargetReport
 from foretell.report.diff_groups import DiffGroup, abbreviate_groups, group_diffs
 from foretell.report.edits import count_charts, group_edits
 from foretell.report.files import (
-    NOT_COVERED,
-    NOT_COVERED_HINT,
     QUESTIONS,
     describe_files,
-    list_uncovered_files,
+    list_commit_warnings,
 )
 from foretell.report.headline import build_commit_headline, format_headline
 from foretell.report.markdown.escape import escape_inline, format_code
+from foretell.report.markdown.findings import format_findings
 from foretell.report.markdown.table import (
     format_change_table,
-    format_finding_lists,
     format_highlights,
     format_list_within_limit,
+    format_remark_lists,
+    format_subject,
     format_target_table,
     join_target_names,
 )
@@ -43,8 +44,17 @@ from foretell.report.markdown.truncation import (
     CollapsibleDiff,
     append_diffs_within_limit,
     describe_omitted_diffs,
+    join_lines_within_limit,
 )
-from foretell.report.rows import CellPart, Section, Style, abbreviate_findings, collect_findings
+from foretell.report.rows import (
+    VIOLATIONS,
+    CellPart,
+    Remark,
+    Section,
+    Style,
+    abbreviate_remarks,
+    collect_remarks,
+)
 from foretell.text.wording import format_count
 
 COMMENT_LIMIT = 65_536
@@ -52,6 +62,9 @@ COMMENT_LIMIT = 65_536
 RESERVED_DIFF_COUNT = 20
 """If the table of targets doesn't fit in full, it's cut further to fit up to this many diffs."""
 MAX_ALERT_TARGETS = 3
+MAX_ALERT_REMARKS = 3
+"""The box at the top names the rules or objects of a kind of remark if there are no more."""
+MAX_TITLE_TARGETS = 2
 SELECTOR_LIMIT = 500
 """The maximum number of characters shown of the plan's environment and resource selectors."""
 MAX_PUSH_TARGETS = 10
@@ -79,7 +92,7 @@ def format_comment(
     """
     return _format_comment(
         select_affected(report.targets),
-        list(_format_above_table(report)),
+        list(_format_above_table(report, limit // 8)),
         list(_format_below_table(report)),
         limit,
         footer or _format_show_command(report),
@@ -117,30 +130,52 @@ def _format_comment(
     Without `files`, the comment has the layout for one deployment, which lists no charts and always
     names targets.
     """
+    approvals = _format_approvals(targets, limit // 3)
+    limit -= len(approvals)
     longest_footer = describe_omitted_diffs(estimate_diff_count(targets)) + footer
-    sections = collect_findings(targets)
+    sections = collect_remarks(targets)
     alert = _format_alert(targets, sections)
     # The alert can be dropped if it doesn't fit, because the summary line has the same counts.
+    named: set[str] = set()
     if alert and len("\n\n".join([*above_table, alert, *below_table, longest_footer])) < limit:
         above_table.append(alert)
+        named = {item.subject for section in sections for item in _list_alert_remarks(section)}
     budget = limit - len("\n\n".join([*above_table, *below_table, longest_footer])) - 1
     edits = group_edits(targets)
     groups, charts = group_diffs(edits), None
     if files is not None:
         charts = count_charts(edits, files)
-        sections = abbreviate_findings(sections, len(targets))
+        sections = abbreviate_remarks(sections, len(targets))
         groups = abbreviate_groups(groups, len(targets))
-    if highlights := format_highlights(edits, budget // 4, charts):
+    if highlights := format_highlights(edits, budget // 4, charts, named):
         above_table.append(highlights)
         budget -= len(highlights) + len("\n\n")
-    findings = list(format_finding_lists(sections, budget // 2))
-    budget -= sum(len(text) + len("\n\n") for text in findings)
+    remarks = list(format_remark_lists(sections, budget // 2))
+    budget -= sum(len(text) + len("\n\n") for text in remarks)
     diffs = [_make_collapsible(group) for group in groups]
     # If the table must be truncated anyway, leave room for the most important diffs.
     reserved = min(sum(diff.measure() for diff in diffs[:RESERVED_DIFF_COUNT]), budget // 4)
     table = format_target_table(targets, edits, budget - len("\n\n"), reserved) if edits else ""
-    overview = "\n\n".join(part for part in [*above_table, table, *below_table, *findings] if part)
-    return append_diffs_within_limit(overview, diffs, limit, footer)
+    overview = "\n\n".join(part for part in [*above_table, table, *below_table, *remarks] if part)
+    text = abbreviate_plan_hashes(append_diffs_within_limit(overview, diffs, limit, footer))
+    return text + approvals
+
+
+def _format_approvals(targets: Sequence[TargetRollup], budget: int) -> str:
+    """Return the last section of the comment, or "". Escaped text can't add a heading."""
+    lines = {
+        index: f"- {abbreviate_plan_hashes(escape_inline(name))}: {approval}"
+        for index, (name, approval) in enumerate(list_approvals(targets))
+    }
+    if not lines:
+        return ""
+    return join_lines_within_limit(
+        f"\n#### {APPROVALS}\n",
+        lines,
+        budget,
+        len(lines),
+        lambda count: f"- … and {count} more, which `--output json` lists",
+    )
 
 
 def _format_show_command(report: PlanReport) -> str:
@@ -157,25 +192,29 @@ def estimate_diff_count(targets: Iterable[TargetRollup]) -> int:
 
 
 def format_commit_introduction(report: CommitReport, budget: int) -> Iterator[str]:
-    """Yield the headline, the version, failures and the files that aren't covered.
+    """Yield the headline, the version, findings, failures and the files that aren't covered.
 
     The lists have at most `budget` characters together.
     """
     yield f"**{escape_inline(format_headline(build_commit_headline(report)))}.**"
     label = "Deployment" if len(report.plans) == 1 else "Deployments"
     name = escape_inline(report.title) if len(report.plans) == 1 else len(report.plans)
-    commit = f" **Commit:** {_format_short_sha(report.github.sha)}" if report.github else ""
+    sha = report.github.sha if report.github else ""
+    commit = f" **Commit:** {_format_short_sha(sha)}" if sha not in ("", report.tag) else ""
     yield f"**{label}:** {name} **Version:** {escape_inline(report.tag)}{commit}"
+    if findings := format_findings(report.targets, budget // 2):
+        yield findings
+        budget -= len(findings)
     messages = [
         CellPart(f"{'Failed' if plan.status is PlanStatus.FAILED else 'Warning'}: {message}")
         for plan, message in report.list_plan_messages()
     ]
-    lists = {
-        "> [!WARNING]": messages,
-        f"> [!WARNING]\n> **{NOT_COVERED}.** {NOT_COVERED_HINT}:": list_uncovered_files(report),
-    }
+    lists = {"> [!WARNING]": messages} if messages else {}
+    for warning in list_commit_warnings(report):
+        box = "CAUTION" if warning.blocks else "WARNING"
+        lists[f"> [!{box}]\n> **{warning.title}.** {warning.hint}:"] = warning.items
     for heading, parts in lists.items():
-        if text := format_list_within_limit(heading, parts, budget // 2, "> "):
+        if text := format_list_within_limit(heading, parts, budget // max(len(lists), 2), "> "):
             yield text
 
 
@@ -196,7 +235,7 @@ def format_commit_totals(report: CommitReport, budget: int) -> Iterator[str]:
             yield text
 
 
-def _format_above_table(report: PlanReport) -> Iterator[str]:
+def _format_above_table(report: PlanReport, findings_budget: int) -> Iterator[str]:
     """Yield the paragraphs above the table: title, version, link, selectors and any failure."""
     yield _TITLE
     name, tag = escape_inline(report.deployment_name), escape_inline(report.tag)
@@ -205,6 +244,8 @@ def _format_above_table(report: PlanReport) -> Iterator[str]:
         timestamp = report.created_at.strftime("%Y-%m-%d %H:%M UTC")
         title += f" **Commit:** {_format_short_sha(report.github.sha)} at {timestamp}"
     yield title
+    if findings := format_findings(report.targets, findings_budget):
+        yield findings
     if report.url:
         yield f"[Review this plan in Foretell]({report.url})"
     selectors = (report.environment_selector, report.resource_selector)
@@ -250,26 +291,26 @@ def _format_short_sha(sha: str) -> str:
 
 
 def _make_collapsible(group: DiffGroup) -> CollapsibleDiff:
-    """Return a collapsible diff whose title names the object and its first target."""
-    other_count = len(group.target_names) - 1
-    suffix = f" and {other_count} more" if other_count > 0 else ""
-    notes = [
-        join_target_names(group.target_names) if other_count > 0 else "",
-        escape_inline(group.note),
-    ]
-    title = ": ".join([group.title, *group.target_names[:1]]) + suffix
+    """Return a collapsible diff whose title names the object and its first targets."""
+    names, notes = group.target_names, [escape_inline(group.note)]
+    targets = ", ".join(names)
+    if len(names) > MAX_TITLE_TARGETS:
+        targets = f"{names[0]} and {len(names) - 1} more"
+        notes.insert(0, f"*Targets:* {join_target_names(names)}")
+    subject = f"Helm {group.title}" if group.is_helm_values else group.title
+    title = f"{subject}: {targets}" if targets else subject
     return CollapsibleDiff(title, group.diff, "\n\n".join(filter(None, notes)), group.ranks)
 
 
 def _format_alert(targets: Sequence[TargetRollup], sections: Sequence[Section]) -> str:
-    """Return a `[!CAUTION]` box that counts the most important findings and names their targets.
+    """Return a `[!CAUTION]` box that counts the most important remarks and names their targets.
 
     Returns "" if there are no blocking violations, errors or destructive changes.
     """
-    lines = list(_format_alert_lines(targets, sections))
-    if len(lines) > 1:
-        lines = [f"- {line}" for line in lines]
-    return "\n".join(["> [!CAUTION]", *(f"> {line}" for line in lines)]) if lines else ""
+    items = list(_format_alert_lines(targets, sections))
+    if len(items) > 1:
+        items = ["- " + item.replace("\n", "\n  ") for item in items]
+    return "\n".join(["> [!CAUTION]", *items]).replace("\n", "\n> ") if items else ""
 
 
 def _format_alert_lines(
@@ -282,32 +323,58 @@ def _format_alert_lines(
         for verdict in rollup.verdicts:
             if verdict.status is VerdictStatus.ERRORED:
                 rule_errors.append(name)
-            elif verdict.blocks:
+            elif verdict.blocks and not verdict.is_finding:
                 violations += [name] * count_denials(verdict)
         if rollup.status is Status.ERRORED and rollup.settled:
             target_errors.append(name)
-    yield from _format_alert_line(len(violations), "blocking violation", "", violations)
+    denials = next((_list_alert_remarks(s) for s in sections if s.title == VIOLATIONS), [])
+    yield from _format_alert_line(len(violations), "blocking violation", "", violations, denials)
     yield from _format_alert_line(len(rule_errors), "rule", " errored", rule_errors)
     yield from _format_alert_line(len(target_errors), "target", " errored", target_errors)
     for section in sections:
         if suffix := _ALERT_SUFFIXES.get(section.title):
-            target_names = (name for names in section.findings.values() for name in names)
-            yield from _format_alert_line(len(section.findings), "resource", suffix, target_names)
+            target_names = (name for names in section.remarks.values() for name in names)
+            yield from _format_alert_line(
+                len(section.remarks),
+                "resource",
+                suffix,
+                target_names,
+                _list_alert_remarks(section),
+            )
+
+
+def _list_alert_remarks(section: Section) -> list[Remark]:
+    """Return the blocking or destructive remarks of a section, or [] if there are too many."""
+    remarks = [remark for remark in section.remarks if remark.severity == "denied"]
+    return remarks if len(remarks) <= MAX_ALERT_REMARKS else []
 
 
 def _format_alert_line(
-    count: int, noun: str, suffix: str, target_names: Iterable[str]
+    count: int,
+    noun: str,
+    suffix: str,
+    target_names: Iterable[str],
+    remarks: Sequence[Remark] = (),
 ) -> Iterator[str]:
-    """Yield a line such as `**2 rules errored** on production / eu`, unless `count` is 0."""
+    """Yield a line such as `**2 rules errored** on production / eu`, unless `count` is 0.
+
+    A list of `remarks` follows the line.
+    """
     if count:
         names = join_target_names(list(dict.fromkeys(target_names)), MAX_ALERT_TARGETS)
-        yield f"**{format_count(count, noun)}{suffix}** on {names}"
+        lines = [f"**{format_count(count, noun)}{suffix}** on {names}"]
+        for remark in remarks:
+            note = f" ({escape_inline(remark.note)})" if remark.note else ""
+            message = f": {escape_inline(remark.message)}" if remark.message else ""
+            lines.append(f"- {format_subject(remark)}{note}{message}")
+        yield "\n".join(lines)
 
 
 def format_comparison_comment(report: TargetReport, limit: int = COMMENT_LIMIT) -> str:
     """Return the Markdown of `foretell diff`: counts, notes, a table of objects and their diffs."""
     paragraphs = [
         f"**{escape_inline(report.headline)}**",
+        format_findings([report.target], limit // 8),
         "\n".join(f"- {escape_inline(note)}" for note in report.list_notes(MAX_NOTES)),
         format_highlights(report.edits, limit // 8, count_charts(report.edits)),
     ]

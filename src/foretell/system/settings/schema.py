@@ -152,17 +152,22 @@ class AccessSettings(_SettingsGroup):
     """Folders in which a server may read `{file: PATH}` references. Default: none."""
     private_hosts: tuple[PrivateHost, ...] = ()
     """The private hosts that an inventory may use, such as `argocd.internal` or `10.20.0.0/16`."""
+    unlisted_sources: bool | None = None
+    """Whether to fetch charts and pinned bases that no inventory lists. Default: locally."""
 
 
 class ProgramSettings(_SettingsGroup):
     """Third-party executables. See `foretell.system.programs`."""
 
     helm: Path | None = None
+    helmfile: Path | None = None
     kustomize: Path | None = None
     opa: Path | None = None
     download_programs: bool = True
     program_channel: NonEmptyStr = "conda-forge"
     """The name of the channel, or the URL of a mirror."""
+    validate_objects: bool = True
+    """Whether a private kube-apiserver judges changed objects."""
 
 
 _DEFAULT_LIMITS = PlanLimits()

@@ -55,9 +55,17 @@ def test_default_namespace_is_used_if_the_namespace_is_empty(absent: dict[str, A
     assert list_changes(result) == [("modify", "b/c")]
 
 
-def test_cluster_scoped_kind_has_no_default_namespace() -> None:
-    role = {"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "ClusterRole"}
-    result = diff([], [role | {"metadata": {"name": "c"}}], default_namespace="b")
+@pytest.mark.parametrize(
+    ("group", "kind"),
+    [
+        ("rbac.authorization.k8s.io", "ClusterRole"),
+        ("policy.networking.k8s.io", "AdminNetworkPolicy"),
+        ("config.openshift.io", "OAuth"),
+    ],
+)
+def test_cluster_scoped_kind_has_no_default_namespace(group: str, kind: str) -> None:
+    value = {"apiVersion": f"{group}/v1", "kind": kind, "metadata": {"name": "c"}}
+    result = diff([], [value], default_namespace="b")
     assert list_changes(result) == [("add", "/c")]
 
 
@@ -533,14 +541,15 @@ def test_a_change_beside_a_random_word_of_the_same_text_shows(
     assert "k2Jf81mQ" not in result.current
 
 
-@pytest.mark.parametrize("is_secret", [False, True])
 @pytest.mark.parametrize(
-    ("before", "after"),
+    ("before", "after", "is_secret"),
     [
-        ("postgres://app:{random}@db-old:5432/app", "postgres://app:{random}@db-new:5432/app"),
-        ("postgres://app:{random}@db/app", "postgres://app:{random}@db/app?sslmode=disable"),
-        ("web:1-{random}", "web:2-{random}"),
-        ("--replicas 3 --at {time}", "--replicas 5 --at {time}"),
+        ("postgres://app:{random}@old:5432/app", "postgres://app:{random}@new:5432/app", True),
+        ("postgres://app:{random}@db/app", "postgres://app:{random}@db/app?sslmode=disable", True),
+        ("web:1-{random}", "web:2-{random}", True),
+        ("web:1-{random}", "web:2-{random}", False),
+        ("--replicas 3 --at {time}", "--replicas 5 --at {time}", True),
+        ("--replicas 3 --at {time}", "--replicas 5 --at {time}", False),
     ],
 )
 def test_a_change_that_a_placeholder_covers_is_unknown(

@@ -1,0 +1,239 @@
+"""Checks for selectors that lose their pods, and for ports that pods no longer have."""
+
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any, NamedTuple
+
+from foretell.kubernetes.diff.identity import NAMESPACE, GroupKind
+from foretell.kubernetes.findings.cluster import (
+    ClusterObject,
+    ClusterState,
+    RawFinding,
+    Transition,
+    join_objects,
+)
+from foretell.kubernetes.findings.links import list_parts
+from foretell.kubernetes.findings.operators import may_exist_elsewhere
+from foretell.kubernetes.findings.pods import (
+    POD_PATHS,
+    ROLLING_KINDS,
+    SERVING_KINDS,
+    is_unresolved,
+    list_containers,
+    list_ports,
+    mentions_port,
+)
+from foretell.model.finding import Check, Severity
+from foretell.text.nested import find_by_pointer, find_strings, get_at, get_map, get_maps
+
+SERVICE = ("", "Service")
+
+
+class _Selecting(NamedTuple):
+    """A selector at `pointer`, for objects of `kinds` in the same namespace."""
+
+    pointer: str
+    kinds: Sequence[GroupKind] = tuple(POD_PATHS)
+
+
+_REQUIRED_AFFINITY = (
+    "/spec/template/spec/affinity/podAffinity/requiredDuringSchedulingIgnoredDuringExecution"
+)
+_MONITORS = {
+    ("monitoring.coreos.com", "PodMonitor"): "podMetricsEndpoints",
+    ("monitoring.coreos.com", "ServiceMonitor"): "endpoints",
+}
+_SELECTORS: Mapping[GroupKind, Sequence[_Selecting]] = {
+    ("policy", "PodDisruptionBudget"): (_Selecting("/spec/selector"),),
+    ("networking.k8s.io", "NetworkPolicy"): (
+        _Selecting("/spec/podSelector"),
+        _Selecting("/spec/ingress/*/from/*/podSelector"),
+        _Selecting("/spec/egress/*/to/*/podSelector"),
+        _Selecting("/spec/ingress/*/from/*/namespaceSelector", [NAMESPACE]),
+        _Selecting("/spec/egress/*/to/*/namespaceSelector", [NAMESPACE]),
+    ),
+    **dict.fromkeys(ROLLING_KINDS, (_Selecting(f"{_REQUIRED_AFFINITY}/*/labelSelector"),)),
+    ("monitoring.coreos.com", "PodMonitor"): (_Selecting("/spec/selector"),),
+    ("monitoring.coreos.com", "ServiceMonitor"): (_Selecting("/spec/selector", [SERVICE]),),
+}
+
+
+def check_service_selectors(cluster: Transition) -> Iterator[RawFinding]:
+    """Find Services that had running pods, and select none afterwards."""
+    for old, service in cluster.list_lasting(SERVICE):
+        selector = get_map(service.value, "spec", "selector")
+        before = [item for item in list_backends(cluster.before, old) if not item.is_idle]
+        if not (before and selector) or list_backends(cluster.after, service):
+            continue
+        if is_unresolved(selector) or _has_unresolved_labels(cluster, before):
+            continue
+        message = f"The selector of {service} no longer matches {join_objects(before)}"
+        is_certain = not may_exist_elsewhere(
+            cluster, service.identity.namespace, list(find_strings(selector))
+        )
+        message += ", so it has no endpoints" if is_certain else ", or any other known pod"
+        severity = Severity.BREAKS if is_certain else Severity.NOTE
+        cause = service if cluster.is_changed(service) else before[0]
+        yield service.report(severity, Check.EMPTY_SELECTOR, ("spec", "selector"), message, cause)
+
+
+def check_other_selectors(cluster: Transition) -> Iterator[RawFinding]:
+    """Find budgets, policies and monitors that select nothing, although their objects remain."""
+    for kind, fields in _SELECTORS.items():
+        for old, item in cluster.list_lasting(kind):
+            for pointer, kinds in fields:
+                yield from _check_selector(cluster, old, item, pointer, kinds)
+
+
+def _check_selector(
+    cluster: Transition,
+    old: ClusterObject,
+    item: ClusterObject,
+    pointer: str,
+    kinds: Sequence[GroupKind],
+) -> Iterator[RawFinding]:
+    namespace = item.identity.namespace
+    paths, old_paths = (list(find_by_pointer(side.value, pointer)) for side in (item, old))
+    for path in paths if paths == old_paths else ():  # otherwise, the rules can't be paired
+        selector, old_selector = get_at(item.value, path), get_at(old.value, path)
+        if not isinstance(selector, dict) or not isinstance(old_selector, dict):
+            continue
+        is_remote = {"namespaceSelector", "namespaces"} & set(get_at(item.value, path[:-1]))
+        if (is_remote and NAMESPACE not in kinds) or is_unresolved(selector):
+            continue
+        before = cluster.before.select(namespace, old_selector, kinds)
+        if not before or cluster.after.select(namespace, selector, kinds):
+            continue
+        successors = filter(None, (find_successor(cluster, other) for other in before))
+        covered = _list_covered(cluster, item, pointer, kinds)
+        lost = [other for other in successors if other not in covered]
+        if not lost or _has_unresolved_labels(cluster, lost):
+            continue
+        is_edited = selector != old_selector
+        is_open = is_edited and (
+            NAMESPACE in kinds
+            or may_exist_elsewhere(cluster, namespace, list(find_strings(selector)))
+        )
+        severity = Severity.NOTE if is_open else Severity.BREAKS
+        message = f"A selector of {item} no longer matches {join_objects(lost)}"
+        yield item.report(
+            severity, Check.EMPTY_SELECTOR, path, message, item if is_edited else lost[0]
+        )
+
+
+def find_successor(cluster: Transition, old: ClusterObject) -> ClusterObject | None:
+    """Return an object's proposed version. For a workload, it may be a new one with its images."""
+
+    def list_images(item: ClusterObject) -> list[Any]:
+        return [container.get("image") for _, container in list_containers(item.pod)]
+
+    siblings = (item for item in cluster.added if item.identity.scope == old.identity.scope)
+    renamed = (item for item in siblings if old.pod and list_images(item) == list_images(old))
+    return cluster.after.objects.get(old.identity) or next(renamed, None)
+
+
+def _list_covered(
+    cluster: Transition, item: ClusterObject, pointer: str, kinds: Sequence[GroupKind]
+) -> set[ClusterObject]:
+    """Return what another rule of `item` selects, or a changed object that may replace it."""
+    peers = cluster.after.list_kind(item.identity.group_kind)
+    return {
+        selected
+        for peer in peers
+        if peer == item or (cluster.is_changed(peer) and peer.identity.scope == item.identity.scope)
+        for path in find_by_pointer(peer.value, pointer)
+        if isinstance(selector := get_at(peer.value, path), dict)
+        for selected in cluster.after.select(item.identity.namespace, selector, kinds)
+    }
+
+
+def check_added_backends(cluster: Transition) -> Iterator[RawFinding]:
+    """Find Services that start to send traffic to a second workload."""
+    for old, service in cluster.list_lasting(SERVICE):
+        before = {item.identity for item in list_backends(cluster.before, old, tuple(POD_PATHS))}
+        after = list_backends(cluster.after, service, tuple(POD_PATHS))
+        added = [item for item in after if item.identity not in before and not item.is_hook]
+        if added and any(item.identity in before for item in after):
+            message = f"{service} now also selects the pods of {join_objects(added)}"
+            cause = service if cluster.is_changed(service) else added[0]
+            path = ("spec", "selector")
+            yield service.report(Severity.NOTE, Check.WIDER_SELECTOR, path, message, cause)
+
+
+def check_target_ports(cluster: Transition) -> Iterator[RawFinding]:
+    """Find ports of Services that led to a port of their pods, and no longer do.
+
+    A pod can listen on a number that it doesn't declare, so a number needs more evidence.
+    """
+    for old, service in cluster.list_lasting(SERVICE):
+        before, after = list_backends(cluster.before, old), list_backends(cluster.after, service)
+        if not (after and any(map(cluster.is_changed, (service, *after)))):
+            continue
+        old_ports, ports = (
+            {port for item in side for port in list_ports(item.pod)} for side in (before, after)
+        )
+        old_targets = _list_target_ports(old)
+        for index, (key, target) in enumerate(_list_target_ports(service).items()):
+            held = old_targets.get(key, target) in old_ports
+            if not held or target in ports or is_unresolved([target, *ports]):
+                continue
+            is_renumbered = any(port.isdigit() for port in ports - old_ports)
+            has_same_pods = not any(map(cluster.is_changed, after))
+            if target.isdigit() and not (is_renumbered or has_same_pods):
+                continue
+            if any(mentions_port(item.pod, target) for item in after):
+                continue
+            names = join_objects(after)
+            message = f"{service} targets port `{target}`, which {names} doesn't have"
+            path = ("spec", "ports", index, "targetPort")
+            cause = service if has_same_pods else next(filter(cluster.is_changed, after))
+            yield service.report(Severity.BREAKS, Check.MISSING_KEY_OR_PORT, path, message, cause)
+
+
+def check_monitored_ports(cluster: Transition) -> Iterator[RawFinding]:
+    """Find monitors that scrape a named port which their Services or pods no longer have."""
+    for kind, key in _MONITORS.items():
+        for old, item in cluster.list_lasting(kind):
+            before, after = (
+                _list_monitored(*side) for side in ((cluster.before, old), (cluster.after, item))
+            )
+            old_ports, ports = (
+                {port for other in side for port in list_ports(other.pod) | list_parts(other)}
+                for side in (before, after)
+            )
+            for path in find_by_pointer(item.value, f"/spec/{key}/*/port") if after else ():
+                port = str(get_at(item.value, path))
+                if port in old_ports - ports and not is_unresolved(list(ports)):
+                    message = f"{item} scrapes port `{port}`, which {after[0]} no longer has"
+                    check = Check.MISSING_KEY_OR_PORT
+                    yield item.report(Severity.BREAKS, check, path, message, after[0])
+
+
+def _list_monitored(snapshot: ClusterState, monitor: ClusterObject) -> list[ClusterObject]:
+    (field,) = _SELECTORS[monitor.identity.group_kind]
+    selector = get_map(monitor.value, "spec", "selector")
+    return snapshot.select(monitor.identity.namespace, selector, field.kinds)
+
+
+def list_backends(
+    snapshot: ClusterState, service: ClusterObject, kinds: Sequence[GroupKind] = SERVING_KINDS
+) -> list[ClusterObject]:
+    """Return the workloads whose pods a Service selects."""
+    selector = get_map(service.value, "spec", "selector")
+    if not selector or get_map(service.value, "spec").get("type") == "ExternalName":
+        return []
+    return snapshot.select(service.identity.namespace, {"matchLabels": selector}, kinds)
+
+
+def _list_target_ports(service: ClusterObject) -> dict[tuple[str, str], str]:
+    """Map the number and protocol of each port to its target."""
+
+    def read_key(port: Mapping[str, Any]) -> tuple[str, str]:
+        return str(port.get("port")), str(port.get("protocol", "TCP"))
+
+    ports = get_maps(service.value, "spec", "ports")
+    return {read_key(port): str(port.get("targetPort") or port.get("port")) for port in ports}
+
+
+def _has_unresolved_labels(cluster: Transition, objects: Sequence[ClusterObject]) -> bool:
+    successors = (cluster.after.objects.get(item.identity) for item in objects)
+    return any(item and is_unresolved(item.selectable_labels) for item in successors)

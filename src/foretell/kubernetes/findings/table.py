@@ -1,0 +1,137 @@
+"""The table of all checks that need no API server, and the masking of their findings."""
+
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Iterator, Sequence
+
+from foretell.kubernetes.findings import (
+    containers,
+    network,
+    permissions,
+    references,
+    refusals,
+    releases,
+    rollouts,
+    scaling,
+    selectors,
+)
+from foretell.kubernetes.findings.cluster import ClusterInput, ClusterState, RawFinding, Transition
+from foretell.kubernetes.findings.validation.trial import Validation
+from foretell.kubernetes.findings.validation.verdicts import list_verdicts
+from foretell.model.finding import Check, Finding, Severity, sort_findings
+from foretell.secrets.masking import mask_credentials
+
+CheckFunction = Callable[[Transition], Iterable[RawFinding]]
+_ROLLOUT_CHECKS = (Check.RESTART, Check.DOWNTIME)
+
+
+def _only_new(find: Callable[[ClusterState], Iterable[RawFinding]]) -> CheckFunction:
+    """Return a check for the problems that `find` sees after the change, and not before."""
+
+    def check(cluster: Transition) -> Iterator[RawFinding]:
+        findings = list(find(cluster.after))
+        before = find(cluster.before) if findings else ()
+        known = {(item.check, item.subject, item.field) for item in before}
+        return (item for item in findings if (item.check, item.subject, item.field) not in known)
+
+    return check
+
+
+API_SERVER_CHECKS: Sequence[CheckFunction] = (
+    refusals.check_immutable_fields,
+    refusals.check_removed_apis,
+    refusals.check_crd_versions,
+    refusals.check_data_size,
+)
+"""Checks for what an API server would refuse too."""
+CHECKS: Sequence[CheckFunction] = (
+    *API_SERVER_CHECKS,
+    refusals.check_annotation_size,
+    refusals.check_release_size,
+    references.check_deleted_scopes,
+    references.check_removed_objects,
+    references.check_changed_references,
+    references.check_missing_parts,
+    references.check_dependency_cycles,
+    permissions.check_lost_permissions,
+    permissions.check_renamed_subjects,
+    selectors.check_service_selectors,
+    selectors.check_target_ports,
+    selectors.check_other_selectors,
+    selectors.check_added_backends,
+    selectors.check_monitored_ports,
+    _only_new(containers.find_probes_without_port),
+    containers.check_probed_numbers,
+    containers.check_lost_variables,
+    _only_new(containers.find_forbidden_root),
+    scaling.check_dropped_replicas,
+    _only_new(scaling.find_contested_replicas),
+    scaling.check_autoscaler_requests,
+    scaling.check_lost_autoscalers,
+    _only_new(scaling.find_exceeded_quotas),
+    scaling.check_budgets,
+    _only_new(network.find_blocked_dns),
+    network.check_isolated_pods,
+    network.check_lost_policies,
+    network.check_allowed_ports,
+    network.check_lost_addresses,
+    network.check_host_names,
+    _only_new(network.find_duplicate_routes),
+    _only_new(rollouts.find_wrong_units),
+    _only_new(rollouts.find_shared_claims),
+    rollouts.check_blocked_rollouts,
+    rollouts.check_stopped_workloads,
+    rollouts.check_renamed_stateful_sets,
+    releases.check_recreated_data,
+    releases.check_several_owners,
+    releases.check_unknown_values,
+    rollouts.check_restarts,
+    rollouts.check_stale_config,
+)
+
+
+def run_checks(
+    cluster: ClusterInput, validation: Validation | None = None
+) -> dict[str, tuple[Finding, ...]]:
+    """Return the masked findings by the name of their row, with those of the API server."""
+    transition = Transition(cluster)
+    findings = [finding for check in CHECKS for finding in check(transition)]
+    if validation:
+        findings = [*list_verdicts(transition, validation, findings), *findings]
+    return _publish(findings, transition)
+
+
+def _publish(findings: Sequence[RawFinding], cluster: Transition) -> dict[str, tuple[Finding, ...]]:
+    if not findings:
+        return {}
+
+    def mask(text: str) -> str:
+        return mask_credentials(cluster.secrets.mask_title(text))
+
+    by_row = defaultdict[str, list[Finding]](list)
+    refused = {item.subject for item in findings if item.severity is Severity.FAILS}
+    findings = [
+        item
+        for item in findings
+        if item.check not in _ROLLOUT_CHECKS or item.subject not in refused
+    ]
+    severities = dict(cluster.input.settings.checks)
+    # One object can have the same problem in several fields.
+    for raw in {(item.subject, item.message): item for item in findings}.values():
+        if (severity := severities.get(raw.check, raw.severity)) is None:
+            continue
+        texts = raw.subject.title if raw.subject else "", raw.field, raw.message
+        by_row[_choose_row(raw, cluster)].append(
+            Finding(severity, raw.check.value, *map(mask, texts))
+        )
+    return {name: sort_findings(items) for name, items in by_row.items()}
+
+
+def _choose_row(finding: RawFinding, cluster: Transition) -> str:
+    """Return the row of the cause or the subject, or else the first row that changes."""
+    if finding.row is not None:
+        return finding.row
+    for identity in filter(None, (finding.cause, finding.subject)):
+        item = cluster.after.objects.get(identity) or cluster.before.objects.get(identity)
+        if item and item.row and cluster.is_changed(item):
+            return item.row.name
+    return max(cluster.input.rows, key=lambda row: bool(row.changes)).name
