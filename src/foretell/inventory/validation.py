@@ -93,7 +93,7 @@ def describe_field_errors(error: ValidationError, model: type[BaseModel]) -> lis
     """Return pydantic's errors in plain words. They omit values, which may be secrets."""
     return [
         FieldError(
-            path=detail["loc"],
+            path=tuple(step for step in detail["loc"] if step != "[key]"),  # pydantic's marker
             message=_describe_error(detail, detail["loc"], model),
             is_missing=detail["type"] == "missing",
             is_unknown_key=detail["type"] == "extra_forbidden",

@@ -126,7 +126,8 @@ def test_inventory_changes_a_severity(capsys: pytest.CaptureFixture[str]) -> Non
 def test_unknown_check_is_an_error(capsys: pytest.CaptureFixture[str]) -> None:
     Path("inventory.yaml").write_text(INVENTORY + "checks: {restarts: off}\n")
     assert run(["plan", "--local", "--base", "HEAD"]) == 1
-    assert "no check has this name" in capsys.readouterr().err
+    message = "checks.restarts: no check has this name; did you mean 'restart'?"
+    assert message in capsys.readouterr().err
 
 
 def test_diff_exits_with_3_if_the_change_will_fail(capsys: pytest.CaptureFixture[str]) -> None:

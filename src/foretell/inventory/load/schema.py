@@ -18,7 +18,7 @@ from pydantic import (
 )
 from pydantic_core import PydanticCustomError
 
-from foretell.inventory.validation import STRICT, Duration, format_duration
+from foretell.inventory.validation import STRICT, Duration, format_duration, suggest
 from foretell.model.finding import Check
 from foretell.model.inventory import IgnoreEntry
 from foretell.model.verdict import FINDINGS_POLICY
@@ -115,7 +115,8 @@ def _read_off(value: Any) -> Any:
 
 def _validate_check_name(name: str) -> str:
     if name not in list(Check):
-        raise ValueError(f"no check has this name. The checks are {', '.join(Check)}")
+        hint = suggest(name, [check.value for check in Check])
+        raise PydanticCustomError("check", f"no check has this name; {hint}")
     return name
 
 
