@@ -12,6 +12,7 @@ ForetellError
 └── AgentError            one target can't be planned
     ├── AgentUnavailable  timeout, 5xx, lock: retried until the deadline
     └── AgentRejected     wrong config, 4xx: errored at once
+        └── NotRenderable may be valid: unknown instead of errored
 
 Modules turn the errors of their libraries into these, with the original as cause. Messages are
 shown to people unchanged: say what failed, on what, why, and what to do next.
@@ -20,6 +21,7 @@ shown to people unchanged: say what failed, on what, why, and what to do next.
 from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import timedelta
+from typing import Self
 
 
 class ForetellError(Exception):
@@ -120,3 +122,18 @@ class AgentUnavailable(AgentError):
 
 class AgentRejected(AgentError):
     """A retry would fail in the same way."""
+
+
+class NotRenderable(AgentRejected):
+    """A source may be valid, but can't be rendered here. Its changes are unknown."""
+
+
+class AmbiguousYaml(NotRenderable):
+    """A deployer may read other values from a text than Foretell does."""
+
+    reason = "ambiguous"
+
+    @classmethod
+    def at(cls, location: str, construct: str) -> Self:
+        """Return the error for a `construct`, such as "a tag". Neither may quote the text."""
+        return cls(f"{location}: deployers differ in how they read {construct}. Remove it")

@@ -16,7 +16,7 @@ from foretell.engine.agent.config import ConfigReader
 from foretell.engine.agent.errors import limit_local_attempts, mask_errors, reject_unreachable_hosts
 from foretell.engine.agent.interface import Agent, AgentTools
 from foretell.engine.agent.repository import fetch_revisions
-from foretell.errors import AgentRejected, InvalidRequest
+from foretell.errors import AgentRejected, AmbiguousYaml, InvalidRequest
 from foretell.inventory.secrets import MaskedSecret
 from foretell.inventory.validation import FieldError
 from foretell.kubernetes.diff import (
@@ -462,11 +462,17 @@ class ManifestAgent(Agent, Generic[C]):
         placeholders = frozenset(placeholder for side in sides for placeholder in side.placeholders)
 
         async def render_and_compare() -> TargetDiff:
-            with mask_errors(placeholders):
-                with mask_errors(connection_secrets):
-                    before, after = await self.render_sides(current, proposed)
-                phases.begin("compare")
-                return await self.compare_sides(before, after, context, placeholders)
+            try:
+                with mask_errors(placeholders):
+                    with mask_errors(connection_secrets):
+                        before, after = await self.render_sides(current, proposed)
+                    phases.begin("compare")
+                    return await self.compare_sides(before, after, context, placeholders)
+            except AgentRejected as error:
+                if error.reason != AmbiguousYaml.reason:
+                    raise
+                unknown = KindResult(MANIFEST, "", "", has_changes=None)
+                return TargetDiff((unknown,), (f"changes are unknown: {error.message}",))
 
         phases.begin("render")
         if self.shares_results:

@@ -1,23 +1,26 @@
 """Read a source of plain manifests and Jsonnet (Argo CD's docs, "Directory" and "Jsonnet")."""
 
 import posixpath
+import re
 from collections.abc import Iterator
 from dataclasses import replace
 from fnmatch import fnmatchcase
 from pathlib import Path
 
-from foretell.errors import AgentRejected, InvalidRequest
+from foretell.errors import AgentRejected, InvalidRequest, NotRenderable
 from foretell.kubernetes.argocd.environment import BuildEnvironment
 from foretell.kubernetes.argocd.patterns import expand_braces
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.folders import RepositoryReader
 from foretell.kubernetes.sources.objects import YamlDocument
 from foretell.kubernetes.sources.specs import GitPath, JsonnetSource, JsonnetVariable
-from foretell.text.yaml import load_documents
+from foretell.text.yaml import load_plain_documents
 
 _EXTENSIONS = (".yaml", ".yml", ".json", ".jsonnet")
 _SKIP_MARKER = b"+argocd:skip-file-rendering"
 _MANIFEST_KEYS = (b"apiVersion:", b"kind:", b"metadata:")
+_MAY_SPELL_KIND = re.compile(rb"kind|[\\!]")
+"""YAML can write that key only literally, with an escape, or with the tag `!!binary`."""
 
 
 def read_directory(
@@ -67,10 +70,15 @@ def _has_manifests(content: bytes, file: str) -> bool:
     """Return False for YAML that Argo CD skips. Raises AgentRejected for a file that it refuses."""
     looks_like_manifest = file.endswith(".json") or all(key in content for key in _MANIFEST_KEYS)
     try:
-        values = [document.value for document in load_documents(content, source=file)]
-    except InvalidRequest:
+        values = [document.value for document in load_plain_documents(content, source=file)]
+    except InvalidRequest as error:
         if looks_like_manifest:
             raise
+        if _MAY_SPELL_KIND.search(content):
+            raise NotRenderable(
+                f"{error.message}. Argo CD may still find objects in it: correct the file, or add "
+                "it to directory.exclude"
+            ) from None
         return False
     has_kind = [isinstance(value, dict) and bool(value.get("kind")) for value in values]
     if not all(has_kind) and (has_kind[0] or looks_like_manifest):

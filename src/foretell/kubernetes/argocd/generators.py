@@ -19,7 +19,7 @@ from foretell.kubernetes.argocd.steps import map_together
 from foretell.kubernetes.helm.render import merge_values
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.specs import ArgoCluster, NotRenderable
-from foretell.text.yaml import load_documents
+from foretell.text.yaml import load_plain_values
 
 _MAX_APPLICATIONS = 1000
 _MAX_DEPTH = 2
@@ -70,7 +70,7 @@ class GeneratorRunner:
         elements = fields.get_maps("elements")
         if not self.templates.uses_go:
             elements = list(map(_flatten_element, elements))
-        documents = load_documents(fields.get_str("elementsYaml"), source="elementsYaml")
+        documents = load_plain_values(fields.get_str("elementsYaml"), source="elementsYaml")
         parsed = Fields({"elementsYaml": documents[0].value if documents else []}, fields.prefix)
         return [element.value for element in (*elements, *parsed.get_maps("elementsYaml"))]
 

@@ -12,7 +12,7 @@ from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.folders import RepositoryReader
 from foretell.kubernetes.sources.specs import GitPath
 from foretell.text.paths import list_parents
-from foretell.text.yaml import load_documents
+from foretell.text.yaml import load_plain_values
 
 
 def generate_from_git(git: Fields, templates: SetTemplates) -> Iterator[Parameters]:
@@ -91,7 +91,7 @@ def _make_path_parameters(
 
 
 def _read_parameter_file(reader: RepositoryReader, name: str) -> list[Parameters]:
-    documents = load_documents(reader.read(reader.root / name), source=name)
+    documents = load_plain_values(reader.read(reader.root / name), source=name)
     content = documents[0].value if documents else {}
     entries = (content if isinstance(content, list) else [content]) or [{}]
     return [entry.value for entry in Fields({name: entries}).get_maps(name)]

@@ -7,7 +7,7 @@ from typing import Any
 
 import yaml
 
-from foretell.errors import InvalidRequest
+from foretell.errors import AmbiguousYaml, InvalidRequest
 from foretell.kubernetes.diff.identity import (
     CLUSTER_SCOPED,
     GENERATED_SUFFIX,
@@ -20,11 +20,18 @@ from foretell.kubernetes.diff.identity import (
 )
 from foretell.kubernetes.diff.options import ManifestInput
 from foretell.text.nested import FieldPath, describe_type, get_at, get_map, replace_at
-from foretell.text.yaml import LoadedDocument, ParsedDocument, load_documents
+from foretell.text.yaml import (
+    LoadedDocument,
+    ParsedDocument,
+    check_key_case,
+    decode_text,
+    load_plain_documents,
+)
 
 _PULL_PROGRESS = re.compile(r"\A\s*Pulled: \S+\nDigest: sha256:\S*\n")
 """Helm prints this before the manifests of a chart that it pulls from an OCI registry."""
-_MAX_LIST_DEPTH = 20
+_LIST_FIELDS = frozenset({"apiVersion", "kind", "metadata", "items"})
+_METADATA_FIELDS = frozenset({"name", "namespace", "annotations"})
 _MAX_LISTED_FIELDS = 4
 
 
@@ -87,7 +94,7 @@ def parse_renders(
     all renders. And a document that several renders share is parsed only once. `known` has the
     values of documents that are already parsed, by their text.
 
-    Raises InvalidRequest with the document, source and line.
+    Raises InvalidRequest with the document, source and line, or AmbiguousYaml.
     """
     parser = _ManifestParser(known or {})
     parsed = [parser.parse(raw) for raw in raw_renders]
@@ -217,13 +224,13 @@ class _ManifestParser:
                     for key in document.duplicate_keys
                 ]
                 value = _restore_boolean_names(document, location, quoting_warnings)
-                for item, item_location in _flatten_lists(value, _MAX_LIST_DEPTH, location):
+                for item in _list_objects(value, location):
                     if item["apiVersion"].startswith("kustomize.config.k8s.io/"):
                         warnings.append(
-                            f"{item_location} is skipped: it is input for kustomize, not a manifest"
+                            f"{location} is skipped: it is input for kustomize, not a manifest"
                         )
                     else:
-                        objects.append((item, item_location))
+                        objects.append((item, location))
         return objects, [
             *warnings,
             *_summarize_warnings(duplicate_warnings),
@@ -235,12 +242,12 @@ class _ManifestParser:
 
         Appends to `warnings` if it skips them.
         """
-        if isinstance(text, bytes) and text.lstrip().startswith(b"Pulled: ") and text.isascii():
-            text = text.decode()
-        if isinstance(text, str) and (progress := _PULL_PROGRESS.match(text)):
+        if isinstance(text, bytes):
+            text = decode_text(text, source)
+        if progress := _PULL_PROGRESS.match(text):
             text = text[progress.end() :]
             warnings.append(f"{source}: ignored Helm's progress text (Pulled:, Digest:)")
-        return load_documents(text, source=source, cache=self._cache)
+        return load_plain_documents(text, source=source, cache=self._cache)
 
 
 def _summarize_warnings(warnings: list[str]) -> list[str]:
@@ -250,43 +257,50 @@ def _summarize_warnings(warnings: list[str]) -> list[str]:
     return [f"{warnings[0]} (and {len(warnings) - 1} more like it)"]
 
 
-def _flatten_lists(value: Any, depth_left: int, location: str) -> Iterator[_LocatedValue]:
-    """Yield the object, or the objects of a list."""
+def _list_objects(value: Any, location: str) -> Iterator[KubeObject]:
+    """Yield the object, or the objects of a List.
+
+    kubectl and Helm take anything with `items` for a list, kustomize only a kind that ends in
+    `List`, and Argo CD decides by the other fields. So only a plain List may have that key.
+    """
+    _check_object(value, location)
+    kind, items = value["kind"], value.get("items")
+    has_only_texts = isinstance(items, list) and {type(item) for item in items} == {str}
+    if kind != "List" and ("items" not in value or has_only_texts):
+        yield value
+        return
+    if not (
+        kind.endswith("List") and isinstance(items, list | None) and value.keys() <= _LIST_FIELDS
+    ):
+        raise AmbiguousYaml.at(location, "`items` on an object that isn't a plain List")
+    item_type = {"apiVersion": value["apiVersion"], "kind": kind.removesuffix("List")}
+    for item in items or ():
+        if isinstance(item, dict) and item.keys().isdisjoint(item_type) and kind != "List":
+            item = item_type | item
+        _check_object(item, location)
+        if "items" in item:
+            raise AmbiguousYaml.at(location, "a List in a List")
+        if _get_helm_hook(item) != _get_helm_hook(value):  # Helm reads only that of the List
+            raise AmbiguousYaml.at(location, "a Helm hook in a List")
+        yield item
+
+
+def _get_helm_hook(value: KubeObject) -> Any:
+    return get_map(value, "metadata", "annotations").get("helm.sh/hook")
+
+
+def _check_object(value: Any, location: str) -> None:
+    """Raise InvalidRequest unless the value has a type, and AmbiguousYaml for a key like `Kind`."""
     if not isinstance(value, dict):
         raise InvalidRequest(
             f"{location} is {describe_type(value)}, not an object; the renderer must write only"
             " manifests to its standard output"
         )
-    kind, api_version = (_get_string(value, key, key, location) for key in ("kind", "apiVersion"))
-    missing = [name for name, text in (("apiVersion", api_version), ("kind", kind)) if not text]
+    missing = [key for key in ("apiVersion", "kind") if not _get_string(value, key, key, location)]
     if missing:
         raise InvalidRequest(f"{location} has no {' and '.join(missing)}{_describe_fields(value)}")
-    if not _is_list(value, kind):
-        yield value, location
-        return
-    if depth_left == 0:
-        raise InvalidRequest(f"{location} has lists nested more than {_MAX_LIST_DEPTH} levels deep")
-    item_type = {"apiVersion": api_version, "kind": kind.removesuffix("List").removesuffix("list")}
-    for item in value.get("items") or ():
-        has_no_type = isinstance(item, dict) and "kind" not in item and kind != "List"
-        yield from _flatten_lists(
-            {**item_type, **item} if has_no_type else item, depth_left - 1, location
-        )
-
-
-def _is_list(value: KubeObject, kind: str) -> bool:
-    """Return whether this is a list of objects.
-
-    Deployers apply the `items` of any kind, even if it has a name (`Unstructured.IsList` in
-    k8s.io/apimachinery). Items that have no `metadata` can't be objects, so they're a field.
-    """
-    items = value.get("items")
-    if not isinstance(items, list | None):
-        return False
-    if kind == "List" or any(isinstance(item, dict) and "metadata" in item for item in items or ()):
-        return True
-    has_name = not get_map(value, "metadata").keys().isdisjoint({"name", "generateName"})
-    return kind.endswith("List") and "items" in value and not has_name and "spec" not in value
+    check_key_case(value, _LIST_FIELDS, location)
+    check_key_case(get_map(value, "metadata"), _METADATA_FIELDS, location)
 
 
 def _describe_fields(value: KubeObject) -> str:

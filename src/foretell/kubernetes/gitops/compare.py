@@ -135,7 +135,7 @@ class _Trees:
         if not (self.current and self.proposed):
             return False
         gaps = set(row.gaps)
-        errors = {gap for gap in self.current.tree.gaps if gap.is_error} & gaps
+        errors = {gap for gap in self.current.tree.gaps if gap.is_error or gap.is_ambiguous} & gaps
         added = {make_comparison_gap(item, "added") for item in self.left_out[-1]}
         is_rendered = gaps.isdisjoint(self.proposed.tree.gaps)
         return bool(errors) and is_rendered and gaps <= errors | added

@@ -5,7 +5,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Mapp
 from dataclasses import dataclass, field, replace
 from typing import Any, TypeVar
 
-from foretell.errors import AgentRejected, AgentUnavailable, ForetellError
+from foretell.errors import AgentRejected, AgentUnavailable, AmbiguousYaml, ForetellError
 from foretell.kubernetes.diff.effects import DeletedScope
 from foretell.kubernetes.diff.releases import ChartVersion, ReleaseObjects
 from foretell.kubernetes.flux.references import FluxReference
@@ -208,7 +208,8 @@ async def _render_source(renderer: SourceRenderer, source: SourceSpec) -> Render
             case _:
                 return await renderer.render(source)
     except NotRenderable as error:
-        return RenderResult(gaps=(RenderGap(error.message),))
+        gap = RenderGap(error.message, is_ambiguous=isinstance(error, AmbiguousYaml))
+        return RenderResult(gaps=(gap,))
 
 
 async def render_spec(renderer: SourceRenderer, deploy_spec: DeploySpec, node: Node) -> ObjectTree:

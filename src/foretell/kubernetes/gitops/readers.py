@@ -3,7 +3,7 @@
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from foretell.errors import AgentRejected, ForetellError
+from foretell.errors import AgentRejected, AmbiguousYaml, ForetellError
 from foretell.kubernetes.argocd import owner as argo_rules
 from foretell.kubernetes.argocd import translate as argo
 from foretell.kubernetes.diff.identity import GroupKind
@@ -124,4 +124,5 @@ def make_gap(owner: RenderedObject | None, error: ForetellError, *, may_fail: bo
     # A Kustomization outside of git may apply the configured path, and substitute its variables.
     may_have_variables = owner is not None and owner.owners == ("",) and "${" in owner.text
     is_unknown = isinstance(error, NotRenderable) or may_fail or may_have_variables
-    return RenderGap(str(error), title, is_error=not is_unknown)
+    is_ambiguous = isinstance(error, AmbiguousYaml)
+    return RenderGap(str(error), title, is_error=not is_unknown, is_ambiguous=is_ambiguous)

@@ -12,7 +12,7 @@ from typing import Any
 
 from foretell.engine.agent.errors import RendererError, mask_errors
 from foretell.engine.agent.interface import AgentTools
-from foretell.errors import AgentError, AgentRejected
+from foretell.errors import AgentError, AgentRejected, AmbiguousYaml, InvalidRequest
 from foretell.inventory.secrets import MaskedSecret
 from foretell.kubernetes.agent import (
     CURRENT_ERROR_PREFIX,
@@ -26,6 +26,7 @@ from foretell.kubernetes.agent import (
 )
 from foretell.kubernetes.diff import collect_secrets
 from foretell.kubernetes.diff.comparison import SCHEME
+from foretell.kubernetes.diff.manifests import RawRender, parse_renders
 from foretell.kubernetes.diff.releases import HELM, Deployer, ReleaseObjects, split_crds_folder
 from foretell.kubernetes.helm.chart import ChartLoader
 from foretell.kubernetes.helm.client import get_helm, pull_chart
@@ -180,11 +181,19 @@ class HelmAgent(ManifestAgent[HelmConfig]):
             result = _SideOfRevision("", side=side, changes=finder.changes, changed_files=files)
             try:
                 with mask_errors(side.secrets):
-                    return replace(result, render=await render_side(side) if is_affected else None)
+                    manifests = await render_side(side) if is_affected else None
+                    await self._check_output(manifests)
+                    return replace(result, render=manifests)
             except AgentRejected as error:
                 return replace(result, error=error)
 
         return await await_both_sides(render(current), render(proposed))
+
+    async def _check_output(self, render: Manifests | None) -> None:
+        """Raise AmbiguousYaml before the comparison, so that rules can judge a repair."""
+        if render:
+            check = partial(self.tools.isolation.run, _check_objects, render.text, render.name)
+            await self.tools.cache.get_or_create(digest("helm-output", render.cache_key), check)
 
     async def _add_variants(self, side: ConfiguredSide[HelmConfig], render: Manifests) -> Manifests:
         """Add what an upgrade of a new release deploys, or an install of an existing one.
@@ -356,7 +365,7 @@ class HelmAgent(ManifestAgent[HelmConfig]):
         results = (unknown, await self.tools.isolation.run(diff_inputs, inputs))
         failed, error = next((item, item.error) for item in reversed(sides) if item.error)
         message = Secrets(values=placeholders).mask_text(error.message)
-        if failed is proposed and error.reason != _NOT_PULLED:
+        if failed is proposed and error.reason not in (_NOT_PULLED, AmbiguousYaml.reason):
             return TargetDiff(results, failure=message)
         prefix = "" if failed is proposed else CURRENT_ERROR_PREFIX
         return TargetDiff(results, (f"changes are unknown: {prefix}{message}",))
@@ -475,6 +484,11 @@ class HelmAgent(ManifestAgent[HelmConfig]):
             name, is_local = f"a chart from {url.server}", self.tools.settings.is_local
             message = describe_fetch_error(error, name, is_local=is_local)
             raise AgentRejected(message, reason=_NOT_PULLED) from None
+
+
+def _check_objects(text: str, chart_name: str) -> None:
+    with suppress(InvalidRequest):  # the comparison reports it, with secrets masked
+        parse_renders([RawRender(text, f"the output of chart {chart_name}", "")])
 
 
 def _starts_to_read_cluster(current: ChartRender | None, proposed: ChartRender | None) -> bool:

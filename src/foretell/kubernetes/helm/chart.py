@@ -29,7 +29,7 @@ from foretell.system.sources import Sources, SourceTree
 from foretell.system.tree import remove_read_only, safe_join, safe_join_tree
 from foretell.text.nested import get_maps
 from foretell.text.urls import HTTP_SCHEMES, UrlOrPath, parse_url_or_path
-from foretell.text.yaml import load_documents
+from foretell.text.yaml import check_key_case, load_documents, load_plain_values
 from foretell.text.yaml.scalar import Scalar, format_json_key
 
 MAX_CHART_BYTES = 64 * 1024 * 1024
@@ -92,6 +92,7 @@ METADATA_FILES = (
     "requirements.yaml",
     "requirements.lock",
 )
+_DEPENDENCY_FIELDS = ("dependencies", "name", "repository", "version")
 _EXACT_VERSION = re.compile(r"v?\d+\.\d+\.\d+(?:[-+]\S+)?")
 _DEPENDENCY_VALUES = re.compile(r"(?:charts/[^/]+/)+values\.yaml")
 _CHANGED_BY_PACKING = re.compile(r"(?:Chart|requirements)\.(?:yaml|lock)|charts/.*")
@@ -406,8 +407,10 @@ def _normalize_archive_path(member: tarfile.TarInfo) -> str:
 def _parse_yaml_map(data: bytes, name: str) -> dict[str, Any]:
     if len(data) > MAX_VALUES_BYTES:
         raise AgentRejected(f"the chart's {name} is over {MAX_VALUES_BYTES // 1024**2} MB")
+    # Helm itself reads the chart's values, so a render doesn't depend on how Foretell reads them.
+    load = load_documents if name.endswith("values.yaml") else load_plain_values
     try:
-        documents = load_documents(data, source=f"the chart's {name}")
+        documents = load(data, source=f"the chart's {name}")
     except InvalidRequest as error:
         raise AgentRejected(str(error)) from error
     value = documents[0].value if documents else {}
@@ -460,7 +463,11 @@ def _choose_version(constraint: str, locked: str) -> str:
 
 
 def _parse_dependency_entries(files: Mapping[str, bytes], file_name: str) -> list[dict[str, Any]]:
-    return get_maps(_parse_yaml_map(files.get(file_name, b""), file_name), "dependencies")
+    content = _parse_yaml_map(files.get(file_name, b""), file_name)
+    entries = get_maps(content, "dependencies")
+    for fields in (content, *entries):
+        check_key_case(fields, _DEPENDENCY_FIELDS, f"the chart's {file_name}")
+    return entries
 
 
 def _list_vendored_names(path: str, data: bytes) -> Iterator[str]:

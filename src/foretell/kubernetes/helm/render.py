@@ -43,7 +43,7 @@ from foretell.system.process import CompletedProcess
 from foretell.system.scratch import get_scratch_folder
 from foretell.system.tree import safe_join
 from foretell.text.nested import FieldPath, format_path, get_map, get_maps
-from foretell.text.yaml import load_documents
+from foretell.text.yaml import load_plain_values
 
 _LOW_ENTROPY_RENDERS = 6
 """How many times to render a chart whose random values are often equal by chance."""
@@ -388,7 +388,7 @@ def _list_entry_keys(kubeconfig: dict[str, Any], kind: str) -> set[str]:
 
 def _parse_single_map(text: str | bytes, source: str) -> dict[str, Any]:
     try:
-        documents = load_documents(text, source=source)
+        documents = load_plain_values(text, source=source)
     except InvalidRequest as error:
         raise AgentRejected(str(error)) from error
     value = documents[0].value if documents else {}

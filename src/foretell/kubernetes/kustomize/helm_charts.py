@@ -6,6 +6,13 @@ from typing import Any
 
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.specs import GitPath, NotRenderable, Release, RemoteChart
+from foretell.text.yaml import check_key_case
+
+_FIELDS = (
+    "name", "repo", "version", "releaseName", "namespace", "valuesFile", "valuesInline",
+    "valuesMerge", "additionalValuesFiles", "includeCRDs", "skipHooks", "skipTests", "kubeVersion",
+    "apiVersions", "nameTemplate", "devel",
+)  # fmt: skip
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,6 +37,7 @@ def read_helm_chart(
     entry: Fields, chart: GitPath | RemoteChart, find_file: Callable[[str], GitPath]
 ) -> Release:
     """Return the release of an entry. `find_file` resolves a path of the kustomization."""
+    check_key_case(entry.value, _FIELDS, entry.prefix.rstrip("."))
     entry.reject_unsupported("nameTemplate", "devel")
     values: list[GitPath | Mapping[str, Any]] = []
     inline, mode = entry.get_map("valuesInline").value, entry.get_str("valuesMerge")
@@ -49,5 +57,6 @@ def read_helm_chart(
         includes_crds=entry.get_bool("includeCRDs"),
         skips_hooks=entry.get_bool("skipHooks"),
         skips_tests=entry.get_bool("skipTests"),
+        goes_through_kustomize=True,
         capabilities=entry.pick("kubeVersion", "apiVersions"),
     )

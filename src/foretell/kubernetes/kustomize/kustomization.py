@@ -31,13 +31,11 @@ from foretell.kubernetes.sources.specs import (
 )
 from foretell.model.digest import digest
 from foretell.system.reads import Reads
-from foretell.text.yaml import dump, load_documents
+from foretell.text.yaml import check_key_case, dump, load_plain_documents
 
 ROOT_FOLDER = "k0"
 _MAX_KUSTOMIZATIONS = 1000
 _MAX_DEPTH = 40
-_LOCAL_CONFIG = "config.kubernetes.io/local-config"
-"""Kustomize leaves out the objects with this annotation."""
 _SSH_USER = re.compile(r"[\w-]+@[^/]*/")
 _SUPPORTED_FIELDS = re.compile(
     "apiVersion|kind|metadata|namespace|namePrefix|nameSuffix|labels|commonLabels|commonAnnotations"
@@ -47,6 +45,11 @@ _SUPPORTED_FIELDS = re.compile(
     re.IGNORECASE,
 )
 """Other fields are rejected: a newer kustomize may use them to open files that aren't checked."""
+_EDITED_FIELDS = (
+    "namespace", "namePrefix", "nameSuffix", "images", "replicas", "patches", "components",
+    "labels", "commonLabels", "commonAnnotations", "resources", "buildMetadata",
+)  # fmt: skip
+"""The fields that Foretell reads or edits itself."""
 _BUILTIN_KIND = re.compile(
     "(ConfigMap|Secret)Generator|(Annotations|Hash|ImageTag|Label|Namespace|Patch|PatchJson6902"
     "|PatchStrategicMerge|Prefix|Suffix|PrefixSuffix|Replacement|ReplicaCount)Transformer"
@@ -129,11 +132,9 @@ def _read_without_kustomize(
 ) -> tuple[YamlDocument, ...] | None:
     """Return the manifests, or None if kustomize would change them."""
     has_overrides = bool(folder.overrides) if resources else "components" in folder.overrides
-    if has_overrides or not all(map(Path.is_file, resources)):
+    if has_overrides or reader.needs_kustomize or not all(map(Path.is_file, resources)):
         return None
-    documents = tuple(map(reader.read_document, resources))
-    is_local = reader.artifact and any(_LOCAL_CONFIG in document.text for document in documents)
-    return None if is_local else documents
+    return tuple(map(reader.read_document, resources))
 
 
 def _copy_with_origins(
@@ -165,9 +166,10 @@ def prepare_post_renderer(release: Release) -> KustomizeBuild:
         "patches": [patch.pick("patch", "target") for patch in fields.get_maps("patches")],
         **fields.pick("images"),
     }
+    source = replace(release, post_renderers=tuple(earlier), goes_through_kustomize=True)
     return KustomizeBuild(
         files={f"{ROOT_FOLDER}/kustomization.yaml": dump(kustomization).encode()},
-        charts={f"{ROOT_FOLDER}/release.yaml": replace(release, post_renderers=tuple(earlier))},
+        charts={f"{ROOT_FOLDER}/release.yaml": source},
         folders=["the post-renderer"],
     )
 
@@ -234,6 +236,7 @@ class _KustomizationCopier:
             self._build.generators += (
                 entry.get_str("name") for entry in kustomization.get_maps(key)
             )
+        check_key_case(kustomization.value, _EDITED_FIELDS, f"kustomization {self._path}")
         content = self._rewrite(kustomization)
         content.pop("helmGlobals", None)
         if content.pop("helmCharts", None):
@@ -354,7 +357,7 @@ class _KustomizationCopier:
             raise NotRenderable(f"{self._path} has plug-ins in a folder, which isn't supported")
         text = entry if _is_inline(entry) else self._reader.read(self._resolve_local(entry))
         plugins = []
-        for document in load_documents(text, source=f"a plug-in of {self._path}"):
+        for document in load_plain_documents(text, source=f"a plug-in of {self._path}"):
             match document.value:
                 case {"apiVersion": "builtin", "kind": str(kind)} if _BUILTIN_KIND.fullmatch(kind):
                     plugins.append(dump(self._rewrite(Fields(document.value, f"{kind}: "))))
@@ -371,7 +374,9 @@ class _KustomizationCopier:
                 f"{self._path} has helmCharts, but Flux runs kustomize without --enable-helm: "
                 "use a HelmRelease"
             )
-        chart_home = kustomization.get_map("helmGlobals").get_str("chartHome") or "charts"
+        settings = kustomization.get_map("helmGlobals")
+        check_key_case(settings.value, ["chartHome"], f"kustomization {self._path}")
+        chart_home = settings.get_str("chartHome") or "charts"
         for number, entry in enumerate(kustomization.get_maps("helmCharts")):
             file = f"chart-{number}.yaml"
             release = read_helm_chart(entry, self._find_chart(entry, chart_home), self._to_git_path)

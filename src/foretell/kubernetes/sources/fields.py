@@ -6,7 +6,7 @@ from typing import Any, TypeVar
 
 from foretell.errors import AgentRejected
 from foretell.kubernetes.sources.specs import NotRenderable
-from foretell.text.yaml import load_documents
+from foretell.text.yaml import load_plain_values
 
 T = TypeVar("T")
 
@@ -25,7 +25,7 @@ class Fields:
     @classmethod
     def parse(cls, text: str | bytes, source: str) -> "Fields":
         """Parse YAML that has one map, or is empty."""
-        values = [document.value for document in load_documents(text, source=source)] or [{}]
+        values = [document.value for document in load_plain_values(text, source=source)] or [{}]
         if len(values) > 1 or not isinstance(values[0], dict):
             raise AgentRejected(f"{source}: expected one map")
         return cls(values[0], f"{source}: ")

@@ -15,10 +15,12 @@ from foretell.kubernetes.sources.objects import YamlDocument
 from foretell.kubernetes.sources.specs import FluxCheck, Folder, RenderGap
 from foretell.system.reads import Reads
 from foretell.system.tree import join_without_links, safe_join
-from foretell.text.yaml import load_documents
+from foretell.text.nested import get_map
+from foretell.text.yaml import LoadedDocument, load_plain_documents
 
 KUSTOMIZATION_FILES = ("kustomization.yaml", "kustomization.yml", "Kustomization")
 _MAX_FILES = 20_000
+_KUSTOMIZE_ANNOTATIONS = ("config.kubernetes.io/", "config.k8s.io/")
 
 
 @dataclass(slots=True)
@@ -36,6 +38,8 @@ class RepositoryReader:
     """The `bytes` and `files` read so far. Readers for remote bases share this counter."""
     reads: Reads | None = None
     artifact: ArtifactFiles | None = None
+    needs_kustomize: bool = field(default=False, init=False)
+    """Whether Flux's kustomize may change the objects of a file that `list_resources` has found."""
     _real_paths: dict[str, Path] = field(default_factory=dict, init=False)
 
     def record_gap(self, reason: str, source: Path | None = None) -> None:
@@ -168,13 +172,15 @@ class RepositoryReader:
         if not path.name.endswith((".yaml", ".yml", ".json")):
             return False
         content = replace(self, reads=None).read(path)  # it's an input only if it has manifests
-        return any(self._list_document_types(path, content))
+        return any(map(_is_object, self._parse(path, content)))
 
     def _is_applied_by_flux(self, path: Path) -> bool:
         """Return whether Flux finds objects in the file. Records a gap if Flux refuses it."""
         if not (path.name.endswith((".yaml", ".yml")) and self.exists(path.parent, path.name)):
             return False
-        are_objects = self._list_document_types(path, self.read(path))
+        documents = self._parse(path, self.read(path))
+        self.needs_kustomize |= any(map(may_change_in_kustomize, documents))
+        are_objects = list(map(_is_object, documents))
         if are_objects and not any(are_objects):
             reason = (
                 f"failed to decode Kubernetes YAML from {self.relative_path(path)}: missing kind. "
@@ -184,13 +190,25 @@ class RepositoryReader:
             self.gaps.append(gap)
         return any(are_objects)
 
-    def _list_document_types(self, path: Path, content: bytes) -> list[bool]:
-        """Return for each document that isn't empty whether it's meant as a Kubernetes object."""
-        return [
-            isinstance(item.value, dict) and bool(item.value.keys() & {"apiVersion", "kind"})
-            for item in load_documents(content, source=self.relative_path(path))
-            if item.value != {}
-        ]
+    def _parse(self, path: Path, content: bytes) -> list[LoadedDocument]:
+        documents = load_plain_documents(content, source=self.relative_path(path))
+        return [document for document in documents if document.value != {}]
+
+
+def _is_object(document: LoadedDocument) -> bool:
+    """Return whether the document is meant as a Kubernetes object."""
+    return isinstance(document.value, dict) and bool(document.value.keys() & {"apiVersion", "kind"})
+
+
+def may_change_in_kustomize(document: LoadedDocument) -> bool:
+    """Return False if kustomize surely prints the object as Foretell reads it."""
+    annotations = get_map(document.value, "metadata", "annotations")
+    return (
+        not document.is_portable
+        or "items" in get_map(document.value)
+        or not all(isinstance(value, str) for value in annotations.values())
+        or any(domain in key for key in annotations for domain in _KUSTOMIZE_ANNOTATIONS)
+    )
 
 
 def _matches_any(name: Path, patterns: tuple[str, ...]) -> bool:

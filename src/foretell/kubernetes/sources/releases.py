@@ -6,6 +6,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+from foretell.errors import AmbiguousYaml
 from foretell.kubernetes.diff.identity import CRD, read_hook_phases
 from foretell.kubernetes.diff.releases import split_crds_folder
 from foretell.kubernetes.helm.chart import Chart, check_value_count
@@ -18,6 +19,7 @@ from foretell.kubernetes.sources.set_values import set_values
 from foretell.kubernetes.sources.specs import GitPath, Release
 from foretell.system.tree import safe_join
 from foretell.text.nested import get_map
+from foretell.text.yaml import load_documents
 
 _HELM_GENERATED = {"internal.config.kubernetes.io/helm-generated": "true"}
 
@@ -51,9 +53,10 @@ def read_release_output(text: str, release: Release, chart: Chart) -> tuple[Yaml
     files: Mapping[tuple[str, str], str] = {}
     if isinstance(release.chart, GitPath):
         files = find_template_files(text, chart, release.chart.path)
-    templates, crds = (
-        parse_objects(part, f"the output of chart {chart.name}") for part in split_crds_folder(text)
-    )
+    source = f"the output of chart {chart.name}"
+    if release.goes_through_kustomize:
+        _reject_repeated_keys(text, source)
+    templates, crds = (parse_objects(part, source) for part in split_crds_folder(text))
     # If both folders have a CRD, the template wins.
     in_templates = {key for key in map(_get_kind_and_name, templates) if key[0] == CRD[1]}
     objects = [
@@ -67,6 +70,13 @@ def read_release_output(text: str, release: Release, chart: Chart) -> tuple[Yaml
         for value, is_in_crds in objects
         if not _is_skipped_hook(value, release)
     )
+
+
+def _reject_repeated_keys(text: str, source: str) -> None:
+    """A patch edits the first of two equal keys, and the cluster gets the last one."""
+    for document in load_documents(text, source=source):
+        if keys := document.duplicate_keys:
+            raise AmbiguousYaml.at(f"{source}, line {keys[0].line}", "a repeated key")
 
 
 def _make_document(

@@ -6,11 +6,8 @@ from enum import StrEnum
 from typing import Any
 
 from foretell.errors import AgentRejected
+from foretell.errors import NotRenderable as NotRenderable
 from foretell.kubernetes.diff.releases import APPLY, Deployer
-
-
-class NotRenderable(AgentRejected):
-    """A source may be valid, but can't be rendered here. Its changes are unknown."""
 
 
 class UndeclaredField(AgentRejected):
@@ -48,6 +45,8 @@ class RenderGap:
     lacks_objects: bool = True
     plugin_digest: str = field(default="", compare=False, repr=False)
     check: FluxCheck | None = None
+    is_ambiguous: bool = False
+    """Whether the cause is YAML that isn't plain. Like an error, a change can repair that."""
 
 
 @dataclass(frozen=True, slots=True, order=True)
@@ -144,6 +143,7 @@ class Release:
     skips_tests: bool = True
     post_renderers: tuple[Mapping[str, Any], ...] = ()
     post_renders_hooks: bool = True
+    goes_through_kustomize: bool = False
     is_marked_for_kustomize: bool = False
     """Whether its objects get the annotation by which kustomize recognizes Helm's output."""
     capabilities: Mapping[str, Any] = field(default_factory=dict)

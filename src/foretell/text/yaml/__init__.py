@@ -11,7 +11,8 @@ from foretell.text.yaml.parser import (
     YamlLimits,
     parse_yaml,
 )
-from foretell.text.yaml.reading import LoadedDocument, load_documents
+from foretell.text.yaml.plain import check_key_case, load_plain_documents, load_plain_values
+from foretell.text.yaml.reading import LoadedDocument, decode_text, load_documents
 from foretell.text.yaml.writing import Writer, dump
 
 __all__ = [
@@ -21,7 +22,11 @@ __all__ = [
     "PositionedScalar",
     "Writer",
     "YamlLimits",
+    "check_key_case",
+    "decode_text",
     "dump",
     "load_documents",
+    "load_plain_documents",
+    "load_plain_values",
     "parse_yaml",
 ]

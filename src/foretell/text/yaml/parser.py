@@ -14,7 +14,13 @@ from typing import Any, NamedTuple
 import yaml
 from yaml.cyaml import CParser  # type: ignore[attr-defined]
 
-from foretell.text.yaml.scalar import Scalar, format_json_key, resolve_scalar, to_json_number
+from foretell.text.yaml.scalar import (
+    Scalar,
+    depends_on_version,
+    format_json_key,
+    resolve_scalar,
+    to_json_number,
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,12 +48,29 @@ MAX_DUPLICATE_KEYS = 100
 """The number of repeated keys that are reported for one document."""
 
 
+class Ambiguity(NamedTuple):
+    """A construct that YAML libraries read differently, such as "a tag"."""
+
+    construct: str
+    line: int
+
+
+LITERAL_MERGE_KEY = "the key << in quotes"
+"""Go writes it without quotes, so it's a merge key for the next program."""
+
+
 class ParsedDocument(NamedTuple):
-    """The value of a document. Lines count from 0, from the start of the parsed text."""
+    """The value of a document. Lines count from 0, from the start of the parsed text.
+
+    `ambiguity` is the first one. `is_portable` means that go-yaml v3, which kustomize and helmfile
+    use, surely reads the same value: it has no alias, repeated key, date, `no` or the like.
+    """
 
     value: Any
     line: int
     duplicate_keys: tuple[DuplicateKey, ...] = ()
+    ambiguity: Ambiguity | None = None
+    is_portable: bool = True
 
 
 class ParseError(Exception):
@@ -82,7 +105,9 @@ def parse_yaml(
             if kind is yaml.DocumentStartEvent:
                 builder = (_PositionTrackingBuilder if with_positions else _DocumentBuilder)(limits)
                 value = builder.build(parser)
-                yield ParsedDocument(value, event.start_mark.line, tuple(builder.duplicate_keys))
+                line, duplicates = event.start_mark.line, tuple(builder.duplicate_keys)
+                is_portable = builder.is_portable and not duplicates
+                yield ParsedDocument(value, line, duplicates, builder.ambiguity, is_portable)
     except yaml.MarkedYAMLError as error:
         problem = " ".join(part for part in (error.context, error.problem) if part)
         if error.problem == "found character that cannot start any token":
@@ -121,6 +146,8 @@ def _suggest_fix(text: str, line: int) -> str:
 # From events to values
 
 _KEY_IS_COLLECTION = f"a key must be text, not a mapping or a list{_TEMPLATE_HINT}"
+_COLLIDING_KEYS = "a repeated key that is a number or a boolean"
+"""Go keeps both `1` and `"1"` in a map, and chance decides which one gets into the JSON."""
 _CHARACTERS_PER_VALUE = 64
 """A long text counts as several values when an alias repeats it."""
 _NO_KEY: Any = object()
@@ -139,6 +166,7 @@ class _Collection:
     value: Any
     line: int
     anchor: str | None
+    is_flow: bool
     size: int = 1
     key: Any = None
     seen_keys: set[str] = field(default_factory=set)
@@ -152,9 +180,12 @@ class _DocumentBuilder:
         self._stack: list[_Collection] = []
         self._anchors: dict[str, tuple[Any, int]] = {}
         self._scalar_cache: dict[str, Scalar] = {}
+        self._converted_keys: set[str] = set()
         self._alias_nodes = 0
         self._root: Any = None
         self.duplicate_keys: list[DuplicateKey] = []
+        self.ambiguity: Ambiguity | None = None
+        self.is_portable = True
 
     def build(self, parser: Any) -> Any:
         next_event = parser.get_event
@@ -174,22 +205,28 @@ class _DocumentBuilder:
             else:
                 self._end_collection()
 
+    def _record_ambiguity(self, construct: str, line: int) -> None:
+        self.ambiguity = self.ambiguity or Ambiguity(construct, line)
+
     def _start_collection(self, event: Any, value: Any) -> None:
         """Start a mapping or list. `value` is the empty dict or list to fill."""
         line = event.start_mark.line
         if len(self._stack) >= self._limits.depth:
             raise ParseError(line, f"nested deeper than {self._limits.depth} levels")
-        _reject_python_tag(event.tag, line)
+        if event.tag is not None:
+            _reject_python_tag(event.tag, line)
+            self._record_ambiguity("a tag", line)
         if self._expects_key():
             raise ParseError(line, _KEY_IS_COLLECTION)
+        self._anchors.pop(event.anchor, None)
         key = _NO_KEY if type(value) is dict else None
-        self._stack.append(_Collection(value, line, event.anchor, key=key))
+        self._stack.append(_Collection(value, line, event.anchor, event.flow_style, key=key))
 
     def _end_collection(self) -> None:
         """Finish the innermost mapping or list, and add it to its parent."""
         collection = self._stack.pop()
-        if collection.anchor:
-            self._anchors[collection.anchor] = (collection.value, collection.size)
+        if collection.anchor:  # if the collection defines its own anchor again, that one is later
+            self._anchors.setdefault(collection.anchor, (collection.value, collection.size))
         self._add_value(collection.value, collection.size, collection.line)
 
     def _add_alias(self, event: Any) -> None:
@@ -200,6 +237,7 @@ class _DocumentBuilder:
         if anchor not in self._anchors:
             raise ParseError(line, f"the anchor {anchor!r} is not defined")
         value, size = self._anchors[anchor]
+        self.is_portable = False
         self._alias_nodes += size
         if self._alias_nodes > self._limits.alias_nodes:
             limit = self._limits.alias_nodes
@@ -221,6 +259,8 @@ class _DocumentBuilder:
             is_merge = value == "<<" and event.implicit[0]  # only if unquoted
             self._set_key(_MERGE_KEY if is_merge else value, line)
             return
+        if value is None and self._stack and self._stack[-1].is_flow:
+            self.is_portable = False  # kustomize turns `{a: }` into `{a: ""}`
         if type(value) is float:
             if not math.isfinite(value):
                 raise ParseError(line, ".inf and .nan need quotes, because JSON has no such number")
@@ -230,12 +270,16 @@ class _DocumentBuilder:
     def _read_scalar(self, event: Any) -> Scalar:
         tag, text = event.tag, event.value
         if tag is not None:
+            if tag != _CORE_TAG_PREFIX + "str" or self._expects_key():
+                self._record_ambiguity("a tag", event.start_mark.line)
             return _convert_tagged(tag, text, event.start_mark.line)
         if not event.implicit[0]:  # a quoted or block scalar
             return str(text)
         value: Scalar = self._scalar_cache.get(text, _NOT_CACHED)
         if value is _NOT_CACHED:
             value = self._scalar_cache[text] = resolve_scalar(text)
+            if depends_on_version(text):
+                self.is_portable = False
         return value
 
     def _expects_key(self) -> bool:
@@ -253,9 +297,16 @@ class _DocumentBuilder:
         if text is None:
             raise ParseError(line, "a key must be text, not null or a number beyond 64 bits")
         mapping.key = text
+        if text == "<<":
+            self._record_ambiguity(LITERAL_MERGE_KEY, line)
         if text in mapping.seen_keys and len(self.duplicate_keys) < MAX_DUPLICATE_KEYS:
             self.duplicate_keys.append(DuplicateKey(self._get_path(), line))
         mapping.seen_keys.add(text)
+        if text is not key:
+            self.is_portable = False
+            self._converted_keys.add(text)
+        if text in self._converted_keys and text in mapping.value:
+            self._record_ambiguity(_COLLIDING_KEYS, line)
 
     def _get_path(self) -> str:
         """Return the path of the current key, such as `data.mode`."""
@@ -276,10 +327,28 @@ class _DocumentBuilder:
             collection.value.append(value)
             return
         if collection.key is _MERGE_KEY:
-            _apply_merge_key(collection.value, value, line)
+            self._merge(collection, value, line)
         else:
             collection.value[collection.key] = value
         collection.key = _NO_KEY
+
+    def _merge(self, target: _Collection, value: Any, line: int) -> None:
+        """Merge the value of `<<`. Of a list of mappings, the first one that has a key wins.
+
+        In go-yaml v2, merged keys overwrite the keys that come before `<<`. In v3, they don't.
+        """
+        mappings = value if isinstance(value, list) else [value]
+        if not all(isinstance(mapping, dict) for mapping in mappings):
+            raise ParseError(line, "the value of << must be a mapping or a list of mappings")
+        self.is_portable = False
+        merged: dict[str, Any] = {}
+        for mapping in reversed(mappings):
+            if not self._converted_keys.isdisjoint(mapping.keys() & merged.keys()):
+                self._record_ambiguity(_COLLIDING_KEYS, line)
+            merged.update(mapping)
+        if any(target.value.get(key, item) != item for key, item in merged.items()):
+            self._record_ambiguity("a merge key that overrides a key above it", line)
+        target.value.update(merged)
 
 
 class _PositionTrackingBuilder(_DocumentBuilder):
@@ -287,19 +356,6 @@ class _PositionTrackingBuilder(_DocumentBuilder):
         text = PositionedScalar(event.value)
         text.start, text.end = event.start_mark.index, event.end_mark.index
         return text
-
-
-def _apply_merge_key(target: dict[str, Any], value: Any, line: int) -> None:
-    """Merge the value of `<<`.
-
-    As in go-yaml v2, merged keys overwrite the keys that come before `<<`. If `value` is a list of
-    mappings, the first mapping that has a key wins.
-    """
-    mappings = value if isinstance(value, list) else [value]
-    if not all(isinstance(mapping, dict) for mapping in mappings):
-        raise ParseError(line, "the value of << must be a mapping or a list of mappings")
-    for mapping in reversed(mappings):
-        target.update(mapping)
 
 
 # Tags such as `!!int`

@@ -18,7 +18,9 @@ from typing import Any
 
 from foretell.errors import InvalidRequest
 from foretell.text.yaml.parser import (
+    LITERAL_MERGE_KEY,
     MAX_DUPLICATE_KEYS,
+    Ambiguity,
     DuplicateKey,
     ParsedDocument,
     ParseError,
@@ -41,7 +43,7 @@ _ONLY_COMMENTS_OR_BLANK = re.compile(
     r"(?:[ \t\ufeff]*+(?:#[^\n\x85\u2028\u2029]*+)?+\n)*+"
     r"[ \t\ufeff]*+(?:#[^\n\x85\u2028\u2029]*+)?+\Z"
 )
-_JSON_START = re.compile(r"(?:---(?=[ \t\n{]))?\s*(?=\{)")
+_JSON_START = re.compile(r"(?:---(?=[ \t\n{]))?[ \t\n]*(?=\{)")
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,7 +53,7 @@ class LoadedDocument:
     `number` is its position in the stream, starting at 1. `line` is the line where it starts.
     Never change `value` in place: documents with the same text share it. `text` is the source text,
     or "" if the document was parsed together with others, such as JSON objects without `---`
-    between them.
+    between them. The other fields are those of `ParsedDocument`.
     """
 
     value: Any
@@ -59,6 +61,8 @@ class LoadedDocument:
     line: int
     text: str = ""
     duplicate_keys: tuple[DuplicateKey, ...] = ()
+    ambiguity: Ambiguity | None = None
+    is_portable: bool = True
 
 
 def load_documents(
@@ -80,12 +84,12 @@ def load_documents(
     cache = {} if cache is None else cache
     documents: list[LoadedDocument] = []
     number = 0
-    for chunk in _split_stream(_decode_text(text, source, limits)):
+    for chunk in _split_stream(_normalize_text(text, source, limits)):
         parsed = cache.get(chunk.text)
         if parsed is None:
             parsed = cache[chunk.text] = _parse_chunk(chunk, source, limits, number)
         document_text = chunk.text if len(parsed) == 1 else ""
-        for value, line, duplicates in parsed:
+        for value, line, duplicates, ambiguity, is_portable in parsed:
             number += 1
             keys = tuple(DuplicateKey(key.path, chunk.line + key.line) for key in duplicates)
             if keys and unique_keys:
@@ -93,27 +97,33 @@ def load_documents(
                     f"document {number} of {source}, line {keys[0].line}: the key {keys[0].path!r}"
                     " is repeated; remove one of the two"
                 )
+            if ambiguity:
+                ambiguity = ambiguity._replace(line=chunk.line + ambiguity.line)
             if value is not None:
+                location = number, chunk.line + line
                 documents.append(
-                    LoadedDocument(value, number, chunk.line + line, document_text, keys)
+                    LoadedDocument(value, *location, document_text, keys, ambiguity, is_portable)
                 )
         if len(documents) > limits.documents:
             raise InvalidRequest(f"{source} has more than {limits.documents:,} documents")
     return documents
 
 
-def _decode_text(text: str | bytes, source: str, limits: YamlLimits) -> str:
+def decode_text(content: bytes, source: str) -> str:
+    """Decode UTF-8, or the encoding of a byte order mark. Raises InvalidRequest."""
+    encoding = next((name for mark, name in _BYTE_ORDER_MARKS if content.startswith(mark)), "utf-8")
+    try:
+        return content.decode(encoding)
+    except UnicodeDecodeError as error:
+        raise InvalidRequest(
+            f"{source} is not {encoding.removesuffix('-sig').upper()} text"
+            f" (byte {error.start}); save it as UTF-8"
+        ) from None
+
+
+def _normalize_text(text: str | bytes, source: str, limits: YamlLimits) -> str:
     if isinstance(text, bytes):
-        encoding = next(
-            (name for mark, name in _BYTE_ORDER_MARKS if text.startswith(mark)), "utf-8"
-        )
-        try:
-            text = text.decode(encoding)
-        except UnicodeDecodeError as error:
-            raise InvalidRequest(
-                f"{source} is not {encoding.removesuffix('-sig').upper()} text"
-                f" (byte {error.start}); save it as UTF-8"
-            ) from None
+        text = decode_text(text, source)
     if len(text) > limits.characters:
         raise InvalidRequest(
             f"{source} has {len(text):,} characters; the limit is {limits.characters:,}"
@@ -178,8 +188,9 @@ def _parse_json(text: str, start: int, limits: YamlLimits) -> list[ParsedDocumen
     A repeated key is reported at its document's first line: Python's decoder gives no positions.
     """
     objects_with_duplicates: list[_ObjectWithDuplicates] = []
+    merge_keys: list[Any] = []
     decoder = json.JSONDecoder(
-        object_pairs_hook=partial(_build_json_object, objects_with_duplicates),
+        object_pairs_hook=partial(_build_json_object, objects_with_duplicates, merge_keys),
         parse_int=_parse_integer,
         parse_float=lambda number: to_json_number(float(number)),
         parse_constant=_reject_constant,
@@ -207,7 +218,9 @@ def _parse_json(text: str, start: int, limits: YamlLimits) -> list[ParsedDocumen
             ) from None
         paths = _find_duplicate_keys(value) if objects_with_duplicates else ()
         duplicates = tuple(DuplicateKey(path, line) for path in islice(paths, MAX_DUPLICATE_KEYS))
-        documents.append(ParsedDocument(sanitized, line, duplicates))
+        ambiguity = Ambiguity(LITERAL_MERGE_KEY, line) if merge_keys else None
+        is_portable = not (duplicates or documents)
+        documents.append(ParsedDocument(sanitized, line, duplicates, ambiguity, is_portable))
         whitespace = _WHITESPACE.match(text, end)
         start = whitespace.end() if whitespace else end
     return documents
@@ -220,10 +233,14 @@ class _ObjectWithDuplicates(dict[str, Any]):
 
 
 def _build_json_object(
-    objects_with_duplicates: list[_ObjectWithDuplicates], pairs: list[tuple[str, Any]]
+    objects_with_duplicates: list[_ObjectWithDuplicates],
+    merge_keys: list[Any],
+    pairs: list[tuple[str, Any]],
 ) -> dict[str, Any]:
-    """Build a JSON object. If it has duplicate keys, add it to `objects_with_duplicates`."""
+    """Build a JSON object. Add it to the lists if it has duplicate keys, or the key `<<`."""
     value = dict(pairs)
+    if "<<" in value:
+        merge_keys.append(value)
     if len(value) == len(pairs):
         return value
     value = _ObjectWithDuplicates(value)

@@ -30,6 +30,7 @@ _BASES = (16, 2, 8, 8, 10)
 """The bases of the groups in `_INTEGER` after the sign."""
 _FLOAT = re.compile(r"[-+]?(?:\.[0-9]+|[0-9]+(?:\.[0-9]*)?)(?:[eE][-+]?[0-9]+)?")
 _FLOAT_WITH_LEADING_DOT = re.compile(r"\.[0-9]+(?:_[0-9]+)*(?:[eE][-+]?[0-9]+(?:_[0-9]+)*)?")
+_VERSION_DEPENDENT = re.compile(r"(?i:y|yes|on|n|no|off)\Z|[0-9]{4}-[0-9]{1,2}-[0-9]")
 _INT64 = range(-(2**63), 2**63)
 _UINT64 = range(2**64)
 
@@ -48,6 +49,11 @@ def resolve_scalar(text: str) -> Scalar:
     if integer is not None:
         return integer
     return _parse_float(digits, text) if _FLOAT.fullmatch(digits) else text
+
+
+def depends_on_version(text: str) -> bool:
+    """Return whether go-yaml v3 reads an unquoted scalar differently: `no` as text, or a date."""
+    return _VERSION_DEPENDENT.match(text) is not None
 
 
 def _parse_integer(digits: str) -> int | None:

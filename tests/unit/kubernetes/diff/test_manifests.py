@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from foretell.errors import InvalidRequest
+from foretell.errors import AmbiguousYaml, InvalidRequest
 from foretell.kubernetes.diff import compare
 from foretell.kubernetes.diff.report import make_target_report
 from tests.canary import assert_absent
@@ -20,8 +20,30 @@ def test_items_of_a_list_are_objects() -> None:
     assert list_changes(result) == [("modify", "n/b")]
     bare = {key: item for key, item in a.items() if key not in ("kind", "apiVersion")}
     assert not diff([a], [make_list(bare, kind="ConfigMapList")]).changes
-    for kind in ("ConfigMapList", "ConfigMap"):
-        assert not diff([a], [make_list(a, kind=kind) | {"metadata": {"name": "decoy"}}]).changes
+    named = make_list(a, kind="ConfigMapList") | {"metadata": {"name": "decoy"}}
+    assert not diff([a], [named]).changes
+
+
+LIST = {"apiVersion": "v1", "kind": "List"}
+TEST_HOOK = {"metadata": {"name": "a", "annotations": {"helm.sh/hook": "test"}}}
+
+
+@pytest.mark.parametrize(
+    ("value", "construct"),
+    [
+        (config_map("a") | {"items": []}, "`items` on an object"),
+        (config_map("a") | {"items": None}, "`items` on an object"),
+        (config_map("a") | {"items": [config_map("b")]}, "`items` on an object"),
+        (config_map("a") | {"kind": "AllowList", "items": [], "spec": {}}, "`items` on an object"),
+        (config_map("a") | {"Items": []}, "the key items in another case"),
+        (config_map("a") | {"Metadata": TEST_HOOK["metadata"]}, "the key metadata in another case"),
+        (LIST | {"items": [LIST | {"items": []}]}, "a List in a List"),
+        (LIST | {"items": [config_map("a") | TEST_HOOK]}, "a Helm hook in a List"),
+    ],
+)
+def test_object_that_deployers_read_differently_is_refused(value: Any, construct: str) -> None:
+    with pytest.raises(AmbiguousYaml, match=rf"proposed side \(line 2\): .* read {construct}"):
+        diff([], [value])
 
 
 def test_custom_kind_may_end_in_list() -> None:

@@ -6,7 +6,7 @@ from typing import Any
 from hypothesis import given
 from hypothesis import strategies as st
 
-from foretell.errors import InvalidRequest
+from foretell.errors import AmbiguousYaml, InvalidRequest
 from foretell.kubernetes.diff import Comparison, compare
 from foretell.model.summary import count_changes
 from foretell.text.yaml import dump
@@ -107,6 +107,6 @@ def test_masked_output_can_be_compared_again(render: list[dict[str, Any]]) -> No
 def test_any_text_is_compared_or_refused(text: str) -> None:
     try:
         result = compare(text, "")
-    except InvalidRequest:
+    except (AmbiguousYaml, InvalidRequest):
         return
     assert isinstance(result, Comparison)

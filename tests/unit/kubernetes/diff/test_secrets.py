@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from foretell.errors import InvalidRequest
+from foretell.errors import AmbiguousYaml, InvalidRequest
 from foretell.kubernetes.diff import (
     CompareOptions,
     compare,
@@ -176,14 +176,20 @@ def test_metadata_that_repeats_a_value_is_masked(field: str) -> None:
         lambda password: password,
     ],
 )
-def test_items_of_a_secret_list_are_masked(kind: str, items: Callable[[str], Any]) -> None:
+def test_items_of_a_secret_list_are_masked_or_refused(
+    kind: str, items: Callable[[str], Any]
+) -> None:
     def secret_list(password: str) -> dict[str, Any]:
         metadata = {"name": "l"}
         return {"apiVersion": "v1", "kind": kind, "metadata": metadata, "items": items(password)}
 
-    result = diff([secret_list("s3cr3t")], [secret_list("hunter")])
-    assert [change.action for change in result.changes] == [Action.MODIFY]
-    assert not [canary for canary in CANARIES if canary in repr(result)]
+    try:
+        result = diff([secret_list("s3cr3t")], [secret_list("hunter")])
+        assert [change.action for change in result.changes] == [Action.MODIFY]
+        output = repr(result)
+    except AmbiguousYaml as error:
+        output = error.message
+    assert not [canary for canary in CANARIES if canary in output]
 
 
 @pytest.mark.parametrize("field", ["stringData", "data", "annotations"])
