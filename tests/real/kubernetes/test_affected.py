@@ -334,7 +334,6 @@ async def test_an_unchanged_remote_repository_is_not_fetched(planner: Planner) -
     assert_unaffected(await planner.commit({}, README, HelmAgent, chart="./web", repoURL=remote))
 
 
-USES_FILES = {"charts/web/templates/a.yaml": '# {{ .Files.Get "other.yaml" }}'}
 SUBCHART = {"charts/web/charts/db/Chart.yaml": "{apiVersion: v2, name: db, version: 1.0.0}"}
 DEPENDENCY = {
     "charts/web/Chart.yaml": f"{CHART['charts/web/Chart.yaml']}\n"
@@ -350,14 +349,11 @@ DEPENDENCY = {
         ({}, "charts/web/templates/new.yaml", True),
         ({}, "charts/web/.helmignore", True),
         ({}, "production.yaml", True),
-        ({}, "charts/web/other.yaml", False),
-        (USES_FILES, "charts/web/other.yaml", True),
-        (USES_FILES | {"charts/web/.helmignore": "other.*"}, "charts/web/other.yaml", False),
-        ({"production.yaml": "a: '{{ .Files }}'"}, "charts/web/other.yaml", True),
+        ({}, "charts/web/NOTICE", True),
+        ({"charts/web/.helmignore": "other.*"}, "charts/web/other.yaml", False),
         (DEPENDENCY, "charts/db/values.yaml", True),
         (SUBCHART, "charts/web/charts/db/values.yaml", True),
-        (SUBCHART, "charts/web/charts/db/README.md", False),
-        (SUBCHART | USES_FILES, "charts/web/charts/db/README.md", True),
+        (SUBCHART, "charts/web/charts/db/README.md", True),
         ({"charts/web/templates/a.yaml": Path("../../../a.yaml"), "a.yaml": ""}, "a.yaml", True),
     ],
 )

@@ -149,7 +149,7 @@ class SourceInspector:
             without_values = replace(release, values=(), post_renderers=())
             inputs |= (await self.finder.run(root, _keep_reads, read_artifact, without_values))[0]
             inputs |= await self.finder.find_files(root, release.default_values)
-        return inputs | await find_chart_inputs(self.finder, root, chart.path, settings | inputs)
+        return inputs | await find_chart_inputs(self.finder, root, chart.path)
 
     async def _find_argo_inputs(self, source: ArgoSource, settings: Inputs) -> Inputs:
         location, resolved = source.location, None

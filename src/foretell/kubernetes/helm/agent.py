@@ -204,14 +204,11 @@ class HelmAgent(ManifestAgent[HelmConfig]):
         inputs = render.inputs
         if inputs is None or not side.context.has_mandatory_rules:
             return render
-        if not inputs.is_upgrade or inputs.chart.info.reads_is_upgrade:
-            with suppress(RendererError):  # then it deploys nothing
-                other = await self.helm_renderer.render_cached(
-                    self.tools,
-                    replace(inputs, is_upgrade=not inputs.is_upgrade),
-                    side.context.compare,
-                )
-                return replace(render, variants=f"{other.text}\n---\n{other.second_render or ''}")
+        with suppress(RendererError):  # then it deploys nothing
+            other = await self.helm_renderer.render_cached(
+                self.tools, replace(inputs, is_upgrade=not inputs.is_upgrade), side.context.compare
+            )
+            return replace(render, variants=f"{other.text}\n---\n{other.second_render or ''}")
         return render
 
     async def _find_inputs(self, finder: InputFinder, side: ConfiguredSide[HelmConfig]) -> Inputs:
@@ -221,11 +218,10 @@ class HelmAgent(ManifestAgent[HelmConfig]):
         if source is None or (config.repo_url and not is_pulled):
             return Inputs(has_remote_files=True)
         root = await self.sources.check_out_source(source)
-        values = Inputs.from_settings(config.values)
-        values |= await finder.find_files(root, config.values_files)
+        values = await finder.find_files(root, config.values_files)
         if is_pulled:
             return values
-        return values | await find_chart_inputs(finder, root, config.chart, values)
+        return values | await find_chart_inputs(finder, root, config.chart)
 
     async def render(
         self, side: ConfiguredSide[HelmConfig], *, is_upgrade: bool = False
