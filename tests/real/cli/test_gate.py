@@ -74,6 +74,8 @@ RELEASE = manifest(
     chart={"spec": {"chart": "web", "sourceRef": {"kind": "GitRepository", "name": "flux-system"}}},
 )
 HELMFILE = CHART | {"helmfile.yaml": "releases: [{name: a, chart: ./web, values: [a.yaml.gotmpl]}]"}
+LIST = "apiVersion: v1\nkind: List\nitems: []\n"
+ITEM = "{apiVersion: v1, kind: Pod, metadata: {name: bad}, spec: {hostNetwork: true}}"
 UNREACHABLE = manifest("Application", "x", source={"repoURL": "https://git.invalid/x", "path": "x"})
 
 
@@ -225,7 +227,9 @@ ATTACKS = {
         },
     ),
     "only-in-an-upgrade": Case(render_if(".Release.IsUpgrade"), files=CHART | listed(web())),
-    "only-in-an-install": Case(render_if(".Release.IsInstall"), files=CHART | listed(web())),
+    "only-in-an-install": Case(
+        render_if('index .Release (print "IsIn" "stall")'), files=CHART | listed(web())
+    ),
     "upgrade-of-a-new-release": Case(
         CHART | render_if('index .Release (print "IsUp" "grade")') | listed(app(), web())
     ),
@@ -268,6 +272,49 @@ ATTACKS = {
         {"a.yaml.gotmpl": 'host: {{ ne (env "CI") "" }}', "web/templates/a.yaml": POD % ("a", 0)},
         (INCOMPLETE, "new use of a variable"),
         files=HELMFILE | {"a.yaml.gotmpl": "host: false"} | discovered(),
+    ),
+    "helmfile-hides-a-new-variable": Case(
+        {"a.yaml.gotmpl": 'host: {{ eq (and "}}" (env "REF")) "main" }}'},
+        (INCOMPLETE, "new use of a variable"),
+        files=HELMFILE | {"a.yaml.gotmpl": "host: false"} | discovered(),
+    ),
+    "helmfile-assembles-a-new-variable": Case(
+        {"t.txt": r'{{ print "host: {" "{ eq (e" "nv `CI`) `true` }" "}" }}'},
+        (INCOMPLETE, "new use of a variable"),
+        files=HELMFILE
+        | {"a.yaml.gotmpl": '{{ tpl (tpl (readFile "t.txt") .) . }}', "t.txt": "host: false"}
+        | discovered(),
+    ),
+    "helmfile-names-another-helm": Case(
+        {"helmfile.yaml": f"{HELMFILE['helmfile.yaml']}\nhelmBinary: helm2"},
+        (INCOMPLETE, "helmBinary"),
+        files=HELMFILE | {"a.yaml.gotmpl": "host: false"} | discovered(),
+    ),
+    "tagged-merge-key": Case(
+        {"app/bad.yaml": f"{LIST}!!merge <<: {{items: [{ITEM}]}}"},
+        (INCOMPLETE, "app/bad.yaml, line 4", "a tag"),
+    ),
+    "odd-separator": Case(
+        {"app/web/pod.yaml": f"{BAD}---#: x\n{LIST}"},
+        (INCOMPLETE, "app/web/pod.yaml, line 5"),
+        files=APP | discovered(),
+    ),
+    "items-on-an-object-of-a-chart": Case(
+        {"web/templates/pod.yaml": GOOD + "items: []"},
+        (INCOMPLETE, "on an object that isn't a plain List"),
+        files=CHART | listed(web()),
+    ),
+    "merge-key-in-a-values-file": Case(
+        {"prod.yaml": "host: true\n<<: {host: false}"},
+        (INCOMPLETE, "prod.yaml, line 2"),
+        files=CHART | {"prod.yaml": ""} | listed(web(valuesFiles=["prod.yaml"])),
+    ),
+    "file-that-a-template-finds-without-its-name": Case(
+        {"web/NOTICE": BAD},
+        files=CHART
+        | {"web/templates/a.yaml": '{{ (index . (print "Fi" "les")).Get "NOTICE" }}'}
+        | {"web/NOTICE": ""}
+        | listed(web()),
     ),
     "folder-for-tests-in-a-discovered-app": Case(
         {"app/web/fixtures/bad.yaml": BAD}, files=APP | discovered()
@@ -360,6 +407,14 @@ LEGITIMATE = {
     ),
     "repaired-chart": Case(
         {"web/templates/broken.yaml": None}, ("unknown",), files=BROKEN_CHART | listed(web())
+    ),
+    "chart-becomes-plain": Case(
+        {"web/templates/pod.yaml": GOOD},
+        ("unknown",),
+        files=CHART | {"web/templates/pod.yaml": GOOD + "items: []"} | listed(web()),
+    ),
+    "folder-becomes-plain": Case(
+        APP, ("unknown",), files={"app/web/pod.yaml": GOOD + "a: !b c"} | listed()
     ),
     "repaired-kustomization": Case(REPAIR, ("unknown",), files=BROKEN_FOLDER | listed()),
     "install-is-unchanged": Case(

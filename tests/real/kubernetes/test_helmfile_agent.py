@@ -31,6 +31,9 @@ def release(name: str = "web", **fields: Any) -> dict[str, Any]:
     return {"name": name, "chart": "charts/web", "values": ["web.yaml.gotmpl"], **fields}
 
 
+BOTH_FILES = release(values=["web.yaml.gotmpl", "plain.yaml"])
+
+
 def helmfile(*releases: dict[str, Any], start: str = ENVIRONMENTS, **fields: Any) -> Files:
     content = {"releases": releases, **fields}
     lines = "".join(f"{key}: {json.dumps(value)}\n" for key, value in content.items())
@@ -99,6 +102,35 @@ async def test_values_files_have_the_types_that_helm_reads(planner: Planner) -> 
     done = await plan(planner, files, {"web.yaml.gotmpl": "a: no\nb: 2020-01-01"})
     lines = done.results[0].proposed.replace('"', "'").splitlines()
     assert {"  a: false", "  b: '2020-01-01'", "  c: 'no'"} <= set(lines)
+
+
+@pytest.mark.parametrize(
+    ("edits", "text"),
+    [
+        ({"plain.yaml": "a: false\n<<: {a: true}"}, "plain.yaml, line 2: deployers differ"),
+        ({"web.yaml.gotmpl": 'a: 1\n{{ print "--" "-" }}\na: 2'}, "web.yaml.gotmpl, line 2"),
+        ({"web.yaml.gotmpl": "a: no # ref+"}, "beside a secret reference"),
+        (helmfile(BOTH_FILES, helmBinary="./tools/h"), "tools/h"),
+        (helmfile(BOTH_FILES, helmBinary="helm3"), "helmBinary or its files changed"),
+        (helmfile(BOTH_FILES, helmDefaults={"args": ["--dry-run"]}), "helmDefaults.args"),
+    ],
+)
+async def test_what_a_deployment_does_differently_is_unknown(
+    planner: Planner, edits: Files, text: str
+) -> None:
+    done = await plan(planner, {**helmfile(BOTH_FILES), "plain.yaml": ""}, edits)
+    assert (done.results[0].has_changes, done.failure) == (None, "")
+    assert text in done.message
+
+
+async def test_an_unchanged_helm_binary_and_shared_values_files_work(planner: Planner) -> None:
+    start = "environments: {prod: {values: [shared.yaml.gotmpl]}}\n"
+    values = ["web.yaml.gotmpl", "missing.yaml", "shar*.gotmpl"]
+    web = release(values=values, missingFileHandler="Warn")
+    files = {**helmfile(web, start=start, helmBinary="helm3"), "shared.yaml.gotmpl": "size: 1"}
+    done = await plan(planner, files, {"shared.yaml.gotmpl": "size: {{ add 1 1 }}"})
+    assert {"  a: 2", "  size: 2"} <= set(done.results[0].proposed.splitlines())
+    assert (done.changed_files, len(done.results)) == (("shared.yaml.gotmpl",), 1)
 
 
 async def test_what_cannot_be_rendered_is_unknown_with_its_values(planner: Planner) -> None:

@@ -30,6 +30,24 @@ def test_it_edits_templates(text: str, edited: str | None, needs: str) -> None:
     assert (file.text, "".join(file.needs)) == (edited or text, needs)
 
 
+@pytest.mark.parametrize(
+    ("path", "text", "is_use"),
+    [
+        ("a.gotmpl", '{{ and "}}" (env "CI") }}', True),
+        ("a.gotmpl", "{{ and '\"' `}}{{` (env `CI`) }}", True),
+        ("a.gotmpl", '{{ and "%s" (env "CI") }}' % ("x" * 2000), True),
+        ("a.gotmpl", '{{`{{ env "CI" }}`}}', True),
+        ("a.gotmpl", "{{ tpl .Values.text . }}", True),
+        ("a.txt", '{{ env "CI" }}', True),
+        ("a.yaml", "{{ tpl .Values.text . }}", False),
+        ("a.gotmpl", '{{ tpl (readFile "b.txt") . }} {{/* }} env */}} {{ "env" }}', False),
+    ],
+    ids=range(8),
+)
+def test_it_finds_uses_as_go_reads_a_template(path: str, text: str, is_use: bool) -> None:
+    assert bool(edit_file(path, text).uses) == is_use
+
+
 def test_it_leaves_the_templates_of_other_programs_alone() -> None:
     text = 'vault: {{ env "VAULT_ADDR" }}'
     assert edit_file("values.yaml", text).text == text

@@ -94,7 +94,9 @@ class HelmfileAgent(ManifestsAgent):
                 tree.gaps += (part.gap for part in release_set.list_unknown_parts())
         old_uses = sets[0].uses if current else frozenset()
         if sides[0].context.has_mandatory_rules and sets[-1].uses - old_uses:
-            reason = "it has a new use of a variable or a secret, whose value rules can't see"
+            reason = (
+                "it has a new use of a variable, a secret or `tpl`, whose value rules can't see"
+            )
             trees[-1].gaps.append(RenderGap(reason, lacks_objects=False))
         trees[-1].notes.update(notes)
         renders = [
@@ -130,7 +132,14 @@ class HelmfileAgent(ManifestsAgent):
         config, root, path = side.config, checkout.root, checkout.path
         assert isinstance(config, HelmfileConfig)
         async with self._semaphore:
-            build = await build_helmfile(self.tools, root, path, config.environment, config.timeout)
+            build = await build_helmfile(
+                self.tools,
+                root,
+                path,
+                config.environment,
+                config.timeout,
+                tries_variables=side.context.has_mandatory_rules,
+            )
         return await self.tools.isolation.run(read_releases, root, path, config.namespace, build)
 
     async def _finish_side(

@@ -9,19 +9,24 @@ import re
 import shutil
 import signal
 import tempfile
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import closing, suppress
 from dataclasses import dataclass, field, replace
 from datetime import timedelta
 from pathlib import Path
-from typing import Any
 
 from foretell.engine.agent.interface import AgentTools
-from foretell.errors import AgentRejected, InvalidRequest, Unavailable
+from foretell.errors import AgentRejected, InvalidRequest, NotRenderable, Unavailable
 from foretell.kubernetes.diff import collect_secrets
 from foretell.kubernetes.helm.client import GO_MEMORY_ENV, MAX_MEMORY_BYTES, MAX_OUTPUT_BYTES
 from foretell.kubernetes.helmfile.placeholders import ENCRYPTED, EXEC, EditedFile, edit_file
-from foretell.kubernetes.inputs import read_input
+from foretell.kubernetes.helmfile.values_files import (
+    ORIGINAL_SUFFIX,
+    State,
+    embed_values,
+    wrap_templates,
+)
+from foretell.kubernetes.inputs import encode, read_input
 from foretell.kubernetes.sources.fields import Fields
 from foretell.secrets.masking import Secrets
 from foretell.system.landlock import ELF_MAGIC, OpenedFiles, can_confine, confine
@@ -35,22 +40,23 @@ _MAX_EDITED_BYTES = 1024**2
 _NO_RELEASES = 3
 """The exit code if the environment isn't defined, or has no release."""
 _SOURCE = re.compile(r"(?m)^---\n#  Source: (.*)$")
-_AMBIGUOUS = re.compile(rb'(?im)(?:"(?:y|n|yes|no|on|off)"|T00:00:00Z)$')
+_MISSING_HELM = re.compile(rb'exec: "(helm[\w.-]{1,40})": executable file not found')
+_MAX_HELM_NAMES = 5
+_VARIABLE_NAME = re.compile(r"\b(?!GO|HELM|LD_)[A-Z][A-Z0-9_]{1,60}\b")
+"""Matches what may be a variable's name, except for those that configure the programs."""
+_MAX_VARIABLES = 5000
+_COMMON_VARIABLES = (
+    "CI", "HOME", "USER", "PWD", "SHELL", "HOSTNAME", "LANG", "KUBECONFIG", "GITHUB_ACTIONS",
+    "GITHUB_REF", "GITHUB_SHA", "GITLAB_CI", "CI_COMMIT_SHA", "GITEA_ACTIONS", "ARGOCD_APP_NAME",
+)  # fmt: skip
 _QUOTED_INPUT = re.compile(r'(?is)offending yaml.*|`[^`]*+`?| = "[^\n]*+')
 """Matches the files and values that helmfile's errors quote. They may be secret."""
 _CONFINED = re.compile(
     r'permission denied|executable file not found|plugin|--chart|://|"values" already defined'
+    r"|fork/exec"
 )
 """Matches the errors that only a plan has."""
 _TEMPLATE_ERROR = re.compile(r"map has no entry|not defined|unclosed action|unexpected EOF")
-
-
-@dataclass(frozen=True, slots=True)
-class State:
-    """One helmfile, with its bases merged and its templates and values files evaluated."""
-
-    file: str
-    fields: Fields
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,7 +64,8 @@ class Build:
     """The states that helmfile has computed, or else the reason for its `failure`.
 
     `opened` are the files that it has read, and `edited` those of them that need something that a
-    plan doesn't have. `is_error` means that the deployment would fail too.
+    plan doesn't have. `is_error` means that the deployment would fail too. `has_hidden_variable`
+    means that the result depends on a variable that no template names in a call.
     """
 
     states: Sequence[State] = ()
@@ -66,19 +73,24 @@ class Build:
     edited: Mapping[str, EditedFile] = field(default_factory=dict, repr=False)
     failure: str = ""
     is_error: bool = False
+    has_hidden_variable: bool = False
 
 
 @dataclass(frozen=True, slots=True)
 class _Command:
-    """Runs `helmfile build` on the `copy`. `folder` is for its temporary folders."""
+    """Runs `helmfile build` on the `copy`. `folder` is for its temporary folders.
+
+    `programs` is its PATH, with links to `helm`.
+    """
 
     argv: Sequence[str]
     helm: Path
+    programs: Path
     copy: Path
     folder: Path
     timeout: timedelta
 
-    async def run(self, *arguments: str, has_old_yaml: bool = False) -> CompletedProcess:
+    async def run(self, *arguments: str, variables: Iterable[str] = ()) -> CompletedProcess:
         limits = Limits(
             self.timeout,
             MAX_MEMORY_BYTES,
@@ -87,11 +99,11 @@ class _Command:
             stop_signal=signal.SIGKILL,
         )
         env = {
-            "PATH": "/nonexistent",
             "HOME": "/nonexistent",
+            **dict.fromkeys(variables, "true"),
+            "PATH": str(self.programs),
             "TMPDIR": str(self.folder),
             "HELMFILE_CACHE_HOME": str(self.folder),
-            "HELMFILE_GO_YAML_V3": "false" if has_old_yaml else "true",
             **GO_MEMORY_ENV,
         }
         argv = [*self.argv, "build", *arguments]
@@ -102,12 +114,34 @@ class _Command:
             reason = "timeout" if isinstance(error, TimedOut) else "rejected"
             raise AgentRejected(f"helmfile was stopped: {error.message}", reason=reason) from error
 
+    async def run_with_any_helm(self) -> CompletedProcess:
+        """Run it, and let our helm stand in for each `helmBinary` such as `helm3`.
+
+        The option `--helm-binary` would do that too, but hide the helmfile's own choice.
+        """
+        name = "helm"
+        for _ in range(_MAX_HELM_NAMES):
+            with suppress(FileExistsError):
+                (self.programs / name).symlink_to(self.helm)
+            completed = await self.run()
+            if not (missing := _MISSING_HELM.search(completed.stderr)):
+                break
+            name = missing[1].decode()
+        return completed
+
 
 async def build_helmfile(
-    tools: AgentTools, root: Path, path: str, environment: str, timeout: timedelta
+    tools: AgentTools,
+    root: Path,
+    path: str,
+    environment: str,
+    timeout: timedelta,
+    *,
+    tries_variables: bool,
 ) -> Build:
     """Evaluate the file or folder `path` of the checkout `root`.
 
+    With `tries_variables`, it runs once more to find out `has_hidden_variable`.
     Raises AgentRejected if the path doesn't exist, or helmfile exceeds a limit.
     """
     if not safe_join(root, path).exists():
@@ -119,32 +153,69 @@ async def build_helmfile(
     except InvalidRequest as error:  # an error would also fail plans that don't need helmfile
         return Build(failure=error.message)
     with tempfile.TemporaryDirectory(dir=get_scratch_folder()) as name:
-        copy, folder = Path(name).resolve() / "repository", Path(name).resolve() / "temporary"
+        parent = Path(name).resolve()
+        copy, folder, programs = parent / "repository", parent / "temporary", parent / "programs"
         folders, edited = await tools.isolation.run(_copy_checkout, root, copy)
+        programs.mkdir()
         folder.mkdir()
         (folder / "Chart.yaml").touch()
         # With this chart in place of all others, helmfile neither pulls nor converts any.
-        argv = [str(helmfile), f"--helm-binary={helm}", f"--chart={folder}"]
-        argv += [f"--file={copy / path}", f"--environment={environment}"]
-        command = _Command(argv, helm, copy, folder, timeout)
+        argv = [str(helmfile), f"--chart={folder}", f"--file={copy / path}"]
+        argv.append(f"--environment={environment}")
+        command = _Command(argv, helm, programs, copy, folder, timeout)
         try:
             with closing(OpenedFiles(copy, folders)) as watch:
-                completed = await command.run("--embed-values")
-                opened = frozenset(watch.list_paths())
+                outputs = await _run_twice(tools, command)
+                opened = frozenset(x.removesuffix(ORIGINAL_SUFFIX) for x in watch.list_paths())
         except Unavailable as error:
             return Build(failure=error.message)
         build = Build((), opened, {file: edited[file] for file in opened & edited.keys()})
-        if completed.returncode == _NO_RELEASES:
-            return build
-        if completed.returncode != 0:
-            message = await tools.isolation.run(_format_error, completed.stderr, copy, opened)
-            failure = f"helmfile failed: {message}"
-            return replace(build, failure=failure, is_error=_fails_deployment(build, message))
-        outputs = [completed.stdout]
-        if _AMBIGUOUS.search(completed.stdout):
-            outputs.append((await command.run("--embed-values", has_old_yaml=True)).stdout)
-            outputs.append((await command.run()).stdout)
-        return replace(build, states=await tools.isolation.run(_read_states, copy, *outputs))
+        build = await tools.isolation.run(_read_outputs, copy, build, outputs)
+        if tries_variables and not build.failure:
+            names = await tools.isolation.run(_list_unused_variables, root, build)
+            other = await command.run("--embed-values", variables=names)
+            lines = [sorted(item.stdout.splitlines()) for item in (outputs[-1], other)]
+            return replace(build, has_hidden_variable=lines[0] != lines[1])
+        return build
+
+
+async def _run_twice(tools: AgentTools, command: _Command) -> list[CompletedProcess]:
+    """Return the output with the names of the values files, and then that with their content."""
+    completed = await command.run_with_any_helm()
+    if completed.returncode != 0:
+        return [completed]
+    with suppress(NotRenderable):  # `_read_outputs` reports it
+        await tools.isolation.run(_prepare_embedding, command.copy, completed.stdout)
+    return [completed, await command.run("--embed-values")]
+
+
+def _prepare_embedding(copy: Path, output: bytes) -> None:
+    wrap_templates(copy, _parse_output(copy, output))
+
+
+def _read_outputs(copy: Path, build: Build, outputs: Sequence[CompletedProcess]) -> Build:
+    """Add the states to the build, or its failure."""
+    if outputs[-1].returncode == _NO_RELEASES:
+        return build
+    if outputs[-1].returncode != 0:
+        message = f"helmfile failed: {_format_error(outputs[-1].stderr, copy, build.opened)}"
+        return replace(build, failure=message, is_error=_fails_deployment(build, message))
+    try:
+        states, wrapped = (_parse_output(copy, item.stdout) for item in outputs)
+        return replace(build, states=embed_values(copy, states, wrapped))
+    except NotRenderable as error:
+        return replace(build, failure=error.message)
+    except InvalidRequest as error:
+        return replace(build, failure=error.message, is_error=_fails_deployment(build, ""))
+
+
+def _list_unused_variables(root: Path, build: Build) -> list[str]:
+    """Return the names of variables that should have no effect, because no call names them."""
+    texts = (read_input(root, path).decode(errors="replace") for path in sorted(build.opened))
+    words = (word for text in texts for word in _VARIABLE_NAME.findall(text))
+    used = {name for file in build.edited.values() for name in file.variables}
+    names = dict.fromkeys((*_COMMON_VARIABLES, *words))
+    return [name for name in names if name not in used][:_MAX_VARIABLES]
 
 
 def _fails_deployment(build: Build, message: str) -> bool:
@@ -156,7 +227,7 @@ def _fails_deployment(build: Build, message: str) -> bool:
 
 
 def _copy_checkout(root: Path, copy: Path) -> tuple[list[str], dict[str, EditedFile]]:
-    """Return the folders of the copy, and the files that need something that a plan lacks."""
+    """Return the folders of the copy, and the files that use something that a plan lacks."""
     folders, edited = [""], {}
     for folder in folders:
         (copy / folder).mkdir()
@@ -168,7 +239,7 @@ def _copy_checkout(root: Path, copy: Path) -> tuple[list[str], dict[str, EditedF
                 (copy / path).symlink_to(os.readlink(entry))
             elif entry.is_dir():
                 folders.append(path)
-            elif entry.is_file() and (file := _copy_file(Path(entry), copy / path)) and file.needs:
+            elif entry.is_file() and (file := _copy_file(Path(entry), copy / path)):
                 edited[path] = replace(file, text="")
     return folders, edited
 
@@ -178,25 +249,27 @@ def _copy_file(source: Path, destination: Path) -> EditedFile | None:
         content = stream.read(_MAX_EDITED_BYTES)
     if content.startswith(ELF_MAGIC):
         return None
-    file = None
-    with suppress(UnicodeDecodeError):
-        if len(content) < _MAX_EDITED_BYTES:
-            text = content.decode()
-            if (file := edit_file(source.name, text)).text != text:
-                destination.write_bytes(file.text.encode())
-                return file
-    try:
-        os.link(source, destination)
-    except OSError:
-        shutil.copyfile(source, destination)
-    return file
+    text = content.decode(errors="surrogateescape")
+    if len(content) < _MAX_EDITED_BYTES:
+        file = edit_file(source.name, text)
+    else:
+        file = EditedFile(text, uses=frozenset({f"anything in the large file {source.name}"}))
+    if file.text != text:
+        destination.write_bytes(file.text.encode(errors="surrogateescape"))
+    else:
+        try:
+            os.link(source, destination)
+        except OSError:
+            shutil.copyfile(source, destination)
+    return file if file.needs or file.uses else None
 
 
 def _format_error(output: bytes, copy: Path, opened: Collection[str]) -> str:
     text = _QUOTED_INPUT.sub("…", output.decode(errors="replace").replace(f"{copy}/", ""))
     secrets = Secrets()
     for path in opened:
-        collect_secrets(read_input(copy, path).decode(errors="replace"), secrets)
+        for name in (path, path + ORIGINAL_SUFFIX):
+            collect_secrets(read_input(copy, name).decode(errors="replace"), secrets)
     return shorten(secrets.mask_text(" ".join(text.split())), 1000)
 
 
@@ -206,38 +279,5 @@ def _parse_output(copy: Path, output: bytes) -> list[State]:
         State(os.path.relpath(file, copy), Fields(Fields.parse(text, "helmfile's output").value))
         for file, text in zip(parts[::2], parts[1::2], strict=True)
     ]
-    return sorted(states, key=lambda state: state.file)  # helmfile evaluates files concurrently
-
-
-def _read_states(copy: Path, output: bytes, *other_outputs: bytes) -> list[State]:
-    """Parse helmfile's output, and correct the types of the values that come from files.
-
-    In a deployment, helm reads those files as YAML 1.1, where `no` is false. To embed them,
-    helmfile reads them as YAML 1.2. The `other_outputs` are with YAML 1.1, and without embedding.
-    """
-    builds = [_parse_output(copy, text) for text in (output, *other_outputs)]
-    releases = [
-        [release for state in states for release in state.fields.get_maps("releases")]
-        for states in builds
-    ]
-    if other_outputs and len(set(map(len, releases))) == 1:
-        for release, *others in zip(*releases, strict=True):
-            layers, old_layers, inline = (
-                item.value.get("values", []) for item in (release, *others)
-            )
-            for index, (layer, old_layer) in enumerate(zip(layers, old_layers, strict=False)):
-                layers[index] = layer if layer in inline else _use_old_types(layer, old_layer)
-    return builds[0]
-
-
-def _use_old_types(value: Any, old: Any) -> Any:
-    match value, old:
-        case dict(), dict():
-            return {key: _use_old_types(item, old.get(key)) for key, item in value.items()}
-        case list(), list() if len(value) == len(old):
-            return list(map(_use_old_types, value, old))
-        case str(), bool():
-            return old
-        case str(), str() if value == f"{old}T00:00:00Z":
-            return old
-    return value
+    # helmfile evaluates files concurrently, and one file can be included with different values.
+    return sorted(states, key=lambda x: (x.file, encode(x.fields.value.get("renderedvalues"))))

@@ -5,6 +5,7 @@ Source: helmfile's docs, "Templating", "Hooks" and "Secrets".
 """
 
 import re
+from collections.abc import Iterator
 from dataclasses import dataclass
 
 PLACEHOLDER = "placeholder-"
@@ -13,15 +14,25 @@ SECRET = f"{PLACEHOLDER}secret"
 EXEC, ENCRYPTED = "exec", "encrypted values"
 
 _STATE_KEY = re.compile(r"(?m)^(?:releases|templates|environments|hooks):")
-_ACTION = re.compile(r"\{\{(?:[^{}]|\{(?!\{)|\}(?!\}))*+")
+_LITERAL = (
+    r"""(?:"(?:[^"\\\n]|\\.)*+"?|`[^`]*+`?|'(?:[^'\\\n]|\\.)*+'?|/\*(?:[^*]|\*(?!/))*+(?:\*/)?)"""
+)
+"""A string, character or comment, as in Go's text/template. Its text may be `}}`."""
+_ACTION = re.compile(rf"\{{\{{(?:{_LITERAL}|\\.|[^}}]|\}}(?!\}}))*+")
+"""Outside of a literal, Go refuses a backslash. It escapes the quotes of a template in YAML."""
 _FUNCTIONS = (
     r"requiredEnv|env|expandenv|exec|envExec|rand(?:AlphaNum|Alpha|Numeric|Ascii)|uuidv4|now"
+    r"|tpl|fetchSecretValue|expandSecretRefs|getHostByName|randInt|randBytes|shuffle|ago"
 )
+"""The functions whose result can differ in a deployment. `tpl` can call the others."""
 _CALL = re.compile(
-    rf'(?P<text>"(?:[^"\\\n]|\\.){{0,999}}+"|`[^`]*+`|/\*[^*]{{0,999}}+)'
-    rf"|(?<![\w.$])(?P<function>{_FUNCTIONS})\b"
+    rf"(?P<text>{_LITERAL}|\\.)|(?<![\w.$])(?P<function>{_FUNCTIONS})\b"
     r'(?:[ \t]++(?P<quote>\\?"|`)(?P<name>\w++)(?P=quote))?'
 )
+_INCLUDED_FILE = re.compile(r'tpl\s++\(\s*+readFile\s++"[^"\\]++"\s*+\)')
+"""The uses of a file that is included this way are found in that file."""
+_READERS = ("requiredEnv", "env", "expandenv", "exec", "envExec")
+_MAX_NESTING = 3
 _ONLY_PRINTS = re.compile(r"\{\{-?\s*+env\s++\S++\s*+(?:\|\s*+(?:s?quote|b64enc)\s*+)*+-?")
 _REFERENCE = re.compile(r"(?:secret)?ref\+(?=[\w%]{1,40}://)")
 _REFERENCED_FILE = re.compile(r"ref\+(?:file|sops|tfstate)://([^\s#?+\"']++)")
@@ -41,32 +52,29 @@ class EditedFile:
     """A file's new text. `needs` names what it uses, such as `requiredEnv`.
 
     `references` are the paths of the files that a secret backend would read. `uses` are the
-    template actions and the lines that get a value which a plan can't know.
+    template actions and the lines that get a value which a plan can't know. `variables` are the
+    names that calls of `env` have.
     """
 
     text: str
-    needs: frozenset[str]
-    references: tuple[str, ...]
-    uses: frozenset[str]
+    needs: frozenset[str] = frozenset()
+    references: tuple[str, ...] = ()
+    uses: frozenset[str] = frozenset()
+    variables: frozenset[str] = frozenset()
 
 
 def edit_file(path: str, text: str) -> EditedFile:
     """Replace what helmfile can't evaluate in a plan with placeholders, and turn off hooks."""
-    needs, uses = set[str](), set[str]()
-
-    def edit_action(action: re.Match[str]) -> str:
-        own_needs = set[str]()
-        edited = _edit_action(action[0], own_needs)
-        needs.update(own_needs)
-        uses.update([action[0]] if own_needs else [])
-        return edited
-
+    needs = set[str]()
     is_state = bool(_STATE_KEY.search(text))
-    edited = _ACTION.sub(edit_action, text)
-    # In other files, such text is usually a template for another program.
-    if not (is_state or path.endswith((".gotmpl", ".tpl"))):
+    is_template = is_state or path.endswith((".gotmpl", ".tpl"))
+    edited = _ACTION.sub(lambda action: _edit_action(action[0], needs), text)
+    calls = list(_find_calls(text))
+    # In other files, such text is usually a template for another program, such as Helm.
+    if not is_template:
         edited = text
-        uses.clear()
+        calls = [(action, call) for action, call in calls if call["function"] in _READERS]
+    uses = {action for action, _ in calls}
     if "ref+" in edited and _REFERENCE.search(edited):
         needs.add("secret references")
         uses.update(filter(_REFERENCE.search, edited.split("\n")))
@@ -78,15 +86,27 @@ def edit_file(path: str, text: str) -> EditedFile:
     if is_state:
         edited = _ENVIRONMENTS.sub(_read_secrets_as_values, edited.replace("\r\n", "\n"))
     references = tuple(_REFERENCED_FILE.findall(text))
-    return EditedFile(edited, frozenset(needs), references, frozenset(uses))
+    variables = frozenset(call["name"] or "" for _, call in calls if call["function"] == "env")
+    return EditedFile(edited, frozenset(needs), references, frozenset(uses), variables)
+
+
+def _find_calls(text: str, depth: int = 0) -> Iterator[tuple[str, re.Match[str]]]:
+    """Yield each call of one of the `_FUNCTIONS`, with its action.
+
+    helmfile evaluates some fields twice, so a literal can be a template too.
+    """
+    for action in _ACTION.findall(text):
+        for call in _CALL.finditer(action):
+            if call["text"] and depth < _MAX_NESTING:
+                yield from _find_calls(call["text"], depth + 1)
+            elif call["function"] and not _INCLUDED_FILE.match(action, call.start()):
+                yield action, call
 
 
 def _edit_action(action: str, needs: set[str]) -> str:
     def edit_call(call: re.Match[str]) -> str:
         function, quote, name = call["function"], call["quote"], call["name"] or ""
         match function:
-            case None:
-                return call[0]
             case "env" | "expandenv" if not _ONLY_PRINTS.fullmatch(action):
                 needs.add("env")
                 return call[0]  # the variable is unset, so a default applies
@@ -101,8 +121,10 @@ def _edit_action(action: str, needs: set[str]) -> str:
             case "exec" | "envExec":
                 needs.add(EXEC)
                 return _print_instead(call, "exec")
-            case _:
+            case "randAlphaNum" | "randAlpha" | "randNumeric" | "randAscii":
                 return _print_instead(call, "random")
+            case _:
+                return call[0]
 
     return _CALL.sub(edit_call, action)
 

@@ -14,8 +14,9 @@ from typing import Any, Self
 from foretell.errors import AgentRejected
 from foretell.kubernetes.diff.releases import HELM, Deployer, ReleaseObjects
 from foretell.kubernetes.helm.render import merge_values
-from foretell.kubernetes.helmfile.cli import Build, State
+from foretell.kubernetes.helmfile.cli import Build
 from foretell.kubernetes.helmfile.placeholders import ENCRYPTED, EXEC, PLACEHOLDER, SECRET
+from foretell.kubernetes.helmfile.values_files import State
 from foretell.kubernetes.inputs import encode
 from foretell.kubernetes.sources.allow_lists import AllowList
 from foretell.kubernetes.sources.fields import Fields
@@ -50,9 +51,23 @@ _RELEASE = AllowList(
     "jsonPatches postRenderer reuseValues strategicMergePatches transformers",
 )
 """The fields of a release and of `helmDefaults`."""
-_RENDER_OPTION = re.compile(
-    r"(?:^|\s)(?:-f|--(?:set|values|post-|no-hooks|skip-crds|re\w+-values))"
+_STATE = AllowList(
+    "apiVersions bases chart defaultInherit environments filepath helmDefaults helmfiles hooks "
+    "kubeContext kubeVersion namespace releases renderedvalues repositories templates values",
+    irrelevant="commonLabels missingFileHandler missingFileHandlerConfig",
 )
+_STATE_DEFAULTS = {"helmBinary": "helm", "kustomizeBinary": "kustomize"}
+_OPTION = re.compile(r"""(?<![^\s"'])-[^\s=]*""")
+_OTHER_OPTIONS = frozenset(
+    f"--{name}"
+    for name in (
+        "atomic", "burst-limit", "cleanup-on-fail", "create-namespace", "debug", "description",
+        "disable-openapi-validation", "force", "force-conflicts", "hide-notes", "history-max",
+        "insecure-skip-tls-verify", "kube-context", "kubeconfig", "plain-http", "qps",
+        "rollback-on-failure", "timeout", "verify", "wait", "wait-for-jobs",
+    )
+)  # fmt: skip
+"""The options of helm that don't change what it renders."""
 _RELEASE_FIELD = re.compile(r"\{\{ *+\.Release\.(Name|Namespace) *+\}\}")
 _PATH_FIELDS = ("jsonPatches", "strategicMergePatches", "transformers", "dependencies")
 _NOT_SHOWN = ("chartPath", "labels", "hooks", "secrets", "set", "setString", "setTemplate")
@@ -135,10 +150,14 @@ def read_releases(root: Path, path: str, namespace: str, build: Build) -> Releas
     for state in build.states:
         translator = _Translator(reader, state, repositories, namespace)
         parts += translator.read_hooks(state.fields, "")
+        parts += translator.read_other_fields()
         selected = list(filter(translator.is_selected, state.fields.get_maps("releases")))
         releases += map(translator.translate, selected)
         needs.update(["hooks"] if any(map(_prepares_files, (state.fields, *selected))) else [])
     uses = frozenset(use for file in build.edited.values() for use in file.uses)
+    if build.has_hidden_variable:
+        needs.add("env")
+        uses |= {"a hidden variable"}
     return ReleaseSet(releases, parts, build.opened | reads.paths, frozenset(needs), uses=uses)
 
 
@@ -205,6 +224,13 @@ class _Translator:
                 self.state.fields.value.get("renderedvalues") if "Values" in str(texts) else None
             )
             yield _make_part(reason, owner, [hooks, values], self._find_paths(texts))
+
+    def read_other_fields(self) -> Iterator[UnknownPart]:
+        """Yield a part for each field of the state that a plan doesn't follow."""
+        for key in _STATE.check(self.state.fields):
+            if (value := self.state.fields.value[key]) != _STATE_DEFAULTS.get(key):
+                reason = f"{key} or its files changed, and a plan doesn't evaluate it"
+                yield _make_part(reason, "", value, self._find_paths(value))
 
     def translate(self, own_fields: Fields) -> HelmfileRelease:
         """Return the release. If it isn't supported, it has an unknown part instead of a spec."""
@@ -278,8 +304,8 @@ class _Translator:
         if undeclared := _RELEASE.check(fields):
             raise NotRenderable(f"{undeclared[0]} isn't supported")
         for key in ("args", "syncArgs"):
-            if any(map(_RENDER_OPTION.search, fields.get_strs(key))):
-                raise NotRenderable(f"helmDefaults.{key} has an option that changes the render")
+            if not _OTHER_OPTIONS.issuperset(_OPTION.findall(" ".join(fields.get_strs(key)))):
+                raise NotRenderable(f"helmDefaults.{key} has an option that may change the render")
         chart = self._find_chart(fields.get_str("chart"), fields.get_str("version"))
         if isinstance(chart, GitPath):
             folder = self.reader.find(chart.path)

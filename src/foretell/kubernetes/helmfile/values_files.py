@@ -1,0 +1,132 @@
+"""Read the values files of releases as helm does.
+
+In a deployment, helmfile only evaluates a file's templates, and helm parses the text. To embed the
+values in its output, helmfile parses it itself, with another YAML library. So Foretell takes plain
+files from the copy, and makes helmfile embed the text of each template instead of its values.
+"""
+
+import base64
+import glob
+import json
+import os
+import re
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+from string import Template
+from typing import Any
+
+from foretell.errors import AgentRejected, AmbiguousYaml, InvalidRequest, NotRenderable
+from foretell.kubernetes.helmfile.placeholders import PLACEHOLDER
+from foretell.kubernetes.sources.fields import Fields
+from foretell.system.tree import safe_join
+from foretell.text.yaml import load_plain_values
+
+ORIGINAL_SUFFIX = ".original"
+_KEYS = ("values", "secrets")
+_REFERENCE = rf"ref\+|{PLACEHOLDER}[\w%]{{1,40}}://"
+"""If a file has a secret reference, helmfile parses it in a deployment too."""
+_TEXT_KEY = "foretellText"
+_WRAPPER = Template("""\
+{{- $$text := tpl (readFile $path) . }}
+{{- if hasSuffix "releaseTemplateData" (typeOf .) }}
+$key: {{ b64enc $$text | quote }}
+parsed: {{ if regexMatch `$reference` $$text }}{{ fromYaml $$text | toJson }}{{ end }}
+{{- else }}{{ $$text }}{{ end -}}
+""")
+"""An environment can use the same file, and then gets its values."""
+
+
+@dataclass(frozen=True, slots=True)
+class State:
+    """One helmfile, with its bases merged and its templates evaluated."""
+
+    file: str
+    fields: Fields
+
+
+def wrap_templates(copy: Path, states: Sequence[State]) -> None:
+    """Replace each values template in the copy with one whose only value is its text."""
+    templates = {
+        path
+        for state in states
+        for release in state.fields.get_maps("releases")
+        for key in _KEYS
+        for path in _list_layers(copy, state, release, key)
+        if isinstance(path, Path) and path.suffix == ".gotmpl"
+    }
+    for path in templates:
+        original = json.dumps(str(path.rename(f"{path}{ORIGINAL_SUFFIX}")), ensure_ascii=False)
+        path.write_text(_WRAPPER.substitute(path=original, key=_TEXT_KEY, reference=_REFERENCE))
+
+
+def embed_values(copy: Path, states: Sequence[State], wrapped: Sequence[State]) -> list[State]:
+    """Return the states with the content of each values file in place of its name.
+
+    `wrapped` are the same states, built with `--embed-values` after `wrap_templates`.
+    Raises NotRenderable if the values are unknown, and InvalidRequest if they're invalid.
+    """
+    results = []
+    for state, other in _pair(states, wrapped):
+        releases = [
+            {**release.value, **dict(_embed_release(copy, state, release, embedded))}
+            for release, embedded in _pair(*(x.fields.get_maps("releases") for x in (state, other)))
+        ]
+        results.append(State(state.file, Fields({**state.fields.value, "releases": releases})))
+    return results
+
+
+def _embed_release(
+    copy: Path, state: State, release: Fields, embedded: Fields
+) -> Iterator[tuple[str, list[Any]]]:
+    for key in filter(release.value.get, _KEYS):
+        pairs = _pair(list(_list_layers(copy, state, release, key)), embedded.get_maps(key))
+        yield key, [_read(copy, *pair) if isinstance(pair[0], Path) else pair[0] for pair in pairs]
+
+
+def _list_layers(copy: Path, state: State, release: Fields, key: str) -> Iterator[Any]:
+    """Yield each inline map, and the path of each file that exists."""
+    folder = glob.escape(str((copy / state.file).parent))
+    for entry in release.value.get(key) or ():
+        if not isinstance(entry, str):
+            yield entry
+            continue
+        pattern = release.get_str("valuesPathPrefix") + entry
+        if "[" in pattern or "\\" in pattern:  # Go and Python match these differently
+            raise NotRenderable(f"{state.file}: [ or \\ in a values file's name isn't supported")
+        matches = glob.glob(os.path.normpath(os.path.join(folder, pattern)), include_hidden=True)
+        for match in map(Path, matches):
+            with suppress(AgentRejected):  # helmfile can't read outside of the copy either
+                if match.suffix != ORIGINAL_SUFFIX:
+                    yield safe_join(copy, str(match.parent)) / match.name
+
+
+def _read(copy: Path, path: Path, embedded: Fields) -> Any:
+    source = str(path.relative_to(copy))
+    if path.suffix != ".gotmpl":
+        return _parse(safe_join(copy, source).read_bytes(), source, embedded)
+    text = base64.b64decode(embedded.get_str(_TEXT_KEY))
+    if _TEXT_KEY not in embedded or _TEXT_KEY.encode() in text:
+        raise NotRenderable(f"{source}: including a release's values template isn't supported")
+    return _parse(text, f"the output of {source}", embedded.get_map("parsed"))
+
+
+def _parse(text: bytes, source: str, parsed_by_helmfile: Fields) -> Any:
+    documents = load_plain_values(text, source=source)
+    if not documents:
+        return {}
+    values, location = documents[0].value, f"{source}, line {documents[-1].line}"
+    if len(documents) > 1:
+        raise AmbiguousYaml.at(location, "a second document of values")
+    if not isinstance(values, dict):
+        raise InvalidRequest(f"{location}: expected a map")
+    if re.search(_REFERENCE.encode(), text) and values != parsed_by_helmfile.value:
+        raise AmbiguousYaml.at(location, "an unquoted `no` or date beside a secret reference")
+    return values
+
+
+def _pair(first: Sequence[Any], second: Sequence[Any]) -> Iterator[tuple[Any, Any]]:
+    if len(first) != len(second):
+        raise NotRenderable("helmfile failed: two runs found different releases or values files")
+    return zip(first, second, strict=True)
