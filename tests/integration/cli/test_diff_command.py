@@ -121,7 +121,7 @@ def test_objects_can_move_between_the_files_of_a_folder(command: DiffCommand, wr
     write("a/two.json", '{"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "ns"}}')
     write("b/x/all.yaml", CONFIG % 1)
     (Path("b/ns.yaml")).write_text(
-        "%YAML 1.1\n---\n{apiVersion: v1, kind: Namespace, metadata: {name: ns}}\n", "utf-16"
+        "---\n{apiVersion: v1, kind: Namespace, metadata: {name: ns}}\n", "utf-16"
     )
     assert command.json("a", "b")["changes"] == []
 

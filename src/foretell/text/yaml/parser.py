@@ -274,11 +274,14 @@ class _DocumentBuilder:
                 self._record_ambiguity("a tag", event.start_mark.line)
             return _convert_tagged(tag, text, event.start_mark.line)
         if not event.implicit[0]:  # a quoted or block scalar
+            if event.style == ">" and "\n" in text[:-1]:
+                self.is_portable = False  # kustomize may add a line break
             return str(text)
         value: Scalar = self._scalar_cache.get(text, _NOT_CACHED)
         if value is _NOT_CACHED:
             value = self._scalar_cache[text] = resolve_scalar(text)
-            if depends_on_version(text):
+            # The first test is only for speed.
+            if (type(value) is bool or text[4:5] == "-") and depends_on_version(text):
                 self.is_portable = False
         return value
 
