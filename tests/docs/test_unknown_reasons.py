@@ -34,7 +34,8 @@ def list_messages(source: str) -> Iterator[str]:
 
 
 def test_every_reason_for_a_gap_is_explained() -> None:
-    sources = filter(GAP.search, SOURCES.values())
+    # In errors.py, `reason` is a code, and not a message.
+    sources = filter(GAP.search, (SOURCES[path] for path in SOURCES if path.name != "errors.py"))
     messages = [text for source in sources for text in list_messages(source) if text.strip(" .")]
     assert len(messages) > 60
     assert [text for text in messages if not any(q in text for q in (*QUOTES, *ERRORS))] == []
