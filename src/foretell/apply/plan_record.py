@@ -7,7 +7,6 @@ from pathlib import Path
 
 from foretell.apply.records import PlanRecord, RecordSigner, measure_record, shrink_record
 from foretell.apply.schedule import name_stacks
-from foretell.engine.base_config import BASE_CONFIG_LABEL
 from foretell.errors import InvalidRequest
 from foretell.forges.pipeline import AttachRecord
 from foretell.model.commit import CommitReport
@@ -54,7 +53,7 @@ def _digest_stacks(
         ((plan.deployment_slug, target.environment_name, target.resource_identifier), invocation)
         for plan in report.plans
         for target in (rollup.target for rollup in plan.targets)
-        if not target.resource_name.endswith(BASE_CONFIG_LABEL)  # the merge replaces that config
+        if not target.is_base_config  # the merge replaces that config
         for invocation in target.invocations
         if invocation.agent.type == TerraformAgent.type
     ]

@@ -3,7 +3,6 @@
 import os
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
-from typing import Final
 
 from foretell.engine.authority import digest_config
 from foretell.engine.coverage.config_paths import list_required_paths
@@ -13,8 +12,6 @@ from foretell.model.inventory import Deployment, Environment, Inventory
 from foretell.model.plan import PlanRequest
 from foretell.model.target import SelectorMatcher, Target, select_targets
 from foretell.system.reads import Changes
-
-BASE_CONFIG_LABEL: Final = " (base config)"
 
 
 def add_base_config_targets(
@@ -33,7 +30,7 @@ def add_base_config_targets(
             configs[target.target.key] = set(_list_configs(target))
             added.append(target)
         elif not (planned.issuperset(_list_configs(target)) or _lacks_files(target, changes)):
-            added.append(_add_label(target))
+            added.append(_mark_as_base_config(target))
     return (*targets, *added)
 
 
@@ -59,10 +56,10 @@ def _lacks_files(target: PlannedTarget, changes: Changes) -> bool:
     )
 
 
-def _add_label(planned: PlannedTarget) -> PlannedTarget:
+def _mark_as_base_config(planned: PlannedTarget) -> PlannedTarget:
     resource = planned.target.resource
-    labeled = replace(resource, name=resource.name + BASE_CONFIG_LABEL)
-    return replace(planned, target=replace(planned.target, resource=labeled))
+    labeled = replace(resource, name=f"{resource.name} (base config)")
+    return replace(planned, target=replace(planned.target, resource=labeled), is_base_config=True)
 
 
 class BaseIdentities:

@@ -339,6 +339,7 @@ def _make_target_states(
         resource_identifier=resource.identifier,
         invocations=tuple(invocation.state for invocation in invocations),
         change=planned_target.change,
+        is_base_config=planned_target.is_base_config,
     )
     yield parent
     parts: dict[TargetId, TargetState] = {}

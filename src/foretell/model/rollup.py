@@ -110,7 +110,8 @@ class TargetState:
 
     For a part, `parent_id` is the target whose agent planned it. If the inventory doesn't list the
     part, `cluster` is the identifier of that target's resource. In the plan of a whole repository,
-    `deployment` is the slug of the target's deployment.
+    `deployment` is the slug of the target's deployment. `is_base_config` marks the second plan of a
+    target, with the config that the change replaces. A server doesn't store it.
     """
 
     id: TargetId
@@ -124,6 +125,7 @@ class TargetState:
     parent_id: TargetId | None = None
     cluster: str = ""
     deployment: str = ""
+    is_base_config: bool = False
 
     @property
     def ref(self) -> str:

@@ -194,7 +194,8 @@ def test_the_record_of_hundreds_of_stacks_fits_and_the_text_is_cut() -> None:
 
 def test_a_stack_whose_config_changes_is_recorded_once(tmp_path: Path) -> None:
     target = make_target("prod", "eu", make_invocation(agent=replace(ARGO, type="terraform")))
-    plan = Scenario([target, replace(target, resource_name="eu (base config)")]).report()
+    target = replace(target, resource_name="eu (base config)")  # the name decides nothing
+    plan = Scenario([target, replace(target, is_base_config=True)]).report()
     names = list(_digest_stacks(CommitReport("", (plan,)), tmp_path, KEY))
     assert names == [f"{plan.deployment_slug} / prod / eu"]
 

@@ -152,7 +152,7 @@ class PlannedTarget:
     """A target to save, with its invocations.
 
     `change` is "new" or "removed" if only one of two compared inventories has the target, else "".
-    `deployment` is that of `TargetState`.
+    `deployment` and `is_base_config` are those of `TargetState`.
     """
 
     id: TargetId
@@ -160,6 +160,7 @@ class PlannedTarget:
     invocations: tuple[PlannedInvocation, ...]
     change: str = ""
     deployment: str = ""
+    is_base_config: bool = False
 
 
 @dataclass(frozen=True, slots=True)
