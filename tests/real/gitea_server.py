@@ -14,6 +14,7 @@ import os
 import subprocess
 import sys
 import tempfile
+import time
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -201,6 +202,7 @@ class GiteaPullRequest:
         self.repository.gitea.call("POST", self._comments_path, user, body=body)
 
     def approve(self, user: str) -> None:
+        wait_for_next_second()  # a review counts only if it's newer than the plan
         path = f"{self.repository.path}/pulls/{self.number}/reviews"
         self.repository.gitea.call("POST", path, user, event="APPROVED")
 
@@ -276,6 +278,11 @@ class GiteaJob:
             text=True,
             timeout=300,
         )
+
+
+def wait_for_next_second() -> None:
+    """Return once Gitea gives everything a later time than before."""
+    time.sleep(1 - time.time() % 1)
 
 
 def _run_git(folder: Path, *arguments: str) -> str:

@@ -43,7 +43,7 @@ def test_the_workflow_for_terraform_is_short() -> None:
     [
         ("pull_request", "", "", "foretell-refs/pull/7/merge"),
         ("push", "", "apply", "foretell-refs/heads/main"),
-        ("issue_comment", "foretell approve 1234", "apply", "foretell-refs/heads/main"),
+        ("issue_comment", "foretell apply", "apply", "foretell-refs/heads/main"),
         ("issue_comment", "Looks good", None, None),
         ("schedule", "", "", "foretell-daily"),
     ],

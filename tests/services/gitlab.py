@@ -5,6 +5,7 @@ those that `forges/gitlab/history.py` names.
 """
 
 import re
+from collections import defaultdict
 from collections.abc import Awaitable, Callable
 from itertools import count
 from typing import Annotated, Any, Literal
@@ -65,8 +66,14 @@ class FakeGitlab:
         self.access_levels: dict[str, int] = {}
         self.approvers: set[str] = set()
         self.reviewer_states: dict[str, str] = {}
+        self.commit_comments: dict[str, list[Any]] = defaultdict(list)
+        self._emoji: dict[int, list[Any]] = defaultdict(list)
+        self._edited: set[int] = set()
         self._ids = count(1)
-        self.app = app = FastAPI()
+        self.app = FastAPI()
+        self._add_routes(self.app)
+
+    def _add_routes(self, app: FastAPI) -> None:
         app.middleware("http")(self._authenticate)
         path = f"/api/v4/projects/{PROJECT}/merge_requests/{IID}"
         app.get("/api/v4/user")(self._get_user)
@@ -86,6 +93,11 @@ class FakeGitlab:
         app.post(f"{path}/notes", status_code=201)(self._create_note)
         app.put(f"{path}/notes/{{id}}")(self._update_note)
         app.delete(f"{path}/notes/{{id}}", status_code=204)(self._delete_note)
+        app.get(f"{path}/notes/{{id}}/award_emoji")(self._list_emoji)
+        app.post("/api/graphql")(self._get_last_editor)
+        commit_comments = f"{project}/repository/commits/{{sha}}/comments"
+        app.get(commit_comments)(self._list_commit_comments)
+        app.post(commit_comments, status_code=201)(self._add_commit_comment)
         app.get(f"{path}/status_checks")(self._list_status_checks)
         app.post(f"{path}/status_check_responses", status_code=201)(self._set_status_check)
         app.post(f"/api/v4/projects/{PROJECT}/statuses/{{sha}}", status_code=201)(self._add_status)
@@ -97,9 +109,33 @@ class FakeGitlab:
         self.notes[id] = {"id": id, "body": body, "author": user, "system": False, **times}
         return id
 
+    def edit_note(self, id: int, body: str) -> None:
+        self.notes[id] |= {"body": body, "updated_at": _format_now()}
+        self._edited.add(id)
+
+    def react(self, id: int, username: str, name: str) -> None:
+        """Add an emoji, which counts as an update of the note."""
+        now = self.notes[id]["updated_at"] = _format_now()
+        self._emoji[id].append({"name": name, "user": {"username": username}, "created_at": now})
+
     def approve(self, username: str) -> None:
         self.approvers.add(username)
         self.notes[self.add_note("approved this merge request", 0, username)]["system"] = True
+
+    async def _list_emoji(self, id: int) -> Any:
+        return self._emoji[id]
+
+    async def _get_last_editor(self, body: dict[str, str]) -> Any:
+        (id,) = re.findall(r'note\(id: "gid://gitlab/Note/(\d+)"\)', body["query"])
+        editor = {"id": "gid://gitlab/User/1"} if int(id) in self._edited else None
+        return {"data": {"note": {"lastEditedBy": editor}}}
+
+    async def _list_commit_comments(self, sha: str) -> Any:
+        return self.commit_comments[sha]
+
+    async def _add_commit_comment(self, sha: str, comment: dict[str, str]) -> Any:
+        self.commit_comments[sha].append(comment)
+        return comment
 
     async def _list_members(self, query: str) -> Any:
         members = self.access_levels.items()
@@ -142,13 +178,17 @@ class FakeGitlab:
         return JSONResponse(notes[(page - 1) * size : page * size], headers=headers)
 
     async def _create_note(self, note: Note) -> Any:
-        return await self._update_note(self.add_note(""), note)
+        return self.notes[self.add_note(self._read_body(note))]
 
     async def _update_note(self, id: int, note: Note) -> Any:
         self._check_author(id)
-        self.quick_actions += re.findall(r"^/\w+", note.body.replace("\r", ""), re.MULTILINE)
-        self.notes[id] |= {"body": note.body.rstrip(), "updated_at": _format_now()}
+        self.edit_note(id, self._read_body(note))
         return self.notes[id]
+
+    def _read_body(self, note: Note) -> str:
+        body = note.body.replace("\r", "").rstrip()
+        self.quick_actions += re.findall(r"^/\w+", body, re.MULTILINE)
+        return body
 
     async def _delete_note(self, id: int) -> None:
         self._check_author(id)

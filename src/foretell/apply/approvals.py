@@ -1,39 +1,40 @@
 """Decide which plans of a merged pull request are approved.
 
-One rule covers reviews and commands: an approval counts if it's from another person with write
-access, and if the comment with the plan hasn't changed since.
+An approval is a review or a reaction, because people with write access can edit the comments of
+others. It counts if it's recent, from another person with write access, and newer than a signed
+comment with the plan that nobody has edited.
 """
 
 import re
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from datetime import timedelta
+from datetime import datetime
 from typing import Final
 
-from foretell.apply.records import ApplyRecord, PlanRecord, PostedPlans, RecordSigner
+from foretell.apply.records import ApplyRecord, Approval, PlanRecord, RecordSigner
 from foretell.model.digest import digest
 from foretell.model.pull_request import (
+    CommentReaction,
     MergedPullRequest,
     PullRequestComment,
     PullRequestReview,
     ReviewState,
+    Vote,
 )
 from foretell.terraform.plan.fingerprint import PlanDigests
 
-_COMMAND: Final = re.compile(r"(?im)\A\s*+foretell (approve|skip)((?: ++[0-9a-f]{8})++)[ \r]*+$")
 _BOT: Final = re.compile(r"\[bot\]$|^(?:project|group)_\d++_bot|^service_account_")
 """Matches the names that GitHub gives to Apps, and GitLab to access tokens and service accounts."""
-_SAME_TIME: Final = timedelta(seconds=1)
 
 
 @dataclass(frozen=True, slots=True)
 class Discussion:
-    """The comments of a pull request, and the valid records in them."""
+    """Foretell's comments on a pull request, and their records. `posted` is by comment id."""
 
     pull: MergedPullRequest
     comments: Sequence[PullRequestComment]
     plans: Sequence[tuple[PlanRecord, PullRequestComment]]
-    posted: Sequence[tuple[PostedPlans, PullRequestComment]]
+    posted: Mapping[int, Approval]
     progress: ApplyRecord | None
 
     @classmethod
@@ -41,9 +42,11 @@ class Discussion:
         cls, pull: MergedPullRequest, comments: Sequence[PullRequestComment], signer: RecordSigner
     ) -> "Discussion":
         """Find the records in the comments."""
-        plans, posted = signer.find(PlanRecord, comments), signer.find(PostedPlans, comments)
+        # An edited comment may have shown another plan while somebody read it.
+        unedited = [comment for comment in comments if not comment.is_edited]
+        posted = {comment.id: record for record, comment in signer.find(Approval, unedited)}
         progress = next((record for record, _ in signer.find(ApplyRecord, comments)), None)
-        return cls(pull, comments, list(plans), list(posted), progress)
+        return cls(pull, comments, list(signer.find(PlanRecord, unedited)), posted, progress)
 
     @property
     def record(self) -> PlanRecord | None:
@@ -61,16 +64,10 @@ class Discussion:
         """Whether a plan or an apply has found stacks in the pull request."""
         return bool(self.plans or self.progress)
 
-    def has_posted(self, name: str, plan: PlanDigests) -> bool:
-        """Return whether a comment already asks to approve this plan."""
-        plans = (posted.stacks[name] for posted, _ in self.posted if name in posted.stacks)
-        return any(other.approval == plan.approval for other in plans)
-
-    def list_candidates(self, reviews: Sequence[PullRequestReview]) -> set[str]:
+    def list_candidates(self, votes: Iterable[PullRequestReview | CommentReaction]) -> set[str]:
         """Return who may have approved or objected: not the author, Foretell or another bot."""
-        commands = (comment for comment in self.comments if _COMMAND.match(comment.body))
-        people = {review.author for review in reviews} | {comment.author for comment in commands}
-        own = {comment.author for comment in self.comments if comment.is_own}
+        people = {vote.author for vote in votes}
+        own = {comment.author for comment in self.comments}
         return {login for login in people - own - {self.pull.author, ""} if not _BOT.search(login)}
 
 
@@ -79,45 +76,68 @@ class Approvals:
     """What people have decided about the stacks of a pull request.
 
     `reviewed` has the plans that a review approves, or else `objection` says why there are none.
-    `confirmed` has those that a command approves. `skipped` says who chose not to apply a stack.
+    `confirmed` has those that a reaction approves, and `pending` the posted plans that still wait
+    for one. `skipped` says who chose not to apply a stack.
     """
 
     objection: str
     reviewed: Mapping[str, PlanDigests]
-    confirmed: Sequence[tuple[str, PlanDigests]]
+    confirmed: Sequence[Approval]
+    pending: Sequence[Approval]
     skipped: Mapping[str, str]
 
-    def list_plans(self, name: str, *, is_removed: bool) -> list[PlanDigests]:
-        """Return the approved plans of a stack. A review isn't enough to destroy one."""
-        plans = [plan for stack, plan in self.confirmed if stack == name]
-        return plans if is_removed or name not in self.reviewed else [*plans, self.reviewed[name]]
+    def select(self, name: str, *, is_removed: bool) -> list[Approval]:
+        """Return the approvals of a stack, used or not. A review isn't enough to destroy one."""
+        approvals = [approval for approval in self.confirmed if approval.stack == name]
+        if name in self.reviewed and not is_removed:
+            approvals.append(Approval(name, self.reviewed[name], receipts=0))
+        return approvals
 
-    def explain_refusal(self, name: str, *, is_removed: bool) -> str:
+    def is_pending(self, name: str, plan: PlanDigests, receipts: int) -> bool:
+        """Return whether a comment already asks to approve this plan."""
+        posted = ((other.stack, other.plan.approval, other.receipts) for other in self.pending)
+        return (name, plan.approval, receipts) in posted
+
+    def explain_refusal(self, name: str, receipts: int, *, is_removed: bool) -> str:
         """Return why a plan that isn't among the approved ones needs an approval."""
-        if self.list_plans(name, is_removed=is_removed):
+        approvals = self.select(name, is_removed=is_removed)
+        if any(approval.receipts == receipts for approval in approvals):
             return "its plan differs from the approved one"
+        if approvals:
+            return "an earlier run has used its approval"
         if is_removed:
             return "it was removed, so this plan destroys it"
         return self.objection or "the pull request didn't show its whole plan"
 
 
 def read_approvals(
-    discussion: Discussion, reviews: Sequence[PullRequestReview], writers: Collection[str]
+    discussion: Discussion,
+    reviews: Sequence[PullRequestReview],
+    reactions: Sequence[CommentReaction],
+    writers: Collection[str],
+    cutoff: datetime,
 ) -> Approvals:
-    """Return the decisions of `writers`, which are the candidates that have write access."""
-    objection = _find_objection(discussion, [item for item in reviews if item.author in writers])
+    """Return the decisions of `writers`, which are the candidates that have write access.
+
+    `reactions` are those to the posted plans. An approval from before `cutoff` has expired.
+    """
+    reviews = [review for review in reviews if review.author in writers]
+    objection = _find_objection(discussion, reviews, cutoff)
     stacks = {} if objection or discussion.record is None else discussion.record.stacks
-    commands = list(_read_commands(discussion, writers))
-    return Approvals(
-        objection,
-        {name: plan for name, plan in stacks.items() if plan},
-        [(name, plan) for verb, _, name, plan in commands if verb == "approve"],
-        {name: author for verb, author, name, _ in commands if verb == "skip"},
-    )
+    confirmed, pending, skipped = [], dict(discussion.posted), {}
+    for reaction in (reaction for reaction in reactions if reaction.author in writers):
+        posted = discussion.posted[reaction.comment_id]
+        pending.pop(reaction.comment_id, None)  # so the plan is posted again after the expiry
+        if reaction.vote is Vote.SKIP:
+            skipped[posted.stack] = reaction.author
+        elif reaction.created_at >= cutoff:
+            confirmed.append(posted)
+    reviewed = {name: plan for name, plan in stacks.items() if plan}
+    return Approvals(objection, reviewed, confirmed, list(pending.values()), skipped)
 
 
-def select_unfinished(discussions: Sequence[Discussion]) -> list[int]:
-    """Return the positions of the pull requests that may have stacks left. The newest comes first.
+def select_unfinished(discussions: Sequence[Discussion]) -> list[Discussion]:
+    """Return the pull requests that may have stacks left. In both lists, the newest comes first.
 
     One without any record is left out if an apply has already looked at it, or if it's older than
     all records, and so from before Foretell was set up.
@@ -126,7 +146,7 @@ def select_unfinished(discussions: Sequence[Discussion]) -> list[int]:
     last_applied = next((i for i in positions if discussions[i].progress), len(discussions))
     first_recorded = max((i for i in positions if discussions[i].has_records), default=0)
     return [
-        position
+        discussion
         for position, discussion in enumerate(discussions)
         if not discussion.is_complete
         if discussion.has_records or position <= min(last_applied, first_recorded)
@@ -134,14 +154,16 @@ def select_unfinished(discussions: Sequence[Discussion]) -> list[int]:
 
 
 def make_code(name: str, plan: PlanDigests) -> str:
-    """Return the word with which a command names a posted plan."""
+    """Return the word with which the report names a posted plan."""
     return digest("code1", name, plan.approval)[-8:]
 
 
-def _find_objection(discussion: Discussion, reviews: Sequence[PullRequestReview]) -> str:
+def _find_objection(
+    discussion: Discussion, reviews: Sequence[PullRequestReview], cutoff: datetime
+) -> str:
     """Return why the reviews don't approve the pull request's plan, or ""."""
     if (record := discussion.record) is None:
-        return "the pull request has no signed plan of its last commit"
+        return "the pull request has no signed and unedited plan of its last commit"
     if not record.passed:
         return "the check of the pull request failed"
     standing = {review.author: review for review in reviews}.values()
@@ -153,23 +175,7 @@ def _find_objection(discussion: Discussion, reviews: Sequence[PullRequestReview]
     times = [review.submitted_at for review in approvals if review.commit == record.head]
     if not times:
         return "the pull request was approved before its last commit"
-    if max(times) < max(comment.updated_at for _, comment in discussion.plans):
-        return "the pull request was approved before its plan was last updated"
-    return ""
-
-
-def _read_commands(
-    discussion: Discussion, writers: Collection[str]
-) -> Iterator[tuple[str, str, str, PlanDigests]]:
-    """Yield the verb, the author, the stack and the plan of each valid command."""
-    for comment in discussion.comments:
-        command = _COMMAND.match(comment.body)
-        # People with write access can edit the comments of others.
-        is_edited = comment.updated_at - comment.created_at >= _SAME_TIME
-        if command is None or is_edited or comment.author not in writers:
-            continue
-        verb, *codes = command[0].lower().split()[1:]
-        for posted, shown in discussion.posted:
-            for name, plan in posted.stacks.items():
-                if shown.updated_at <= comment.created_at and make_code(name, plan) in codes:
-                    yield verb, comment.author, name, plan
+    # Times can be whole seconds, so an equal one doesn't prove the order.
+    if max(times) <= max(comment.created_at for _, comment in discussion.plans):
+        return "the pull request was approved before its plan was posted"
+    return "the approval of the pull request has expired" if max(times) < cutoff else ""

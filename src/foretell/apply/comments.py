@@ -1,19 +1,14 @@
 """Format the comments of an apply: its progress, and the plans that wait for an approval."""
 
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Final
 
 from foretell.apply.approvals import make_code
-from foretell.apply.records import (
-    ApplyRecord,
-    PostedPlans,
-    RecordSigner,
-    measure_record,
-    shrink_record,
-)
+from foretell.apply.records import ApplyRecord, Approval, RecordSigner, measure_record
 from foretell.apply.schedule import ShownPlan, StackProgress, StackState
+from foretell.model.pull_request import Vote
 from foretell.model.result import abbreviate_plan_hashes
 from foretell.report.markdown.escape import escape_inline, format_code_block, truncate_lines
 from foretell.report.markdown.truncation import (
@@ -21,9 +16,9 @@ from foretell.report.markdown.truncation import (
     append_diffs_within_limit,
     join_lines_within_limit,
 )
+from foretell.terraform.plan.fingerprint import PlanDigests
 from foretell.text.wording import pluralize
 
-PLANS_PER_COMMENT: Final = 20
 _ERROR_LIMIT: Final = 2_000
 _SYMBOLS: Final = {
     StackState.APPLIED: "✅",
@@ -35,9 +30,10 @@ _SYMBOLS: Final = {
 
 @dataclass(frozen=True, slots=True)
 class WaitingPlan:
-    """The plan of a stack, and the `reason` why it needs an approval."""
+    """The plan of a stack, and the `reason` why it needs an approval after so many `receipts`."""
 
     name: str
+    receipts: int
     reason: str
     plan: ShownPlan
 
@@ -51,15 +47,9 @@ def summarize_outcomes(outcomes: Mapping[str, StackProgress]) -> str:
 
 
 def format_progress_comment(
-    outcomes: Mapping[str, StackProgress],
-    open_applies: Mapping[str, str],
-    signer: RecordSigner,
-    job_url: str,
-    limit: int,
+    outcomes: Mapping[str, StackProgress], record: ApplyRecord, job_url: str, limit: int
 ) -> str:
-    """Return the signed report on the stacks of a pull request, in at most `limit` characters."""
-    finished = {name: outcome for name, outcome in outcomes.items() if outcome.is_finished}
-    record = ApplyRecord(finished, len(finished) == len(outcomes), open_applies)
+    """Return the report on the stacks of a pull request. With `record`, it fits in `limit`."""
     link = f" See the [job's log]({job_url})." if job_url else ""
     summary = f"**{pluralize(len(outcomes), 'stack')}: {summarize_outcomes(outcomes)}.**{link}"
     hint = "" if record.is_complete else "To continue, run the job again. It skips what is done."
@@ -82,35 +72,31 @@ def format_progress_comment(
         lambda count: f"| … and {count} more | | |",
     )
     parts = "### Foretell Apply", summary, table, errors, hint
-    return signer.attach(record, abbreviate_plan_hashes("\n\n".join(filter(None, parts))))
+    return abbreviate_plan_hashes("\n\n".join(filter(None, parts)))
 
 
-def format_plans_comment(
-    plans: Sequence[WaitingPlan], signer: RecordSigner, job_url: str, limit: int
+def format_plan_comment(
+    waiting: WaitingPlan, signer: RecordSigner, job_url: str, limit: int
 ) -> str:
-    """Return the signed comment that asks to approve up to `PLANS_PER_COMMENT` plans."""
-    digests = {item.name: item.plan.digests for item in plans}
-    record = shrink_record(PostedPlans(digests), limit // 4)
-    codes = [make_code(name, plan) for name, plan in digests.items()]
-    reasons = [
-        f"- `{code}` **{escape_inline(item.name)}**: {escape_inline(item.reason)}."
-        + "".join(f"\n  - {escape_inline(note)}" for note in item.plan.notes[:3])
-        for code, item in zip(codes, plans, strict=True)
-    ]
+    """Return the signed comment that asks to approve a plan. A reaction can't name one of many."""
+    name, plan = waiting.name, waiting.plan
+    record = Approval(name, plan.digests, waiting.receipts)
+    if measure_record(record) > limit // 4:  # the plan can still be applied as a whole
+        record = Approval(name, PlanDigests(plan.digests.approval), waiting.receipts)
     header = [
-        f"### Foretell: {pluralize(len(plans), 'plan')} to approve",
-        truncate_lines("\n".join(reasons), limit // 4),
-        "Read each plan below. Then somebody with write access, other than the author of this pull "
-        "request, adds this comment and runs the job again:",
-        format_code_block(f"foretell approve {' '.join(codes)}"),
-        "To leave a stack as it is, write `skip` in place of `approve`.",
+        f"### Foretell: plan {make_code(name, plan.digests)} to approve",
+        f"**{escape_inline(name)}**: {escape_inline(waiting.reason)}."
+        + "".join(f"\n- {escape_inline(note)}" for note in plan.notes[:3]),
+        "Read the plan below. Then somebody with write access, other than the author of this pull "
+        f"request, reacts to this comment with {Vote.APPROVE} to apply it, or with {Vote.SKIP} to "
+        "leave the stack as it is. After that, run the job again.",
     ]
     log = f"[job's log]({job_url})" if job_url else "job's log"
     text = append_diffs_within_limit(
         "\n\n".join(header),
-        [CollapsibleDiff(item.name, item.plan.text) for item in plans],
+        [CollapsibleDiff(name, plan.text)],
         limit - measure_record(record),
-        f"*Read the whole plans in the {log}.*",
+        f"*Read the whole plan in the {log}.*",
     )
     return signer.attach(record, abbreviate_plan_hashes(text))
 

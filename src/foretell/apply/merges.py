@@ -8,6 +8,7 @@ that affects it.
 import asyncio
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
+from datetime import datetime
 from functools import partial
 from typing import Final
 
@@ -18,7 +19,7 @@ from foretell.apply.stacks import ComparedStacks, MergedRepository, MergedTarget
 from foretell.errors import InvalidRequest
 from foretell.forges.history import BranchTip, MergeHistory
 from foretell.forges.pipeline import retry_request
-from foretell.model.pull_request import MergedPullRequest
+from foretell.model.pull_request import CommentReaction, MergedPullRequest
 from foretell.system.git.changes import (
     find_merge_base,
     is_shallow,
@@ -33,24 +34,36 @@ _MAX_COMMITS: Final = 100_000
 
 @dataclass(frozen=True, slots=True)
 class Merge:
-    """An unfinished pull request, with the `targets` that are left and the `finished` ones."""
+    """An unfinished pull request, with the `targets` that are left and the `finished` ones.
+
+    `receipts` says for each stack how often its approvals were used up.
+    """
 
     discussion: Discussion
     signer: RecordSigner
     approvals: Approvals
+    receipts: Mapping[str, int]
     targets: Mapping[str, MergedTarget]
     finished: Mapping[str, StackProgress]
     graph: Graph
 
+    def is_removed(self, name: str) -> bool:
+        """Return whether a stack is left to be destroyed."""
+        return name in self.targets and self.targets[name].is_removed
+
 
 @dataclass(frozen=True, slots=True)
 class MergeFinder:
-    """Reads the pull requests up to `tip`. `deployment` is a slug, or "" for all deployments."""
+    """Reads the pull requests up to `tip`. `deployment` is a slug, or "" for all deployments.
+
+    An approval from before `cutoff` has expired.
+    """
 
     history: MergeHistory
     repository: MergedRepository
     tip: BranchTip
     make_signer: Callable[[int], RecordSigner]
+    cutoff: datetime
     log: Callable[[str], None]
     deployment: str = ""
 
@@ -58,25 +71,24 @@ class MergeFinder:
         """Return the unfinished pull requests, newest first. Raises ForetellError."""
         pulls, last_updated = await self._list_pull_requests()
         discussions = await self._read_discussions(pulls, last_updated)
-        bases = {
-            i: await self._find_base(discussions[i], pulls) for i in select_unfinished(discussions)
-        }
+        unfinished = select_unfinished(discussions)
+        bases = {item.pull: await self._find_base(item, pulls) for item in unfinished}
         # Most pull requests without a record change no stack. One comparison shows that for all.
-        unrecorded = [index for index in bases if index and not discussions[index].has_records]
+        older = (item for item in unfinished if item.pull != pulls[0])
+        unrecorded = [item.pull for item in older if not item.has_records]
         changed = await self._list_changed(bases[unrecorded[-1]]) if unrecorded else None
-        records = filter(None, (discussions[index].record for index in bases))
-        changed = changed and changed.difference(*(record.stacks for record in records))
+        recorded = (item.record.stacks for item in unfinished if item.record)
+        changed = changed and changed.difference(*recorded)
         merges, owners = [], dict[str, int]()
-        for index, base in bases.items():
-            discussion = discussions[index]
-            for newer in discussions[:index]:
-                names = newer.progress.finished if newer.progress else ()
-                owners = dict.fromkeys(names, newer.pull.number) | owners
-            if index in unrecorded and changed is not None and changed <= owners.keys():
-                continue
-            if merge := await self._read_merge(discussion, base, owners):
+        for discussion in discussions:
+            pull = discussion.pull
+            is_idle = pull in unrecorded and changed is not None and changed <= owners.keys()
+            names = [*discussion.progress.finished] if discussion.progress else []
+            base = None if is_idle else bases.get(pull)
+            if base and (merge := await self._read_merge(discussion, base, owners)):
                 merges.append(merge)
-                owners |= dict.fromkeys(merge.targets, discussion.pull.number)
+                names += merge.targets
+            owners = dict.fromkeys(names, pull.number) | owners
         return merges
 
     async def _list_pull_requests(self) -> tuple[list[MergedPullRequest], set[MergedPullRequest]]:
@@ -171,7 +183,9 @@ class MergeFinder:
         finished |= discussion.progress.finished if discussion.progress else {}
         targets = {name: stacks.targets[name] for name in names - finished.keys()}
         approvals, signer = await self._read_approvals(discussion), self.make_signer(pull.number)
-        return Merge(discussion, signer, approvals, targets, finished, stacks.order)
+        receipts = await retry_request(partial(self.history.list_receipts, pull.commit))
+        counts = {name: signer.count_receipts(name, receipts) for name in names | finished.keys()}
+        return Merge(discussion, signer, approvals, counts, targets, finished, stacks.order)
 
     async def _compare(self, base: str, head: str) -> ComparedStacks:
         """Compare two commits. An inventory that has been repaired mustn't block all applies."""
@@ -185,12 +199,16 @@ class MergeFinder:
     async def _read_approvals(self, discussion: Discussion) -> Approvals:
         pull = discussion.pull
         reviews = await retry_request(partial(self.history.list_reviews, pull))
+        reactions: list[CommentReaction] = []
+        for comment_id in discussion.posted:
+            request = partial(self.history.list_reactions, pull.number, comment_id)
+            reactions += await retry_request(request)
         writers = [
             login
-            for login in sorted(discussion.list_candidates(reviews))
+            for login in sorted(discussion.list_candidates([*reviews, *reactions]))
             if await retry_request(partial(self.history.can_write, login, pull.number))
         ]
-        return read_approvals(discussion, reviews, writers)
+        return read_approvals(discussion, reviews, reactions, writers, self.cutoff)
 
 
 def _explain_skip(name: str, stacks: ComparedStacks, owners: Mapping[str, int]) -> str:

@@ -1,7 +1,7 @@
 """The records that Foretell keeps in its comments, because CI jobs share no database.
 
-Everybody with write access can edit a comment. So a record is signed together with the comment's
-text, and is valid only for its kind, repository, pull request and scope.
+Everybody with write access can edit a comment. So a record is signed together with every other
+character of its comment, and is valid only for its kind, repository, pull request and scope.
 """
 
 import base64
@@ -9,8 +9,9 @@ import hmac
 import re
 import zlib
 from bisect import bisect_left
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
+from itertools import count
 from typing import Final, TypeVar
 
 import msgspec
@@ -21,8 +22,8 @@ from foretell.model.pull_request import PullRequestComment
 from foretell.report.markdown.escape import normalize_body
 from foretell.terraform.plan.fingerprint import PlanDigests
 
-_RECORD: Final = re.compile(r"(?m)^<!-- foretell-record ([\w+/=]++) ([0-9a-f]{64}) -->\n")
-_MARKUP_LENGTH: Final = len("<!-- foretell-record   -->\n") + 64
+_RECORD: Final = re.compile(r"<!-- foretell-record ([\w+/=]++) ([0-9a-f]{64}) -->")
+_MARKUP_LENGTH: Final = len("\n\n<!-- foretell-record   -->") + 64
 
 
 class PlanRecord(msgspec.Struct, frozen=True, array_like=True):
@@ -38,10 +39,22 @@ class PlanRecord(msgspec.Struct, frozen=True, array_like=True):
     base: str = ""
 
 
-class PostedPlans(msgspec.Struct, frozen=True, array_like=True):
-    """The plans that a comment shows after the merge. Each waits for its own approval."""
+class Approval(msgspec.Struct, frozen=True, array_like=True):
+    """A plan that a person approves, or that a comment asks to approve.
 
-    stacks: Mapping[str, PlanDigests]
+    It's used up once the stack has more than this number of `receipts`.
+    """
+
+    stack: str
+    plan: PlanDigests
+    receipts: int
+
+
+class FailedApply(msgspec.Struct, frozen=True, array_like=True):
+    """An apply that failed and saved its state. It can continue until the stack's next receipt."""
+
+    approval: bytes
+    receipts: int
 
 
 class ApplyRecord(msgspec.Struct, frozen=True, array_like=True):
@@ -54,10 +67,10 @@ class ApplyRecord(msgspec.Struct, frozen=True, array_like=True):
     finished: Mapping[str, StackProgress]
     is_complete: bool
     open_applies: Mapping[str, str]
+    failed_applies: Mapping[str, FailedApply]
 
 
-R = TypeVar("R", PlanRecord, PostedPlans, ApplyRecord)
-Plans = TypeVar("Plans", PlanRecord, PostedPlans)
+R = TypeVar("R", PlanRecord, Approval, ApplyRecord)
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,27 +86,33 @@ class RecordSigner:
     scope: str = ""
 
     def attach(self, record: R, text: str) -> str:
-        """Return `text` below a hidden line with the signed record."""
-        payload = _encode(record)
-        signature = self._sign(type(record), payload, text)
-        return f"<!-- foretell-record {payload} {signature} -->\n{text}"
+        """Return `text` above a hidden line with the signed record."""
+        text, payload = normalize_body(text), _encode(record)
+        signature = self._sign(type(record).__name__, payload, text)
+        return f"{text}\n\n<!-- foretell-record {payload} {signature} -->"
 
     def find(
         self, kind: type[R], comments: Iterable[PullRequestComment]
     ) -> Iterator[tuple[R, PullRequestComment]]:
-        """Yield each valid record of this kind, with its comment. Copies by others don't count."""
-        for comment in (comment for comment in comments if comment.is_own):
-            body = normalize_body(comment.body)
-            match = _RECORD.search(body)
-            if match is None or not _is_marker(body[: match.start()]):
-                continue
-            if hmac.compare_digest(match[2], self._sign(kind, match[1], body[match.end() :])):
+        """Yield each valid record of this kind, with its comment."""
+        for comment in comments:
+            text, _, line = comment.body.rpartition("\n\n")
+            match = _RECORD.fullmatch(line)
+            if match and hmac.compare_digest(match[2], self._sign(kind.__name__, match[1], text)):
                 content = zlib.decompress(base64.b64decode(match[1]))
                 yield msgspec.msgpack.decode(content, type=kind), comment
 
-    def _sign(self, kind: type[R], payload: str, text: str) -> str:
-        subject = kind.__name__, self.repository.lower(), self.number, self.scope
-        return digest_with_key("record1", self.key, subject, payload, normalize_body(text))[-64:]
+    def make_receipt(self, stack: str, earlier: int) -> str:
+        """Return the receipt that uses up a stack's approvals, after `earlier` other receipts."""
+        return f"foretell / approval used ({self._sign('receipt', stack, earlier)[:16]})"
+
+    def count_receipts(self, stack: str, receipts: Collection[str]) -> int:
+        """Return how many of `receipts` are for this stack."""
+        return next(n for n in count() if self.make_receipt(stack, n) not in receipts)
+
+    def _sign(self, kind: str, *parts: object) -> str:
+        subject = kind, self.repository.lower(), self.number, self.scope
+        return digest_with_key("record1", self.key, subject, *parts)[-64:]
 
 
 def measure_record(record: R) -> int:
@@ -101,17 +120,16 @@ def measure_record(record: R) -> int:
     return len(_encode(record)) + _MARKUP_LENGTH
 
 
-def shrink_record(record: Plans, limit: int) -> Plans:
+def shrink_record(record: PlanRecord, limit: int) -> PlanRecord:
     """Return the record, if necessary without the single changes of the largest plans.
 
     Such a plan can still be applied as a whole. The result exceeds `limit` if that isn't enough.
     """
-    stacks: Mapping[str, PlanDigests | None] = record.stacks
-    plans = {name: plan for name, plan in stacks.items() if plan and plan.changes}
+    plans = {name: plan for name, plan in record.stacks.items() if plan and plan.changes}
     names = sorted(plans, key=lambda name: -len(plans[name].changes))
 
-    def shrink(count: int) -> Plans:
-        whole = {name: PlanDigests(plans[name].approval) for name in names[:count]}
+    def shrink(number: int) -> PlanRecord:
+        whole = {name: PlanDigests(plans[name].approval) for name in names[:number]}
         return msgspec.structs.replace(record, stacks={**record.stacks, **whole})
 
     counts = range(len(names))
@@ -120,8 +138,3 @@ def shrink_record(record: Plans, limit: int) -> Plans:
 
 def _encode(record: R) -> str:
     return base64.b64encode(zlib.compress(msgspec.msgpack.encode(record), 9)).decode()
-
-
-def _is_marker(text: str) -> bool:
-    """Return whether the unsigned text above a record is only the line that identifies comments."""
-    return re.fullmatch(r"(?:<!-- foretell [\w ]++-->\n)?", text) is not None

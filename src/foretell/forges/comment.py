@@ -35,6 +35,9 @@ class Comments(Protocol):
     async def list_own_comments(self) -> Mapping[int, str]:
         """Return the id and text of each comment that Foretell's account wrote, oldest first."""
 
+    async def is_edited(self, comment_id: int) -> bool:
+        """Return whether a comment was edited or hidden, even if its text is now the same again."""
+
     async def create(self, body: str) -> int:
         """Add a comment and return its id."""
 
@@ -47,11 +50,15 @@ class Comments(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class CommentWriter:
-    """Updates the comment that begins with `marker`, or creates it if `may_create` is true."""
+    """Updates the comment that begins with `marker`, or creates it if `may_create` is true.
+
+    A comment that `is_signed` counts only as long as nobody edits it, so it's replaced instead.
+    """
 
     comments: Comments
     marker: str
     may_create: bool = True
+    is_signed: bool = False
 
     async def write(self, comment_id: int | None, format_body: Callable[[int], str]) -> int | None:
         """Post `format_body(max_length)` as the comment, and return the comment's id.
@@ -69,14 +76,21 @@ class CommentWriter:
         if comment_id is not None and await self._update(comment_id, body):
             return comment_id
         bodies = await self._find_marked_comments()
-        own_ids = list(bodies)
-        # An update voids the approvals of a plan, so don't write the same text again.
-        is_current = bool(bodies) and normalize_body(bodies[own_ids[0]]) == normalize_body(body)
-        if is_current or (own_ids and await self._update(own_ids[0], body)):
-            for duplicate in own_ids[1:]:
-                await self.comments.delete(duplicate)
-            return own_ids[0]
-        return await self.comments.create(body) if self.may_create else None
+        comment_id = next(iter(bodies), None)
+        if comment_id is None or not await self._reuse(comment_id, bodies[comment_id], body):
+            if not self.is_signed:
+                return await self.comments.create(body) if self.may_create else None
+            comment_id = await self.comments.create(body)
+        for other in bodies.keys() - {comment_id}:
+            await self.comments.delete(other)
+        return comment_id
+
+    async def _reuse(self, comment_id: int, stored: str, body: str) -> bool:
+        """Return whether an existing comment now has `body`."""
+        is_current = stored in (body, normalize_body(body))
+        if self.is_signed:  # a new comment needs a new review, so keep one with the same text
+            return is_current and not await self.comments.is_edited(comment_id)
+        return is_current or await self._update(comment_id, body)
 
     async def _update(self, comment_id: int, body: str) -> bool:
         """Update a comment. Returns False if it was deleted or belongs to another account."""

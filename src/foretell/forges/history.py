@@ -1,10 +1,15 @@
 """Read what was merged into a branch, and what people said about it."""
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from typing import Final, Protocol
 
-from foretell.model.pull_request import MergedPullRequest, PullRequestComment, PullRequestReview
+from foretell.model.pull_request import (
+    CommentReaction,
+    MergedPullRequest,
+    PullRequestComment,
+    PullRequestReview,
+)
 
 MAX_MERGED: Final = 100
 
@@ -28,10 +33,19 @@ class MergeHistory(Protocol):
         """Return up to `MAX_MERGED` pull requests merged into a branch, the last updated first."""
 
     async def list_comments(self, number: int) -> Sequence[PullRequestComment]:
-        """Return the comments of a pull request, oldest first."""
+        """Return the comments that Foretell's account wrote on a pull request, oldest first."""
+
+    async def list_reactions(self, number: int, comment_id: int) -> Sequence[CommentReaction]:
+        """Return the reactions to a comment that are a `Vote`."""
 
     async def list_reviews(self, pull: MergedPullRequest) -> Sequence[PullRequestReview]:
         """Return the reviews that approve or object, and the dismissed ones, oldest first."""
 
     async def can_write(self, login: str, number: int) -> bool:
         """Return whether a participant of a pull request has write access to the repository."""
+
+    async def add_receipt(self, commit: str, receipt: str) -> None:
+        """Attach a short line to a commit, in a place where writers can't change or delete it."""
+
+    async def list_receipts(self, commit: str) -> Collection[str]:
+        """Return the receipts of a commit, among whatever else is kept in that place."""

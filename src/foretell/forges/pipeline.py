@@ -174,11 +174,11 @@ async def _write_comment(
     format_text = partial(format_commit_comment, report, footer=footer, has_hashes=not attach)
 
     def format_body(limit: int) -> str:
-        limit -= MARKER_LENGTH
-        return f"{marker}\n{attach(format_text, limit) if attach else format_text(limit)}"
+        return f"{marker}\n{format_text(limit - MARKER_LENGTH)}"
 
     may_create = len(report.plans) == 1 or report.needs_comment or attach is not None
-    await CommentWriter(client.comments, marker, may_create).write(None, format_body)
+    writer = CommentWriter(client.comments, marker, may_create, is_signed=attach is not None)
+    await writer.write(None, partial(attach, format_body) if attach else format_body)
 
 
 async def retry_request(request: Callable[[], Awaitable[T]]) -> T:

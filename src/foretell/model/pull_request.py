@@ -136,13 +136,30 @@ class MergedPullRequest:
 
 @dataclass(frozen=True, slots=True)
 class PullRequestComment:
-    """A comment by anybody, or by Foretell's account if it `is_own`. The times are the forge's."""
+    """A comment of Foretell's account. `created_at` is the forge's time."""
 
+    id: int
     author: str
     body: str
     created_at: datetime
-    updated_at: datetime
-    is_own: bool
+    is_edited: bool
+
+
+class Vote(StrEnum):
+    """The reactions that decide about a posted plan."""
+
+    APPROVE = "🚀"
+    SKIP = "👎"
+
+
+@dataclass(frozen=True, slots=True)
+class CommentReaction:
+    """A reaction to a comment. Unlike a comment, nobody can edit it."""
+
+    comment_id: int
+    author: str
+    vote: Vote
+    created_at: datetime
 
 
 class ReviewState(StrEnum):

@@ -30,7 +30,9 @@ class _SignedFingerprint(Fingerprint):
 def save_fingerprint(cache_dir: Path, plan_hash: str, fingerprint: Fingerprint, key: bytes) -> None:
     """Write the fingerprint, and remove those that are older than 30 days."""
     file, signature = _get_path(cache_dir, plan_hash), _sign(plan_hash, fingerprint, key)
-    signed = _SignedFingerprint(fingerprint.changes, fingerprint.scope, signature)
+    signed = _SignedFingerprint(
+        fingerprint.changes, fingerprint.scope, fingerprint.resources, signature
+    )
     with suppress(OSError):
         file.parent.mkdir(parents=True, exist_ok=True)
         file.write_bytes(msgspec.json.encode(signed))
@@ -46,7 +48,7 @@ def load_fingerprint(cache_dir: Path, plan_hash: str, key: bytes) -> Fingerprint
         signed = msgspec.json.decode(content, type=_SignedFingerprint)
     except (OSError, msgspec.DecodeError):
         raise InvalidRequest("the cache has no fingerprint of the approved plan") from None
-    fingerprint = Fingerprint(signed.changes, signed.scope)
+    fingerprint = Fingerprint(signed.changes, signed.scope, signed.resources)
     expected = _sign(plan_hash, fingerprint, key)
     if not hmac.compare_digest(signed.signature.encode(), expected.encode()):
         raise InvalidRequest(

@@ -7,6 +7,7 @@ import subprocess
 from collections.abc import Callable, Iterator
 from contextlib import AbstractAsyncContextManager, contextmanager
 from dataclasses import dataclass
+from datetime import timedelta
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -25,7 +26,7 @@ from tests.ci_jobs import (
     write_event,
 )
 from tests.e2e.program import FORETELL
-from tests.services.github import FakeGithub, serve_github
+from tests.services.github import FakeGithub, Fault, serve_github
 from tests.services.gitlab import FakeGitlab
 from tests.stack_repository import NETWORK_MODULE, PASSWORD, StackRepository
 from tests.terragrunt_repository import create_units
@@ -57,6 +58,20 @@ resource "terraform_data" "second" {
   depends_on = [terraform_data.first]
   provisioner "local-exec" {
     command = "if [ -p FIFO ]; then echo > FIFO; exec sleep 600; fi"
+  }
+}
+"""
+OLD_FIREWALL = 'resource "terraform_data" "old" {}\n'
+NEW_FIREWALL = """\
+resource "terraform_data" "first" {}
+resource "terraform_data" "new" {
+  count      = fileexists("FOLDER/absent") ? 0 : 1
+  depends_on = [terraform_data.first]
+  lifecycle {
+    precondition {
+      condition     = terraform_data.first.id == "" ? true : !fileexists("FOLDER/broken")
+      error_message = "The cloud is down."
+    }
   }
 }
 """
@@ -108,7 +123,8 @@ class GithubShop:
         write_event(self.event, pull.sha, number=number)
         if is_planned:
             self.shop.run("plan --local --comment")
-        pull.reviews.append(("kim", "APPROVED", pull.sha, self.fake.clock.now()))
+        later = self.fake.clock.now() + timedelta(seconds=1)
+        pull.reviews.append(("kim", "APPROVED", pull.sha, later))
         stacks.git("switch", "-qC", "main", "origin/main")
 
     def merge(self, number: int, method: str = "--no-ff") -> str:
@@ -127,9 +143,10 @@ class GithubShop:
         assert "canary" not in "".join(bodies)
         return bodies
 
-    def confirm(self, number: int) -> None:
-        command = re.findall(r"(?m)^foretell approve .*", "\n".join(self.read(number)))[-1]
-        self.fake.add_comment("acme/shop", number, "kim", command)
+    def react(self, number: int, content: str = "rocket") -> None:
+        """React to the comments of a pull request that nobody has reacted to."""
+        for comment in self.fake.list_comments("acme/shop", number):
+            comment.reactions = comment.reactions or [("kim", content)]
 
 
 @pytest.fixture
@@ -192,11 +209,10 @@ def test_one_job_catches_up_and_unknown_or_removed_stacks_wait_for_an_approval(
     assert "didn't show its whole plan" in report
     assert "terraform_data.database must be replaced" in posted
     assert "10.0.1.0/24" in shop.read_state("database")
-    github.confirm(2)
+    github.react(2)
     assert "Pull request 2: 1 to approve, 2 applied." in shop.run("apply", 2)
     assert "10.0.1.0/24" not in shop.read_state("database")
-    code = re.findall(r"foretell approve (\w+)", github.read(2)[-1])[0]
-    github.fake.add_comment("acme/shop", 2, "kim", f"foretell skip {code}")
+    github.react(2, "-1")
     assert "Pull request 2: 2 applied, 1 skipped." in shop.run("apply")
     check_removal(shop, github)
 
@@ -218,13 +234,40 @@ def check_removal(shop: Shop, github: GithubShop) -> None:
     output = shop.run("apply", 2)
     assert "has no pull request, so its changes aren't applied" in output
     assert "Pull request 4: 1 to approve.\nPull request 3: 2 to approve." in output
-    assert "has no signed plan" in github.read(4)[1]
-    assert "terraform_data.database will be destroyed" in github.read(3)[2]
-    github.confirm(3)
-    github.confirm(4)
+    assert "has no signed and unedited plan" in github.read(4)[1]
+    assert "terraform_data.database will be destroyed" in "".join(github.read(3)[2:])
+    github.react(3)
+    github.react(4)
     assert re.findall(r"(\w+): Destruction complete", shop.run("apply")) == ["app", "database"]
     assert "third" in shop.read_state("dns")
     assert "pushed" not in shop.read_state("network")
+
+
+def test_an_approval_is_used_once_and_whole(shop: Shop, github: GithubShop) -> None:
+    stacks, folder = shop.stacks, shop.stacks.folder.parent
+    absent, broken, state = folder / "absent", folder / "broken", stacks.states / "dev/dns.tfstate"
+    shop.append(DNS, OLD_FIREWALL)
+    stacks.apply(shop.program, "dev", ["dns"])
+    github.push()
+    before = state.read_text()
+    stacks.replace(DNS, OLD_FIREWALL, NEW_FIREWALL.replace("FOLDER", str(folder)))
+    github.open(1)
+    github.merge(1)
+
+    absent.touch()
+    assert "its plan differs from the approved one" in shop.run("apply", 2)
+    absent.rename(broken)
+    github.fake.faults.append(Fault("POST", "/statuses/", 403))
+    assert "GitHub refused POST" in shop.run("apply", 1)
+    assert state.read_text() == before
+    assert "The cloud is down." in shop.run("apply", 1)
+    broken.unlink()
+    assert "Applied: 1 added, 0 changed, 0 destroyed" in shop.run("apply")
+
+    state.write_text(before)
+    del github.fake.comments[github.fake.list_comments("acme/shop", 1)[1].id]
+    assert "an earlier run has used its approval" in shop.run("apply", 2)
+    assert state.read_text() == before
 
 
 def test_two_jobs_plan_a_new_environment_whose_sensitive_output_hides_nothing_from_a_rule(
@@ -297,11 +340,11 @@ def test_gitlab_applies_a_discovered_stack_in_a_new_workspace_despite_a_kill(
         fake.approve("foretell")
         fake.main, fake.merge = fake.head, dict.fromkeys(("merge_commit_sha", "squash_commit_sha"))
         command = "apply --allow-provisioners"
-        assert "approved before its plan was last updated" in shop.run(command, 2)
+        assert "approved before its plan was posted" in shop.run(command, 2)
         fake.approve("kim")
         fake.reviewer_states["kimberly"] = "requested_changes"
         assert "kimberly requested changes" in shop.run(command, 2)
-        assert sum("foretell approve" in note["body"] for note in fake.notes.values()) == 1
+        assert sum("reacts to this" in note["body"] for note in fake.notes.values()) == 1
         fake.reviewer_states.clear()
         os.mkfifo(fifo)
         with subprocess.Popen([FORETELL, *command.split()], stderr=subprocess.PIPE) as job:
@@ -310,8 +353,7 @@ def test_gitlab_applies_a_discovered_stack_in_a_new_workspace_despite_a_kill(
             job.kill()
         fifo.unlink()
         assert "an earlier apply was cut off" in shop.run(command, 2)
-        posted = list(fake.notes.values())[-1]["body"]
-        fake.add_note(re.findall(r"(?m)^foretell approve .*", posted)[0], 0, "kim")
+        fake.react(max(fake.notes), "kim", "rocket")
         assert "dns / dev / dns: Applied: 1 added, 0 changed" in shop.run(command)
         assert "left to apply" in shop.run(command)
     assert "second" in (stacks.states / "blue/terraform.tfstate").read_text()

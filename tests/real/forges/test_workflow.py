@@ -51,6 +51,6 @@ def test_the_action_chooses_the_command_for_each_event(
     run_job("push")
     applied = state.read_text()
     assert '"name":"db"' in applied.replace(" ", "")
-    pull.add_comment(REVIEWER, "foretell approve 0123abcd")
+    pull.add_comment(REVIEWER, "foretell apply")
     run_job("issue_comment")
     assert state.read_text() == applied

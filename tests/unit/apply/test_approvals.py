@@ -1,4 +1,4 @@
-"""Which records, reviews and commands approve a plan after the merge."""
+"""Which records, reviews and reactions approve a plan after the merge."""
 
 import random
 from collections.abc import Sequence
@@ -11,13 +11,12 @@ import pytest
 from foretell.apply.approvals import (
     Approvals,
     Discussion,
-    make_code,
     read_approvals,
     select_unfinished,
 )
-from foretell.apply.comments import WaitingPlan, format_plans_comment, format_progress_comment
+from foretell.apply.comments import WaitingPlan, format_plan_comment, format_progress_comment
 from foretell.apply.plan_record import _digest_stacks, attach_plan_record
-from foretell.apply.records import PlanRecord, RecordSigner
+from foretell.apply.records import ApplyRecord, Approval, PlanRecord, RecordSigner
 from foretell.apply.schedule import (
     ShownPlan,
     StackProgress,
@@ -27,10 +26,12 @@ from foretell.apply.schedule import (
 )
 from foretell.model.commit import CommitReport
 from foretell.model.pull_request import (
+    CommentReaction,
     MergedPullRequest,
     PullRequestComment,
     PullRequestReview,
     ReviewState,
+    Vote,
 )
 from foretell.terraform.plan.approval import LINEAGE
 from foretell.terraform.plan.fingerprint import (
@@ -39,8 +40,11 @@ from foretell.terraform.plan.fingerprint import (
     PlanDigests,
     digest_plan,
     digest_scope,
-    is_covered,
+    find_covering_plan,
+    make_fingerprint,
 )
+from foretell.terraform.plan.parse import parse
+from foretell.terraform.plan.plan import Change
 from tests.unit.report.golden_plans import ARGO, Scenario, make_invocation, make_target
 
 KEY = b"k" * 32
@@ -48,7 +52,6 @@ SIGNER = RecordSigner(KEY, "acme/shop", 7)
 PULL = MergedPullRequest(7, "author", "head", "merge")
 PLAN, OTHER_PLAN = PlanDigests(b"plan"), PlanDigests(b"other")
 RECORD = PlanRecord("head", True, {"db": PLAN, "app": None})
-CODE = make_code("app", OTHER_PLAN)
 APPROVED, REQUESTED, DISMISSED = ReviewState
 
 
@@ -56,8 +59,12 @@ def at(minute: int) -> datetime:
     return datetime(2026, 1, 1, tzinfo=UTC) + timedelta(minutes=minute)
 
 
-def comment(body: str, author: str = "bot", minute: int = 1, edited: int = 0) -> PullRequestComment:
-    return PullRequestComment(author, body, at(minute), at(edited or minute), author == "bot")
+def comment(body: str, minute: int = 1) -> PullRequestComment:
+    return PullRequestComment(minute, "bot", body, at(minute), is_edited=False)
+
+
+def react(author: str = "kim", vote: Vote = Vote.APPROVE, minute: int = 6) -> CommentReaction:
+    return CommentReaction(POSTED.id, author, vote, at(minute))
 
 
 def review(
@@ -67,28 +74,38 @@ def review(
 
 
 def decide(
-    comments: Sequence[PullRequestComment], reviews: Sequence[PullRequestReview] = (review(),)
+    comments: Sequence[PullRequestComment],
+    reviews: Sequence[PullRequestReview] = (review(),),
+    reactions: Sequence[CommentReaction] = (),
+    cutoff: int = 0,
 ) -> Approvals:
     discussion = Discussion.read(PULL, comments, SIGNER)
-    return read_approvals(discussion, reviews, discussion.list_candidates(reviews) - {"reader"})
+    writers = discussion.list_candidates([*reviews, *reactions]) - {"reader"}
+    return read_approvals(discussion, reviews, reactions, writers, at(cutoff))
 
 
 def report(state: StackState) -> str:
-    return format_progress_comment({"db": StackProgress(state)}, {}, SIGNER, "", 65_536)
+    return SIGNER.attach(ApplyRecord({}, StackProgress(state).is_finished, {}, {}), "the report")
 
 
-SIGNED = SIGNER.attach(RECORD, "the plan\n")
-WAITING = WaitingPlan("app", "it differs", ShownPlan(OTHER_PLAN, "+ a\n"))
-POSTED = comment(format_plans_comment([WAITING], SIGNER, "", 65_536), minute=5)
+SIGNED = SIGNER.attach(RECORD, "<!-- foretell 1a 2b -->\nthe plan\n```\n--> @\u200bkim <!--\n```\n")
+WAITING = WaitingPlan("app", 2, "it differs", ShownPlan(OTHER_PLAN, "+ a\n"))
+POSTED = comment(format_plan_comment(WAITING, SIGNER, "", 65_536), minute=5)
 
 
 def test_a_review_approves_the_complete_plans_but_no_destroy() -> None:
-    stored = f"<!-- foretell 1a 2b -->\n{SIGNED}".replace("\n", "\r\n").rstrip()
     reviews = [review("lee", REQUESTED), review("reader", REQUESTED), review("lee", DISMISSED)]
-    approvals = decide([comment(stored)], [*reviews, review()])
-    assert approvals.list_plans("db", is_removed=False) == [PLAN]
-    assert approvals.list_plans("app", is_removed=False) == []
-    assert approvals.list_plans("db", is_removed=True) == []
+    approvals = decide([comment(SIGNED)], [*reviews, review()])
+    assert approvals.select("db", is_removed=False) == [Approval("db", PLAN, 0)]
+    assert approvals.select("app", is_removed=False) == []
+    assert approvals.select("db", is_removed=True) == []
+
+
+@pytest.mark.parametrize("text", ["", *"\u200b\r\n \t\xa0\u2028\ufeff\0x", "\n\n"], ids=ascii)
+def test_no_character_of_a_signed_comment_can_be_added_or_removed(text: str) -> None:
+    positions = range(len(SIGNED) + 1)
+    bodies = {SIGNED[:n] + text + SIGNED[n if text else n + 1 :] for n in positions} - {SIGNED}
+    assert not list(SIGNER.find(PlanRecord, map(comment, bodies)))
 
 
 @pytest.mark.parametrize(
@@ -107,24 +124,15 @@ def test_a_review_approves_the_complete_plans_but_no_destroy() -> None:
 )
 def test_a_forged_or_replayed_record_approves_nothing(body: str) -> None:
     approvals = decide([comment(body)])
-    assert approvals.objection == "the pull request has no signed plan of its last commit"
+    assert (
+        approvals.objection == "the pull request has no signed and unedited plan of its last commit"
+    )
     assert not approvals.reviewed
 
 
 def test_an_earlier_plan_of_the_same_head_cannot_be_slipped_in() -> None:
     earlier = SIGNER.attach(PlanRecord("head", True, {"db": OTHER_PLAN}), "another plan")
     assert not decide([comment(earlier), comment(SIGNED)]).reviewed
-
-
-def test_a_copy_of_a_record_by_somebody_else_has_no_effect() -> None:
-    # The author replaces Foretell's comment with a copy, and approves with Foretell's token.
-    assert not decide([comment(SIGNED, "author")], [review("bot")]).reviewed
-    command = comment(f"foretell approve {CODE}", "bot", 6)
-    assert not decide([comment(POSTED.body, "author"), command]).confirmed
-    # A stranger can neither void the review, nor make a finished stack run again.
-    assert decide([comment(SIGNED), comment(SIGNED, "stranger", 9)]).reviewed
-    started, done = report(StackState.PENDING), report(StackState.APPLIED)
-    assert Discussion.read(PULL, [comment(started, "stranger"), comment(done)], SIGNER).is_complete
 
 
 @pytest.mark.parametrize(
@@ -136,45 +144,41 @@ def test_a_copy_of_a_record_by_somebody_else_has_no_effect() -> None:
         ([review(), review(state=DISMISSED)], "no other person"),
         ([review(), review("lee", REQUESTED, "earlier")], "lee requested changes"),
         ([review(commit="earlier")], "before its last commit"),
-        ([review(minute=0)], "before its plan was last updated"),
+        ([review(minute=0)], "before its plan was posted"),
+        ([review(minute=1)], "before its plan was posted"),
     ],
 )
 def test_reviews_that_do_not_approve(reviews: list[PullRequestReview], objection: str) -> None:
     approvals = decide([comment(SIGNED)], reviews)
-    assert objection in approvals.explain_refusal("db", is_removed=False)
+    assert objection in approvals.explain_refusal("db", 0, is_removed=False)
     assert not approvals.reviewed
 
 
 def test_a_failed_check_or_a_later_plan_voids_the_review() -> None:
     failed = SIGNER.attach(PlanRecord("head", False, RECORD.stacks), "denied")
     assert not decide([comment(failed)]).reviewed
-    assert not decide([comment(SIGNED, edited=3)]).reviewed
+    assert not decide([comment(SIGNED, minute=3)]).reviewed
 
 
-def test_a_command_approves_or_skips_the_plan_that_it_names() -> None:
-    assert f"foretell approve {CODE}\n" in POSTED.body
-    command = comment(f"foretell approve 00000000 {CODE}\r\nLooks good.", "kim", 6)
-    assert decide([POSTED, command]).confirmed == [("app", OTHER_PLAN)]
-    approvals = decide([POSTED, comment(f"Foretell skip {CODE}", "kim", 6)])
+def test_a_comment_that_was_edited_and_restored_approves_nothing() -> None:
+    approvals = decide([replace(item, is_edited=True) for item in (comment(SIGNED), POSTED)])
+    assert (approvals.reviewed, approvals.pending) == ({}, [])
+
+
+def test_a_reaction_approves_or_skips_the_posted_plan() -> None:
+    assert decide([POSTED], [], [react()]).confirmed == [Approval("app", OTHER_PLAN, 2)]
+    approvals = decide([POSTED], [], [react(vote=Vote.SKIP)])
     assert (approvals.skipped, approvals.confirmed) == ({"app": "kim"}, [])
+    others = [react(author, vote) for author in ("author", "reader", "bot") for vote in Vote]
+    approvals = decide([POSTED], [], others)
+    assert (approvals.skipped, approvals.confirmed) == ({}, [])
+    assert approvals.is_pending("app", OTHER_PLAN, 2)
 
 
-@pytest.mark.parametrize(
-    ("posted", "command"),
-    [
-        (POSTED, comment(f"foretell approve {CODE}", "author", 6)),
-        (POSTED, comment(f"foretell approve {CODE}", "reader", 6)),
-        (POSTED, comment(f"foretell approve {CODE}", "bot", 6)),
-        (POSTED, comment(f"foretell approve {CODE}", "kim", 4)),
-        (POSTED, comment(f"foretell approve {CODE}", "kim", 6, edited=7)),
-        (POSTED, comment(f"> foretell approve {CODE}\n\nNo!", "kim", 6)),
-        (POSTED, comment(f"foretell approve {CODE} would be a mistake", "kim", 6)),
-        (POSTED, comment(f"foretell approve {make_code('app', PLAN)}", "kim", 6)),
-        (replace(POSTED, updated_at=at(7)), comment(f"foretell approve {CODE}", "kim", 6)),
-    ],
-)
-def test_commands_that_do_not_approve(posted: PullRequestComment, command) -> None:
-    assert decide([posted, command]).confirmed == []
+def test_approvals_expire_and_the_plan_is_posted_again() -> None:
+    assert "has expired" in decide([comment(SIGNED)], cutoff=3).objection
+    approvals = decide([comment(SIGNED), POSTED], [review()], [react()], cutoff=7)
+    assert (approvals.reviewed, approvals.confirmed, approvals.pending) == ({}, [], [])
 
 
 def test_the_record_of_hundreds_of_stacks_fits_and_the_text_is_cut() -> None:
@@ -200,24 +204,49 @@ def test_a_stack_whose_config_changes_is_recorded_once(tmp_path: Path) -> None:
     assert names == [f"{plan.deployment_slug} / prod / eu"]
 
 
-def test_only_the_remainder_of_a_plan_in_the_same_scope_is_covered() -> None:
-    def make(changes: str, **scope: str) -> Fingerprint:
+def test_a_part_of_a_plan_is_covered_only_as_the_remainder_of_an_apply() -> None:
+    def make(changes: str, resources: str = "ab", **scope: str) -> Fingerprint:
         digests = {name.lower(): ChangeFingerprint(name, "create", name, {}) for name in changes}
-        return Fingerprint(digests, digest_scope({"file a": "1", LINEAGE: "one", **scope}, KEY))
+        scope = digest_scope({"file a": "1", LINEAGE: "one", **scope}, KEY)
+        return Fingerprint(digests, scope, resources)
 
-    approved = [digest_plan("approved", make("ab"))]
-    assert is_covered(approved, "new", make("b"), KEY)
-    assert not is_covered(approved, "new", make("B"), KEY)
-    assert not is_covered(approved, "new", make("bc"), KEY)
-    assert not is_covered(approved, "new", make("b", **{"file a": "2"}), KEY)
-    assert not is_covered(approved, "new", make("b", **{LINEAGE: "two"}), KEY)
-    assert is_covered([digest_plan("first", make("ab", **{LINEAGE: ""}))], "new", make("b"), KEY)
-    assert not is_covered([digest_plan("approved", None)], "new", make("b"), KEY)
+    def remains(begun: PlanDigests, rest: Fingerprint) -> bool:
+        return find_covering_plan([], begun, "new", rest, KEY) == begun
+
+    approved = digest_plan("approved", make("ab"))
+    assert find_covering_plan([approved], None, "approved", make("ab"), KEY) == approved
+    assert not find_covering_plan([approved], None, "new", make("b"), KEY)
+    assert not find_covering_plan([approved], OTHER_PLAN, "new", make("b"), KEY)
+    assert remains(approved, make("b"))
+    assert not remains(approved, make("b", "b"))
+    assert not remains(approved, make("B"))
+    assert not remains(approved, make("bc"))
+    assert not remains(approved, make("b", "ab", **{"file a": "2"}))
+    assert not remains(approved, make("b", "ab", **{LINEAGE: "two"}))
+    assert remains(digest_plan("first", make("ab", "ab", **{LINEAGE: ""})), make("b"))
+    assert not remains(digest_plan("approved", None), make("b"))
+
+
+def test_a_resource_that_drops_out_of_a_plan_does_not_count_as_applied() -> None:
+    def make(**actions: str) -> Fingerprint:
+        changes = (
+            Change(name, (action,), after=None if action == "delete" else {})
+            for name, action in actions.items()
+        )
+        plan = parse(b'{"format_version": "1.2", "planned_values": {}}')
+        return make_fingerprint(replace(plan, changes=tuple(changes)), KEY)
+
+    begun = digest_plan("approved", make(old="delete", new="create"))
+    assert find_covering_plan([], begun, "rest", make(new="create"), KEY)
+    assert find_covering_plan([], begun, "rest", make(old="delete", new="no-op"), KEY)
+    assert not find_covering_plan([], begun, "rest", make(old="delete"), KEY)
 
 
 def test_old_pull_requests_without_a_record_are_left_alone() -> None:
     def select(*bodies: str) -> list[int]:
-        return select_unfinished([Discussion.read(PULL, [comment(b)], SIGNER) for b in bodies])
+        pulls = {replace(PULL, number=n): [comment(body)] for n, body in enumerate(bodies)}
+        discussions = [Discussion.read(pull, comments, SIGNER) for pull, comments in pulls.items()]
+        return [discussion.pull.number for discussion in select_unfinished(discussions)]
 
     done, failed = report(StackState.APPLIED), report(StackState.FAILED)
     assert select("", "") == [0]
@@ -238,7 +267,8 @@ def test_an_unfinished_stack_holds_up_only_its_downstream() -> None:
 def test_a_long_report_keeps_its_record_and_its_failures() -> None:
     outcomes = {f"{n:0200}": StackProgress(StackState.APPLIED, "1 added") for n in range(500)}
     outcomes["db"] = StackProgress(StackState.FAILED, "```\n@kim")
-    body = format_progress_comment(outcomes, {}, SIGNER, "", 16_000)
+    record = ApplyRecord({name: outcomes[name] for name in outcomes.keys() - {"db"}}, False, {}, {})
+    body = SIGNER.attach(record, format_progress_comment(outcomes, record, "", 16_000))
     assert len(body) <= 16_000
     assert "| db | ❌ Failed |" in body
     assert "````\n```\n@kim\n````" in body

@@ -1,12 +1,12 @@
 """Which pull requests a run finds, and what it remembers for the next one. No Terraform runs."""
 
 import asyncio
-import re
 import subprocess
 from collections.abc import Collection
 from dataclasses import dataclass, field, replace
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from functools import partial
+from itertools import count
 from pathlib import Path
 from typing import Any
 
@@ -21,10 +21,12 @@ from foretell.apply.stacks import ComparedStacks, describe_result
 from foretell.errors import Forbidden
 from foretell.forges.history import BranchTip
 from foretell.model.pull_request import (
+    CommentReaction,
     MergedPullRequest,
     PullRequestComment,
     PullRequestReview,
     ReviewState,
+    Vote,
 )
 from foretell.terraform.apply.approved import ApplyPermit
 from foretell.terraform.apply.operations import Operation
@@ -34,6 +36,8 @@ from foretell.terraform.terragrunt.copy import EXCLUDED
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 APPLIED = StackProgress(StackState.APPLIED)
+FAILED = StackProgress(StackState.FAILED, is_state_saved=True)
+IDS = count()
 make_signer = partial(RecordSigner, b"k" * 32, "acme/shop")
 
 
@@ -45,24 +49,31 @@ class Killed(BaseException):
 class Thread:
     """Implements `Comments`."""
 
-    comments: list[PullRequestComment] = field(default_factory=list)
+    comments: dict[int, PullRequestComment] = field(default_factory=dict)
+    reactions: list[CommentReaction] = field(default_factory=list)
     is_locked: bool = False
 
     async def list_own_comments(self) -> dict[int, str]:
-        return {id: comment.body for id, comment in enumerate(self.comments) if comment.is_own}
+        return {id: comment.body for id, comment in self.comments.items()}
 
     async def create(self, body: str) -> int:
         if self.is_locked:
             raise Forbidden("the conversation is locked")
-        self.comments.append(PullRequestComment("bot", body, NOW, NOW, True))
-        return len(self.comments) - 1
+        id = next(IDS)
+        self.comments[id] = PullRequestComment(id, "bot", body, NOW - timedelta(seconds=1), False)
+        return id
 
     async def update(self, comment_id: int, body: str) -> None:
-        self.comments[comment_id] = replace(self.comments[comment_id], body=body)
+        self.comments[comment_id] = replace(self.comments[comment_id], body=body, is_edited=True)
 
-    def confirm(self) -> None:
-        command = re.findall(r"(?m)^foretell approve .*", self.comments[-1].body)[0]
-        self.comments.append(PullRequestComment("kim", command, NOW, NOW, False))
+    def find(self, text: str) -> PullRequestComment:
+        return [comment for comment in self.comments.values() if text in comment.body][-1]
+
+    def confirm(self, author: str = "kim") -> None:
+        self.reactions.append(CommentReaction(self.find("reacts").id, author, Vote.APPROVE, NOW))
+
+    def delete_report(self) -> None:
+        del self.comments[self.find("Foretell Apply").id]
 
 
 @dataclass(frozen=True)
@@ -80,8 +91,13 @@ class Project:
     pulls: list[MergedPullRequest] = field(default_factory=list)
     changes: list[Collection[str]] = field(default_factory=lambda: [()])
     threads: dict[int, Thread] = field(default_factory=dict)
+    receipts: set[tuple[str, str]] = field(default_factory=set)
     comparisons: int = 0
     job_url: str = ""
+
+    @property
+    def history(self) -> "Project":
+        return self
 
     async def merge(self, *stacks: str, is_planned: bool = True) -> Thread:
         number = len(self.changes)
@@ -97,16 +113,19 @@ class Project:
         """Run the job, and return the states by pull request. Without `result`, it's killed."""
 
         async def apply_stack(target: Any, permit: ApplyPermit) -> StackProgress | ShownPlan:
-            if (plan := PlanDigests(permit.cut_off_apply.encode())) not in permit.approved:
+            if result and result.state is StackState.UP_TO_DATE:
+                return result
+            plan = PlanDigests(permit.cut_off_apply.encode())
+            if plan not in (*permit.approved, permit.begun):
                 return ShownPlan(plan, f"+ {target.name}")
-            await permit.announce()
+            await permit.announce(plan)
             if result is None:
                 raise Killed
             return result
 
         fake: Any = self
         tip = BranchTip("acme/shop", "main", self.commits[len(self.changes) - 1])
-        merges = await MergeFinder(fake, fake, tip, make_signer, print).find()
+        merges = await MergeFinder(fake, fake, tip, make_signer, NOW, print).find()
         reports = await ApplyRun(fake, merges, apply_stack, print, asyncio.Event()).execute()
         return {n: [item.state for item in report.values()] for n, report in reports.items()}
 
@@ -124,7 +143,16 @@ class Project:
         return self.pulls
 
     async def list_comments(self, number: int) -> list[PullRequestComment]:
-        return list(self.threads[number].comments)
+        return list(self.threads[number].comments.values())
+
+    async def list_reactions(self, number: int, comment_id: int) -> list[CommentReaction]:
+        return [item for item in self.threads[number].reactions if item.comment_id == comment_id]
+
+    async def add_receipt(self, commit: str, receipt: str) -> None:
+        self.receipts.add((commit, receipt))
+
+    async def list_receipts(self, commit: str) -> set[str]:
+        return {receipt for other, receipt in self.receipts if other == commit}
 
     async def list_reviews(self, pull: MergedPullRequest) -> list[PullRequestReview]:
         return [PullRequestReview("kim", ReviewState.APPROVED, "head", NOW)]
@@ -189,11 +217,41 @@ async def test_each_apply_that_is_cut_off_needs_a_new_approval(project: Project)
         with pytest.raises(Killed):
             await project.apply(None)
         assert await project.apply() == await project.apply() == {1: ["Needs approval"]}
-        assert "an earlier apply was cut off" in thread.comments[-1].body
+        assert "an earlier apply was cut off" in thread.find("reacts").body
         thread.confirm()
-    failure = StackProgress(StackState.FAILED, is_state_saved=True)
-    assert await project.apply(failure) == {1: ["Failed"]}
+    assert await project.apply(FAILED) == await project.apply(FAILED) == {1: ["Failed"]}
     assert await project.apply() == {1: ["Applied"]}
+
+
+@pytest.mark.parametrize("state", [StackState.APPLIED, StackState.UP_TO_DATE, StackState.FAILED])
+async def test_deleting_the_report_revives_no_approval(project: Project, state: StackState) -> None:
+    thread = await project.merge("db")
+    for _ in ("a review", "two reactions", "two more"):
+        assert await project.apply(StackProgress(state, is_state_saved=True)) == {1: [state]}
+        thread.delete_report()
+        assert await project.apply() == {1: ["Needs approval"]}
+        assert "an earlier run has used its approval" in thread.find("Foretell Apply").body
+        thread.confirm("kim")
+        thread.confirm("lee")
+
+
+@pytest.mark.parametrize("state", [StackState.APPLIED, StackState.UP_TO_DATE])
+async def test_an_earlier_report_revives_no_approval(project: Project, state: StackState) -> None:
+    thread = await project.merge("db")
+    await project.apply(FAILED)
+    report = thread.find("Foretell Apply")
+    assert await project.apply(StackProgress(state)) == {1: [state]}
+    await thread.update(report.id, report.body)
+    assert await project.apply() == {1: ["Needs approval"]}
+
+
+async def test_hiding_a_newer_pull_request_revives_no_approval(project: Project) -> None:
+    older, newer = await project.merge("db"), await project.merge("db")
+    await project.merge("dns")
+    assert await project.apply() == {1: ["Skipped"], 2: ["Applied"], 3: ["Applied"]}
+    older.delete_report()
+    newer.comments.clear()
+    assert await project.apply() == {1: ["Needs approval"]}
 
 
 async def test_a_newer_pull_request_inherits_a_state_that_may_be_incomplete(

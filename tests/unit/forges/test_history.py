@@ -2,13 +2,17 @@
 
 import httpx
 
+from foretell.apply.records import PlanRecord, RecordSigner
+from foretell.forges.comment import CommentWriter
 from foretell.forges.gitea.history import GiteaHistory
 from foretell.forges.github.auth import TokenAuth
 from foretell.forges.github.client import Github
+from foretell.forges.github.comment import was_edited
 from foretell.forges.github.history import GithubHistory
+from foretell.forges.gitlab.ci import GitlabProject
 from foretell.forges.gitlab.client import Gitlab
 from foretell.forges.gitlab.history import GitlabHistory
-from foretell.model.pull_request import MergedPullRequest
+from foretell.model.pull_request import MergedPullRequest, Vote
 from foretell.system.http import HttpClient, HttpOptions
 from foretell.testing.agents import FakeRateLimiter
 from foretell.testing.clock import ManualClock
@@ -38,7 +42,36 @@ async def test_only_the_comments_of_its_account_are_its_own() -> None:
     async with open_client(fake) as github, HttpClient(f"{API}/api/v4", options) as http:
         project = f"projects/{gitlab.PROJECT}"
         for history in (GithubHistory(github, REPO), GitlabHistory(Gitlab(http), project)):
-            assert [comment.is_own for comment in await history.list_comments(7)] == [True, False]
+            assert [item.author for item in await history.list_comments(7)] == ["foretell[bot]"]
+
+
+async def test_gitlab_keeps_a_signed_note_and_tells_a_reaction_from_an_edit() -> None:
+    fake, signer = gitlab.FakeGitlab(""), RecordSigner(b"k" * 32, "acme/shop", gitlab.IID)
+    body = signer.attach(PlanRecord("head", True, {}), "marker\r\n/merge \n\n")
+    options = HttpOptions({"PRIVATE-TOKEN": gitlab.TOKEN}, transport=httpx.ASGITransport(fake.app))
+    async with HttpClient(f"{API}/api/v4", options) as http:
+        project = GitlabProject(Gitlab(http), f"projects/{gitlab.PROJECT}", "")
+        writer = CommentWriter(project.get_comments(gitlab.IID), "marker", is_signed=True)
+        id = await writer.write(None, lambda _: body)
+        assert id
+        fake.notes[id]["created_at"] = "2026-01-01T00:00:00.000Z"
+        for name in ("thumbsup", "rocket", "thumbsdown"):
+            fake.react(id, "kim", name)
+        reactions = await project.history.list_reactions(gitlab.IID, id)
+        assert [reaction.vote for reaction in reactions] == [Vote.APPROVE, Vote.SKIP]
+        [note] = await project.history.list_comments(gitlab.IID)
+        assert (note.body, note.is_edited, fake.quick_actions) == (body, False, [])
+        assert await writer.write(None, lambda _: body) == id
+        fake.edit_note(id, body)
+        assert (await project.history.list_comments(gitlab.IID))[0].is_edited
+        assert [await writer.write(None, lambda _: body)] == list(fake.notes) != [id]
+
+
+def test_a_hidden_comment_or_an_attachment_counts_as_edited() -> None:
+    comment = dict.fromkeys(("created_at", "updated_at"), "2026-01-01T00:00:00Z")
+    assert not was_edited({**comment, "minimized": None, "assets": []})
+    assert was_edited({**comment, "minimized": {"reason": "outdated"}})
+    assert was_edited({**comment, "assets": [{"name": "plan.png"}]})
 
 
 async def test_reviews_on_gitea_have_pages_but_no_link() -> None:

@@ -24,6 +24,7 @@ from foretell.forges.pipeline import retry_request
 from foretell.forges.registry import open_repository
 from foretell.system.settings import make_agent_settings, read_settings
 from foretell.terraform.apply.operations import RunControl
+from foretell.terraform.local.settings import TerraformSettings
 from foretell.terraform.local.side import read_repository_key
 
 
@@ -42,7 +43,8 @@ class MergedApplyOptions:
 async def apply_merged(options: MergedApplyOptions) -> int:
     """Apply the pull requests, and return the exit code. Raises ForetellError."""
     settings = read_settings()
-    key = read_repository_key(make_agent_settings(settings, trusted=True))
+    agent_settings = make_agent_settings(settings, trusted=True)
+    key = read_repository_key(agent_settings)
     if key is None:
         raise InvalidRequest(
             "to apply merged pull requests, set FORETELL_PLAN_KEY as in the job that plans them. "
@@ -58,7 +60,12 @@ async def apply_merged(options: MergedApplyOptions) -> int:
         tip = await retry_request(partial(client.history.get_tip, options.branch))
         repository = MergedRepository(root, await read_origin(root), paths, runner)
         make_signer = partial(RecordSigner, key.encode(), tip.repository, scope=scope)
-        finder = MergeFinder(client.history, repository, tip, make_signer, log, options.deployment)
+        cutoff = runner.clock.now() - timedelta(
+            days=agent_settings.get(TerraformSettings).approval_days
+        )
+        finder = MergeFinder(
+            client.history, repository, tip, make_signer, cutoff, log, options.deployment
+        )
         if not (merges := await finder.find()):
             typer.echo(f"No pull request of {tip.branch} has a stack left to apply.")
             return 0

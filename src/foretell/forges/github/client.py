@@ -125,7 +125,7 @@ class Github:
         while True:
             response = await self._request("GET", repository, path, params=query)
             content = response.json()
-            items = content[list_key] if list_key else content
+            items = content[list_key] if list_key else content or ()  # Gitea sends null for []
             for item in items:
                 yield item
             count += len(items)

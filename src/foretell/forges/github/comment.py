@@ -25,6 +25,9 @@ class GithubComments:
             if is_written_by(comment, author)
         }
 
+    async def is_edited(self, comment_id: int) -> bool:
+        return was_edited(await self.github.get(self.repository, f"issues/comments/{comment_id}"))
+
     async def create(self, body: str) -> int:
         path = f"issues/{self.pr_number}/comments"
         comment = await self.github.post(self.repository, path, {"body": body})
@@ -35,6 +38,15 @@ class GithubComments:
 
     async def delete(self, comment_id: int) -> None:
         await self.github.delete(self.repository, f"issues/comments/{comment_id}")
+
+
+def was_edited(comment: Any) -> bool:
+    """Return whether a comment has changed after the second in which it was posted.
+
+    That includes hiding it on GitHub, and attaching a file on Gitea.
+    """
+    is_updated = comment["updated_at"] != comment["created_at"]
+    return bool(is_updated or comment.get("minimized") or comment.get("assets"))
 
 
 def is_written_by(comment: Any, author: Author) -> bool:

@@ -1,6 +1,6 @@
 """Read merged pull requests (REST docs, "Pull requests", "Pull request reviews", "Branches")."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from typing import Any, Final
@@ -9,13 +9,15 @@ from urllib.parse import quote
 from foretell.errors import NotFound
 from foretell.forges.github.auth import GithubRepository
 from foretell.forges.github.client import Github
-from foretell.forges.github.comment import is_written_by
+from foretell.forges.github.comment import is_written_by, was_edited
 from foretell.forges.history import MAX_MERGED, BranchTip
 from foretell.model.pull_request import (
+    CommentReaction,
     MergedPullRequest,
     PullRequestComment,
     PullRequestReview,
     ReviewState,
+    Vote,
 )
 
 _STATES: Final = {
@@ -24,6 +26,7 @@ _STATES: Final = {
     "REQUEST_CHANGES": ReviewState.CHANGES_REQUESTED,  # Gitea's name
     "DISMISSED": ReviewState.DISMISSED,
 }
+_VOTES: Final = {"rocket": Vote.APPROVE, "-1": Vote.SKIP}
 
 
 @dataclass(frozen=True)
@@ -57,13 +60,27 @@ class GithubHistory:
         own = await self.github.get_author()
         return [
             PullRequestComment(
+                comment["id"],
                 read_login(comment),
                 comment["body"] or "",
                 datetime.fromisoformat(comment["created_at"]),
-                datetime.fromisoformat(comment["updated_at"]),
-                is_written_by(comment, own),
+                was_edited(comment),
             )
             async for comment in self.github.paginate(self.repository, f"issues/{number}/comments")
+            if is_written_by(comment, own)
+        ]
+
+    async def list_reactions(self, number: int, comment_id: int) -> Sequence[CommentReaction]:
+        path = f"issues/comments/{comment_id}/reactions"
+        return [
+            CommentReaction(
+                comment_id,
+                read_login(reaction),
+                _VOTES[reaction["content"]],
+                datetime.fromisoformat(reaction["created_at"]),
+            )
+            async for reaction in self.github.paginate(self.repository, path)
+            if reaction["content"] in _VOTES
         ]
 
     async def list_reviews(self, pull: MergedPullRequest) -> Sequence[PullRequestReview]:
@@ -80,6 +97,19 @@ class GithubHistory:
 
     async def can_write(self, login: str, number: int) -> bool:
         return await has_write_access(self.github, self.repository, login)
+
+    async def add_receipt(self, commit: str, receipt: str) -> None:
+        """Add a commit status. Unlike a check run, it can't be updated."""
+        status = {"context": receipt, "state": "success"}
+        await self.github.post(self.repository, f"statuses/{commit}", status)
+
+    async def list_receipts(self, commit: str) -> Collection[str]:
+        # On Gitea, a branch or tag named like the commit would hide `commits/SHA/statuses`, and
+        # only an order by index is the same for each page. GitHub ignores `sort`.
+        statuses = self.github.paginate(
+            self.repository, f"statuses/{commit}", {"sort": "leastindex"}
+        )
+        return {status["context"] async for status in statuses}
 
     def _make_query(self, branch: str) -> Mapping[str, str]:
         return {"base": branch, "sort": "updated", "direction": "desc"}
@@ -100,5 +130,5 @@ async def has_write_access(github: Github, repository: GithubRepository, login: 
 
 
 def read_login(item: Any) -> str:
-    """Return the author of a pull request, comment or review, or "" for a deleted account."""
+    """Return the author of an item such as a comment, or "" for a deleted account."""
     return str((item.get("user") or {}).get("login", ""))

@@ -1,6 +1,5 @@
 """A client for GitLab's REST API. Source: GitLab docs, "REST API", "Notes API", "Issues API"."""
 
-import re
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
@@ -10,9 +9,8 @@ from typing import Any
 from foretell.errors import NotFound, RateLimited, Unavailable
 from foretell.forges.errors import make_status_error
 from foretell.forges.issue import Issue
+from foretell.report.markdown.escape import escape_quick_actions
 from foretell.system.http import HttpClient, Response
-
-_QUICK_ACTION = re.compile(r"^\r*/", re.MULTILINE)
 
 TOKEN_HINT = "an access token with the role Developer and the scope api"
 _DEFAULT_WAIT_SECONDS = 60
@@ -74,13 +72,23 @@ class Notes:
             if note["author"]["id"] == user["id"]
         }
 
+    async def is_edited(self, comment_id: int) -> bool:
+        """Ask the GraphQL API, because a reaction also changes the REST API's `updated_at`."""
+        query = f'{{ note(id: "gid://gitlab/Note/{comment_id}") {{ lastEditedBy {{ id }} }} }}'
+        content = (await self.gitlab.send("POST", "../graphql", {"query": query})).json()
+        if "errors" in content:
+            raise Unavailable(
+                f"GitLab cannot say who edited note {comment_id}: {content['errors']}"
+            )
+        return bool(content["data"]["note"] != {"lastEditedBy": None})
+
     async def create(self, body: str) -> int:
-        response = await self.gitlab.send("POST", self.path, {"body": _escape_quick_actions(body)})
+        response = await self.gitlab.send("POST", self.path, {"body": escape_quick_actions(body)})
         return int(response.json()["id"])
 
     async def update(self, comment_id: int, body: str) -> None:
         path = f"{self.path}/{comment_id}"
-        await self.gitlab.send("PUT", path, {"body": _escape_quick_actions(body)})
+        await self.gitlab.send("PUT", path, {"body": escape_quick_actions(body)})
 
     async def delete(self, comment_id: int) -> None:
         with suppress(NotFound):
@@ -100,11 +108,11 @@ class GitlabIssues:
         return [_read_issue(item) async for item in items]
 
     async def create(self, title: str, body: str) -> Issue:
-        fields = {"title": title, "description": _escape_quick_actions(body)}
+        fields = {"title": title, "description": escape_quick_actions(body)}
         return _read_issue((await self.gitlab.send("POST", self.path, fields)).json())
 
     async def update(self, number: int, title: str, body: str) -> None:
-        fields = {"title": title, "description": _escape_quick_actions(body)}
+        fields = {"title": title, "description": escape_quick_actions(body)}
         await self.gitlab.send("PUT", f"{self.path}/{number}", fields)
 
     async def close(self, number: int) -> None:
@@ -113,8 +121,3 @@ class GitlabIssues:
 
 def _read_issue(item: Any) -> Issue:
     return Issue(item["iid"], item["description"] or "", item["web_url"])
-
-
-def _escape_quick_actions(body: str) -> str:
-    """Put a zero-width space before lines such as `/merge`, which GitLab runs as commands."""
-    return _QUICK_ACTION.sub("\u200b/", body)

@@ -1,24 +1,28 @@
 """Read merged merge requests.
 
-Source: GitLab docs, "Merge requests API", "Merge request approvals API" and "Project members API".
+Source: GitLab docs, "Merge requests API", "Merge request approvals API", "Project members API",
+"Emoji reactions API" and "Commits API".
 """
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from typing import Any, Final
 from urllib.parse import quote
 
-from foretell.forges.gitlab.client import Gitlab
+from foretell.forges.gitlab.client import Gitlab, Notes
 from foretell.forges.history import MAX_MERGED, BranchTip
 from foretell.model.pull_request import (
+    CommentReaction,
     MergedPullRequest,
     PullRequestComment,
     PullRequestReview,
     ReviewState,
+    Vote,
 )
 
 _DEVELOPER: Final = 30
+_VOTES: Final = {"rocket": Vote.APPROVE, "thumbsdown": Vote.SKIP}
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,16 +53,30 @@ class GitlabHistory:
 
     async def list_comments(self, number: int) -> Sequence[PullRequestComment]:
         own = (await self.gitlab.send("GET", "user")).json()
+        notes = Notes(self.gitlab, f"{self.path}/merge_requests/{number}/notes")
         return [
             PullRequestComment(
+                note["id"],
                 note["author"]["username"],
                 note["body"],
                 datetime.fromisoformat(note["created_at"]),
-                datetime.fromisoformat(note["updated_at"]),
-                note["author"]["id"] == own["id"],
+                note["updated_at"] != note["created_at"] and await notes.is_edited(note["id"]),
             )
             for note in await self._list_notes(number)
-            if not note["system"]
+            if not note["system"] and note["author"]["id"] == own["id"]
+        ]
+
+    async def list_reactions(self, number: int, comment_id: int) -> Sequence[CommentReaction]:
+        path = f"{self.path}/merge_requests/{number}/notes/{comment_id}/award_emoji"
+        return [
+            CommentReaction(
+                comment_id,
+                emoji["user"]["username"],
+                _VOTES[emoji["name"]],
+                datetime.fromisoformat(emoji["created_at"]),
+            )
+            async for emoji in self.gitlab.paginate(path)
+            if emoji["name"] in _VOTES
         ]
 
     async def list_reviews(self, pull: MergedPullRequest) -> Sequence[PullRequestReview]:
@@ -90,6 +108,18 @@ class GitlabHistory:
         members = self.gitlab.paginate(f"{self.path}/members/all", query=login)
         levels = [member["access_level"] async for member in members if member["username"] == login]
         return max(levels, default=0) >= _DEVELOPER
+
+    async def add_receipt(self, commit: str, receipt: str) -> None:
+        """Comment on the commit. Maintainers can delete that, but GitLab has no better place.
+
+        A status on a protected branch would need a token that may merge into it.
+        """
+        path = f"{self.path}/repository/commits/{commit}/comments"
+        await self.gitlab.send("POST", path, {"note": receipt})
+
+    async def list_receipts(self, commit: str) -> Collection[str]:
+        path = f"{self.path}/repository/commits/{commit}/comments"
+        return {comment["note"] async for comment in self.gitlab.paginate(path)}
 
     async def _get(self, path: str, **params: str) -> Any:
         return (await self.gitlab.send("GET", self.path + path, params=params)).json()

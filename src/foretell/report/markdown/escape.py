@@ -21,6 +21,7 @@ _AUTOLINK = re.compile(
     rf"(@|#|!(?=\d)|:(?=//|{_EMOJI})|\bwww(?=\.)|\bGH-(?=\d)|\[(?=\[)|^(?=\[))", re.IGNORECASE
 )
 _BACKTICK_RUNS = re.compile(r"`{3,}")
+_QUICK_ACTION = re.compile(r"^\r*/", re.MULTILINE)
 
 
 def truncate_lines(text: str, limit: int) -> str:
@@ -33,8 +34,16 @@ def truncate_lines(text: str, limit: int) -> str:
 
 
 def normalize_body(body: str) -> str:
-    """Return a comment's text without the characters that may change on the way to a forge."""
-    return body.replace("\r", "").replace("\u200b", "").strip()
+    """Return a comment's text in a form that every forge stores unchanged.
+
+    GitLab drops carriage returns and trailing whitespace. Gitea changes nothing.
+    """
+    return escape_quick_actions(body.replace("\r", "").strip())
+
+
+def escape_quick_actions(body: str) -> str:
+    """Put a zero-width space before lines such as `/merge`, which GitLab runs as commands."""
+    return _QUICK_ACTION.sub("\u200b/", body)
 
 
 def format_code_block(text: str, language: str = "") -> str:

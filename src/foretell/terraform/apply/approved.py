@@ -49,7 +49,7 @@ from foretell.terraform.plan.fingerprint import (
     compare_scopes,
     digest_plan,
     digest_scope,
-    is_covered,
+    find_covering_plan,
     make_fingerprint,
 )
 from foretell.terraform.plan.hash import EMPTY_HASH, hash_plan, select_hashed_changes
@@ -68,13 +68,15 @@ _WORKSPACES: Final = "terraform.tfstate.d"
 class ApplyPermit:
     """The `approved` plans of a stack. `announce` is awaited just before one of them is applied.
 
+    Each is applied only as a whole. The rest of `begun`, whose apply has failed, is approved too.
     `cut_off_apply` identifies an earlier apply that may have created resources without saving them.
     It's a part of the plan's scope, so only a plan that was made after that apply matches.
     """
 
     approved: Sequence[PlanDigests]
+    begun: PlanDigests | None
     cut_off_apply: str
-    announce: Callable[[], Awaitable[None]]
+    announce: Callable[[PlanDigests], Awaitable[None]]
 
 
 @dataclass(frozen=True, slots=True, repr=False)
@@ -251,10 +253,10 @@ class _ApprovalReviewer:
         if not self.apply.allows_provisioners:
             self._check_provisioners(plan)
         if self.apply.merged:  # last, so that nobody is asked to approve what can't be applied
-            self._check_digests(self.apply.merged.permit, plan, read_lineage(plan_file))
-            await self.apply.merged.permit.announce()
+            permit = self.apply.merged.permit
+            await permit.announce(self._check_digests(permit, plan, read_lineage(plan_file)))
 
-    def _check_digests(self, permit: ApplyPermit, plan: ParsedPlan, lineage: str) -> None:
+    def _check_digests(self, permit: ApplyPermit, plan: ParsedPlan, lineage: str) -> PlanDigests:
         assert self.apply.stack is not None, "a pull request's stack is in git"
         key, rules = self.apply.plan_key, self.masker.rules
         scope = make_scope(plan, self.apply.stack.scope, self.installation, lineage)
@@ -262,10 +264,14 @@ class _ApprovalReviewer:
             scope = {**scope, "apply that was cut off": permit.cut_off_apply}
         approval = compute_approval(plan, key, scope)
         fingerprint = make_fingerprint(plan, key, rules, scope)
-        if not is_covered(permit.approved, approval, fingerprint, key):
-            digests = digest_plan(approval, fingerprint)
-            self.unapproved = UnapprovedPlan(digests, plan, self.installation)
-            raise RunFailed(ErrorKind.PLAN_CHANGED, "the plan isn't approved")
+        if covering := find_covering_plan(
+            permit.approved, permit.begun, approval, fingerprint, key
+        ):
+            return covering
+        self.unapproved = UnapprovedPlan(
+            digest_plan(approval, fingerprint), plan, self.installation
+        )
+        raise RunFailed(ErrorKind.PLAN_CHANGED, "the plan isn't approved")
 
     def check_result(self, result: RunResult) -> RunResult:
         """Return the result with a unit's secrets masked, and with an error that it ignored."""

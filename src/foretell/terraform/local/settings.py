@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from pydantic import BaseModel, SecretStr
+from pydantic import BaseModel, PositiveInt, SecretStr
 
 
 class TerraformSettings(BaseModel):
@@ -14,6 +14,8 @@ class TerraformSettings(BaseModel):
     """Environment variables that a server may pass to the executable."""
     plan_key: SecretStr | None = None
     """The key for approvals, and the default for `planKey`: 32 bytes or more. Servers ignore it."""
+    approval_days: PositiveInt = 7
+    """For how many days `foretell apply` accepts a review or a reaction as an approval."""
     save_terraform: Path | None = None
     """In a CI job: only run Terraform, and save its plans in this folder."""
     load_terraform: Path | None = None

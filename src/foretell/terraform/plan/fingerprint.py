@@ -42,11 +42,13 @@ class Fingerprint:
     """A plan's changes and the scope of its approval, with digests in place of values.
 
     The keys of `changes` are digests of the addresses, because masked addresses may be equal.
-    `scope` is empty if the hash covers only the changes.
+    `scope` is empty if the hash covers only the changes. `resources` is a digest of the addresses
+    that exist after the apply.
     """
 
     changes: dict[str, ChangeFingerprint]
     scope: dict[str, str]
+    resources: str
 
 
 class PlanDigests(msgspec.Struct, frozen=True, array_like=True):
@@ -69,22 +71,32 @@ def digest_plan(approval: str, fingerprint: Fingerprint | None) -> PlanDigests:
     if fingerprint is None:
         return PlanDigests(shorten(approval, 12))
     changes = (shorten((key, change.digest), 8) for key, change in fingerprint.changes.items())
-    return PlanDigests(shorten(approval, 12), shorten(fingerprint.scope, 8), tuple(sorted(changes)))
+    scope = shorten((fingerprint.scope, fingerprint.resources), 8)
+    return PlanDigests(shorten(approval, 12), scope, tuple(sorted(changes)))
 
 
-def is_covered(
-    approved: Iterable[PlanDigests], approval: str, fingerprint: Fingerprint, hmac_key: bytes
-) -> bool:
-    """Return whether a plan is an approved one, or has only some of the changes of one."""
+def find_covering_plan(
+    approved: Iterable[PlanDigests],
+    begun: PlanDigests | None,
+    approval: str,
+    fingerprint: Fingerprint,
+    hmac_key: bytes,
+) -> PlanDigests | None:
+    """Return the `approved` plan that equals a plan, or `begun` if the plan is what remains of it.
+
+    A remainder has some of the same changes, and leaves the same resources.
+    """
     current = digest_plan(approval, fingerprint)
     # An empty state has no lineage, and gets one from the first change that is applied.
-    first_scope = fingerprint.scope | digest_scope({LINEAGE: ""}, hmac_key)
-    scopes = current.scope, digest_plan(approval, Fingerprint({}, first_scope)).scope
-    return any(
-        plan.approval == current.approval
-        or (plan.scope in scopes and set(plan.changes).issuperset(current.changes))
-        for plan in approved
-    )
+    first = replace(fingerprint, scope=fingerprint.scope | digest_scope({LINEAGE: ""}, hmac_key))
+    scopes = current.scope, digest_plan(approval, first).scope
+    for plan in approved:
+        has_same_changes = plan.scope in scopes and plan.changes == current.changes
+        if plan.approval == current.approval or has_same_changes:
+            return plan
+    if begun is None or begun.approval == current.approval:
+        return begun
+    return begun if begun.scope in scopes and set(current.changes) <= set(begun.changes) else None
 
 
 def make_fingerprint(
@@ -102,7 +114,9 @@ def make_fingerprint(
     for change in select_hashed_changes(plan):
         address_digest = _digest(hmac_key, change.address, change.deposed)
         changes[address_digest] = _make_change_fingerprint(change, hmac_key, mask)
-    return Fingerprint(changes, digest_scope(scope or {}, hmac_key))
+    kept = (item for item in plan.changes if item.mode == "managed" and item.after is not None)
+    resources = _digest(hmac_key, sorted(item.address for item in kept))
+    return Fingerprint(changes, digest_scope(scope or {}, hmac_key), resources)
 
 
 def digest_scope(scope: Scope, hmac_key: bytes) -> dict[str, str]:

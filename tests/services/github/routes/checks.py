@@ -169,6 +169,13 @@ def _set_status(github: GithubState, request: Request) -> Response:
     return Response(201, shapes.status(status))
 
 
+def _list_statuses(github: GithubState, request: Request) -> Response:
+    repo, sha = request.repo(github), request.path_params["sha"]
+    statuses = [status for status in github.statuses if status.repo is repo and status.sha == sha]
+    return paginate(request, statuses[::-1], shapes.status)
+
+
+_STATUSES_PATH = "/repos/{owner}/{repo}/statuses/{sha}"
 _RUNS = "/repos/{owner}/{repo}/check-runs"
 ROUTES = (
     Route("POST", _RUNS, _WRITE, _create),
@@ -176,5 +183,6 @@ ROUTES = (
     Route("PATCH", _RUNS + "/{check_run_id}", _WRITE, _update),
     Route("GET", _RUNS + "/{check_run_id}/annotations", _READ, _list_annotations),
     Route("GET", "/repos/{owner}/{repo}/commits/{ref}/check-runs", _READ, _list_for_commit),
-    Route("POST", "/repos/{owner}/{repo}/statuses/{sha}", (("statuses", "write"),), _set_status),
+    Route("POST", _STATUSES_PATH, (("statuses", "write"),), _set_status),
+    Route("GET", _STATUSES_PATH, (("statuses", "read"),), _list_statuses),
 )
