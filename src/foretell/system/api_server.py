@@ -116,6 +116,7 @@ def prepare_api_server(program: Path, folder: Path, port: int, user: str, token:
 class ApiServer:
     """A running server. `version` is like `1.34.3`. `numbers` never repeats a number.
 
+    `marker_name` is for objects of our own. No manifest can know it.
     `api_versions` has those of each built-in API group, such as `{"apps": ["apps/v1"]}`.
     Clear `is_reusable` if you leave something behind.
     """
@@ -124,6 +125,7 @@ class ApiServer:
     api_versions: Mapping[str, Sequence[str]]
     http: "HttpClient"
     numbers: Iterator[int] = field(default_factory=lambda: itertools.count(1))
+    marker_name: str = field(default_factory=lambda: f"foretell-{secrets.token_hex(8)}")
     is_reusable: bool = True
 
 

@@ -428,6 +428,23 @@ def test_an_unaffected_application_provides_the_crd(judge: Judge, tmp_path: Path
     assert [item.field for item in findings if item.severity == "fails"] == ["spec.size"]
 
 
+def test_objects_do_not_get_in_the_way_of_the_markers(judge: Judge) -> None:
+    limits = [{"type": "PersistentVolumeClaim", "max": {"storage": "1"}}]
+    default = {"annotations": {"storageclass.kubernetes.io/is-default-class": "true"}}
+    objects = [
+        make("storage.k8s.io/v1", "StorageClass", "0", default, provisioner="zoo.test/disk"),
+        make(
+            "v1",
+            "LimitRange",
+            "a",
+            {"namespace": "foretell-marker-resourcequota"},
+            spec={"limits": limits},
+        ),
+        quota(pods="0") | {"metadata": {"name": "a", "namespace": "foretell-marker-namespace"}},
+    ]
+    judge.expect([], objects, [])
+
+
 def test_parameters_of_a_policy_count_and_cost_the_server(judge: Judge) -> None:
     """This is the last test, because it stops the server."""
     rule, binding = policy("deployments", expression="params.data.mode == 'open'")

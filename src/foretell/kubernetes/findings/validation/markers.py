@@ -16,8 +16,6 @@ from foretell.kubernetes.findings.validation.trial import (
     STORAGE_CLASS,
 )
 
-_NAME = "foretell-marker"
-_GROUP = "markers.foretell.invalid"
 _CLAIM_SPEC = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Ei"}}}
 
 
@@ -36,9 +34,12 @@ def make_object(api_version: str, kind: str, name: str, **fields: Any) -> KubeOb
     return {"apiVersion": api_version, "kind": kind, "metadata": metadata, **fields}
 
 
-def make_marker(kind: GroupKind, number: int) -> Marker:
-    """Return the marker for a kind that admission caches. Policies and bindings share one."""
-    name = f"{_NAME}-{kind[1].lower()}"
+def make_marker(kind: GroupKind, prefix: str, number: int) -> Marker:
+    """Return the marker for a kind that admission caches. Policies and bindings share one.
+
+    Its names start with `prefix`, so that the objects of a trial can't get in its way.
+    """
+    name = f"{prefix}-{kind[1].lower()}"
     text = f"{number}0001"  # as a quantity, it isn't shortened
     namespace, inside = make_object("v1", "Namespace", name), {"namespace": name}
     claim = make_object("v1", "PersistentVolumeClaim", name, metadata=inside, spec=_CLAIM_SPEC)
@@ -60,37 +61,37 @@ def make_marker(kind: GroupKind, number: int) -> Marker:
         # Of several default classes, the newest counts, and then the first by name.
         name = f"0-{10**15 - number}"
         default = {"annotations": {"storageclass.kubernetes.io/is-default-class": "true"}}
-        marker = make_object(f"{kind[0]}/v1", kind[1], name, metadata=default, provisioner=_NAME)
+        marker = make_object(f"{kind[0]}/v1", kind[1], name, metadata=default, provisioner=prefix)
         return Marker((namespace, marker), claim, name)
-    return _make_crd_marker(text) if kind == CRD else _make_policy_marker(text)
+    return _make_crd_marker(prefix, text) if kind == CRD else _make_policy_marker(prefix, text)
 
 
-def _make_crd_marker(text: str) -> Marker:
-    default = f"{_NAME}-{text}"
+def _make_crd_marker(prefix: str, text: str) -> Marker:
+    default, group = f"{prefix}-{text}", f"{prefix}.invalid"
     schema = {"type": "object", "properties": {"spec": {"type": "string", "default": default}}}
     version = {"name": "v1", "served": True, "storage": True, "schema": {"openAPIV3Schema": schema}}
     names = {"kind": "Marker", "plural": "markers"}
-    spec = {"group": _GROUP, "scope": "Cluster", "names": names, "versions": [version]}
-    crd = make_object(f"{CRD[0]}/v1", CRD[1], f"markers.{_GROUP}", spec=spec)
-    return Marker((crd,), make_object(f"{_GROUP}/v1", "Marker", _NAME), default)
+    spec = {"group": group, "scope": "Cluster", "names": names, "versions": [version]}
+    crd = make_object(f"{CRD[0]}/v1", CRD[1], f"markers.{group}", spec=spec)
+    return Marker((crd,), make_object(f"{group}/v1", "Marker", prefix), default)
 
 
-def _make_policy_marker(text: str) -> Marker:
+def _make_policy_marker(prefix: str, text: str) -> Marker:
     """Return a policy that only warns. A warning is returned even if another policy denies."""
-    version, labels = f"{POLICY_GROUP}/v1", {_NAME: text}
+    version, labels = f"{POLICY_GROUP}/v1", {prefix: text}
     rule = {"apiGroups": [""], "apiVersions": ["v1"], "resources": ["namespaces"]}
     policy = {
         "matchConstraints": {"resourceRules": [rule | {"operations": ["*"]}]},
-        "validations": [{"expression": "false", "message": f"{_NAME}-{text}"}],
+        "validations": [{"expression": "false", "message": f"{prefix}-{text}"}],
     }
     binding = {
-        "policyName": _NAME,
+        "policyName": prefix,
         "validationActions": ["Warn"],
         "matchResources": {"objectSelector": {"matchLabels": labels}},
     }
     objects = (
-        make_object(version, "ValidatingAdmissionPolicy", _NAME, spec=policy),
-        make_object(version, "ValidatingAdmissionPolicyBinding", _NAME, spec=binding),
+        make_object(version, "ValidatingAdmissionPolicy", prefix, spec=policy),
+        make_object(version, "ValidatingAdmissionPolicyBinding", prefix, spec=binding),
     )
-    probe = make_object("v1", "Namespace", _NAME, metadata={"labels": labels})
-    return Marker(objects, probe, f"{_NAME}-{text}")
+    probe = make_object("v1", "Namespace", prefix, metadata={"labels": labels})
+    return Marker(objects, probe, f"{prefix}-{text}")

@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import Collection, Sequence
 from dataclasses import replace
+from time import monotonic
 
 from foretell.errors import ForetellError, Unavailable
 from foretell.kubernetes.diff.identity import CRD, NAMESPACE, GroupKind, KubeObject, read_group_kind
@@ -35,6 +36,8 @@ from foretell.system.http import Response
 from foretell.text.exact_json import dumps
 
 _TIMEOUT_SECONDS = 240
+_MARKER_SECONDS = (2, 6, 18)
+"""How long to wait for a marker, before the next one is written. A newer default class wins."""
 _GUARDS = (*POD_GUARDS, *POLICIES)
 
 
@@ -50,7 +53,7 @@ async def run_trial(servers: ApiServers, trial: Trial) -> TrialResult:
                 async with asyncio.timeout(_TIMEOUT_SECONDS):
                     return await _Session(server, trial.steps).run()
             except TimeoutError as error:
-                raise Unavailable(f"it didn't finish within {_TIMEOUT_SECONDS} s") from error
+                raise Unavailable("it didn't finish in time") from error
             except ForetellError as error:
                 raise Unavailable("it stopped responding") from error
 
@@ -160,21 +163,32 @@ class _Session:
 
     async def _wait_for_caches(self, kinds: Collection[GroupKind]) -> None:
         """Wait until admission has seen all changes of these kinds."""
-        client = TrialClient(self._server)  # markers stay on the server
         # While its cache is empty, admission reads the first quota or range from the storage.
         for kind in (*kinds, *(kind for kind in kinds if kind in POD_GUARDS)):
-            marker = make_marker(kind, next(self._server.numbers))
-            for value in marker.objects:
-                if await client.find_missing_api(value):
-                    return  # an old server has no admission policies
-                await client.apply(value)
-            while True:
-                response = await client.apply(marker.probe, dry_run=True)
-                if marker.text in _read_body(response) + response.headers.get("warning", ""):
+            for seconds in _MARKER_SECONDS:
+                if await self._wait_for_marker(kind, seconds):
                     break
-                await asyncio.sleep(POLL_SECONDS)
-            if kind == STORAGE_CLASS:
-                await client.remove(next(reversed(client.stored)))
+            else:
+                raise TimeoutError
+
+    async def _wait_for_marker(self, kind: GroupKind, seconds: float) -> bool:
+        """Write a new marker, and return whether admission sees it in time."""
+        client = TrialClient(self._server)  # markers stay on the server
+        marker = make_marker(kind, self._server.marker_name, next(self._server.numbers))
+        for value in marker.objects:
+            if await client.find_missing_api(value):
+                return True  # an old server has no admission policies
+            await client.apply(value)
+        deadline = monotonic() + seconds
+        while True:
+            response = await client.apply(marker.probe, dry_run=True)
+            is_seen = marker.text in _read_body(response) + response.headers.get("warning", "")
+            if is_seen or monotonic() > deadline:
+                break
+            await asyncio.sleep(POLL_SECONDS)
+        if kind == STORAGE_CLASS:
+            await client.remove(next(reversed(client.stored)))
+        return is_seen
 
     async def _remove_all(self, kinds: set[GroupKind]) -> None:
         """Remove the policies first, because they can deny the removal of other objects."""
