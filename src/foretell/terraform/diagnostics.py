@@ -17,7 +17,15 @@ from foretell.secrets.names import DEFAULT_NAMES, SecretNames
 MAX_CHARS: Final = 1500
 NO_ALIASES: Final[Mapping[Path, str]] = {}
 _BOX: Final = re.compile(r"(?m)^[╷│╵] ?|\x1b\[[0-9;]*m")
-_RULER: Final = re.compile(r"(?m)^ *├─+\n")
+_SOURCE_EXCERPT: Final = re.compile(
+    r"(?m)^(?: +\d+:|\d{4,}:| +[├│]).*\n?|^ *with\s+\S+ (?:as|set to) (?s:.*?)(?:\.$|\Z)"
+)
+"""The code that an error quotes, such as `  12:   name = var.db`, and the values below it.
+
+Terraform writes those as `    │ var.db is "orders"`, and Terragrunt as `with local.db as "orders"`.
+Nothing says which are secret: a file with a syntax error has no sensitive values yet.
+"""
+_UNQUOTED_JSON: Final = re.compile(r'"[^"\n]*"(?=\s+is\s+not\s+a\s+valid\s+JSON\s+keyword)')
 _PREAMBLE: Final = re.compile(
     r"(?s)^Error: \w+ encountered problems during initiali.*?(?=^Error: )", re.M
 )
@@ -88,11 +96,12 @@ def read_diagnostics(
     mask: Callable[[str], str] = str,
     secret_names: SecretNames = DEFAULT_NAMES,
 ) -> str:
-    """Return the errors in `output`, without box drawing, warnings, local paths and secrets.
+    """Return the errors in `output`, without boxes, quoted code, warnings, local paths or secrets.
 
     The text is cut at `MAX_CHARS`. See `make_error` for the parameters.
     """
-    text = _PREAMBLE.sub("", _RULER.sub("", _BOX.sub("", output)))
+    text = _PREAMBLE.sub("", _SOURCE_EXCERPT.sub("", _BOX.sub("", output)))
+    text = _UNQUOTED_JSON.sub(MASK, text)
     for path, name in sorted(path_aliases.items(), key=lambda alias: -len(str(alias[0]))):
         text = text.replace(f"{path}/", f"{name}/" if name else "").replace(str(path), name or ".")
     if match := _NO_OUTPUTS.search(text):

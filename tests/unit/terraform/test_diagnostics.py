@@ -67,9 +67,24 @@ def test_secrets_in_quoted_lines_are_masked(line: str) -> None:
     assert "hunter2" not in read_diagnostics(f"Error: no\n{line}\n", {})
 
 
+@pytest.mark.parametrize(
+    "excerpt",
+    [
+        '   3: greeting = "canary\n   4: canary',
+        '12345: greeting = "canary"',
+        '│    3: a = b\n│     ├────────────────\n│     │ var.greeting is "canary"',
+        '   3: a = b\n\nwith local.a as "canary",\n     local.b as "canary".',
+        'with \nlocal.a as "canary."\n,\n     \nlocal.b as "canary"\n.',
+    ],
+)
+def test_quoted_code_and_its_values_are_left_out(excerpt: str) -> None:
+    output = f"Error: no\n\n  on a.tfvars line 3:\n{excerpt}\n\nThe reason.\n"
+    assert read_diagnostics(output) == "no\n  on a.tfvars line 3:\nThe reason."
+
+
 def test_other_lines_stay_readable() -> None:
     for line in ('size = "large"', "the token is expired", "invalid token: expired"):
-        assert line in read_diagnostics(f"Error: no\n  3: {line}\n", {})
+        assert line in read_diagnostics(f"Error: no\n{line}\n", {})
 
 
 def test_known_secrets_are_masked() -> None:
@@ -121,8 +136,8 @@ def test_an_error_without_output_says_so() -> None:
 
 
 def test_configured_names_decide_what_is_masked() -> None:
-    output = 'Error: no\n  3: pin = "4711"\n  4: token = "word"\n'
+    output = 'Error: no\npin = "4711"\ntoken = "word"\n'
     error = make_error(
         "terraform plan", output, {}, secret_names=SecretNames(mask=("pin",), show=("token",))
     )
-    assert error.message.endswith('pin = ***\n  4: token = "word"')
+    assert error.message.endswith('pin = ***\ntoken = "word"')
