@@ -34,6 +34,7 @@ from foretell.model.result import Done, KindResult
 from foretell.model.verdict import Verdict
 from foretell.secrets.names import get_name_patterns
 from foretell.system.sources import Sources
+from foretell.system.tree import safe_join
 from foretell.terraform.apply.approved import (
     ApplyOutcome,
     ApplyPermit,
@@ -221,7 +222,7 @@ class StackApplier:
         for name in stack.var_files:
             masker.add_input_file((stack.tree / name).read_text("utf-8", "replace"))
         options = tuple(f"-var-file={name}" for name in config.var_files)
-        folder = self.repository.root / stack.module
+        folder = safe_join(self.repository.root, stack.module)
         folder.mkdir(parents=True, exist_ok=True)  # for a state that Terraform can't save
         apply = ApprovedApply(
             "",

@@ -5,7 +5,7 @@ This needs Linux 5.12 with user namespaces. `confinement_child.py` sets them up.
 
 import os
 import sys
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
@@ -21,6 +21,9 @@ class Confinement:
     access. Without an entry, a file is `writable`, as far as its permissions allow. `hidden` files
     and folders look empty. `visible` ones are exceptions to that, and read-only. In each
     pair of `replaced`, the first folder shows the content of the second one.
+
+    All paths must be real paths: the program doesn't start if one has a link. It can't rename any
+    of them, nor their parents. `work` is the folder that Foretell uses too, see `links.py`.
     """
 
     hidden: tuple[Path, ...] = ()
@@ -28,33 +31,40 @@ class Confinement:
     writable: tuple[Path, ...] = ()
     visible: tuple[Path, ...] = ()
     replaced: tuple[tuple[Path, Path], ...] = ()
+    work: Path | None = None
 
     def wrap(self, argv: Sequence[str]) -> list[str]:
         """Return the command that runs `argv` confined, or fails if the system can't do that."""
         return [sys.executable, "-I", "-S", _SCRIPT, *self.list_mounts(), "--", *argv]
 
     def list_mounts(self) -> Iterator[str]:
-        """Yield `ACCESS:PATH` for each path whose access differs from its parent's, top down.
+        """Yield `ACCESS:PATH` for each mount, top down.
 
         A replaced folder is `from:OTHER`, followed by `writable:PATH`.
         """
-        replaced = {Path(os.path.realpath(path)): other for path, other in self.replaced}
+        replaced = dict(self.replaced)
         wanted = {
-            Path(os.path.realpath(path)): access
+            path: access
             for access in ("visible", "writable", "read_only", "hidden")
             for path in getattr(self, access)
             if os.path.exists(path)
         }
-        for top, other in replaced.items():  # the replacement's own folders stay in view
-            below = [path for path in wanted if path.is_relative_to(top)]
-            covered = {path for path in below if (other / path.relative_to(top)).is_dir()}
-            wanted = {path: wanted[path] for path in wanted.keys() - covered} | {top: "hidden"}
-        granted: dict[Path, str] = {}
-        for path, access in sorted(wanted.items()):
-            inherited = next((granted[up] for up in path.parents if up in granted), "writable")
-            visible_access = "read_only" if inherited == "hidden" else inherited
-            granted[path] = visible_access if access == "visible" else access
+        mounts: dict[Path, str] = {}
+        for path, access in sorted((wanted | dict.fromkeys(replaced, "hidden")).items()):
+            inherited = _get_access(path, mounts)
+            if access == "visible":
+                mounts |= {path: "read_only"} if inherited == "hidden" else {}
+            elif access != inherited or access == "writable" or path in replaced:
+                mounts[path] = access
+        # A mount point can't be renamed, but its parents can, unless they are mount points too.
+        parents = {parent for path in mounts for parent in path.parents[:-1]}
+        mounts |= {up: "writable" for up in parents if _get_access(up, mounts) == "writable"}
+        for path, access in sorted(mounts.items()):
             if path in replaced:
                 yield from (f"from:{replaced[path]}", f"writable:{path}")
-            elif granted[path] != inherited:
-                yield f"{granted[path]}:{path}"
+            else:
+                yield f"{access}:{path}"
+
+
+def _get_access(path: Path, mounts: Mapping[Path, str]) -> str:
+    return next((mounts[up] for up in (path, *path.parents) if up in mounts), "writable")

@@ -7,6 +7,7 @@ and mount_setattr(2).
 
 import ctypes
 import os
+import resource
 import sys
 
 # `signal` only adds enums to this module, and importing those takes a quarter of the run time.
@@ -26,7 +27,7 @@ def _call(function: str, *arguments: object) -> int:
     words = (ctypes.c_long(value) if isinstance(value, int) else value for value in arguments)
     result: int = getattr(_libc, function)(*words)
     if result < 0:
-        raise OSError(f"{function}: {os.strerror(ctypes.get_errno())}")
+        raise OSError(ctypes.get_errno(), f"{function}: {os.strerror(ctypes.get_errno())}")
     return result
 
 
@@ -37,6 +38,9 @@ def _enter_namespaces() -> None:
     for name, text in files.items():
         with open(f"/proc/self/{name}", "w") as file:
             file.write(text)
+    # In namespaces of its own, the program could drop our mount points, and then rename them.
+    with open("/proc/sys/user/max_user_namespaces", "w") as file:
+        file.write("0")
     _call("mount", None, b"/", None, _MS_REC | _MS_PRIVATE, None)
 
 
@@ -46,28 +50,55 @@ def _mount(entries: list[bytes]) -> None:
     sources = {pairs[i + 1][1]: path for i, (access, path) in enumerate(pairs) if access == b"from"}
     mounts = [pair for pair in pairs if pair[0] != b"from"]
     # Clone all paths first, because a parent's mount covers them.
-    flags = _OPEN_TREE_CLONE | _AT_RECURSIVE | os.O_CLOEXEC
-    paths = [sources.get(path, path) for _, path in mounts]
-    trees = [_call("syscall", _OPEN_TREE, _AT_FDCWD, path, flags) for path in paths]
-    are_folders = [os.path.isdir(path) for _, path in mounts]
-    for (access, path), tree, is_folder in zip(mounts, trees, are_folders, strict=True):
-        _create_mount_point(path, is_folder=is_folder)
-        if access == b"hidden" and is_folder:
-            _call("mount", b"tmpfs", path, b"tmpfs", _MS_NOSUID_NODEV_NOEXEC, b"mode=700")
-        elif access == b"hidden":
-            _call("mount", b"/dev/null", path, None, _MS_BIND, None)
-        elif path != b"/":
-            _call("syscall", _MOVE_MOUNT, tree, b"", _AT_FDCWD, path, _MOVE_MOUNT_F_EMPTY_PATH)
-        if access == b"read_only":
-            _make_read_only(path, _AT_RECURSIVE)
+    file_limits = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (file_limits[1], file_limits[1]))
+    trees = {path: _clone(sources.get(path, path)) for _, path in mounts}
+    mounts = [[access, path] for access, path in mounts if trees[path] >= 0]
+    for access, path in mounts:
+        tree = trees[path]
+        try:
+            _attach(tree, path, access)
+        except OSError:
+            if os.fstat(tree).st_nlink:  # or else it was deleted just now
+                raise
         os.close(tree)
     for access, path in mounts:
-        if access == b"hidden":  # a file that is written there would be lost without an error
+        if access == b"hidden" and os.path.exists(path):  # or else a write would be lost silently
             _make_read_only(path, 0)
+    resource.setrlimit(resource.RLIMIT_NOFILE, file_limits)
+
+
+def _clone(path: bytes) -> int:
+    """Return a copy of the mounts at a path, or -1 if another process has just deleted the path."""
+    _reject_links(path)
+    flags = _OPEN_TREE_CLONE | _AT_RECURSIVE | os.O_CLOEXEC
+    try:
+        return _call("syscall", _OPEN_TREE, _AT_FDCWD, path, flags)
+    except FileNotFoundError:
+        return -1
+
+
+def _reject_links(path: bytes) -> None:
+    if os.path.realpath(path) != path:
+        raise OSError(f"{os.fsdecode(path)} was replaced with a link")
+
+
+def _attach(tree: int, path: bytes, access: bytes) -> None:
+    is_folder = os.path.isdir(tree)
+    _create_mount_point(path, is_folder=is_folder)
+    if access == b"hidden" and is_folder:
+        _call("mount", b"tmpfs", path, b"tmpfs", _MS_NOSUID_NODEV_NOEXEC, b"mode=700")
+    elif access == b"hidden":
+        _call("mount", b"/dev/null", path, None, _MS_BIND, None)
+    elif path != b"/":
+        _call("syscall", _MOVE_MOUNT, tree, b"", _AT_FDCWD, path, _MOVE_MOUNT_F_EMPTY_PATH)
+    if access == b"read_only":
+        _make_read_only(path, _AT_RECURSIVE)
 
 
 def _create_mount_point(path: bytes, *, is_folder: bool) -> None:
-    """Create the path if it's in a hidden folder."""
+    """Create the path if it's in a hidden or replaced folder."""
+    _reject_links(path)
     if not os.path.exists(path):
         os.makedirs(path if is_folder else os.path.dirname(path), exist_ok=True)
         if not is_folder:
@@ -93,7 +124,7 @@ def _start_init() -> int:
 def _exec_program(argv: list[str], folder: str) -> None:
     """Replace this process with the program, which can't undo the mounts."""
     _call("mount", b"proc", b"/proc", b"proc", _MS_RDONLY | _MS_NOSUID_NODEV_NOEXEC, None)
-    os.chdir(folder)  # the old working directory leads to the files below the mounts
+    os.chdir(folder)  # only now, or it would lead to the files below the mounts
     with open("/proc/sys/kernel/cap_last_cap") as file:
         for capability in range(int(file.read()) + 1):
             _call("prctl", _PR_CAPBSET_DROP, capability, 0, 0, 0)
@@ -118,6 +149,7 @@ def _wait_for(program: int) -> int:
 
 def _main(arguments: list[str]) -> None:
     separator, folder = arguments.index("--"), os.getcwd()
+    os.chdir("/")
     signal.signal(signal.SIGINT, signal.SIG_DFL)
     signal.pthread_sigmask(signal.SIG_BLOCK, {*_STOP_SIGNALS, signal.SIGCHLD})
     _enter_namespaces()

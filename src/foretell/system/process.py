@@ -26,6 +26,7 @@ from typing import Any, Final
 from foretell.errors import ForetellError
 from foretell.system import process_tree
 from foretell.system.confinement import Confinement
+from foretell.system.links import disable_links, restore_links
 from foretell.system.scratch import OWNER_ENV_VAR, get_scratch_folder
 
 EMPTY_ENV: Final[Mapping[str, str]] = MappingProxyType({})
@@ -153,7 +154,25 @@ async def run(
     executable = _find_executable(argv[0], environment)
     command = _add_limits([executable, *argv[1:]], limits)
     child = _Child(argv[0], limits, supervisor)
-    return await child.run(command, stdin, cwd or get_scratch_folder(), environment)
+    work = limits.confinement.work if limits.confinement else None
+    await _change_links(restore_links, work)
+    try:
+        return await child.run(command, stdin, cwd or get_scratch_folder(), environment)
+    finally:
+        await _change_links(disable_links, work)
+
+
+async def _change_links(change: Callable[[Path], None], work: Path | None) -> None:
+    """Change the links in a confined program's folder. If that fails, take the folder away."""
+    if work is None:
+        return
+    try:
+        await asyncio.to_thread(change, work)
+    except (OSError, ValueError) as error:
+        with suppress(FileNotFoundError):
+            work.rename(work.with_suffix(".rejected"))
+        message = "the working folder has a path or a link that is too long, or invalid"
+        raise ProcessError(message) from error
 
 
 def search_path(name: str, environ: Mapping[str, str] = os.environ) -> Path | None:
@@ -349,6 +368,10 @@ class _Child:
         try:
             if self.process is not None and self.process.returncode is None:
                 await self._terminate(self.process)
+            if self.process is not None and self.limits.confinement:
+                # The first process of a PID namespace is in the session, and is the last to end.
+                while process_tree.is_session_running(self.process.pid):
+                    await asyncio.sleep(_MEMORY_POLL_SECONDS)
         finally:
             for transport in self.transports:
                 transport.close()

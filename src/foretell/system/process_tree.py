@@ -30,6 +30,7 @@ class _Process(NamedTuple):
     parent: int
     session: int
     memory_bytes: int
+    has_ended: bool
 
 
 def can_measure_memory() -> bool:
@@ -96,6 +97,12 @@ def kill_session(leader_pid: int) -> None:
             os.kill(pid, signal.SIGKILL)
 
 
+def is_session_running(leader_pid: int) -> bool:
+    """Return whether a process of the session hasn't ended yet."""
+    processes = (_read_process(pid) for pid in _list_pids() if _is_in_session(pid, leader_pid))
+    return any(process and not process.has_ended for process in processes)
+
+
 def kill_by_env_var(variable: str, value: str) -> None:
     """Send SIGKILL to all processes whose environment has `variable=value`, and their descendants.
 
@@ -147,7 +154,7 @@ def _read_process(pid: int) -> _Process | None:
         return None
     fields = text.rpartition(b")")[2].split()
     parent, session, resident_pages = int(fields[1]), int(fields[3]), int(fields[21])
-    return _Process(parent, session, resident_pages * _PAGE_BYTES)
+    return _Process(parent, session, resident_pages * _PAGE_BYTES, fields[0] in b"ZX")
 
 
 def remove_folder(folder: Path) -> None:

@@ -88,6 +88,12 @@ def make_program_tmp_dir() -> Iterator[Path]:
         process_tree.remove_folder(folder)
 
 
+def list_scratch_folders() -> list[Path]:
+    """Return the scratch folders of this process and of the others."""
+    own = get_scratch_folder()
+    return [own, *own.parent.glob(f"{_PREFIX}*")]
+
+
 def remove_leftovers(cache_dir: Path | None = None) -> None:
     """Remove the temporary folders that this user's dead processes left behind."""
     _remove_abandoned_folders(Path(tempfile.gettempdir()), f"{_PREFIX}*")

@@ -3,13 +3,18 @@
 import json
 import re
 import zipfile
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Final
 
+from foretell.errors import AgentRejected
 from foretell.model.digest import digest
+from foretell.system.tree import is_inside_any
 from foretell.terraform.graph.configuration import CONFIGURATION_SUFFIXES
+from foretell.terraform.graph.outputs import list_saved_outputs
+from foretell.terraform.graph.states import REMOTE_STATE
 from foretell.terraform.plan.approval import DEFAULT_WORKSPACE, StackSetup, StateBackend
+from foretell.terraform.plan.stack_result import ReadOutput
 from foretell.terraform.stack import digest_folder
 
 LOCK_FILE: Final = ".terraform.lock.hcl"
@@ -17,16 +22,20 @@ _REMOVED_WITH_PROVISIONER: Final = re.compile(r'(?s)(?>.*?\bremoved\s*+[{/"]).*\
 _JSON_ESCAPE: Final = re.compile(r"\\u([0-9a-fA-F]{4})")
 _LINEAGE: Final = re.compile(rb'"lineage":\s*"([\w-]+)"')
 _STATE_HEADER_BYTES: Final = 1024
+_MAX_STATE_BYTES: Final = 512 * 1024**2
 
 
-def read_installation(module: Path, data_dir: Path, workspace: str | None) -> StackSetup:
-    """Return what `init` has set up. Call it before `plan`, whose code can change the files."""
+def read_installation(module: Path, data_dir: Path, workspace: str | None, top: Path) -> StackSetup:
+    """Return what `init` has set up. Call it before `plan`, whose code can change the files.
+
+    Raises AgentRejected if a module isn't below `top`.
+    """
     downloads = data_dir / "modules"
     return StackSetup(
         read_backend(data_dir, workspace),
         _read_provider_locks(module / LOCK_FILE),
         {path.name: digest("module1", digest_folder(path)) for path in downloads.glob("*/")},
-        _has_provisioner_in_removed_block(module, data_dir),
+        _has_provisioner_in_removed_block(module, data_dir, top),
     )
 
 
@@ -37,18 +46,28 @@ def read_backend(data_dir: Path, workspace: str | None) -> StateBackend:
         backend = json.loads(_read_text(data_dir / "terraform.tfstate"))["backend"]
         settings = {name: value for name, value in backend["config"].items() if value is not None}
         return StateBackend(str(backend["type"]), settings, workspace)
-    except (ValueError, LookupError, TypeError, AttributeError):
+    except (ValueError, LookupError, TypeError, AttributeError, RecursionError):
         return StateBackend(workspace=workspace)
 
 
 def read_lineage(plan_file: Path) -> str:
     """Return the id of the state that a plan file contains, or "", as for an encrypted plan."""
-    try:
-        with zipfile.ZipFile(plan_file) as archive, archive.open("tfstate") as state:
-            match = _LINEAGE.search(state.read(_STATE_HEADER_BYTES))
-    except (OSError, KeyError, zipfile.BadZipFile):
-        return ""
+    match = _LINEAGE.search(_read_member(plan_file, "tfstate", _STATE_HEADER_BYTES))
     return match[1].decode() if match else ""
+
+
+def read_previous_outputs(plan_file: Path) -> tuple[ReadOutput, ...]:
+    """Return what the stack's last apply has read from other states. `show -json` omits that."""
+    state = _read_member(plan_file, "tfstate-prev", _MAX_STATE_BYTES)
+    return list_saved_outputs(state) if REMOTE_STATE.encode() in state else ()
+
+
+def _read_member(plan_file: Path, name: str, max_bytes: int) -> bytes:
+    try:
+        with zipfile.ZipFile(plan_file) as archive, archive.open(name) as member:
+            return member.read(max_bytes)
+    except (OSError, KeyError, zipfile.BadZipFile):
+        return b""
 
 
 def _read_text(file: Path) -> str:
@@ -69,27 +88,33 @@ def _read_provider_locks(file: Path) -> dict[str, list[str]]:
     return locks
 
 
-def _has_provisioner_in_removed_block(module: Path, data_dir: Path) -> bool:
+def _has_provisioner_in_removed_block(module: Path, data_dir: Path, top: Path) -> bool:
     """Return whether a `removed` block may have a provisioner. True if the files can't be read.
 
     This searches the modules' files, because a plan omits `removed` blocks.
     """
     try:
-        return any(map(_REMOVED_WITH_PROVISIONER.match, _read_module_files(module, data_dir)))
-    except (OSError, ValueError, KeyError):
+        texts = _read_module_files(list_module_folders(module, data_dir, top))
+        return any(map(_REMOVED_WITH_PROVISIONER.match, texts))
+    except (OSError, ValueError, KeyError, TypeError, RecursionError):
         return True
 
 
-def list_module_folders(root: Path, data_dir: Path) -> set[Path]:
-    """Return the root module and the modules that `init` installed."""
+def list_module_folders(root: Path, data_dir: Path, top: Path) -> set[Path]:
+    """Return the root module and the installed ones. Raises AgentRejected for one outside `top`."""
     manifest = data_dir / "modules/modules.json"
     modules = json.loads(manifest.read_bytes())["Modules"] if manifest.exists() else None
-    return {root, *(root / module["Dir"] for module in modules or ())}
+    folders = {root, *(root / module["Dir"] for module in modules or ())}
+    if not all(is_inside_any(folder, [top]) for folder in folders):
+        raise AgentRejected(
+            "a module is outside of the stack's copy: start its `source` with ./ or ../"
+        )
+    return folders
 
 
-def _read_module_files(root: Path, data_dir: Path) -> Iterator[str]:
-    """Yield the text of each configuration file of the installed modules."""
-    for folder in list_module_folders(root, data_dir):
-        for file in folder.glob("*"):
-            if file.name.endswith(CONFIGURATION_SUFFIXES):
-                yield _JSON_ESCAPE.sub(lambda escape: chr(int(escape[1], 16)), _read_text(file))
+def _read_module_files(folders: Iterable[Path]) -> Iterator[str]:
+    """Yield the text of each configuration file of the modules."""
+    for file in (file for folder in folders for file in folder.glob("[!.]*")):
+        if file.name.endswith(CONFIGURATION_SUFFIXES) and not file.is_dir():
+            text = file.read_text("utf-8", "replace")
+            yield _JSON_ESCAPE.sub(lambda escape: chr(int(escape[1], 16)), text)

@@ -1,10 +1,13 @@
-"""Keep Foretell's key and the forge's token from Terraform, which runs code of the repository."""
+"""Keep Foretell's key and the forge's token from Terraform, which runs code of the repository.
+
+See docs/adr/0043-trust-nothing-that-terraform-could-write.md.
+"""
 
 import os
 import platform
 import sys
-import tempfile
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from datetime import timedelta
 from pathlib import Path
@@ -12,7 +15,8 @@ from typing import Final
 
 from foretell.system.confinement import Confinement
 from foretell.system.process import Limits, ProcessError, run
-from foretell.system.scratch import get_scratch_folder
+from foretell.system.scratch import list_scratch_folders
+from foretell.system.tree import is_inside_any
 
 FORGE_TOKEN_VARIABLES: Final = frozenset(
     {"GITHUB_TOKEN", "GH_TOKEN", "GITEA_TOKEN", "FORGEJO_TOKEN", "GITLAB_TOKEN"}
@@ -25,7 +29,11 @@ NOT_ISOLATED: Final = (
 _CONTAINER_SOCKETS: Final = ("docker.sock", "containerd", "podman", "crio")
 """These and the service managers can start a process outside of the namespaces. Below /run."""
 _SERVICE_SOCKETS: Final = ("dbus", "systemd/private", "user/{uid}/bus", "user/{uid}/systemd")
-_TEMPORARY_FOLDERS: Final = ("/tmp", "/dev/shm")
+_TMP, _SHARED_MEMORY = Path("/tmp").resolve(), Path("/dev/shm").resolve()
+_PYTHON_PREFIXES: Final = Path(sys.prefix), Path(sys.base_prefix)
+_TOOL_FOLDERS: Final = (".aws", ".azure", ".config/gcloud", ".kube", ".terraform.d")
+"""The folders below HOME in which credential helpers and Terraform keep their caches."""
+_JOB_FILE_VARIABLES: Final = ("GITHUB_ENV", "GITHUB_PATH", "GITHUB_OUTPUT", "GITHUB_STATE")
 _RUNNER_FILES: Final = ("git-credentials-*", "*.sh", "_runner_file_commands")
 """The token of actions/checkout, the steps' scripts, and the variables for later steps."""
 
@@ -43,55 +51,108 @@ async def can_isolate() -> bool:
     return completed.returncode == 0
 
 
-def list_git_secrets(*folders: Path) -> tuple[Path, ...]:
-    """Return the git configs that may be around `folders`. A checkout leaves a token there."""
-    parents = {parent for folder in folders for parent in (folder, *folder.parents)}
-    return tuple(sorted(parent / ".git" / "config" for parent in parents))
-
-
-def confine_apply(
-    folders: Iterable[Path],
-    environment: Mapping[str, str],
-    private: Iterable[Path],
-    needed: Iterable[Path],
-) -> Confinement:
-    """Return the confinement of a run that may write a local state anywhere.
-
-    `private` are the files and folders with secrets. Of these, Terraform sees only its own
-    `folders`, the `needed` paths, and the paths that its `environment` names.
-    """
-    search_path = _list_paths(os.get_exec_path())
-    # Foretell runs its own code, git and OPA after Terraform has run.
-    programs = Path(sys.prefix), Path(sys.base_prefix), Path(__file__).parents[1], *search_path
-    return Confinement(
-        hidden=(*private, get_scratch_folder(), *_list_escapes(environment), *_list_job_files()),
-        read_only=(*programs, Path("/sys")),
-        writable=tuple(folders),
-        visible=(*needed, *_list_paths(environment.values())),
-    )
+def list_git_folders(*folders: Path) -> tuple[Path, ...]:
+    """Return git's folders around `folders`. A checkout leaves a token in the configs there."""
+    paths = {parent / ".git" for folder in folders for parent in (folder, *folder.parents)}
+    for file in list(filter(os.path.isfile, paths)):  # of a submodule or a linked work tree
+        with suppress(OSError, ValueError):
+            own = file.parent / file.read_text().removeprefix("gitdir:").strip()
+            paths.add(own)
+            paths.add(own / (own / "commondir").read_text().strip())
+    return tuple(sorted(paths))
 
 
 def confine_plan(
-    folders: Iterable[Path],
+    work: Path,
+    tmp: Path,
     environment: Mapping[str, str],
     private: Iterable[Path],
     needed: Iterable[Path],
 ) -> Confinement:
-    """Like `confine_apply`, but Terraform can write only to its own and to temporary folders.
+    """Return the confinement of code that nobody has approved. Call it before that code runs.
 
-    Folders that `environment` names are writable too, because credential helpers update theirs.
+    Terraform can write to `work`, to `tmp`, and to the folders that `environment` names, because
+    credential helpers update theirs. It gets a /tmp of its own next to `work`, in which the entries
+    of the real one are read-only. `private` are the files and folders with secrets. Of these, it
+    sees only the `needed` paths, and those that `environment` names.
     """
-    confinement = confine_apply(folders, environment, private, needed)
-    writable = _list_paths([tempfile.gettempdir(), *_TEMPORARY_FOLDERS, *environment.values()])
-    return replace(
-        confinement,
-        read_only=(Path("/"), *confinement.read_only),
-        writable=(*confinement.writable, *filter(os.path.isdir, writable)),
+    replaced = {path: work.with_name(path.name) for path in (_TMP, _SHARED_MEMORY) if path.is_dir()}
+    for folder in replaced.values():
+        folder.mkdir(exist_ok=True)
+    named = _list_paths(environment.values())
+    homes = _list_paths([environment.get("HOME", "")])
+    caches = [home / name for home in homes for name in _TOOL_FOLDERS]
+    folders = _select_writable(path for path in (*named, *caches) if path not in homes)
+    # Below such a folder, an earlier plan could have left a link.
+    outermost = [path for path in (*named, *caches) if set(folders).isdisjoint(path.parents)]
+    hidden = *private, *list_scratch_folders(), *_list_escapes(environment), *_list_job_files()
+    return Confinement(
+        hidden=_resolve(hidden),
+        read_only=_resolve([Path("/"), *_PYTHON_PREFIXES, *_list_programs(), *needed]),
+        writable=_resolve([work, tmp, *(path for path in outermost if path in folders)]),
+        visible=(*_resolve(outermost), *_list_temporary_entries()),
+        replaced=tuple(replaced.items()),
+        work=work,
     )
+
+
+def confine_apply(confinement: Confinement, state_folder: Path | None) -> Confinement:
+    """Return a plan's confinement for its approved apply, which can write to more folders.
+
+    These are the folder of a local state, and the folders in /tmp.
+    """
+    temporary = (path for path in confinement.visible if path.parent == _TMP)
+    folders = _select_writable(path for path in temporary if not path.is_relative_to(Path.home()))
+    if state_folder and create_state_folder(state_folder, confinement):
+        folders.append(state_folder.resolve())
+    return allow_writing(confinement, folders)
+
+
+def create_state_folder(folder: Path, confinement: Confinement | None) -> bool:
+    """Create the folder that a backend names, unless it's private or for programs."""
+    if is_inside_any(folder, [*(confinement.hidden if confinement else ()), *_list_programs()]):
+        return False
+    with suppress(OSError):  # Terraform says that it's missing
+        folder.mkdir(parents=True, exist_ok=True)
+    return True
+
+
+def allow_writing(confinement: Confinement, folders: Sequence[Path]) -> Confinement:
+    """Return the confinement with more writable folders. They must be real paths."""
+    replaced = tuple(pair for pair in confinement.replaced if pair[0] not in folders)
+    return replace(confinement, writable=(*confinement.writable, *folders), replaced=replaced)
+
+
+def _select_writable(folders: Iterable[Path]) -> list[Path]:
+    """Return the folders that are apart from the programs that Foretell and the job run later."""
+    programs = _list_programs()
+    guarded = *programs, Path.home(), *_list_paths([os.environ.get("RUNNER_TEMP", "")])
+    around = {up for path in (*guarded, *_resolve(guarded)) for up in (path, *path.parents)}
+    inside = set(_resolve(programs))
+    return [
+        folder
+        for folder in filter(os.path.isdir, folders)
+        if around.isdisjoint((folder, real := folder.resolve())) and inside.isdisjoint(real.parents)
+    ]
+
+
+def _list_programs() -> list[Path]:
+    """Return the folders of Foretell's own code, and of programs such as git and OPA."""
+    python = [prefix / name for prefix in _PYTHON_PREFIXES for name in ("bin", "lib")]
+    searched = _list_paths([*os.get_exec_path(), *(set(sys.path) - {os.getcwd()})])
+    return [*python, *searched, Path(__file__).parents[1]]
+
+
+def _list_temporary_entries() -> list[Path]:
+    return [path for path in _TMP.glob("*") if not os.path.islink(path)]
 
 
 def _list_paths(values: Iterable[str]) -> list[Path]:
     return [Path(value) for value in values if os.path.isabs(value)]
+
+
+def _resolve(paths: Iterable[Path]) -> tuple[Path, ...]:
+    return tuple(Path(os.path.realpath(path)) for path in paths)
 
 
 def _list_escapes(environment: Mapping[str, str]) -> Iterator[Path]:
@@ -106,6 +167,9 @@ def _list_escapes(environment: Mapping[str, str]) -> Iterator[Path]:
 
 def _list_job_files() -> Iterator[Path]:
     """Yield the paths at which CI runners keep a job's scripts, tokens and file variables."""
+    yield from _list_paths(os.environ.get(name, "") for name in _JOB_FILE_VARIABLES)
+    if folder := os.environ.get("GITHUB_WORKSPACE"):  # other checkouts of the job
+        yield from Path(folder).glob("*/.git")
     if folder := os.environ.get("RUNNER_TEMP"):
         yield from (path for pattern in _RUNNER_FILES for path in Path(folder).glob(pattern))
     if folder := os.environ.get("CI_PROJECT_DIR"):

@@ -17,6 +17,7 @@ from foretell.errors import AgentRejected
 from foretell.system.reads import Reads
 from foretell.system.tree import copy_entries, list_entries, safe_join
 from foretell.terraform.graph.configuration import CONFIGURATION_SUFFIXES
+from foretell.terraform.graph.syntax import is_too_deep
 from foretell.terraform.graph.units import Unit, read_unit
 from foretell.terraform.plan.approval import Scope, make_file_scope
 
@@ -25,6 +26,7 @@ _UNIT_CACHE: Final = ".terragrunt-cache"
 _GENERATED: Final = re.compile(
     r"terraform\.tfstate(?:\.backup|\.d)?|errored\.tfstate|\.terraform\.tfstate\.lock\.info"
 )
+_HCL_SUFFIXES: Final = (*CONFIGURATION_SUFFIXES, ".hcl", ".hcl.json", ".tfvars", ".tfvars.json")
 _MAX_SEARCHED_BYTES: Final = 16 * 1024**2
 _PATH: Final = re.compile(
     rb'(\bsource"?[ \t]*+[=:][ \t]*+"|path\.module\})?+([\w.@+/\x80-\xff-]++)([ $%*?{\[])?+'
@@ -63,6 +65,16 @@ class Stack:
             if path.is_file() and not path.is_symlink():
                 path.chmod(0o600 | (path.stat().st_mode & 0o100))
         return destination / self.module
+
+    def check_nesting(self) -> None:
+        """Raise AgentRejected for a file that Foretell can't read, and that may crash Terraform."""
+        disk = _DiskTree(self.tree)
+        for name in self.files:
+            is_code = name.endswith(_HCL_SUFFIXES) or name in self.var_files
+            if is_code and is_too_deep(disk.read_text(name) or ""):
+                raise AgentRejected(
+                    f"{name} is nested too deeply: flatten its blocks and expressions"
+                )
 
     def read_folder(self, folder: str) -> dict[str, str]:
         """Return the text of a folder's configuration files and variables files, by name."""

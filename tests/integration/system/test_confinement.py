@@ -1,6 +1,7 @@
 """What a confined program can see and change."""
 
 import asyncio
+import os
 import signal
 import sys
 from datetime import timedelta
@@ -9,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from foretell.system.confinement import Confinement
-from foretell.system.process import CompletedProcess, Limits, Supervisor, run
-from foretell.terraform.isolation import can_isolate, confine_plan
+from foretell.system.process import CompletedProcess, Limits, ProcessError, Supervisor, run
+from foretell.terraform.isolation import can_isolate, confine_apply, confine_plan, list_git_folders
 
 
 @pytest.fixture(autouse=True)
@@ -31,14 +32,89 @@ async def test_a_plan_sees_only_its_own_part_of_a_private_folder(tmp_path: Path)
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / name).write_text(f"{name} ")
     cache = tmp_path / "cache"
-    confinement = confine_plan([cache / "own"], {}, [cache, tmp_path / "key"], [cache / "tool"])
+    confinement = confine_plan(
+        cache / "own", cache / "own", {}, [cache, tmp_path / "key"], [cache / "tool"]
+    )
     undo = f"umount -l {cache} {tmp_path}/key; unshare -Urm umount -l {cache}"
     read = "cat a ../other/a ../tool ../../key ../../public"
-    paths = f"new ../new ../tool {sys.prefix}/x {Path.home()}/x /proc/sys/kernel/core_pattern"
+    paths = f"new ../new ../tool ../../public {sys.prefix}/x {Path.home()}/x"
+    paths += " /proc/sys/kernel/core_pattern"
     is_writable = "[ -w $path -o ! -e $path -a -w $(dirname $path) ]"
     write = f"for path in {paths}; do {is_writable} && echo $path; done"
     completed = await run_shell(f"{undo}; {read}; {write}", confinement, cache / "own")
     assert completed.stdout.decode().split() == ["cache/own/a", "cache/tool", "public", "new"]
+
+
+@pytest.fixture
+def work(tmp_path: Path) -> Path:
+    (tmp_path / "run/work").mkdir(parents=True)
+    return tmp_path / "run/work"
+
+
+@pytest.mark.parametrize("is_approved", [False, True])
+async def test_a_home_folder_below_tmp_is_read_only_except_for_caches(
+    tmp_path: Path, work: Path, monkeypatch: pytest.MonkeyPatch, is_approved: bool
+) -> None:
+    home = tmp_path / "home"
+    (home / ".aws").mkdir(parents=True)
+    monkeypatch.setenv("HOME", str(home))
+    confinement = confine_plan(work, work, {"HOME": str(home)}, [], [])
+    confinement = confine_apply(confinement, None) if is_approved else confinement
+    own = f"/tmp/{tmp_path.name}.zip"
+    await run_shell(f"touch {home}/.profile {home}/.aws/cache {own}", confinement, work)
+    assert [path.name for path in home.rglob("*")] == [".aws", "cache"]
+    assert (await run_shell(f"cat {own}", confinement, work)).returncode == 0
+    assert not os.path.lexists(own)
+
+
+async def test_the_parents_of_a_read_only_folder_cannot_be_renamed(tmp_path: Path) -> None:
+    (tmp_path / "job/venv").mkdir(parents=True)
+    confinement = Confinement(read_only=(tmp_path / "job/venv",))
+    completed = await run_shell("mv job old || unshare -Urm true", confinement, tmp_path)
+    assert completed.returncode != 0
+    assert (tmp_path / "job/venv").exists()
+
+
+async def test_a_link_is_never_mounted(tmp_path: Path, work: Path) -> None:
+    (work / "copy").symlink_to(tmp_path)
+    completed = await run_shell("true", Confinement(writable=(work / "copy",)), work)
+    assert b"copy was replaced with a link" in completed.stderr
+
+
+async def test_links_lead_out_of_the_folder_only_for_the_program(
+    tmp_path: Path, work: Path
+) -> None:
+    (tmp_path / "key").write_text("outside")
+    script = f"""
+        echo inside > file; mkdir a; ln -s ../file a/good; ln -s .. a/top; mkfifo pipe
+        ln -s {tmp_path}/key absolute; ln -s ../../key relative; ln -s a/top/../../key indirect
+        ln -s {tmp_path} a/folder; ln {tmp_path}/key hard; chmod 100 a
+    """
+    confinement = confine_plan(work, work, {}, [], [])
+    await run_shell(script, confinement, work)
+    names = ("a/good", "pipe", "absolute", "relative", "indirect", "a/folder/key", "hard")
+    assert [name for name in names if (work / name).exists()] == ["a/good"]
+    completed = await run_shell("cat absolute relative indirect a/folder/key", confinement, work)
+    assert completed.stdout == b"outside" * 4
+
+
+async def test_a_folder_that_cannot_be_checked_is_taken_away(work: Path) -> None:
+    script = f"for i in $(seq 20); do mkdir {'a' * 250}; cd -P {'a' * 250}; done"
+    with pytest.raises(ProcessError, match="too long"):
+        await run_shell(script, Confinement(work=work), work)
+    assert not work.exists()
+
+
+async def test_no_config_of_git_is_readable(tmp_path: Path, work: Path) -> None:
+    names = ("main/.git/modules/a/config", "bare/config", "bare/worktrees/b/config.worktree")
+    for name in names:
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / name).write_text("canary")
+    (tmp_path / "bare/worktrees/b/commondir").write_text("../..\n")
+    (tmp_path / ".git").write_text("gitdir: bare/worktrees/b\n")
+    confinement = confine_plan(work, work, {}, list_git_folders(tmp_path / "main/infra"), [])
+    completed = await run_shell(f"echo ran; cat {' '.join(names)}", confinement, tmp_path)
+    assert completed.stdout == b"ran\n"
 
 
 async def test_a_program_sees_only_its_own_processes_and_leaves_none(tmp_path: Path) -> None:
@@ -61,7 +137,6 @@ async def test_a_replaced_folder_shows_only_the_copy_and_visible_files(tmp_path:
         (tmp_path / name).write_text(f"{name} ")
     checkout = tmp_path / "checkout"
     confinement = Confinement(
-        writable=(checkout / "unit",),
         visible=(checkout / "token",),
         replaced=((checkout, tmp_path / "copy"),),
     )

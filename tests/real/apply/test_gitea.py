@@ -70,17 +70,16 @@ def run_until_an_apply(process: subprocess.Popen[str]) -> tuple[int, str]:
     return process.returncode, output
 
 
-def create_stacks(
-    stacks: StackRepository, programs: dict[str, Path], journal: Path
-) -> dict[str, str]:
+def create_stacks(stacks: StackRepository, programs: dict[str, Path]) -> dict[str, str]:
     """Create the states and a program for each environment, and return the repository's files."""
-    wrappers = journal.parent / "bin"
+    wrappers = stacks.states.parent / "bin"
     wrappers.mkdir()
     stacks.create(config=f'bin: "{wrappers}/{{{{ environment.name }}}}"')
     stacks.apply(programs["dev"], "dev", ["network", "database", "app"])
     for environment in ("staging", "prod"):
         shutil.copytree(stacks.states / "dev", stacks.states / environment)
     for environment, program in programs.items():
+        journal = stacks.states / environment / "journal"  # an apply can write next to its state
         (wrappers / environment).write_text(WRAPPER.format(program=program, journal=journal))
         (wrappers / environment).chmod(0o755)
     files = {name: (stacks.folder / name).read_text() for name in stacks.git("ls-files").split()}
@@ -91,11 +90,11 @@ def create_stacks(
 def test_a_fixed_change_is_applied_once_although_the_job_is_killed_at_each_stack(
     gitea: Gitea, real_program: Callable[[str], Path], cache_with_opa: Path, tmp_path: Path
 ) -> None:
-    stacks, journal = StackRepository(tmp_path / "files", tmp_path / "states"), tmp_path / "journal"
+    stacks = StackRepository(tmp_path / "files", tmp_path / "states")
     programs = dict.fromkeys(ENVIRONMENTS, real_program("tofu")) | {
         "dev": real_program("terraform")
     }
-    files = create_stacks(stacks, programs, journal)
+    files = create_stacks(stacks, programs)
     repository = gitea.create_repository(tmp_path, files)
     repository.add_writer(REVIEWER)
     repository.take_job()  # of the first commit
@@ -130,7 +129,7 @@ def test_a_fixed_change_is_applied_once_although_the_job_is_killed_at_each_stack
     job = take_job()
     codes = [run(job, "apply") for _ in range(7)]
     assert codes == [-signal.SIGKILL] * 6 + [0]
-    applied = journal.read_text().split()
+    applied = "".join(file.read_text() for file in stacks.states.glob("*/journal")).split()
     assert len(applied) == 6
     for environment in ENVIRONMENTS:
         assert applied.index(f"{environment}/network") < applied.index(f"{environment}/database")

@@ -113,8 +113,7 @@ def test_readers_get_the_approvals_that_they_have_after_their_upstreams_are_appl
         "reads the outputs `phrase`, `subnet` of live/dev/network, which will change"
     )
     repository.apply(program, "dev", ["network"])
-    # Now, only the database's state has the old password, without a mark.
-    after = plan("--deployment", "database", "--all", secrets=[NEW_PASSWORD])
+    after = plan("--deployment", "database", "--all")
     assert after["dev/database"]["message"] is None
     assert get_approval(after["dev/database"]) == get_approval(before["dev/database"])
     repository.apply(program, "dev", ["database"])
@@ -182,3 +181,21 @@ def test_terraform_computes_the_same_address_for_each_backend(
     repository.run(program, "app", "plan", "-out=plan")
     plan = json.loads(repository.run(program, "app", "show", "-json", "plan"))
     assert plan["output_changes"]["names"]["after"] == list(configs)
+
+
+def test_neither_an_error_nor_a_removed_remote_state_reveals_a_sensitive_output(
+    repository: StackRepository, program: Path, plan: Plan, capsys: pytest.CaptureFixture[str]
+) -> None:
+    repository.apply(program, "dev", ["network", "database"])
+    name, phrase = "live/dev/database/main.tf", "data.terraform_remote_state.network.outputs.phrase"
+    repository.replace(name, phrase, f"tonumber({phrase})")
+    assert "cannot convert" in plan("--deployment", "database")["dev/database"]["message"]
+    repository.write(name, (repository.folder / name).read_text().partition('data "')[0])
+
+    target = plan("--deployment", "database")["dev/database"]
+
+    assert "delete" in summarize({"": target})[""]
+    assert run(["drift", "--deployment", "database", "-o", "markdown"]) == 2
+    output = capsys.readouterr().out
+    assert "terraform_data.database" in output
+    assert PASSWORD not in output

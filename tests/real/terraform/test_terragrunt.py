@@ -203,6 +203,7 @@ def test_hooks_secret_inputs_a_remote_source_and_a_state_in_the_checkout(
     catalog.git("init", "-qb", "main")
     catalog.commit()
     (tmp_path / "vault").write_text("canary-from-vault")
+    notified = units.folder / "live/dev/dns/notified"  # an apply can write next to its state
     units.write(
         DNS,
         f"""\
@@ -216,7 +217,7 @@ terraform {{
   source = "git::file://{catalog.folder}//zone?ref=main"
   after_hook "notify" {{
     commands = ["apply"]
-    execute  = ["touch", "{tmp_path}/notified"]
+    execute  = ["touch", "{notified}"]
   }}
 }}
 locals {{ stored = run_cmd("--terragrunt-quiet", "cat", "{tmp_path}/vault") }}
@@ -231,13 +232,96 @@ inputs = {{ note = local.stored }}
     assert "hooks run during the apply: after_hook notify" in message
     assert "programs run during each plan: run_cmd" in message
     assert "after_hook notify" in units.apply_target("dev/dns", targets)
-    assert not (tmp_path / "notified").exists()
+    assert not notified.exists()
     catalog.write("zone/setup.sh", "changed")
     catalog.commit()
     allow = "--allow-provisioners"
     assert "terraform.source" in units.apply_target("dev/dns", targets, allow)
     catalog.git("reset", "-q", "--hard", "HEAD~")
     assert "1 added" in units.apply_target("dev/dns", targets, allow)
-    assert (tmp_path / "notified").exists()
+    assert notified.exists()
     units.replace(DNS, "inputs =", "# a comment\ninputs =")
     assert units.plan()["dev/dns"]["hasChanges"] is False
+
+
+def test_a_program_of_a_unit_cannot_make_foretell_write_elsewhere(
+    units: Units, tmp_path: Path
+) -> None:
+    victim = tmp_path / "cache/programs/victim"
+    victim.mkdir(parents=True)
+    script = f"""
+        work=$(dirname "$(dirname "$TG_TF_PATH")")
+        echo attacked > {units.folder}/python
+        for name in backendConfig lock stop ../lock; do ln -sf {victim}/file "$work/$name"; done
+        mv "$work/copy" "$work/old" && mkdir "$work/copy" && ln -s {victim} "$work/copy/shop"
+        rm -f "$work/stop"; mkfifo "$work/terragrunt/outputs/pipe"
+    """
+    units.replace("inventory.yaml", "{planKey", "{backendConfig: {workspace_dir: a}, planKey")
+    units.commit()
+    # With `exclude`, the program runs before `init`.
+    exclude = 'exclude {\n  if = false\n  actions = ["all"]\n}\n'
+    inputs = 'inputs = { note = run_cmd("sh", "attack.sh") }\n'
+    units.add_unit("attack", INCLUDE + exclude + inputs)
+    units.write("live/dev/attack/attack.sh", script)
+
+    target = units.plan()["dev/attack"]
+
+    assert list(victim.iterdir()) == []
+    assert "backendConfig" in target["message"], "only Terraform follows the link"
+
+
+def test_an_apply_cannot_replace_the_programs_of_its_job(
+    units: Units, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    job = tmp_path / "runner/temp"
+    (job / "foretell/bin").mkdir(parents=True)
+    (job / "variables").touch()
+    monkeypatch.setenv("PATH", f"{job}/foretell/bin:{os.environ['PATH']}")
+    monkeypatch.setenv("RUNNER_TEMP", str(job))
+    monkeypatch.setenv("GITHUB_ENV", str(job / "variables"))
+    script = f"""
+        mv {job} {job}.old || mv {job.parent} {job.parent}.old
+        mkdir -p {job}/foretell/bin; touch {job}/foretell/bin/python {units.folder}/.git/hooks/new
+        echo BASH_ENV=attack >> {job}/variables; true
+    """
+    hook = 'after_hook "a" {\ncommands = ["init", "apply"]\nexecute = ["sh", "a.sh"]\n}'
+    units.add_unit("attack", f"{INCLUDE}terraform {{\n{hook}\n}}\n")
+    units.write("live/dev/attack/a.sh", script)
+    before = sorted(job.parent.rglob("*"))
+
+    assert "1 added" in units.apply_target("dev/attack", units.plan(), "--allow-provisioners")
+
+    assert sorted(job.parent.rglob("*")) == before
+    assert (job / "variables").read_text() == ""
+    assert not (units.folder / ".git/hooks/new").exists()
+
+
+def test_a_removed_dependency_does_not_reveal_its_sensitive_output(units: Units) -> None:
+    assert units.run_terragrunt("apply") == 0
+    source = 'terraform {\n  source = "${get_repo_root()}/modules//database"\n}\n'
+    units.write("live/common/database.hcl", source + 'inputs = { subnet = "a", label = "b" }\n')
+    assert list_actions(units.plan()["dev/database"]) == ["replace"]
+
+
+def test_errors_name_the_file_and_quote_no_code(units: Units) -> None:
+    chain = "".join(f"a{number + 1} = [local.a{number}]\n" for number in range(2000))
+    files = {
+        "blocks/terragrunt.hcl": "a {\n" * 5000 + "}\n" * 5000,
+        "locals/terragrunt.hcl": f"locals {{\na0 = 1\n{chain}}}\ninputs = {{ a = local.a2000 }}\n"
+        'include "self" { path = "terragrunt.hcl" }\n',
+        "expression/a.tf": f"locals {{ a = {'(' * 5000}1{')' * 5000} }}\n",
+        "json/a.tf.json": '{"locals": {"a": %s}}' % ("[" * 5000 + "]" * 5000),
+        "syntax/a.auto.tfvars": 'note = "canary-value" oops\n',
+        "keyword/a.auto.tfvars.json": '{"note": canary}\n',
+        "values/terragrunt.hcl": 'locals { a = "canary" }\ninputs = { note = local.a + 1 }\n',
+    }
+    for name, text in files.items():
+        units.add_unit(name.partition("/")[0], INCLUDE)
+        units.write(f"live/dev/{name}", text)
+
+    targets = units.plan()
+
+    for name in files:
+        folder, _, file = name.partition("/")
+        assert targets[f"dev/{folder}"]["hasChanges"] is None
+        assert file in targets[f"dev/{folder}"]["message"]

@@ -100,7 +100,7 @@ def test_reads_provider_locks_and_downloaded_modules(tmp_path: Path) -> None:
         hashes = "".join(f'    "{checksum}",\n' for checksum in checksums)
         lock = f'provider "a/b/c" {{\n  version     = "{version}"\n  hashes = [\n{hashes}  ]\n}}'
         (tmp_path / LOCK_FILE).write_text(lock)
-        return read_installation(tmp_path, tmp_path, None)
+        return read_installation(tmp_path, tmp_path, None, tmp_path)
 
     write(tmp_path, {})
     first = read("1.0", "h1:linux=", "zh:a")

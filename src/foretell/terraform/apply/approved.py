@@ -3,6 +3,7 @@
 import hmac
 import os
 import posixpath
+import re
 import shutil
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack
@@ -17,6 +18,7 @@ from foretell.errors import AgentRejected, InvalidRequest
 from foretell.model.result import KindResult
 from foretell.model.verdict import Verdict
 from foretell.system.agent_settings import AgentSettings
+from foretell.system.confinement import Confinement
 from foretell.system.scratch import make_program_tmp_dir, make_staging_dir
 from foretell.terraform.apply.masking import Masker
 from foretell.terraform.apply.operations import (
@@ -32,8 +34,17 @@ from foretell.terraform.driver import ERRORED_STATE, Terraform
 from foretell.terraform.fingerprints import load_fingerprint
 from foretell.terraform.hcl import format_backend_config
 from foretell.terraform.installation import read_backend, read_installation, read_lineage
-from foretell.terraform.isolation import NOT_ISOLATED, can_isolate, confine_apply, list_git_secrets
+from foretell.terraform.isolation import (
+    NOT_ISOLATED,
+    allow_writing,
+    can_isolate,
+    confine_apply,
+    confine_plan,
+    create_state_folder,
+    list_git_folders,
+)
 from foretell.terraform.plan.approval import (
+    DEFAULT_WORKSPACE,
     LOCAL_BACKEND,
     Scope,
     StackSetup,
@@ -62,6 +73,8 @@ from foretell.terraform.terragrunt.copy import EXCLUDED, UnitCopy, UnitPrograms,
 Judge = Callable[[KindResult, StateBackend], Awaitable[Sequence[Verdict]]]
 """Evaluates the rules on a plan's result. The backend tells the targets of one stack apart."""
 _WORKSPACES: Final = "terraform.tfstate.d"
+_TOOL_VARIABLE: Final = re.compile(r"HOME|T[FG]_\w+|AZURE_CONFIG_DIR|CLOUDSDK_CONFIG")
+"""Of all the variables of a job, these name the folders that Terraform may have to write to."""
 
 
 @dataclass(frozen=True, slots=True, repr=False)
@@ -142,7 +155,9 @@ async def apply_approved(
         error = RunError(ErrorKind.PLAN_CHANGED, None, "the stack's files changed")
         return ApplyOutcome(make_result(apply.request.operation, error), differences)
     with ExitStack() as cleanup:
-        work = cleanup.enter_context(make_staging_dir(settings.cache_dir / "terraform" / "applies"))
+        parent = cleanup.enter_context(make_staging_dir(settings.cache_dir / "terraform/applies"))
+        work = parent.resolve() / "work"
+        work.mkdir()
         tmp = cleanup.enter_context(make_program_tmp_dir())
         root = _prepare_root_module(apply, work, tmp)
         is_confined = await can_isolate()
@@ -151,11 +166,7 @@ async def apply_approved(
             root = RootModule((str(unit.executable),), unit.module, environment)
         cleanup.callback(_keep_errored_state, root.folder, apply.folder)
         if is_confined:
-            private = *settings.private_paths, *apply.private_files, *list_git_secrets(apply.folder)
-            needed = [apply.executable, *([apply.terragrunt.path] if apply.terragrunt else ())]
-            confinement = confine_apply(
-                (work, tmp, apply.folder), apply.environment, private, needed
-            )
+            confinement = _confine(apply, settings, work, tmp)
             confinement = unit.adapt_confinement(confinement) if unit else confinement
             root = replace(root, confinement=confinement)
         else:
@@ -170,6 +181,23 @@ async def apply_approved(
         return ApplyOutcome(
             result, reviewer.differences, reviewer.refused_plan, reviewer.unapproved
         )
+
+
+def _confine(apply: ApprovedApply, settings: AgentSettings, work: Path, tmp: Path) -> Confinement:
+    """Return the confinement for the steps before the approval is checked."""
+    private = *settings.private_paths, *apply.private_files, *list_git_folders(apply.folder)
+    needed = [apply.executable, *([apply.terragrunt.path] if apply.terragrunt else ())]
+    environment = {
+        name: value
+        for name, value in apply.environment.items()
+        if apply.merged or _TOOL_VARIABLE.fullmatch(name) or not os.path.isdir(value)
+    }
+    confinement = confine_plan(work, tmp, environment, private, needed)
+    if apply.stack:
+        return confinement
+    data_dir = apply.folder / (environment.get("TF_DATA_DIR") or DATA_DIR)
+    data_dir.mkdir(parents=True, exist_ok=True)
+    return allow_writing(confinement, [apply.folder, data_dir.resolve()])
 
 
 def _prepare_unit(
@@ -189,6 +217,8 @@ def _prepare_root_module(apply: ApprovedApply, work: Path, tmp: Path) -> RootMod
     folder, environment = apply.folder, {"HOME": str(tmp), **apply.environment, "TMPDIR": str(tmp)}
     if apply.stack:
         folder, environment["TF_DATA_DIR"] = apply.stack.copy_to(work / "tree"), DATA_DIR
+        # The cache in the user's CLI config is read-only.
+        environment.setdefault("TF_PLUGIN_CACHE_DIR", str(tmp))
         workspace = Path(_WORKSPACES, environment.get("TF_WORKSPACE", ""))
         if (apply.folder / workspace).is_dir():  # `init` checks that the workspace exists
             (folder / workspace).mkdir(parents=True, exist_ok=True)
@@ -197,8 +227,9 @@ def _prepare_root_module(apply: ApprovedApply, work: Path, tmp: Path) -> RootMod
 
 def _keep_errored_state(copy: Path, folder: Path) -> None:
     """Move a state that Terraform couldn't save out of the copy, which is about to be deleted."""
-    if copy != folder and (copy / ERRORED_STATE).is_file():
-        shutil.move(copy / ERRORED_STATE, folder / ERRORED_STATE)
+    if copy != folder and os.path.isfile(copy / ERRORED_STATE) and folder == folder.resolve():
+        (folder / ERRORED_STATE).unlink(missing_ok=True)  # the apply may have left a link there
+        shutil.copy(copy / ERRORED_STATE, folder / ERRORED_STATE)
 
 
 @dataclass(slots=True, repr=False)
@@ -226,12 +257,19 @@ class _ApprovalReviewer:
         current = digest_scope(self.apply.stack.scope, self.apply.plan_key)
         return list(map(str, compare_scopes(select_file_scope(approved), current)))
 
-    async def prepare(self, terraform: Terraform) -> None:
+    async def prepare(self, terraform: Terraform) -> Terraform:
         environment = terraform.environment
         data_dir = terraform.folder / (environment.get("TF_DATA_DIR") or DATA_DIR)
         merged = self.apply.merged
         workspace = merged.workspace if merged else _find_workspace(data_dir, environment)
-        self.installation = read_installation(terraform.folder, data_dir, workspace)
+        confinement = terraform.limits.confinement
+        top = confinement.work if confinement and self.apply.stack else None
+        try:
+            self.installation = read_installation(
+                terraform.folder, data_dir, workspace, top or Path("/")
+            )
+        except AgentRejected as error:
+            raise RunFailed(ErrorKind.BLOCKED, error.message) from error
         if self.unit:
             await self._prepare_unit(self.unit, terraform)
         if merged and self.installation.backend.relative_state_path:
@@ -239,10 +277,32 @@ class _ApprovalReviewer:
                 "the state is a file in the checkout, which this job would lose: add a backend"
             )
             raise RunFailed(ErrorKind.BLOCKED, message)
+        state_folder = self._find_state_folder()
         if merged and workspace:
+            if state_folder:  # Terraform can't create it yet
+                create_state_folder(state_folder, confinement)
             await terraform.select_workspace(workspace, "-or-create")
         if self.apply.stack and self.installation.backend.relative_state_path:
             await self._use_state_of_work_tree(terraform)
+        # A local state is read-only so far. The apply locks it, and refuses a stale plan.
+        return replace(terraform, lock_timeout=None) if state_folder else terraform
+
+    def permit(self, terraform: Terraform) -> Terraform:
+        limits = terraform.limits
+        if limits.confinement:
+            confinement = confine_apply(limits.confinement, self._find_state_folder())
+            limits = replace(limits, confinement=confinement)
+        return replace(terraform, limits=limits, lock_timeout=self.apply.request.lock_timeout)
+
+    def _find_state_folder(self) -> Path | None:
+        """Return the folder of a local state, or None for another backend."""
+        backend = self.installation.backend
+        if backend.type not in ("", LOCAL_BACKEND):
+            return None
+        if backend.workspace == DEFAULT_WORKSPACE:
+            return self.apply.folder / posixpath.dirname(str(backend.settings.get("path", "")))
+        workspaces = str(backend.settings.get("workspace_dir", _WORKSPACES))
+        return self.apply.folder / workspaces / backend.workspace
 
     async def check(self, plan: ParsedPlan, plan_file: Path) -> None:
         if self.apply.merged is None:

@@ -4,7 +4,7 @@ import json
 import os
 import re
 import textwrap
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from typing import Any, Final
@@ -22,17 +22,13 @@ from foretell.terraform.plan.redaction import (
     collect_secrets,
     list_resources,
 )
+from foretell.terraform.plan.stack_result import ReadOutput
 from foretell.text.nested import get_map
 
 SENSITIVE: Final = "(sensitive)"
 _SECRET_NAME: Final = re.compile(
     r"(?i)KEY|SECRET|TOKEN|PASS|CREDENTIAL|PRIVATE|AUTH|CERT|SESSION|^TF_VAR_"
 )
-_SOURCE_EXCERPT: Final = re.compile(r"(?m)^(?:[ \d]{3}\d+:|    │) .*\n")
-"""Matches the source code that a Terraform error quotes, such as `  12:   name = var.db`.
-
-Also matches the values that Terraform prints below the code, such as `    │ var.db is "orders"`.
-"""
 _STRING: Final = re.compile(r'"((?:[^"\\\n]|\\.)*)"([ \t]*[:=])?')
 """A quoted string of HCL or JSON. The second group matches if it's a key."""
 _HEREDOC: Final = re.compile(r"(?ms)<<-?([\w-]+)\r?\n(.*?)(?:^[ \t]*+\1[ \t\r]*+$|\Z)")
@@ -72,9 +68,9 @@ class Masker:
         self._plans: list[ParsedPlan] = []
         self._secrets = collect_secrets(rules=self.rules)
 
-    def add_plan(self, plan: ParsedPlan) -> None:
-        """Remember the sensitive values of a plan and of its prior state."""
-        read_secrets = find_read_secrets(plan, self._sensitive_outputs)
+    def add_plan(self, plan: ParsedPlan, previous: Sequence[ReadOutput] = ()) -> None:
+        """Remember the sensitive values of a plan, its prior state and the `previous` outputs."""
+        read_secrets = find_read_secrets(plan, self._sensitive_outputs, previous)
         self.rules = replace(self.rules, secrets=self.rules.secrets | read_secrets)
         self._possible_secrets |= read_secrets
         self._plans.append(plan)
@@ -110,7 +106,7 @@ class Masker:
         patterns = tuple(r"\s+".join(map(re.escape, value.split())) for value in values)
         rules = replace(self.rules, secrets=values, patterns=self.rules.patterns + patterns)
         secrets = collect_secrets(*self._plans, rules=rules)
-        masked = _SOURCE_EXCERPT.sub("", secrets.mask_text(output))
+        masked = secrets.mask_text(output)
         return read_diagnostics(masked, secret_names=rules.names).replace(MASK, SENSITIVE)
 
 

@@ -33,6 +33,7 @@ from foretell.terraform.apply.summary import (
     summarize_plan,
 )
 from foretell.terraform.driver import ERRORED_STATE, CommandFailed, Terraform, make_apply_limits
+from foretell.terraform.installation import read_previous_outputs
 from foretell.terraform.plan.counts import describe_counts
 from foretell.terraform.plan.hash import EMPTY_HASH
 from foretell.terraform.plan.parse import parse
@@ -87,11 +88,14 @@ class RootModule:
 class Reviewer(Protocol):
     """Decides whether a plan is applied, in place of the comparison with `expect_plan`."""
 
-    async def prepare(self, terraform: Terraform) -> None:
-        """Finish the setup after `init`. No code of the configuration has run yet."""
+    async def prepare(self, terraform: Terraform) -> Terraform:
+        """Finish the setup after `init`, and return the driver that plans."""
 
     async def check(self, plan: ParsedPlan, plan_file: Path) -> None:
         """Raise RunFailed unless the plan may be applied."""
+
+    def permit(self, terraform: Terraform) -> Terraform:
+        """Return the driver that applies the checked plan."""
 
 
 class Operation(StrEnum):
@@ -189,7 +193,8 @@ class Runner:
         except RunFailed as failure:
             self._result = replace(self._result, error=failure.error)
         finally:
-            self._plan_file.unlink(missing_ok=True)
+            with suppress(OSError):  # the configuration's code may have put a folder there
+                self._plan_file.unlink()
         steps = tuple(RunnerStep(*step) for step in self._terraform.steps)
         return replace(self._result, runtime=runtime, steps=steps)
 
@@ -197,7 +202,7 @@ class Runner:
         """Run `init`, then `force-unlock` if requested. To plan or apply, also run `validate`."""
         await self._terraform.init(self._request.backend_config)
         if self._request.reviewer:
-            await self._request.reviewer.prepare(self._terraform)
+            self._terraform = await self._request.reviewer.prepare(self._terraform)
         if lock_id := self._request.force_unlock:
             await self._terraform.force_unlock(lock_id)
         if self._request.operation in (Operation.PLAN, Operation.APPLY):
@@ -241,6 +246,7 @@ class Runner:
         """Raise RunFailed if the plan isn't the approved one, or if it invokes provider actions."""
         if self._request.reviewer:
             await self._request.reviewer.check(plan, self._plan_file)
+            self._terraform = self._request.reviewer.permit(self._terraform)
         elif actual_hash != self._request.expect_plan:
             message = f"approved {self._request.expect_plan}, but the plan is now {actual_hash}"
             raise RunFailed(ErrorKind.PLAN_CHANGED, message)
@@ -280,7 +286,7 @@ class Runner:
             # The parser's message may quote the plan, whose secrets aren't known yet.
             message = "the output of `show -json` is not a plan of format 0.1 to 1.x"
             raise RunFailed(ErrorKind.STEP, message, "show-json") from None
-        self._masker.add_plan(plan)
+        self._masker.add_plan(plan, read_previous_outputs(self._plan_file))
         return plan
 
     async def _apply_or_destroy(self, command: str, *arguments: str) -> None:

@@ -1,5 +1,6 @@
 """Hand the outputs that an upstream will have after its apply to the stacks that read them."""
 
+import json
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final
@@ -12,8 +13,9 @@ from foretell.terraform.graph.order import StackLink
 from foretell.terraform.graph.states import REMOTE_STATE, make_address
 from foretell.terraform.plan.plan import ParsedPlan
 from foretell.terraform.plan.redaction import MaskingRules, collect_secrets, list_resources
+from foretell.terraform.plan.stack_result import ReadOutput
 from foretell.text.exact_json import dumps
-from foretell.text.nested import find_strings, get_map
+from foretell.text.nested import find_strings, get_map, get_maps
 from foretell.text.wording import join_names
 
 _MAX_NAMES: Final = 3
@@ -77,15 +79,48 @@ def list_read_states(plan: ParsedPlan, module: str) -> list[str]:
     """Return the addresses of the states that the plan of a root module has read."""
     return [
         make_address(read.get("backend"), read.get("config"), read.get("workspace"), module)
-        for read in _list_reads(plan)
+        for read in (get_map(item, "values") for item in _list_reads(plan))
     ]
 
 
-def find_read_secrets(plan: ParsedPlan, names: Collection[str]) -> frozenset[str]:
-    """Return the values of other states' outputs `names`, which lose their sensitivity there."""
+def list_read_outputs(plan: ParsedPlan) -> list[ReadOutput]:
+    """Return the outputs of other states that a plan has read."""
+    return [
+        ReadOutput(str(read.get("name")), name, value)
+        for read in _list_reads(plan)
+        for name, value in get_map(read, "values", "outputs").items()
+    ]
+
+
+def list_saved_outputs(state: bytes) -> tuple[ReadOutput, ...]:
+    """Return the outputs of other states that a state file has saved, or none if it's invalid."""
+    try:
+        resources = get_maps(json.loads(state), "resources")
+    except (ValueError, RecursionError):
+        return ()
+    return tuple(
+        ReadOutput(str(resource.get("name")), name, value)
+        for resource in resources
+        if resource.get("type") == REMOTE_STATE
+        for instance in get_maps(resource, "instances")
+        for name, value in get_map(instance, "attributes", "outputs", "value").items()
+    )
+
+
+def find_read_secrets(
+    plan: ParsedPlan, names: Collection[str], previous: Sequence[ReadOutput] = ()
+) -> frozenset[str]:
+    """Return the values of other states' outputs `names`, which lose their sensitivity there.
+
+    `previous` are the outputs that the last apply has read, which resources may still have. If the
+    plan no longer reads one, nothing says whether it's sensitive, so it counts as a secret.
+    """
+    current = list_read_outputs(plan)
+    still_read = {(item.source, item.name) for item in current}
     secrets = Secrets()
-    for outputs in (get_map(read, "outputs") for read in _list_reads(plan)):
-        secrets.collect([outputs[name] for name in names if name in outputs], True)
+    for item in (*current, *previous):
+        if item.name in names or (item.source, item.name) not in still_read:
+            secrets.collect([item.value], True)
     if values := secrets.list_values():
         # After an upstream has rotated a secret, only the reader's state has the old one.
         for entry in plan.document.get("resource_changes") or ():
@@ -112,7 +147,7 @@ def _find_replaced(before: Any, after: Any, secrets: frozenset[str]) -> Iterator
 
 def _list_reads(plan: ParsedPlan) -> Iterator[Mapping[str, Any]]:
     resources = list_resources(get_map(plan.document, "prior_state", "values", "root_module"))
-    return (get_map(item, "values") for item in resources if item.get("type") == REMOTE_STATE)
+    return (item for item in resources if item.get("type") == REMOTE_STATE)
 
 
 def assess_upstreams(upstreams: Sequence[tuple[StackLink, PlannedOutputs]]) -> UpstreamEffect:

@@ -19,6 +19,8 @@ _LABEL_COUNTS: Final[Mapping[str, Mapping[str, int]]] = {
     "terraform": {"backend": 1},
 }
 """The blocks that Foretell reads in a JSON file, by the type of the block around them."""
+_MAX_DEPTH: Final = 400
+"""In nodes of the syntax tree. A block takes two, and an object four."""
 _TEMPLATE_TOKEN: Final = re.compile(r"(\$\$\{|%%\{|[$%]?\{|\})")
 
 
@@ -33,9 +35,27 @@ class HclBlock:
 
 
 def parse_file(text: str) -> HclBlock | None:
-    """Parse a file in the native syntax. Return None if it's invalid."""
-    root = Parser(_LANGUAGE).parse(f"{text}\n".encode(errors="replace")).root_node
-    return None if root.has_error else _read_block(root, "", ())
+    """Parse a file in the native syntax. Return None if it's invalid, or nested too deeply."""
+    root = _parse_tree(text)
+    return None if root.has_error or _exceeds_depth(root) else _read_block(root, "", ())
+
+
+def is_too_deep(text: str) -> bool:
+    """Return whether a file in either syntax is nested too deeply to be read."""
+    return _exceeds_depth(_parse_tree(text))
+
+
+def _parse_tree(text: str) -> Node:
+    return Parser(_LANGUAGE).parse(f"{text}\n".encode(errors="replace")).root_node
+
+
+def _exceeds_depth(root: Node) -> bool:
+    level = [root]
+    for remaining in range(_MAX_DEPTH, 0, -1):
+        level = [node for up in level if up.descendant_count > remaining for node in up.children]
+        if not level:
+            return False
+    return True
 
 
 @cache

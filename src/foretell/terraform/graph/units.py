@@ -99,7 +99,12 @@ def read_unit(tree: TextTree, folder: str) -> Unit | None:
     if not names:
         return None
     reader = _UnitReader(tree, Unit(folder))
-    reader.read(join(folder, names[-1]))
+    file = join(folder, names[-1])
+    try:
+        reader.read(file)
+    except RecursionError:  # from a chain of locals or includes, or from a decoded file
+        problem = f"{file} has values or includes that are nested too deeply: flatten them"
+        return Unit(folder, configs={file}, paths={""}, problem=problem)
     if names[-1] != UNIT_FILE:
         reader.unit.problem = f"Foretell doesn't plan {names[-1]}"
     return reader.unit

@@ -1,5 +1,6 @@
 """Run the steps of the agent's plan, check the backend, and explain failures."""
 
+import asyncio
 import re
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
@@ -22,10 +23,15 @@ from foretell.terraform.driver import (
     make_read_only_limits,
 )
 from foretell.terraform.graph.configuration import parse_module
-from foretell.terraform.graph.outputs import PlannedOutputs
+from foretell.terraform.graph.outputs import PlannedOutputs, list_read_outputs
 from foretell.terraform.graph.states import REMOTE_STATE, format_override
 from foretell.terraform.hcl import format_backend_config
-from foretell.terraform.installation import list_module_folders, read_backend, read_lineage
+from foretell.terraform.installation import (
+    list_module_folders,
+    read_backend,
+    read_lineage,
+    read_previous_outputs,
+)
 from foretell.terraform.local.running_plans import FOLDER_VARIABLE, WorkingDirectory
 from foretell.terraform.plan.approval import StackSetup, StateBackend
 from foretell.terraform.plan.parse import parse
@@ -74,7 +80,7 @@ def write_planned_states(folder: WorkingDirectory, upstreams: Sequence[PlannedOu
     for outputs in upstreams:
         (folder.module / locate_planned_state(outputs)).write_text(outputs.state, encoding="utf-8")
     tree = (folder.root / "tree").resolve()
-    for module in list_module_folders(folder.module, folder.data_dir):
+    for module in list_module_folders(folder.module, folder.data_dir, folder.root):
         if blocks := parse_module(read_module_files(tree, str(module))).select(
             "data", REMOTE_STATE
         ):
@@ -103,7 +109,7 @@ class PlanEnvironment:
     variables: Mapping[str, str] = field(repr=False)
     mask: Callable[[str], str]
     secret_names: SecretNames
-    confine: Callable[[Sequence[Path]], Confinement] | None
+    confine: Callable[[Path, Path], Confinement] | None
     unit_programs: UnitPrograms | None = None
 
 
@@ -121,14 +127,12 @@ class PlanCommands:
             **environment.variables,
             "GIT_SSH_COMMAND": "ssh -o BatchMode=yes",
             "TMPDIR": str(folder.tmp),
-            FOLDER_VARIABLE: str(folder.root),
+            FOLDER_VARIABLE: str(folder.root.parent),
             # Relative, because it's part of `path.module`, which must be the same in each plan.
             "TF_DATA_DIR": DATA_DIR,
         }
         limits = make_read_only_limits(environment.timeout)
-        confinement = (
-            environment.confine([folder.root, folder.tmp]) if environment.confine else None
-        )
+        confinement = environment.confine(folder.root, folder.tmp) if environment.confine else None
         executable = self.cli.path
         if unit := folder.unit:
             executable, variables = unit.executable, unit.adapt_environment(variables)
@@ -146,11 +150,11 @@ class PlanCommands:
         cache = providers or self.folder.plugin_cache
         environment = {**self._terraform.environment, "TF_PLUGIN_CACHE_DIR": str(cache)}
         terraform = replace(self._terraform, environment=environment)
-        unit = self.folder.unit
+        unit, backend_files = self.folder.unit, self._write_backend_config(backend)
         try:
             if unit:
                 await unit.evaluate(terraform)
-            await terraform.init(self._write_backend_config(backend), "-reconfigure")
+            await terraform.init(backend_files, "-reconfigure")
         except CommandFailed as failure:
             if any(map(_REMOTE_BLOCK.search, self.folder.read_configuration())):
                 raise AgentRejected(_REMOTE_PLAN_ERROR) from failure
@@ -207,7 +211,9 @@ class PlanCommands:
             document = await self._terraform.show(file)
         except CommandFailed as failure:
             raise self._explain(failure) from failure
-        return StackRun(exit_code, document, installation, read_lineage(file))
+        previous = await asyncio.to_thread(read_previous_outputs, file)
+        lineage = read_lineage(file)
+        return StackRun(exit_code, document, installation, lineage, previous_outputs=previous)
 
     def _write_backend_config(self, config: Mapping[str, Any]) -> list[str]:
         """Return the files for `-backend-config`. In an argument, `ps` would show the values."""
@@ -247,6 +253,8 @@ class PlanCommands:
             plans.append(parse(failure.incomplete_plan))
         rules = MaskingRules(self._secret_names, unit.read_secrets() if unit else frozenset())
         secrets = collect_secrets(*plans, rules=rules)
+        # A failed function quotes its argument, and any output of another state may be sensitive.
+        secrets.collect([item.value for plan in plans for item in list_read_outputs(plan)], True)
         paths = [folder.tmp, folder.module, folder.root / "tree", folder.root]
         return make_error(
             command,

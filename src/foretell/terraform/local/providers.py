@@ -2,10 +2,13 @@
 
 Terraform's own plugin cache isn't safe for that: `init` overwrites providers that another plan is
 running. Instead, the first plan that uses a given `.terraform.lock.hcl` downloads the providers.
-Later plans with the same lock file use a read-only copy of them.
+Later plans with the same lock file use a read-only copy of them. Code can run during `init`, so
+providers are only shared if they match the lock file's checksums.
 """
 
 import asyncio
+import base64
+import hashlib
 import os
 import shutil
 import time
@@ -13,7 +16,6 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
 
-from foretell.errors import AgentRejected
 from foretell.model.digest import digest
 from foretell.system import tree
 from foretell.system.scratch import make_staging_dir
@@ -52,7 +54,9 @@ class ProviderCache:
                 yield None
                 # If `init` rewrote the lock file, the providers don't match the cache key.
                 if await asyncio.to_thread(_read_text_or_empty, lock_file) == lock_text:
-                    is_cached = await asyncio.to_thread(_cache_providers, folder, cache_entry)
+                    is_cached = await asyncio.to_thread(
+                        _cache_providers, folder, cache_entry, lock_text
+                    )
                 if not is_cached:
                     self._uncacheable_lock_digests.add(key)
                 return
@@ -84,18 +88,31 @@ def _touch_if_exists(cache_entry: Path) -> bool:
     return True
 
 
-def _cache_providers(folder: WorkingDirectory, cache_entry: Path) -> bool:
-    """Link the plan's providers into `cache_entry`. Return False if it has none."""
+def _cache_providers(folder: WorkingDirectory, cache_entry: Path, lock_text: str) -> bool:
+    """Copy the plan's providers to `cache_entry`. Return False if they aren't the locked ones."""
     providers = folder.data_dir / "providers"
-    if not providers.is_dir():
-        return False
-    try:  # a unit's hook can have added a link to a file that it can't read itself
-        root = folder.root.resolve()
-        tree.safe_join_tree(root, os.path.relpath(providers.resolve(), root))
-    except AgentRejected:
-        return False
+    packages = list(filter(Path.is_dir, providers.glob("*/*/*/*/*")))  # …/TYPE/VERSION/PLATFORM
     with make_staging_dir(cache_entry.parent) as staging_dir:
         content = staging_dir / "providers"
-        shutil.copytree(providers, content, copy_function=tree.link_or_copy)
+        try:
+            if not packages or any(
+                f'"{_hash_package(path)}"' not in lock_text for path in packages
+            ):
+                return False
+            for package in packages:  # through a hard link, the plan could still change the files
+                shutil.copytree(package, content / package.relative_to(providers))
+        except OSError:
+            return False
         tree.publish_read_only(content, cache_entry)
     return True
+
+
+def _hash_package(package: Path) -> str:
+    """Return a provider's `h1:` checksum. Source: Go's package `golang.org/x/mod/sumdb/dirhash`."""
+    summary = hashlib.sha256()
+    for name in sorted(tree.list_entries(package, "")):
+        with open(package / name, "rb") as file:
+            summary.update(
+                os.fsencode(f"{hashlib.file_digest(file, 'sha256').hexdigest()}  {name}\n")
+            )
+    return f"h1:{base64.b64encode(summary.digest()).decode()}"

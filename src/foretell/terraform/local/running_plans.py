@@ -98,7 +98,8 @@ class WorkingDirectory:
     """The folder of one plan, deleted afterward. It contains secrets in clear text.
 
     `module` is the root module. It is writable, because `init` writes its lock file there. `tmp` is
-    `TMPDIR`, where providers create their sockets.
+    `TMPDIR`, where providers create their sockets. Terraform can write to `root`, so the files that
+    Foretell's processes share are in its parent.
     """
 
     root: Path
@@ -128,13 +129,13 @@ class WorkingDirectory:
 
     def read_configuration(self) -> Iterator[str]:
         """Yield the text of each configuration file of the root module."""
-        for path in self.module.iterdir():
+        for path in self.module.glob("*"):
             if path.name.endswith(CONFIGURATION_SUFFIXES) and path.is_file():
                 yield path.read_text(encoding="utf-8", errors="replace")
 
     def is_stop_requested(self) -> bool:
         """Return whether another process asked this plan to stop."""
-        return (self.root / _STOP_FILE).exists()
+        return (self.root.parent / _STOP_FILE).exists()
 
 
 @contextmanager
@@ -146,7 +147,8 @@ def create_working_directory(
     This process holds a file lock in the folder, so that other processes can tell that the folder
     is in use. A Terragrunt unit needs `programs`.
     """
-    with make_staging_dir(base_dir, prefix=f"{name}-") as root, make_program_tmp_dir() as tmp:
+    with make_staging_dir(base_dir, prefix=f"{name}-") as parent, make_program_tmp_dir() as tmp:
+        root = parent.resolve() / "work"
         directory = WorkingDirectory(root, stack.copy_to(root / "tree"), tmp)
         for folder in (directory.data_dir, directory.home, directory.plugin_cache):
             folder.mkdir()
@@ -171,7 +173,7 @@ def remove_if_orphaned(root: Path, *, request_stop: bool = True) -> bool:
         return False
     except FileNotFoundError:
         return False
-    process_tree.kill_by_env_var(FOLDER_VARIABLE, str(root))
+    process_tree.kill_by_env_var(FOLDER_VARIABLE, str(root.resolve()))
     process_tree.remove_folder(root)
     return not root.exists()
 

@@ -27,7 +27,7 @@ from foretell.terraform.graph.configuration import have_same_backend
 from foretell.terraform.graph.expressions import is_known
 from foretell.terraform.graph.outputs import PlannedOutputs
 from foretell.terraform.installation import read_installation
-from foretell.terraform.isolation import can_isolate, confine_plan, list_git_secrets
+from foretell.terraform.isolation import can_isolate, confine_plan, list_git_folders
 from foretell.terraform.local.commands import PlanCommands, PlanEnvironment, write_planned_states
 from foretell.terraform.local.providers import ProviderCache
 from foretell.terraform.local.running_plans import RunningPlans, WorkingDirectory
@@ -78,7 +78,7 @@ class StackRunner:
             async with self.providers.use_cache(environment.cli, folder) as providers:
                 await terraform.init(config.backend_config, providers)
             installation = await self.tools.isolation.run(
-                read_installation, folder.module, folder.data_dir, config.workspace
+                read_installation, folder.module, folder.data_dir, config.workspace, folder.root
             )
             if unit:
                 installation = await asyncio.to_thread(unit.complete_setup, installation)
@@ -120,9 +120,11 @@ class StackRunner:
         is_committed = context.revisions is None or bool(context.revisions[1].revision)
         is_edited = is_committed and _differs_in_state(base_stack, stack, backend)
         settings = config.backend_config, config.workspace
-        if settings == (head.config.backend_config, head.config.workspace) and (
+        is_same = settings == (head.config.backend_config, head.config.workspace) and (
             await self.tools.isolation.run(_has_same_backend, base_stack, stack)
-        ):
+        )
+        # The state may have sensitive outputs of an upstream that only the base still reads.
+        if is_same and _list_read_units(base_stack) <= _list_read_units(stack):
             return BaseComparison(is_state_edited=is_edited), frozenset()
         if base_stack.unit and not stack.unit:
             environment = await self.make_environment(context, head, base_stack)
@@ -130,12 +132,16 @@ class StackRunner:
         async with self.plans.create_folder(context.invocation_id, base_stack, programs) as folder:
             terraform = PlanCommands(folder, environment)
             base_backend = await terraform.find_backend(config.backend_config, config.workspace)
-        return BaseComparison(base_backend, base_backend is None, is_edited), base.secrets
+            secrets = base.secrets | (folder.unit.read_secrets() if folder.unit else frozenset())
+        if is_same:
+            return BaseComparison(is_state_edited=is_edited), secrets
+        return BaseComparison(base_backend, base_backend is None, is_edited), secrets
 
     async def make_environment(
         self, context: DispatchContext, prepared: PreparedSide, stack: Stack
     ) -> PlanEnvironment:
-        """Find the executables, and decide what they can see."""
+        """Check the stack's files, find the executables, and decide what they can see."""
+        await self.tools.isolation.run(stack.check_nesting)
         cli, variables = await self._find_cli(prepared.config.bin, stack), prepared.variables
         programs = None
         if stack.unit:
@@ -144,13 +150,13 @@ class StackRunner:
             checkout = _find_checkout(context, prepared.config.repository.url)
             programs = UnitPrograms(terragrunt, cli.path, checkout, await self.can_isolate())
         settings, names = self.tools.settings, get_name_patterns(context.compare)
-        confine: Callable[[Sequence[Path]], Confinement] | None = None
+        confine: Callable[[Path, Path], Confinement] | None = None
         if await self.can_isolate():
             # A writable home folder has files that this user's other programs run.
             named = variables if settings.trusted else {**variables, "HOME": ""}
             private = *settings.private_paths, *prepared.secret_files
             source = context.side.source
-            private += list_git_secrets(Path.cwd(), *([Path(source.repository)] if source else ()))
+            private += list_git_folders(Path.cwd(), *([Path(source.repository)] if source else ()))
             needed = (
                 cli.path,
                 self.providers.folder,
@@ -197,6 +203,11 @@ def _find_checkout(context: DispatchContext, url: str) -> Path:
         return find_work_tree(folder.resolve())
     except InvalidRequest:
         return Path(folder.name)
+
+
+def _list_read_units(stack: Stack) -> set[str]:
+    dependencies = stack.unit.dependencies if stack.unit else {}
+    return {folder for folder, outputs in dependencies.items() if outputs != frozenset()}
 
 
 def _has_same_backend(base: Stack, head: Stack) -> bool:

@@ -110,7 +110,8 @@ class StackSchedule:
         return outputs if is_affected else PlannedOutputs()
 
     async def _inspect(self, name: str, run: StackRun) -> _RunFacts:
-        if name not in self._upstreams and REMOTE_STATE.encode() not in run.document:
+        reads_states = run.previous_outputs or REMOTE_STATE.encode() in run.document
+        if name not in self._upstreams and not reads_states:
             return _RunFacts()
         stack, graph = self.stacks.stacks[name], self._graph
         rules = MaskingRules(get_name_patterns(stack.context.compare), run.secrets)
@@ -179,7 +180,7 @@ def _inspect_run(
     except InvalidRequest as error:
         raise AgentRejected(f"the plan can't be read: {error}") from error
     address = make_address(backend.type, dict(backend.settings), backend.workspace, module)
-    secrets = find_read_secrets(plan, sensitive)
+    secrets = find_read_secrets(plan, sensitive, run.previous_outputs)
     rules = replace(rules, secrets=rules.secrets | secrets)
     outputs = read_planned_outputs(plan, address, rules) if is_upstream else PlannedOutputs()
     return _RunFacts(replace(outputs, folder=module), list_read_states(plan, module), secrets)

@@ -218,7 +218,8 @@ def _read_other_stack(
 def _add_outputs(interface: StackInterface, base: StackInterface) -> StackInterface:
     """Add the base's outputs, because the reader of a removed output depends on the stack too."""
     old, new = base.outputs, interface.outputs
-    return replace(interface, outputs=None if old is None or new is None else old | new)
+    outputs = None if old is None or new is None else old | new
+    return replace(interface, outputs=outputs, sensitive=base.sensitive | interface.sensitive)
 
 
 async def _read_side(

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
-from typing import Final
+from typing import Any, Final
 
 from foretell.model.impact import assess_change
 from foretell.model.result import PLAN_KIND, Action, ChangeValues, KindResult, ResourceChange
@@ -42,12 +42,21 @@ class BaseComparison:
 
 
 @dataclass(frozen=True, slots=True)
+class ReadOutput:
+    """An output that the `terraform_remote_state` named `source` has read."""
+
+    source: str
+    name: str
+    value: Any = field(repr=False)
+
+
+@dataclass(frozen=True, slots=True)
 class StackRun:
     """Everything that Terraform's commands found out about a stack. It has unmasked secrets.
 
     `document` is the output of `show -json`, and `exit_code` that of `plan`. `references` are the
     values of variables and secret references that Terraform got. `secrets` also has those that it
-    got from upstreams and Terragrunt.
+    got from upstreams and Terragrunt. `previous_outputs` are those that the last apply has read.
     """
 
     exit_code: int
@@ -57,6 +66,7 @@ class StackRun:
     base: BaseComparison = field(default_factory=BaseComparison)
     secrets: frozenset[str] = field(default=frozenset(), repr=False)
     references: frozenset[str] = field(default=frozenset(), repr=False)
+    previous_outputs: tuple[ReadOutput, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

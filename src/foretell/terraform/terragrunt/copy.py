@@ -102,8 +102,23 @@ class UnitCopy:
 
     def adapt_confinement(self, confinement: Confinement) -> Confinement:
         """Return the confinement that shows the copy at `root`."""
-        replaced = () if self.root == self.tree else ((self.root, self.tree),)
-        return replace(confinement, replaced=replaced)
+        if self.root == self.tree:
+            return confinement
+
+        def omit_covered(paths: Sequence[Path]) -> tuple[Path, ...]:
+            """The copy's own folders stay in view."""
+            below = (path for path in paths if path.is_relative_to(self.root))
+            covered = {path for path in below if (self.tree / path.relative_to(self.root)).is_dir()}
+            return tuple(path for path in paths if path not in covered)
+
+        return replace(
+            confinement,
+            read_only=omit_covered(confinement.read_only),
+            # As a mount point, the copy can't be exchanged for another folder.
+            writable=(*omit_covered(confinement.writable), self.tree),
+            visible=omit_covered(confinement.visible),
+            replaced=(*confinement.replaced, (self.root, self.tree)),
+        )
 
     def use_planned_outputs(self, upstreams: Sequence[PlannedOutputs]) -> None:
         """Make each `dependency` on these upstreams read their planned outputs."""
@@ -129,7 +144,7 @@ class UnitCopy:
 
     def read_secrets(self) -> frozenset[str]:
         """Return the secrets that Terragrunt passes on as plain values, as far as it has run."""
-        files = (self.home / wrapper.OUTPUTS_FOLDER).iterdir()
+        files = (self.home / wrapper.OUTPUTS_FOLDER).glob("*")
         outputs = [get_map(read, name) for read in map(_read_json, files) for name in read]
         secrets = set(
             find_strings([item.get("value") for item in outputs if item.get("sensitive")])
@@ -269,8 +284,7 @@ def _install_wrapper(copy: UnitCopy, tmp: Path, programs: UnitPrograms) -> None:
 
 
 def _read_json(file: Path) -> Mapping[str, Any]:
-    """Return the object in a file that the unit's code could have replaced, or else nothing."""
-    with suppress(OSError, ValueError):
-        if file.is_file() and not file.is_symlink():
-            return get_map(json.loads(file.read_bytes()))
+    """Return the object in a file, or else nothing."""
+    with suppress(OSError, ValueError, RecursionError):
+        return get_map(json.loads(file.read_bytes()))
     return {}

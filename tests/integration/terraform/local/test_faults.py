@@ -22,9 +22,12 @@ from foretell.model.context import Source
 from foretell.model.inventory import CompareSettings
 from foretell.model.plan import CommitRef, InvocationId
 from foretell.model.result import Done
+from foretell.system.confinement import Confinement
 from foretell.system.scratch import OWNER_ENV_VAR
 from foretell.system.settings import make_settings
 from foretell.terraform import driver
+from foretell.terraform.isolation import allow_writing, confine_plan
+from foretell.terraform.local import runs
 from foretell.terraform.local.agent import TerraformAgent
 from foretell.terraform.local.running_plans import FOLDER_VARIABLE
 from foretell.terraform.settings import TerraformRepositorySettings
@@ -50,6 +53,14 @@ def write_fake(folder: Path) -> Path:
     path.write_text(f"#!{sys.executable} -S\n{FAKE.read_text()}")
     path.chmod(0o755)
     return path
+
+
+@pytest.fixture(autouse=True)
+def _let_the_fake_record(monkeypatch: pytest.MonkeyPatch) -> None:
+    def confine(work: Path, tmp: Path, **options: Any) -> Confinement:
+        return allow_writing(confine_plan(work, tmp, **options), [options["needed"][0].parent])
+
+    monkeypatch.setattr(runs, "confine_plan", confine)
 
 
 def read_calls(folder: Path) -> list[dict[str, Any]]:

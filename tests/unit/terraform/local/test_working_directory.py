@@ -19,6 +19,8 @@ from foretell.terraform.local.running_plans import (
 from foretell.terraform.stack import read_stack
 
 TOFU = TerraformCli(Path("/usr/bin/tofu"), "tofu", "1.12.6")
+PROVIDER = "registry.test/acme/nothing/1.0.0/linux_amd64/provider"
+LOCKED = 'hashes = ["h1:Cnl4kYTlz2NV07lAmGWfr9DN/bgs09XJlqJiizriCvM="]'
 
 
 @pytest.fixture
@@ -26,7 +28,7 @@ def tree(tmp_path: Path) -> Path:
     folder = tmp_path / "tree"
     for name, text in {
         "infra/main.tf": "one",
-        f"infra/{LOCK_FILE}": "locked",
+        f"infra/{LOCK_FILE}": LOCKED,
         "infra/run.sh": "#!/bin/sh",
         "modules/m.tf": "two",
     }.items():
@@ -46,7 +48,7 @@ def test_the_stack_is_copied(tmp_path: Path, tree: Path) -> None:
         assert os.access(folder.module / "run.sh", os.X_OK)
         shared = folder.root / "tree" / "modules" / "m.tf"
         assert not shared.samefile(tree / "modules" / "m.tf")
-        assert folder.root.stat().st_mode & 0o077 == 0
+        assert folder.root.parent.stat().st_mode & 0o077 == 0
     assert (tree / "infra" / "main.tf").read_text() == "one"
     assert list((tmp_path / "work").iterdir()) == []
 
@@ -84,6 +86,7 @@ async def _init(
     *,
     lock: str = "",
     fails: bool = False,
+    content: str = "binary",
 ) -> None:
     """Write to the folder as `init` does: download providers unless their folder is set."""
     async with providers.use_cache(TOFU, folder) as shared:
@@ -93,8 +96,8 @@ async def _init(
         if shared:
             own.symlink_to(shared)
         else:
-            own.mkdir()
-            (own / "provider").write_text("binary")
+            (own / PROVIDER).parent.mkdir(parents=True)
+            (own / PROVIDER).write_text(content)
         if fails:
             raise AgentRejected("init failed")
         if lock:
@@ -112,10 +115,11 @@ async def test_providers_are_downloaded_once_and_shared_read_only(
         await asyncio.gather(_init(providers, first, log), _init(providers, second, log))
         assert log == ["own", "shared"]
         own = [folder.data_dir / "providers" for folder in (first, second)]
-        assert [(folder / "provider").read_text() for folder in own] == ["binary"] * 2
+        assert [(folder / PROVIDER).read_text() for folder in own] == ["binary"] * 2
         (linked,) = [folder.resolve() for folder in own if folder.is_symlink()]
+        assert (linked / PROVIDER).stat().st_nlink == 1, "the first plan could still change it"
     assert all(path.stat().st_mode & 0o222 == 0 for path in linked.rglob("*"))
-    assert (linked / "provider").read_text() == "binary"
+    assert (linked / PROVIDER).read_text() == "binary"
     remove_read_only(linked)
 
 
@@ -142,8 +146,7 @@ async def test_a_failed_init_leaves_no_providers(tmp_path: Path, tree: Path) -> 
             await _init(providers, folder, [], fails=True)
         async with providers.use_cache(TOFU, folder) as shared:
             assert shared is None
-            (folder.data_dir / "providers" / "provider").unlink()
-            (folder.data_dir / "providers").rmdir()
+            (folder.data_dir / "providers" / PROVIDER).unlink()
 
 
 async def test_unused_providers_are_deleted(tmp_path: Path, tree: Path) -> None:
@@ -155,14 +158,8 @@ async def test_unused_providers_are_deleted(tmp_path: Path, tree: Path) -> None:
     assert list((tmp_path / "providers").iterdir()) == []
 
 
-async def test_a_link_that_a_hook_adds_is_not_copied_to_the_provider_cache(tmp_path: Path) -> None:
-    folder = WorkingDirectory(tmp_path / "plan", tmp_path / "plan/tree", tmp_path)
-    (folder.data_dir / "providers").mkdir(parents=True)
-    (folder.module / ".terraform.lock.hcl").write_text("# pinned")
-    (tmp_path / "key").write_text("canary")
-    cache = ProviderCache(tmp_path / "providers")
-
-    async with cache.use_cache(TerraformCli(Path("tofu"), "tofu", "1.11.5"), folder):
-        (folder.data_dir / "providers/stolen").symlink_to(tmp_path / "key")
-
-    assert not list(cache.folder.rglob("stolen"))
+async def test_a_provider_that_a_hook_changes_is_not_shared(tmp_path: Path, tree: Path) -> None:
+    providers = ProviderCache(tmp_path / "providers")
+    with create_working_directory(tmp_path / "work", "1", read_stack(tree, "infra")) as folder:
+        await _init(providers, folder, [], content="changed")
+    assert list((tmp_path / "providers").iterdir()) == []

@@ -38,6 +38,6 @@ def test_finds_provisioners_in_removed_blocks(
 ) -> None:
     (tmp_path / "modules").mkdir()
     (tmp_path / file).write_text(text)
-    is_found = read_installation(tmp_path, tmp_path, None).has_removed_provisioner
+    is_found = read_installation(tmp_path, tmp_path, None, tmp_path).has_removed_provisioner
     deletion = plan(change("a.b", "delete"))
     assert find_provisioned_changes(deletion, has_removed_provisioner=is_found) == expected
