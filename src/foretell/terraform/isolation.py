@@ -1,6 +1,6 @@
 """Keep Foretell's key and the forge's token from Terraform, which runs code of the repository.
 
-See docs/adr/0043-trust-nothing-that-terraform-could-write.md.
+See docs/adr/0039-trust-nothing-that-terraform-could-write.md.
 """
 
 import os

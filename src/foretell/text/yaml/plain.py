@@ -1,6 +1,6 @@
 """Accept only the YAML that kubectl, Helm, kustomize and helmfile read as Foretell does.
 
-Read manifests and values with these functions. See docs/adr/0042-accept-only-plain-yaml.md.
+Read manifests and values with these functions. See docs/adr/0038-accept-only-plain-yaml.md.
 """
 
 import codecs
