@@ -4,7 +4,6 @@ import asyncio
 import os
 from pathlib import Path
 
-from foretell.discovery.files import RepositoryFiles
 from foretell.discovery.revisions import (
     DEFAULT_FILE,
     DiscoveredRepository,
@@ -14,6 +13,7 @@ from foretell.discovery.revisions import (
 from foretell.errors import InvalidRequest
 from foretell.inventory.load import LoadedInventory, add_items
 from foretell.inventory.load.schema import DiscoveryModel
+from foretell.kubernetes.sources.files import RepositoryFiles
 from foretell.system.git import Checkouts
 from foretell.system.git.changes import find_branch, read_origin_url
 from foretell.system.settings import read_settings

@@ -4,9 +4,9 @@ import posixpath
 import re
 from collections.abc import Callable, Iterator
 
-from foretell.discovery.files import RepositoryFiles
 from foretell.discovery.names import PathNames, read_names
 from foretell.discovery.references import find_helmfile_paths, simplify
+from foretell.kubernetes.sources.files import RepositoryFiles
 from foretell.text.paths import join
 
 DEFAULT_ENVIRONMENT = "default"

@@ -2,11 +2,9 @@
 
 import posixpath
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Sequence, Set
 
-from foretell.discovery.files import RepositoryFiles
 from foretell.discovery.helmfiles import Helmfiles
-from foretell.discovery.jsonnet import JSONNET_EXTENSIONS, JsonnetFiles
 from foretell.discovery.references import (
     GitOpsObject,
     find_gitops_objects,
@@ -16,6 +14,8 @@ from foretell.discovery.references import (
     has_field,
 )
 from foretell.discovery.units import TerragruntUnits
+from foretell.kubernetes.renderers import list_file_renderers
+from foretell.kubernetes.sources.files import RepositoryFiles
 from foretell.kubernetes.sources.folders import KUSTOMIZATION_FILES
 from foretell.model.inventory import CLUSTER_LABEL
 from foretell.text.paths import join, list_parents
@@ -65,7 +65,8 @@ class RepositoryLayout:
                 self.charts[folder] = files.read(path)
             elif name in KUSTOMIZATION_FILES:
                 self._add_kustomization(folder, path)
-        self.jsonnet = self._find_jsonnet(paths)
+        self.programs = self._find_programs(paths)
+        """The sources that other renderers recognize, each with the files that it reads."""
         for path in paths:
             if path.endswith((*_YAML, ".yaml.gotmpl", ".yml.gotmpl")):
                 self._add_yaml_file(path)
@@ -78,19 +79,16 @@ class RepositoryLayout:
         files = (file for file in self.files.list_children(folder) if file.endswith(".tf"))
         return any(_WORKSPACE_USE.search(revision.read(file) or b"") for file in files)
 
-    def _find_jsonnet(self, paths: Sequence[str]) -> JsonnetFiles:
-        paths = [
-            path
-            for path in paths
-            if path.endswith(JSONNET_EXTENSIONS)
-            and not is_skipped(path)
-            and self.find_chart(path) is None
-        ]
-        jsonnet = JsonnetFiles(self.files, paths)
-        for path in jsonnet.programs:
+    def _find_programs(self, paths: Sequence[str]) -> dict[str, Set[str]]:
+        programs: dict[str, Set[str]] = {}
+        for renderer in list_file_renderers():
+            claimed = filter(renderer.claims, paths)
+            own = [x for x in claimed if not is_skipped(x) and self.find_chart(x) is None]
+            programs |= renderer.recognize(self.files, own)
+        for path in programs:
             if objects := list(find_gitops_objects(self.files.read(path))):
                 self.gitops_objects[path] = objects
-        return jsonnet
+        return programs
 
     def _add_kustomization(self, folder: str, file: str) -> None:
         self.kustomizations[folder] = file
@@ -169,7 +167,7 @@ class RepositoryLayout:
             yield from self.files.find(join(path, "templates"))
             yield from self._list_local_dependencies(path)
         else:
-            yield from self.files.list_children(path)
+            yield from self.programs.get(path) or self.files.list_children(path)
 
     def _list_local_dependencies(self, chart: str) -> Iterator[str]:
         for url in find_values("repository", self.charts[chart]):
@@ -181,13 +179,14 @@ class RepositoryLayout:
         return any(join(folder, "chartfile.yaml") in files for folder in list_parents(chart))
 
     def find_included_paths(self) -> set[str]:
-        """Return the bases, patches, chart dependencies and files that Jsonnet imports.
+        """Return the bases, patches, chart dependencies and files that programs import.
 
         A kustomization that stands on its own in one revision isn't among them. Otherwise, a new
         overlay on top of it would hide its changes.
         """
         paths = {path for chart in self.charts for path in self._list_local_dependencies(chart)}
-        paths |= self.jsonnet.imported | set(filter(self._is_tanka_chart, self.charts))
+        paths |= set[str]().union(*self.programs.values()) - self.programs.keys()
+        paths |= set(filter(self._is_tanka_chart, self.charts))
         revisions_by_path: dict[str, set[int]] = {}
         for folder, included in self._included.items():
             if not is_skipped(self.kustomizations[folder]):

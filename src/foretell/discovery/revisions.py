@@ -13,13 +13,9 @@ from fnmatch import fnmatchcase
 from pathlib import Path
 
 from foretell.discovery.aliases import parse_url
-from foretell.discovery.files import RepositoryFiles
 from foretell.discovery.inventory import DEPLOYMENT_KEY, describe_targets, is_enabled, selects_state
 from foretell.discovery.questions import Question
 from foretell.discovery.targets import DiscoveredTarget, Tool, discover
-from foretell.engine.coverage.blocking import mark_blocking_files
-from foretell.engine.coverage.checkouts import account_for_changes
-from foretell.engine.coverage.lines import locate_findings
 from foretell.engine.store.rows import PlanInputs
 from foretell.errors import ForetellError, InvalidRequest
 from foretell.inventory.load import (
@@ -31,10 +27,9 @@ from foretell.inventory.load import (
 )
 from foretell.inventory.load.schema import DiscoveryModel, InventoryModel
 from foretell.inventory.validation import suggest
-from foretell.model.commit import ChangedFile
+from foretell.kubernetes.sources.files import RepositoryFiles
 from foretell.model.context import Source, merge_config
 from foretell.model.inventory import Deployment, Inventory, Policy, Resource
-from foretell.model.summary import PlanReport
 from foretell.system.reads import Changes
 from foretell.system.tree import safe_join_tree
 from foretell.text.nested import find_strings
@@ -142,31 +137,6 @@ class RevisionInventories:
             )
             for slug, deployment in sorted(deployments.items())
         ]
-
-
-@dataclass(frozen=True, slots=True)
-class PlannedChange:
-    """What to plan for the `changes` between two revisions, and how to judge it.
-
-    `inventory_path` is relative to the repository, and may not exist. `excluded` are the globs that
-    discovery leaves out. `questions` and `inventory_changes` are those of `CommitReport`.
-    """
-
-    changes: Changes
-    inventory_path: str
-    workspace: str
-    all_inputs: Sequence[PlanInputs]
-    policies: Sequence[Policy]
-    questions: tuple[str, ...]
-    excluded: Sequence[str]
-    inventory_changes: tuple[str, ...] = ()
-
-    def account_for_files(self, reports: Sequence[PlanReport]) -> tuple[ChangedFile, ...]:
-        """Return an entry for each changed file, given the finished report of each deployment."""
-        files = account_for_changes(self.changes, reports, self.all_inputs, self.inventory_path)
-        targets = (rollup for report in reports for rollup in report.targets)
-        files = locate_findings(files, targets, self.changes.base, self.changes.head)
-        return mark_blocking_files(files, self.policies, self.excluded, self.changes.head)
 
 
 def _split_by_deployment(loaded: LoadedInventory) -> dict[str, Inventory]:

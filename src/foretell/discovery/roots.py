@@ -6,16 +6,16 @@ exists in only one of the revisions. So it's never planned on its own, with the 
 
 import posixpath
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from foretell.discovery.aliases import FLUX_SYSTEM, RepositoryAliases
-from foretell.discovery.files import is_within
 from foretell.discovery.layout import RepositoryLayout, is_skipped
 from foretell.discovery.names import is_in_environments_folder, is_shared, read_names
 from foretell.discovery.questions import Question, ask_if_deployed
 from foretell.discovery.references import GitOpsObject, has_field
-from foretell.text.paths import list_parents
+from foretell.kubernetes.sources.files import is_within
+from foretell.text.paths import find_reachable, list_parents
 
 ValuesFiles = Mapping[str, Sequence[str]]
 """The values files of each chart that isn't a subchart or a library."""
@@ -59,11 +59,11 @@ class ReferenceGraph:
 
     def list_parts(self, path: str) -> set[str]:
         """Return the path and everything that is rendered with it, without what that deploys."""
-        return self._walk(path, self._get_parts)
+        return find_reachable(path, self._get_parts)
 
     def find_reach(self, path: str) -> Reach:
         """Return everything that the path leads to."""
-        paths = self._walk(path, self._list_neighbors)
+        paths = find_reachable(path, self._list_neighbors)
         deployed = (other for file in paths for other in self._deployed.get(file, ()))
         return Reach(frozenset(paths), frozenset(deployed))
 
@@ -78,16 +78,6 @@ class ReferenceGraph:
         if path not in self._parts:
             self._parts[path] = list(self._layout.list_parts(path))
         return self._parts[path]
-
-    @staticmethod
-    def _walk(start: str, list_next: Callable[[str], Iterable[str]]) -> set[str]:
-        visited, pending = {start}, [start]
-        while pending:
-            for path in list_next(pending.pop()):
-                if path not in visited:
-                    visited.add(path)
-                    pending.append(path)
-        return visited
 
     def find_flux_clusters(self) -> list[str]:
         """Return the folders that Flux is bootstrapped with, which deploy themselves."""
@@ -149,7 +139,7 @@ class Roots:
             **{chart: posixpath.join(chart, "Chart.yaml") for chart in self._values_files},
             **overlays,
             **{file: file for file in (*layout.manifests, *layout.helmfiles.paths)},
-            **{file: file for file in layout.jsonnet.programs},
+            **{file: file for file in layout.programs},
         }
         for path, file in sorted(files_by_path.items()):
             is_in_cluster = "" in clusters or is_within(path, clusters)

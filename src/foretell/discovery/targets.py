@@ -12,9 +12,7 @@ from dataclasses import dataclass, replace
 from enum import StrEnum
 
 from foretell.discovery.aliases import RepositoryAliases
-from foretell.discovery.files import RepositoryFiles, is_within
 from foretell.discovery.helmfiles import DEFAULT_ENVIRONMENT, read_helmfile_names
-from foretell.discovery.jsonnet import get_target_path
 from foretell.discovery.layout import RepositoryLayout, is_skipped
 from foretell.discovery.names import (
     is_generic,
@@ -31,8 +29,9 @@ from foretell.discovery.references import find_values
 from foretell.discovery.roots import ReferenceGraph, Roots, ValuesFiles, list_installable_charts
 from foretell.discovery.values import EnvironmentFiles, find_values_files
 from foretell.inventory.load.schema import DiscoveryModel
-from foretell.kubernetes.jsonnet.tanka import MAIN_FILE
-from foretell.text.paths import join, list_parents, matches_any
+from foretell.kubernetes.renderers import find_file_renderer
+from foretell.kubernetes.sources.files import RepositoryFiles, is_within
+from foretell.text.paths import list_parents, matches_any
 
 
 class Tool(StrEnum):
@@ -122,16 +121,14 @@ class _TargetBuilder:
         """Return the targets of the roots, of the included paths and of Terraform folders."""
         layout, files, settings = self._layout, self._files, self._settings
         roots = {path for path in self._roots.paths if not matches_any(path, settings.exclude)}
-        manifests = (roots & files.files).difference(layout.jsonnet.programs)
+        manifests = (roots & files.files).difference(layout.programs)
         included = {path for pattern in settings.include for path in files.find(pattern)}
         targets = list(self._build_manifests(sorted(manifests - included)))
         for path in sorted((roots - manifests) | included):
             if path in layout.charts and path not in layout.kustomizations:
                 targets += self._build_chart(path, values_files.get(path, ()))
-            elif path.endswith(".jsonnet") or join(path, MAIN_FILE) in files.files:
-                targets += self._build_jsonnet(path)
             else:
-                targets += self._build_folder(path)
+                targets += list(self._build_program(path)) or self._build_folder(path)
         for path in layout.helmfiles.roots:
             if not matches_any(path, settings.exclude):
                 targets += self._build_helmfile(path)
@@ -171,13 +168,16 @@ class _TargetBuilder:
             revisions = files.list_revisions(marker).union(*map(files.list_revisions, yaml_files))
         return _make_targets(Tool.MANIFESTS, path, revisions)
 
-    def _build_jsonnet(self, path: str) -> Iterator[DiscoveredTarget]:
-        """Yield the targets of a Jsonnet file, or of a folder with a `main.jsonnet`."""
-        file = path if path in self._files.files else join(path, MAIN_FILE)
-        path = get_target_path(file)
-        revisions = self._files.list_revisions(file)
-        for target in _make_targets(Tool.JSONNET, path.removesuffix(".jsonnet"), revisions):
-            yield replace(target, path=path)
+    def _build_program(self, path: str) -> Iterator[DiscoveredTarget]:
+        """Yield the targets of a file that a renderer claims, or of the folder that has one."""
+        for file in self._files.list_children(path) or [path]:
+            renderer = find_file_renderer(file)
+            if renderer and path in (file, target_path := renderer.get_target_path(file)):
+                stem = posixpath.splitext(file)[0] if target_path == file else target_path
+                tool, revisions = Tool(renderer.agent_type), self._files.list_revisions(file)
+                yield from (
+                    replace(x, path=target_path) for x in _make_targets(tool, stem, revisions)
+                )
 
     def _build_manifests(self, manifests: Sequence[str]) -> Iterator[DiscoveredTarget]:
         """Yield a target for each outermost folder of plain manifests."""
@@ -194,8 +194,8 @@ class _TargetBuilder:
             *layout.kustomizations,
             *roots.deployed,
             *roots.included,
-            *layout.jsonnet.programs,
-            *map(get_target_path, layout.jsonnet.programs),
+            *layout.programs,
+            *(item.get_target_path(x) for x in layout.programs if (item := find_file_renderer(x))),
         }
         for path, group in groups.items():
             others = self._list_other_paths(path, separate, set(group))

@@ -5,7 +5,7 @@ import re
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 
-from foretell.discovery.files import RepositoryFiles, RevisionTree
+from foretell.kubernetes.sources.files import RepositoryFiles, RevisionTree
 from foretell.terraform.graph.units import UNIT_FILE, UNIT_FILES, Unit, read_unit
 from foretell.text.paths import join
 

@@ -6,7 +6,6 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from fnmatch import fnmatchcase
 
-from foretell.discovery.files import RepositoryFiles, RevisionTree
 from foretell.discovery.layout import RepositoryLayout, is_skipped
 from foretell.discovery.names import (
     is_generic,
@@ -18,6 +17,7 @@ from foretell.discovery.names import (
 )
 from foretell.discovery.questions import Question
 from foretell.discovery.references import find_words
+from foretell.kubernetes.sources.files import RepositoryFiles, RevisionTree
 from foretell.text.paths import list_parents
 
 _STANDARD_CHART_FILE = re.compile(

@@ -54,7 +54,9 @@ TARGET_REMOVED_NOTE = "the deployment no longer selects this target: everything 
 TARGET_ADDED_NOTE = "the base revision doesn't have this target, so all objects show as added"
 UNKNOWN_CURRENT_NOTE = "the deployed version is unknown, so all objects show as added"
 CURRENT_ERROR_PREFIX = "the current side: "
-_MAX_CACHED_INPUTS, _MAX_SHARED_DIFF_BYTES = 20_000, 8 * 1024**2
+_MAX_SHARED_DIFF_BYTES = 8 * 1024**2
+_MAX_FINDERS = 4
+"""A worker plans only a few commits at a time."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,6 +75,8 @@ class Manifests:
     `deleted_scopes` are the Namespaces and CRDs that the change deletes outside of this render.
     `kube_version` is the cluster's version of Kubernetes, "" if unknown.
     `variants` has other objects that the side can deploy. Only rules get them.
+    `is_partial` means that the side has more objects, which are compared elsewhere or not at all.
+    `parsed` has the values of the documents that are already parsed, by their text with its `---`.
     """
 
     text: str = field(repr=False)
@@ -86,6 +90,8 @@ class Manifests:
     deleted_scopes: tuple[DeletedScope, ...] = ()
     kube_version: str = ""
     variants: str = field(default="", repr=False)
+    is_partial: bool = False
+    parsed: Mapping[str, Any] = field(default_factory=dict, repr=False, compare=False)
 
     def digest(self) -> str:
         """Return a cache key for the render, valid in this process."""
@@ -93,7 +99,7 @@ class Manifests:
             return digest("manifests", self.cache_key, repr(self.releases), self.variants)
         content = self.text, self.second_render, self.values, self.related, self.variants
         owners = list(map(astuple, self.releases)), list(map(astuple, self.deleted_scopes))
-        return digest("manifests", *content, *owners)
+        return digest("manifests", *content, *owners, self.is_partial)
 
     def without(self, keys: Collection[ObjectKey]) -> "Manifests":
         """Return the render with these objects as variants. Their secrets are still masked."""
@@ -252,6 +258,7 @@ def _diff_manifests(
         current_namespace=before.namespace,
         current_second_render=before.second_render if has_random_values else None,
         proposed_second_render=after.second_render if has_random_values else None,
+        parsed={**before.parsed, **after.parsed},
         current_variants=before.variants,
         proposed_variants=after.variants,
         current_source=before.name or "the current side",
@@ -261,15 +268,14 @@ def _diff_manifests(
     for side in (before, after):
         secrets.collect(side.values)
     for text in filter(None, (*diff_config.related, before.related, after.related)):
-        collect_secrets(text, secrets)
+        collect_secrets(text, secrets, options.parsed)
     try:
         comparison = compare(before.text, after.text, options, secrets, owners)
     except InvalidRequest as error:
         message = secrets.mask_text(f"cannot read what {diff_config.subject} renders: {error}")
         raise AgentRejected(message) from error
-    if proposed is None:
-        # Nothing was rendered, so "the chart renders no objects" would be wrong.
-        comparison = replace(comparison, deletes_everything=False)
+    if proposed is None or proposed.is_partial:  # "the chart renders no objects" would be wrong
+        comparison = replace(comparison, deletes_everything=False, empty=False)
     result = make_kind_result(diff_config.kind, comparison, hmac_key, is_new_target=current is None)
     if comparison.incomparable:
         # Omit the hash: different Secrets would get the same hash if their values are redacted.
@@ -376,7 +382,7 @@ class ManifestAgent(Agent, Generic[C]):
         self.connection_keys = self.config_reader.connection_keys
         self.sources = Sources(tools.settings)
         self._diffs = MemoryCache(max_bytes=_MAX_SHARED_DIFF_BYTES, cancels_unused=True)
-        self._inputs = MemoryCache(_MAX_CACHED_INPUTS)
+        self._finders = MemoryCache(_MAX_FINDERS)
 
     @abstractmethod
     async def render(self, side: ConfiguredSide[C]) -> Manifests:
@@ -420,8 +426,12 @@ class ManifestAgent(Agent, Generic[C]):
         if context.revisions is None:
             return None
         changes = await self.sources.compare(*context.revisions)
-        validates = self.tools.api_servers is not None
-        return InputFinder(changes, self.tools.isolation, self._inputs, validates)
+
+        async def create() -> InputFinder:
+            validates = self.tools.api_servers is not None
+            return InputFinder(changes, self.tools.isolation, validates=validates)
+
+        return await self._finders.get_or_create(repr(context.revisions), create)
 
     async def compare_sides(
         self,

@@ -9,25 +9,27 @@ import json
 import os
 import re
 import zlib
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
-from dataclasses import dataclass, fields, is_dataclass
+from dataclasses import dataclass, field, fields, is_dataclass
+from functools import cache, cached_property, lru_cache
 from pathlib import Path
+from types import FunctionType
 from typing import Any, TypeVar
 
 from foretell.model.digest import digest
+from foretell.system.ids import new_id
 from foretell.system.memory_cache import MemoryCache
-from foretell.system.reads import Changes, Reads
+from foretell.system.reads import Changes, Reads, Snapshot
 from foretell.system.sandbox import Isolation
 from foretell.system.tree import list_entries
 
 T = TypeVar("T")
 _MAX_FILE_BYTES = 64 * 1024**2
+_MAX_CACHED_STEPS, _MAX_CACHED_BYTES = 20_000, 64 * 1024**2
 _BYTES_PER_PATH = 64
 """The memory that one entry of a set needs. Sets share the paths themselves."""
 _GZIP_MAGIC = b"\x1f\x8b"
-_API_GROUP = re.compile(rb"(?<![a-z0-9.])[a-z0-9.]++(?=/[v{$<])")
-"""The start of an `apiVersion`. The version may be a template or a variable."""
 _ONLY_WORDS = bytes(byte if bytes([byte]).isalnum() else ord(" ") for byte in range(256))
 
 
@@ -35,59 +37,80 @@ _ONLY_WORDS = bytes(byte if bytes([byte]).isalnum() else ord(" ") for byte in ra
 class Inputs:
     """What a source reads in one revision. `paths` and `searched` are as in `Reads`.
 
-    `words` are texts with each word and API group of its files and settings, between spaces.
-    `has_remote_charts` and `has_remote_files` mean that it has more inputs, whose words are
+    `settings` is the text of the inputs that aren't files, such as inline Helm values.
+    `has_remote_charts` and `has_remote_files` mean that it has more inputs, whose content is
     unknown. A change in one of the files and folders in `watched` affects the source, although it
     doesn't read them.
     """
 
     paths: frozenset[str] = frozenset()
     searched: frozenset[str] = frozenset()
-    words: tuple[bytes, ...] = ()
+    settings: str = field(default="", repr=False)
     has_remote_charts: bool = False
     has_remote_files: bool = False
     watched: frozenset[str] = frozenset()
-
-    @classmethod
-    def from_settings(cls, settings: object) -> "Inputs":
-        """Return the inputs that aren't files, such as inline Helm values."""
-        return cls(words=(_join_words([encode(settings).replace("\\n", " ").encode()]),))
 
     def __or__(self, other: "Inputs") -> "Inputs":
         return Inputs(
             self.paths | other.paths,
             self.searched | other.searched,
-            self.words + other.words,
+            self.settings + other.settings,
             self.has_remote_charts or other.has_remote_charts,
             self.has_remote_files or other.has_remote_files,
             self.watched | other.watched,
         )
 
     def estimate_bytes(self) -> int:
-        """Return the size of the paths and the words."""
-        return _BYTES_PER_PATH * (len(self.paths) + len(self.searched)) + sum(map(len, self.words))
+        """Return the size of the paths and the settings."""
+        return _BYTES_PER_PATH * (len(self.paths) + len(self.searched)) + len(self.settings)
+
+    def are_changed_by(self, changes: Changes) -> bool:
+        """Return whether one of the inputs differs between the revisions."""
+        is_watched = any(path in changes.files or path in changes.folders for path in self.watched)
+        return is_watched or not self.paths.isdisjoint(changes.paths)
+
+
+class _Checkout(Snapshot):
+    def __init__(self, root: Path) -> None:
+        super().__init__(root)
+        self.read_words = cache(lambda path: _join_words(read_input(root, path)))
+        self.has_match = cache(lambda path, pattern: bool(pattern.search(read_input(root, path))))
+
+
+class Vocabulary:
+    """The words in the `inputs` of a source. Its objects are made of them."""
+
+    def __init__(self, inputs: Inputs, checkout: _Checkout) -> None:
+        self.inputs, self._checkout = inputs, checkout
+
+    @cached_property
+    def _words(self) -> bytes:
+        settings = _join_words(self.inputs.settings.replace("\\n", " ").encode())
+        return b"".join((settings, *map(self._checkout.read_words, self.inputs.paths)))
 
     def mentions(self, *names: str) -> bool:
         """Return whether each word of `names` occurs somewhere: `web` and `db` for `web-db`."""
         words = " ".join(names).encode(errors="replace").translate(_ONLY_WORDS).split()
-        return all(any(b" %b " % word in text for text in self.words) for word in words)
+        return all(b" %b " % word in self._words for word in words)
 
-    def mentions_api_group(self, group: str) -> bool:
-        """Return whether an `apiVersion` with this group occurs somewhere."""
-        return any(b" %b " % group.encode() in text for text in self.words)
+    def has_match(self, pattern: re.Pattern[bytes], file_names: tuple[str, ...] = ("",)) -> bool:
+        """Return whether the settings, or a file whose name ends like this, match the pattern."""
+        paths = (path for path in self.inputs.paths if path.endswith(file_names))
+        return bool(pattern.search(self.inputs.settings.encode())) or any(
+            self._checkout.has_match(path, pattern) for path in paths
+        )
 
 
-@dataclass(frozen=True, slots=True)
 class InputFinder:
-    """Runs the steps that read a source's files, once for all targets.
+    """Records what the sources of two revisions read, once for all targets.
 
     `validates` says whether an API server judges the change, which needs more sources.
     """
 
-    changes: Changes
-    isolation: Isolation
-    cache: MemoryCache
-    validates: bool = False
+    def __init__(self, changes: Changes, isolation: Isolation, *, validates: bool = False) -> None:
+        self.changes, self.isolation, self.validates = changes, isolation, validates
+        self._id = new_id()
+        self._cache = MemoryCache(_MAX_CACHED_STEPS, _MAX_CACHED_BYTES)
 
     async def run(self, root: Path, step: Callable[..., T], *args: object) -> tuple[Inputs, T]:
         """Return what `step(reads, *args)` reads in the base or the head, and its result."""
@@ -95,18 +118,26 @@ class InputFinder:
         changes = self.changes
         if root != changes.head:
             inputs, result = await self.run(changes.head, step, *args)
-            if not (inputs.paths & changes.paths or inputs.searched & changes.folders):
+            if not (inputs.are_changed_by(changes) or inputs.searched & changes.folders):
                 return inputs, result  # in the base, the step would read the same
-        key = digest("inputs", str(root), step.__qualname__, encode(args))
-        return await self.cache.get_or_create(
-            key, lambda: self.isolation.run(_record_inputs, root, step, args)
+        key = digest("inputs", str(root), encode((step, args)))
+        return await self._cache.get_or_create(
+            key, lambda: self.isolation.run(_record_inputs, root, self._id, step, args)
         )
 
-    async def list_chart_names(self) -> frozenset[str]:
+    async def select(
+        self, root: Path, sources: Mapping[str, Inputs], matches: Callable[[Vocabulary], bool]
+    ) -> list[str]:
+        """Return the keys of the sources whose words match. `matches` runs in the sandbox."""
+        if not sources:
+            return []
+        return await self.isolation.run(_select_sources, root, self._id, sources, matches)
+
+    async def list_charts(self) -> frozenset[str]:
         """Return the last segment of each path that may be a chart in the base or the head."""
         changes = self.changes
-        return await self.cache.get_or_create(
-            digest("chart-names", str(changes.base), str(changes.head)),
+        return await self._cache.get_or_create(
+            "chart-names",
             lambda: self.isolation.run(_list_chart_names, changes.head, sorted(changes.files)),
         )
 
@@ -124,6 +155,8 @@ def encode(value: object) -> str:
 
 
 def _list_fields(value: Any) -> object:
+    if isinstance(value, FunctionType):
+        return value.__module__, value.__qualname__
     if not is_dataclass(value):
         return str(value)
     return [type(value).__name__, *(getattr(value, field.name) for field in fields(value))]
@@ -142,11 +175,25 @@ def _list_chart_names(head: Path, changed_files: Iterable[str]) -> frozenset[str
     return frozenset(names)
 
 
-def _record_inputs(root: Path, step: Callable[..., T], args: Iterable[object]) -> tuple[Inputs, T]:
-    reads = Reads(root.resolve())
+@lru_cache(maxsize=4)
+def _open_checkout(root: Path, finder_id: str) -> _Checkout:
+    """Return the checkout that all steps of one finder share, in this process."""
+    return _Checkout(root.resolve())
+
+
+def _record_inputs(
+    root: Path, finder_id: str, step: Callable[..., T], args: Iterable[object]
+) -> tuple[Inputs, T]:
+    reads = Reads(_open_checkout(root, finder_id))
     result = step(reads, *args)
-    words = _join_words(read_input(reads.root, path) for path in reads.paths)
-    return Inputs(frozenset(reads.paths), frozenset(reads.searched), (words,)), result
+    return Inputs(frozenset(reads.paths), frozenset(reads.searched)), result
+
+
+def _select_sources(
+    root: Path, finder_id: str, sources: Mapping[str, Inputs], matches: Callable[[Vocabulary], bool]
+) -> list[str]:
+    checkout = _open_checkout(root, finder_id)
+    return [key for key, inputs in sources.items() if matches(Vocabulary(inputs, checkout))]
 
 
 def read_input(root: Path, path: str) -> bytes:
@@ -164,8 +211,6 @@ def read_input(root: Path, path: str) -> bytes:
     return b"" if b"\0" in content else content
 
 
-def _join_words(texts: Iterable[bytes]) -> bytes:
-    words = set[bytes]()
-    for text in texts:
-        words.update(text.translate(_ONLY_WORDS).split(), _API_GROUP.findall(text))
-    return b" %b " % b" ".join(words)
+def _join_words(text: bytes) -> bytes:
+    """Return each word of a text, between spaces."""
+    return b" %b " % b" ".join(set(text.translate(_ONLY_WORDS).split()))

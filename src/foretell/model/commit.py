@@ -49,6 +49,8 @@ class ChangedFile:
     targets: tuple[TargetId, ...] = ()
     note: str = ""
     charts: tuple[str, ...] = ()
+    may_have_objects: bool = False
+    """Whether it can hold Kubernetes objects, although no target reads it."""
     blocks: bool = False
     finding_lines: tuple[tuple[str, str, int], ...] = ()
     """The object, the field and the line in this file of each finding that is annotated here."""

@@ -4,7 +4,6 @@ from collections.abc import AsyncIterator
 from contextlib import aclosing, asynccontextmanager
 from dataclasses import dataclass, replace
 
-from foretell.discovery.pull_requests import PullRequestReader
 from foretell.engine.agent.interface import Agents
 from foretell.engine.agent.registry import Registry
 from foretell.engine.installation_key import verify_installation_key
@@ -14,6 +13,7 @@ from foretell.engine.store.rows import Step
 from foretell.forges.github.connection import find_github_host, open_github
 from foretell.forges.github.forge import GithubForge
 from foretell.forges.registry import make_reporters
+from foretell.gate.server import PullRequestReader
 from foretell.inventory.selectors import Selectors
 from foretell.inventory.template import Templates
 from foretell.policy.opa import Opa

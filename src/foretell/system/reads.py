@@ -8,8 +8,10 @@ import filecmp
 import os
 import posixpath
 import re
-from collections.abc import Iterable, Iterator
-from dataclasses import dataclass, field
+import sys
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+from functools import cache, partial
 from pathlib import Path
 from typing import Self
 
@@ -18,51 +20,93 @@ from foretell.system.tree import list_entries
 _MAX_LINKS = 40
 """Linux follows this many links in one path."""
 _MAX_SEARCHED_BYTES = 1024**2
-_VARIABLE_START = re.compile(r"[{$*?\[]")
-_PATH_TO_PARENT = re.compile(rb"(?<![\w.-])\.\.(?:/[\w.@+\x80-\xff-]+)*(?![\w.-])")
+_VARIABLE_START = re.compile(r"[{$*?%\[]")
+_PATH_TO_PARENT = re.compile(rb"\.(?<![\w.-]\.)\.(?:/[\w.@+\x80-\xff-]+)*(?![\w.-])[{$*%]?")
+"""Matches a path such as `../base`, and the start of a variable in its last name."""
 
 
-@dataclass(slots=True)
+class Snapshot:
+    """A checkout that doesn't change, so that its links, folders and files are read only once.
+
+    `root` is a path without symbolic links.
+    """
+
+    def __init__(self, root: Path) -> None:
+        self.root = root
+        self.resolve = cache(self._resolve)
+        self.list_entries = cache(lambda folder: tuple(list_entries(root, folder)))
+        self.find_paths_to_parents = cache(self._find_paths_to_parents)
+        self._read_link = cache(partial(_read_link, root))
+
+    def __reduce__(self) -> tuple[type["Snapshot"], tuple[Path]]:
+        """Send only the root to a sandbox."""
+        return Snapshot, (self.root,)
+
+    def _resolve(self, path: str) -> tuple[str | None, tuple[str, ...]]:
+        """Return the path without links or None if it leads out, and each entry on the way."""
+        current, links_left, entries = "", _MAX_LINKS, list[str]()
+        pending = path.split("/")[::-1]
+        while pending:
+            name = pending.pop()
+            if name == "..":
+                if not current:
+                    return None, tuple(entries)
+                current = posixpath.dirname(current)
+            elif name not in ("", "."):
+                entries.append(entry := sys.intern(f"{current}/{name}" if current else name))
+                target = self._read_link(entry)
+                if target is None:
+                    current = entry
+                elif (links_left := links_left - 1) < 0 or target.startswith("/"):
+                    return None, tuple(entries)
+                else:
+                    pending += target.split("/")[::-1]
+        return current, tuple(entries)
+
+    def _find_paths_to_parents(self, path: str) -> list[str] | None:
+        """Return the paths such as `../base` in a file, or None for a folder."""
+        file = f"{self.root}/{path}"
+        if path.endswith(".md") or not os.path.isfile(file):
+            return None if os.path.isdir(file) else []
+        with open(file, "rb") as stream:
+            content = stream.read(_MAX_SEARCHED_BYTES)
+        return list(map(os.fsdecode, set(_PATH_TO_PARENT.findall(content))))
+
+
+def _read_link(root: Path, path: str) -> str | None:
+    try:
+        return os.readlink(f"{root}/{path}")
+    except (OSError, ValueError):
+        return None
+
+
 class Reads:
-    """The paths that one step has read in the checkout `root`, a path without symbolic links.
+    """The paths that one step has read in a checkout.
 
     `paths` has each file, folder and link that the step used, and those that it needed but didn't
     find. `searched` has the folders in which it also looked for other entries.
     """
 
-    root: Path
-    paths: set[str] = field(default_factory=set)
-    searched: set[str] = field(default_factory=set)
+    def __init__(self, checkout: Path | Snapshot) -> None:
+        """Pass a path without symbolic links, or a snapshot that several steps share."""
+        self._snapshot = Snapshot(checkout) if isinstance(checkout, Path) else checkout
+        self.root = self._snapshot.root
+        self.paths: set[str] = set()
+        self.searched: set[str] = set()
 
     def add(self, path: str) -> str | None:
         """Record a path, and each folder and link that leads to it.
 
         Return the path without links, or None if it leads out of the checkout.
         """
-        current, links_left = "", _MAX_LINKS
-        pending = path.split("/")[::-1]
-        while pending:
-            name = pending.pop()
-            if name == "..":
-                if not current:
-                    return None
-                current = posixpath.dirname(current)
-            elif name not in ("", "."):
-                entry = posixpath.join(current, name)
-                self.paths.add(entry)
-                target = self._read_link(entry)
-                if target is None:
-                    current = entry
-                elif (links_left := links_left - 1) < 0 or target.startswith("/"):
-                    return None
-                else:
-                    pending += target.split("/")[::-1]
-        return current
+        real_path, entries = self._snapshot.resolve(path)
+        self.paths.update(entries)
+        return real_path
 
-    def list_files(self, folder: str) -> Iterator[str]:
-        """Record that a folder is searched, and yield the files and links below it."""
+    def list_files(self, folder: str) -> Sequence[str]:
+        """Record that a folder is searched, and return the files and links below it."""
         self.searched.add(folder)
-        return list_entries(self.root, folder)
+        return self._snapshot.list_entries(folder)
 
     def add_possible_inputs(self, pattern: str) -> None:
         """Record the files that an unknown program may read if it starts at `pattern`.
@@ -76,32 +120,23 @@ class Reads:
             if path is None or path in seen:
                 continue
             seen.add(path)
-            if os.path.isdir(self.root / path):
+            if (names := self._snapshot.find_paths_to_parents(path)) is None:
                 pending += self.list_files(path)
-            else:
-                pending += self._find_paths_to_parents(path)
+            for name in names or ():
+                pending += self._expand(posixpath.join(posixpath.dirname(path), name))
+
+    def find_paths_to_parents(self, file: str) -> Sequence[str]:
+        """Return the paths such as `../base` in a recorded file. A link has none."""
+        real_path, _ = self._snapshot.resolve(file)
+        return (real_path == file and self._snapshot.find_paths_to_parents(file)) or ()
 
     def _expand(self, pattern: str) -> list[str]:
         prefix, *variable = _VARIABLE_START.split(pattern, maxsplit=1)
         parent, _, name = prefix.rpartition("/")
-        folder = self.add(parent)
-        if not variable or folder is None:
+        if not variable or (folder := self.add(parent)) is None:
             return [pattern]
         start = posixpath.join(folder, name)
         return [file for file in self.list_files(folder) if file.startswith(start)]
-
-    def _find_paths_to_parents(self, path: str) -> list[str]:
-        if path.endswith(".md") or not os.path.isfile(self.root / path):
-            return []
-        with open(self.root / path, "rb") as file:
-            references = set(_PATH_TO_PARENT.findall(file.read(_MAX_SEARCHED_BYTES)))
-        return [posixpath.join(posixpath.dirname(path), os.fsdecode(name)) for name in references]
-
-    def _read_link(self, path: str) -> str | None:
-        try:
-            return os.readlink(f"{self.root}/{path}")
-        except (OSError, ValueError):
-            return None
 
 
 @dataclass(frozen=True, slots=True)

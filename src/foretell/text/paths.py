@@ -1,7 +1,7 @@
 """Paths in a repository, relative to its top folder, which is the empty string."""
 
 import posixpath
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from fnmatch import fnmatchcase
 
 
@@ -25,3 +25,14 @@ def matches_any(path: str, patterns: Sequence[str]) -> bool:
         for pattern in patterns
         for candidate in (path, *list_parents(path))
     )
+
+
+def find_reachable(start: str, list_next: Callable[[str], Iterable[str]]) -> set[str]:
+    """Return `start`, and all paths that `list_next` leads to from there."""
+    visited, pending = {start}, [start]
+    while pending:
+        for path in list_next(pending.pop()):
+            if path not in visited:
+                visited.add(path)
+                pending.append(path)
+    return visited

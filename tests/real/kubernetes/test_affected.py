@@ -106,8 +106,10 @@ async def test_an_unrelated_change_renders_and_pulls_nothing(planner: Planner) -
 
 
 async def test_only_the_changed_source_is_rendered(planner: Planner) -> None:
-    done = await planner.commit(FLEET, EDITED_CHART | README)
-    assert list_changes(done) == ["modify ConfigMap/shop/chart"]
+    # The other sources would be its neighbors in the same namespace.
+    files = FLEET | {ROOT: FLEET[ROOT].replace('"shop"', '"till"', 1)}
+    done = await planner.commit(files, EDITED_CHART | README)
+    assert list_changes(done) == ["modify ConfigMap/till/chart"]
     assert (done.changed_files, done.failure) == ((VALUES,), "")
     assert done.message == ""
     assert count_runs(planner) == {"template": 2}

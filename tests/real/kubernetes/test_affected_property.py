@@ -1,14 +1,21 @@
-"""A plan of what a commit affects has the same changes as a plan of everything."""
+"""A plan of what a commit affects has the same changes and findings as a plan of everything."""
 
 import os
 import re
 from random import Random
+from typing import Any
 
 import pytest
 
+from foretell.model.finding import Finding
 from foretell.model.result import Done
+from foretell.text.yaml import dump
 from tests.real.fleets import make_fleet, mutate
 from tests.real.gitops import Planner
+from tests.real.kubernetes.test_helm_remotes import FakeRemote, pack_chart, remote
+from tests.real.workload_fleets import CHANGES, REMOTE_TEMPLATE, WorkloadFleet
+
+__all__ = ["remote"]
 
 _FLEETS = int(os.environ.get("TEST_FLEETS", "6"))
 _COMMITS_PER_FLEET = 8
@@ -16,6 +23,11 @@ _COMMITS_PER_FLEET = 8
 
 def list_diffs(done: Done) -> list[tuple[str, str]]:
     return [(change.title, change.diff) for change in done.results[0].resources]
+
+
+def list_findings(done: Done) -> set[tuple[str, Finding]]:
+    rows = {"": done, **done.parts}
+    return {(name, item) for name, row in rows.items() for item in row.results[0].findings}
 
 
 def describe_outcome(done: Done) -> tuple[bool | None, str]:
@@ -36,6 +48,7 @@ async def test_both_modes_find_the_same_changes(planner: Planner, seed: int) -> 
         affected = await planner.commit(base, edits)
         commit = {name: text for name, text in edits.items() if base.get(name) != text}
         assert list_diffs(affected) == list_diffs(everything), commit
+        assert list_findings(affected) == list_findings(everything), commit
         assert affected.changed_files == everything.changed_files, commit
         assert affected.is_affected or not affected.changed_files, commit
         if describe_outcome(affected) != describe_outcome(everything):
@@ -44,3 +57,27 @@ async def test_both_modes_find_the_same_changes(planner: Planner, seed: int) -> 
             assert describe_outcome(before) != (False, ""), commit
         if not everything.failure or random.random() < 0.3:
             base = head
+
+
+@pytest.mark.parametrize("uses_flux", [True, False], ids=["flux", "argo-cd"])
+@pytest.mark.parametrize("seed", range(_FLEETS // 3))
+async def test_both_modes_have_the_same_findings(
+    planner: Planner, remote: FakeRemote, seed: int, uses_flux: bool
+) -> None:
+    """The first fleet has each change alone, and each object in a source of its own."""
+    random = Random(seed) if seed else None
+    entry = {"apiVersion": "v2", "name": "web", "version": "1.2.3", "urls": ["web.tgz"]}
+    remote.pages["/index.yaml"] = dump({"apiVersion": "v1", "entries": {"web": [entry]}}).encode()
+    remote.pages["/web.tgz"] = pack_chart(planner.folder, REMOTE_TEMPLATE).read_bytes()
+    fleet = WorkloadFleet.make(random, remote.url, uses_flux=uses_flux)
+    commits = [random.sample([*CHANGES], 2) for _ in range(4)] if random else zip(CHANGES)
+    config: Any = {"applicationRows": seed % 2 == 0, "allowedSources": [remote.url]}
+    for names in commits:
+        change = {key: item for name in names for key, item in CHANGES[name].items()}
+        sides = fleet.write({}), fleet.write(change)
+        everything = await planner.commit(*sides, plans_all=True, **config)
+        affected = await planner.commit(*sides, **config)
+        assert list_findings(affected) == list_findings(everything), names
+        assert {item.check for _, item in list_findings(affected)} - {"restart"}, names
+        if "lost key" in names:
+            assert any("remote" in item.object for _, item in list_findings(affected))

@@ -9,7 +9,9 @@ from typing import Any
 
 import pytest
 
+from foretell.kubernetes.helmfile import agent
 from foretell.kubernetes.helmfile.agent import HelmfileAgent
+from foretell.kubernetes.helmfile.cli import Build
 from foretell.model.result import Done
 from foretell.system.settings import make_settings
 from foretell.testing.agents import agent_tools
@@ -242,3 +244,37 @@ async def test_the_copy_has_no_executable_for_the_loader(planner: Planner) -> No
     files = {**helmfile(release()), "program": "\x7fELF"}
     done = await plan(planner, files, {"web.yaml.gotmpl": 'a: {{ isFile "program" }}'})
     assert "a: false" in done.results[0].proposed
+
+
+NESTED: Files = {
+    "web/helmfile.yaml": "{bases: [../common/base.gotmpl], helmfiles: [../db/helmfile.yaml]}",
+    "common/base.gotmpl": "environments: {prod: {values: ['../env-{{ .Environment.Name }}.yaml']}}",
+    "env-prod.yaml": "a: 1",
+    "db/helmfile.yaml": "releases: [{name: db, chart: ../charts/web, values: [own.yaml]}]",
+    "db/own.yaml": "a: old",
+    "other/own.yaml": "a: old",
+}
+
+
+@pytest.mark.parametrize(
+    ("path", "is_run"),
+    [
+        ("other/own.yaml", False),
+        ("db/own.yaml", True),
+        ("env-prod.yaml", True),
+        ("charts/web/values.yaml", True),
+    ],
+)
+async def test_an_untouched_helmfile_is_not_run(
+    planner: Planner, monkeypatch: pytest.MonkeyPatch, path: str, is_run: bool
+) -> None:
+    runs = []
+
+    async def build(*arguments: Any, **options: Any) -> Build:
+        runs.append(arguments)
+        return Build()
+
+    monkeypatch.setattr(agent, "build_helmfile", build)
+    done = await plan(planner, NESTED, {path: "a: new"}, path="web/helmfile.yaml")
+    assert bool(runs) == is_run
+    assert is_run or not done.is_affected

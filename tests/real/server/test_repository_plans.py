@@ -15,7 +15,7 @@ from foretell.engine.store.rows import Workspace
 from foretell.inventory.identity import make_workspace_id
 from foretell.inventory.load import parse_inventory
 from foretell.kubernetes.gitops import follow
-from foretell.kubernetes.gitops.render import SourceRenderer
+from foretell.kubernetes.sources.rendering import RenderContext
 from tests.canary import assert_absent
 from tests.ci_jobs import GITHUB_TOKEN, Branches, make_github_variables, write_event
 from tests.database_dump import dump_database
@@ -128,7 +128,7 @@ async def test_the_comment_is_that_of_a_pipeline(
     rendered: list[str] = []
     render = follow._render_source
 
-    def count_render(renderer: SourceRenderer, source: Any) -> Any:
+    def count_render(renderer: RenderContext, source: Any) -> Any:
         rendered.append(source.location.path)
         return render(renderer, source)
 

@@ -56,6 +56,9 @@ class Files:
             posixpath.basename(path) for path in paths if posixpath.dirname(path) == folder
         )
 
+    def name_renderer(self, file_name: str) -> str:
+        return "Jsonnet" if file_name.endswith(".jsonnet") else ""
+
     def is_submodule(self, path: str) -> bool:
         return path == "vendor/platform"
 

@@ -11,11 +11,11 @@ from foretell.cli.plan.local import LocalPlanOptions, plan_change
 from foretell.cli.plan.revisions import make_missing_inventory_error
 from foretell.cli.progress import ProgressCallback
 from foretell.cli.repository import describe_scope, locate_inventory, read_origin
-from foretell.discovery.gate import PullRequestFiles, read_pull_request
 from foretell.discovery.revisions import find_inventory
 from foretell.errors import AgentRejected, Forbidden, InvalidRequest
 from foretell.forges.pipeline import AttachRecord, CiJob, publish_report
 from foretell.forges.registry import open_pull_request, read_job
+from foretell.gate.pull_request import PullRequestFiles, read_pull_request
 from foretell.model.commit import CommitReport
 from foretell.model.context import Source
 from foretell.system.git import Checkouts

@@ -18,11 +18,11 @@ import typer
 from foretell.cli.log import show_warnings
 from foretell.cli.plan.revisions import read_revisions
 from foretell.cli.progress import ProgressCallback, sum_progress
-from foretell.discovery.revisions import PlannedChange
 from foretell.engine.in_memory import FinishedPlan, PlanRunner, PreparedPlan
 from foretell.engine.local import find_installed_agents, open_runner
 from foretell.engine.store.rows import PlanInputs
 from foretell.errors import InvalidRequest
+from foretell.gate.change import PlannedChange
 from foretell.model.commit import CommitReport
 from foretell.model.context import Source
 from foretell.model.inventory import Policy

@@ -27,6 +27,7 @@ from foretell.system.git.changes import (
     get_outdated_branch_warning,
     is_uncommitted,
 )
+from foretell.system.git.checkouts import RevisionNotFound
 from foretell.system.tree import WORKTREE
 from foretell.text.invisible import escape_invisible
 
@@ -136,9 +137,7 @@ async def _check_out(checkouts: Checkouts, root: Path, revision: str) -> LocalCh
 async def _resolve(checkouts: Checkouts, root: Path, revision: str) -> str:
     try:
         return await checkouts.resolve(root, revision)
-    except AgentRejected as error:
-        if not error.message.startswith(f"revision {revision} not found"):
-            raise
+    except RevisionNotFound as error:
         hint = "check the name with `git branch --all`, or run `git fetch`"
         if (root / ".git" / "shallow").exists():
             hint = "this clone is shallow, so run `git fetch --unshallow`"

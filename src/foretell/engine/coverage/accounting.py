@@ -16,6 +16,7 @@ from foretell.engine.coverage.inputs import (
     InputType,
     classify_file,
     classify_opaque_file,
+    may_have_objects,
 )
 from foretell.engine.store.rows import PlanInputs
 from foretell.errors import InvalidRequest
@@ -138,7 +139,9 @@ class FileAccounting:
     def _account_for_file(self, path: str) -> ChangedFile:
         readers = [item for item in self._readers_by_path[path] if not item.only_loads(path)]
         if opaque_type := classify_opaque_file(path, self._files, is_read=bool(readers)):
-            return ChangedFile(path, Coverage.NOT_COVERED, note=str(opaque_type))
+            return ChangedFile(
+                path, Coverage.NOT_COVERED, note=str(opaque_type), may_have_objects=True
+            )
         if not readers and self._is_configuration(path):
             return ChangedFile(path, Coverage.CONFIGURATION)
         input_type = classify_file(path, self._files)
@@ -151,8 +154,13 @@ class FileAccounting:
             return ChangedFile(path, Coverage.NO_INPUT)
         if not readers and self._belongs_to_skipped_deployment(path, input_type):
             return ChangedFile(path, Coverage.OTHER_DEPLOYMENT)
-        note = f"{input_type}; its target is turned off or not supported" if readers else input_type
-        return ChangedFile(path, Coverage.NOT_COVERED, note=str(note))
+        if readers:  # the policy's selector decides about such a target, which gets the verdict
+            note = f"{input_type}; its target is turned off or not supported"
+            return ChangedFile(path, Coverage.NOT_COVERED, note=note)
+        has_objects = may_have_objects(input_type)
+        return ChangedFile(
+            path, Coverage.NOT_COVERED, note=str(input_type), may_have_objects=has_objects
+        )
 
     def _is_configuration(self, path: str) -> bool:
         """Return whether a file is a rule, or an inventory file.
@@ -164,7 +172,7 @@ class FileAccounting:
         is_in_folder = self._inventory_path == "." or path.startswith(f"{self._inventory_path}/")
         return is_in_folder and classify_file(path, self._files) is InputType.YAML
 
-    def _belongs_to_skipped_deployment(self, path: str, input_type: InputType) -> bool:
+    def _belongs_to_skipped_deployment(self, path: str, input_type: str) -> bool:
         """Return whether a deployment without a plan may read the file."""
         if not self._skipped or any(reader.may_read(path) for reader in self._readers):
             return False

@@ -1,37 +1,23 @@
-"""Account for the files that differ between the checkouts of two revisions."""
+"""Read the checkouts of two revisions, to account for the files that differ."""
 
 import os
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
 
-from foretell.engine.coverage.accounting import FileAccounting
-from foretell.engine.store.rows import PlanInputs
 from foretell.errors import AgentRejected
-from foretell.model.commit import ChangedFile
-from foretell.model.summary import PlanReport
-from foretell.system.reads import Changes
 from foretell.system.tree import safe_join
 
 _MAX_BYTES = 256 * 1024
 
 
-def account_for_changes(
-    changes: Changes,
-    plans: Sequence[PlanReport],
-    all_inputs: Sequence[PlanInputs],
-    inventory_path: str,
-) -> tuple[ChangedFile, ...]:
-    """Return an entry for each file that differs between two checkouts. See `FileAccounting`."""
-    files = ComparedCheckouts(changes.base, changes.head)
-    return FileAccounting(plans, all_inputs, files, inventory_path).account_for(changes.files)
-
-
 class ComparedCheckouts:
     """Implements `ComparedFiles`. It reads only what it's asked for, and never outside."""
 
-    def __init__(self, base: Path, head: Path) -> None:
-        self._base, self._head = base, head
+    def __init__(
+        self, base: Path, head: Path, name_renderer: Callable[[str], str] = lambda _: ""
+    ) -> None:
+        self._base, self._head, self._name_renderer = base, head, name_renderer
         self._names: dict[str, Sequence[str]] = {}
 
     def read(self, path: str) -> tuple[str, str]:
@@ -45,6 +31,9 @@ class ComparedCheckouts:
                     names.update(os.listdir(safe_join(root, folder)))
             self._names[folder] = sorted(names)
         return self._names[folder]
+
+    def name_renderer(self, file_name: str) -> str:
+        return self._name_renderer(file_name)
 
     def is_submodule(self, path: str) -> bool:
         # A checkout has an empty folder in its place.

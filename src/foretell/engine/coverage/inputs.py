@@ -21,9 +21,12 @@ class ComparedFiles(Protocol):
     def is_submodule(self, path: str) -> bool:
         """Return whether a changed path is a git submodule in either revision."""
 
+    def name_renderer(self, file_name: str) -> str:
+        """Return the name of the renderer that such a file is written for, or ""."""
+
 
 class InputType(StrEnum):
-    """What a file seems to be, as reports name it."""
+    """What a file seems to be, as reports name it. A renderer's own files have its name instead."""
 
     MANIFEST = "Kubernetes manifest"
     HELM = "Helm"
@@ -33,7 +36,6 @@ class InputType(StrEnum):
     SUBMODULE = "submodule"
     GIT_ATTRIBUTES = "git attributes that rewrite files"
     HELMFILE = "helmfile"
-    JSONNET = "Jsonnet"
     CUE = "CUE"
     TERRAGRUNT = "Terragrunt"
     TERRAFORM = "Terraform"
@@ -46,13 +48,19 @@ FOLLOWED_TYPES = frozenset(
 )
 """A Kubernetes target can read such a file although its config doesn't name it."""
 
+_WITHOUT_OBJECTS = frozenset(
+    {
+        *(InputType.YAML, InputType.ENV, InputType.CUE, InputType.TERRAGRUNT),
+        *(InputType.TERRAFORM, InputType.COMPOSE, InputType.OTHER_TOOL),
+    }
+)
+
 _TOOL_FILES = tuple(
     (input_type, re.compile(rf"\A(?:{names})"))
     for input_type, names in (
         (InputType.HELMFILE, r"helmfile.*\.(?:ya?ml|lock|d)|.*\.gotmpl"),
         (InputType.HELM, r"Chart\.(?:yaml|lock)|\.helmignore"),
         (InputType.KUSTOMIZE, r"kustomization\.ya?ml|Kustomization"),
-        (InputType.JSONNET, r".*\.(?:jsonnet|libsonnet)|jsonnetfile(?:\.lock)?\.json"),
         (InputType.CUE, r".*\.cue|cue\.mod"),
         (InputType.TERRAFORM, r".*\.(?:tf|tofu|tfvars)(?:\.json)?|.*\.tf(?:tpl|backend)"),
         (InputType.TERRAFORM, r"\.terraform\.lock\.hcl"),
@@ -98,6 +106,11 @@ _VALUES_FILE = re.compile(r"(?=(?:.*[._-])?values[._-]).*\.(?:ya?ml|json)")
 _API_VERSION = re.compile(r"""(?<!\w)apiVersion["']? ?:|\bAWSTemplateFormatVersion\b""")
 
 
+def may_have_objects(input_type: str) -> bool:
+    """Return whether files of this type can hold Kubernetes objects that Foretell could render."""
+    return input_type not in _WITHOUT_OBJECTS
+
+
 def classify_opaque_file(path: str, files: ComparedFiles, *, is_read: bool) -> InputType | None:
     """Return what a file is, if a deployer's checkout may differ from Foretell's because of it.
 
@@ -113,18 +126,18 @@ def classify_opaque_file(path: str, files: ComparedFiles, *, is_read: bool) -> I
     return InputType.GIT_ATTRIBUTES if words & {"ident", "working-tree-encoding"} else None
 
 
-def classify_file(path: str, files: ComparedFiles) -> InputType | None:
+def classify_file(path: str, files: ComparedFiles) -> str | None:
     """Return what a file is, or None if it's documentation, source code or CI configuration."""
     name = posixpath.basename(path)
     if _TEST_OR_EDITOR_FILE.fullmatch(path) or _NO_INPUT_NAME.fullmatch(name):
         return None
     if _HIDDEN_SETTINGS.fullmatch(path):
-        input_type = _classify_content(path, files)
-        return None if input_type in (InputType.YAML, InputType.HELM) else input_type
+        content_type = _classify_content(path, files)
+        return None if content_type in (InputType.YAML, InputType.HELM) else content_type
     if _DOCS_OR_CI_FILE.fullmatch(path):
         tool = InputType.HELM if _VALUES_FILE.fullmatch(name) else _find_tool_nearby(path, files)
         return tool if tool in (InputType.HELM, InputType.KUSTOMIZE) else None
-    if input_type := _classify_name(name):
+    if input_type := _classify_name(name, files):
         return input_type
     neighbor_type = _find_tool_nearby(path, files)
     if _SOURCE_CODE.fullmatch(name):
@@ -133,18 +146,20 @@ def classify_file(path: str, files: ComparedFiles) -> InputType | None:
     return neighbor_type or _classify_content(path, files)
 
 
-def _classify_name(name: str) -> InputType | None:
-    return next((tool for tool, names in _TOOL_FILES if names.fullmatch(name)), None)
+def _classify_name(name: str, files: ComparedFiles) -> str | None:
+    tools = (tool for tool, names in _TOOL_FILES if names.fullmatch(name))
+    return files.name_renderer(name) or next(tools, None)
 
 
-def _find_tool_nearby(path: str, files: ComparedFiles) -> InputType | None:
+def _find_tool_nearby(path: str, files: ComparedFiles) -> str | None:
     """Return the tool of the nearest folder around `path` that has a tool's files.
 
     The top folder doesn't count, because it has everything else too.
     """
     for folder in list_parents(path):
         names = (name for name in files.list_names(folder) if not _NO_INPUT_NAME.fullmatch(name))
-        if folder and (input_type := next(filter(None, map(_classify_name, names)), None)):
+        types = (_classify_name(name, files) for name in names)
+        if folder and (input_type := next(filter(None, types), None)):
             return input_type
     return None
 

@@ -38,7 +38,7 @@ def read_clusters(secrets: Sequence[RenderedObject]) -> list[ArgoCluster]:
 
 
 def _read_cluster(item: RenderedObject) -> ArgoCluster:
-    secret = item.parse()
+    secret = item.fields
     with suppress(ForetellError, ValueError):
         name, server, project = (_read_data(secret, key) for key in ("name", "server", "project"))
         labels, annotations = map(secret.get_map("metadata").get_str_map, ("labels", "annotations"))

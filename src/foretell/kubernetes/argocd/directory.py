@@ -10,10 +10,11 @@ from pathlib import Path
 from foretell.errors import AgentRejected, InvalidRequest, NotRenderable
 from foretell.kubernetes.argocd.environment import BuildEnvironment
 from foretell.kubernetes.argocd.patterns import expand_braces
+from foretell.kubernetes.jsonnet.source import JsonnetSource, JsonnetVariable
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.folders import RepositoryReader
 from foretell.kubernetes.sources.objects import YamlDocument
-from foretell.kubernetes.sources.specs import GitPath, JsonnetSource, JsonnetVariable
+from foretell.kubernetes.sources.specs import GitPath
 from foretell.text.yaml import load_plain_documents
 
 _EXTENSIONS = (".yaml", ".yml", ".json", ".jsonnet")

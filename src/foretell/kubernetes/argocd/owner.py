@@ -24,7 +24,7 @@ def read_application_rules(
     owner: RenderedObject, objects: Sequence[RenderedObject]
 ) -> ReleaseObjects:
     """Return the rules of an Application."""
-    manifest = owner.parse().value
+    manifest = owner.value
     deployer = make_application_deployer(get_map(manifest, "spec"), _list_finalizers(manifest))
     return ReleaseObjects(deployer, owner=owner.title)
 
@@ -52,7 +52,7 @@ def read_application_set_rules(
     owner: RenderedObject, objects: Sequence[RenderedObject]
 ) -> ReleaseObjects:
     """Return the rules of an ApplicationSet, for a controller that has no `--policy` of its own."""
-    manifest = owner.parse().value
+    manifest = owner.value
     spec = get_map(manifest, "spec")
     policy = get_field(spec, "syncPolicy", "applicationsSync")
     reason = f"applicationsSync: {policy}"

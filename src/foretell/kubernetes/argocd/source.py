@@ -19,17 +19,17 @@ from foretell.kubernetes.argocd.kustomize_options import read_kustomize_source
 from foretell.kubernetes.argocd.overrides import apply_overrides
 from foretell.kubernetes.argocd.steps import StepContext
 from foretell.kubernetes.helm.chart import read_chart_files
+from foretell.kubernetes.jsonnet.source import JsonnetSource
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.folders import RepositoryReader, is_chart
 from foretell.kubernetes.sources.objects import YamlDocument
 from foretell.kubernetes.sources.specs import (
     ArgoSource,
     GitPath,
-    JsonnetSource,
     NotRenderable,
     RemoteChart,
     RenderGap,
-    ToolSpec,
+    SourceSpec,
 )
 from foretell.text.nested import find_strings, get_field, get_maps
 
@@ -48,7 +48,7 @@ class ResolvedSource:
     `uses_planned_commit` means that its options have the id of the commit being planned.
     """
 
-    parts: tuple[ToolSpec, ...]
+    parts: tuple[SourceSpec, ...]
     documents: tuple[YamlDocument, ...] = ()
     gaps: tuple[RenderGap, ...] = ()
     uses_planned_commit: bool = False

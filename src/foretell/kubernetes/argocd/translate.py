@@ -41,7 +41,7 @@ _REF_OR_ROOT = re.compile(r"\$[\w-]+/|/")
 
 def read_application_set(owner: RenderedObject, objects: Sequence[RenderedObject]) -> DeploySpec:
     """Return what an ApplicationSet deploys: Applications in its own namespace."""
-    spec = owner.parse().get_map("spec")
+    spec = owner.fields.get_map("spec")
     gaps = allow_lists.describe_undeclared(allow_lists.APPLICATION_SET.check(spec))
     if spec.pick("preservedFields"):
         reason = "spec.preservedFields keeps labels and annotations that only the cluster knows"
@@ -52,7 +52,7 @@ def read_application_set(owner: RenderedObject, objects: Sequence[RenderedObject
 
 def read_application(owner: RenderedObject, objects: Sequence[RenderedObject]) -> DeploySpec:
     """Return what an Application deploys. With the source hydrator, that is its dry source."""
-    application = owner.parse()
+    application = owner.fields
     fields = application.get_map("spec")
     undeclared = allow_lists.APPLICATION.check(fields)
     undeclared += allow_lists.SOURCE.check(fields.get_map("sourceHydrator").get_map("drySource"))
@@ -87,7 +87,7 @@ def list_paths(owner: RenderedObject) -> list[GitPath]:
 
     A path may have templates and wildcards.
     """
-    sources = [item for item in find_maps(owner.parse().value.get("spec")) if "repoURL" in item]
+    sources = [item for item in find_maps(owner.value.get("spec")) if "repoURL" in item]
     paths = [path for source in sources for path in _list_source_paths(source)]
     if any("directories" in source for source in sources):
         # A path such as `{{path}}` stands for the generator's folders, not for any path.

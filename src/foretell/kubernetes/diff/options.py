@@ -1,7 +1,7 @@
 """The options of a comparison. Nothing is hidden unless a rule says so."""
 
-from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
 from typing import Any
 
@@ -51,6 +51,7 @@ class CompareOptions:
       Differences between the two renders aren't changes.
     - `current_variants`, `proposed_variants`: other objects that a side can deploy. They aren't
       compared, but rules get the new ones.
+    - `parsed`: the values of the documents that are already parsed, by their text.
     - `live`: the current side was read from a cluster, so status, defaults and the server's own
       fields are ignored.
     - `context`: the number of unchanged lines around each change.
@@ -65,6 +66,7 @@ class CompareOptions:
     proposed_second_render: ManifestInput | None = None
     current_variants: str = ""
     proposed_variants: str = ""
+    parsed: Mapping[str, Any] = field(default_factory=dict, repr=False)
     live: bool = False
     context: int = 3
     current_source: str = "the current side"

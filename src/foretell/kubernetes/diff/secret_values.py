@@ -3,6 +3,7 @@
 import base64
 import binascii
 import re
+from collections.abc import Mapping
 from contextlib import suppress
 from typing import Any
 
@@ -10,15 +11,19 @@ from foretell.errors import InvalidRequest
 from foretell.kubernetes.diff.identity import KubeObject
 from foretell.secrets.masking import Secrets
 from foretell.text.nested import get_map
-from foretell.text.yaml import load_documents
+from foretell.text.yaml import ParsedDocument, load_documents
 
 _SERVER_MASK = re.compile(r"\+{3,}")
 
 
-def collect_secrets(text: str, secrets: Secrets) -> None:
-    """Add a render's secrets to `secrets`. Parse errors are ignored; `compare` reports them."""
+def collect_secrets(text: str, secrets: Secrets, known: Mapping[str, Any] | None = None) -> None:
+    """Add a render's secrets to `secrets`. Parse errors are ignored; `compare` reports them.
+
+    `known` has the values of the documents that are already parsed, by their text.
+    """
+    cache = {key: [ParsedDocument(value, line=0)] for key, value in (known or {}).items()}
     with suppress(InvalidRequest):
-        for document in load_documents(text, source="the render"):
+        for document in load_documents(text, source="the render", cache=cache):
             secrets.collect(document.value)
 
 

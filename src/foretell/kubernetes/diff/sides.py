@@ -51,7 +51,8 @@ def read_sides(
 
     For an invalid manifest, raises InvalidRequest with its document, source and line.
     """
-    before, after, *rerenders = parse_renders(list(_list_raw_renders(current, proposed, options)))
+    raw_renders = list(_list_raw_renders(current, proposed, options))
+    before, after, *rerenders = parse_renders(raw_renders, options.parsed)
     before_rerenders = [rerenders.pop(0)] if options.current_second_render is not None else []
     sides = stabilize_identities([[before, *before_rerenders], [after, *rerenders]])
     normalizer = Normalizer()

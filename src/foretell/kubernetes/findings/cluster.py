@@ -4,7 +4,7 @@ The objects have real values. Never show or store them.
 """
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
 from typing import NamedTuple, Self
@@ -18,7 +18,7 @@ from foretell.kubernetes.diff.identity import (
     read_group_kind,
     read_hook_phases,
 )
-from foretell.kubernetes.diff.manifests import RawRender, parse_renders
+from foretell.kubernetes.diff.manifests import Manifest
 from foretell.kubernetes.diff.normalize import Normalizer
 from foretell.kubernetes.diff.releases import APPLY, DeployTool, ReleaseObjects
 from foretell.kubernetes.findings.pods import (
@@ -75,17 +75,19 @@ class ComparedRow:
 class ClusterInput:
     """What a plan knows about one cluster.
 
-    `neighbors` is a YAML stream of other objects in the cluster, which don't change. `has_gaps`
-    means that a source that may change couldn't be rendered. `kube_version` is "" if unknown.
-    `placeholders` stand for secrets.
+    `neighbors` are other objects in the cluster, which don't change. `has_gaps` means that a source
+    that may change couldn't be rendered. `kube_version` is "" if unknown. `placeholders` stand for
+    secrets. `rendered_owners` has the titles of the Flux and Argo CD objects whose objects are
+    known, as far as they share a topic with the change.
     """
 
     rows: Sequence[ComparedRow]
     settings: CompareSettings = COMPARE_ALL
-    neighbors: str = field(default="", repr=False)
+    neighbors: Sequence[KubeObject] = field(default=(), repr=False)
     has_gaps: bool = False
     kube_version: str = ""
     placeholders: frozenset[str] = frozenset()
+    rendered_owners: Collection[str] = ()
 
 
 class Address(NamedTuple):
@@ -240,17 +242,21 @@ class Transition:
 
     def __init__(self, cluster: ClusterInput) -> None:
         self.input = cluster
-        self.neighbors = parse_neighbors(cluster.neighbors)
+        self.neighbors = read_neighbors(cluster.neighbors)
         before = [_read_object(item, row) for row in cluster.rows for item in row.unmasked.current]
         after = [_read_object(item, row) for row in cluster.rows for item in row.unmasked.proposed]
-        self.declared = [*self.neighbors, *after]
-        """The objects that the proposed manifests have."""
-        self.before = ClusterState((*self.neighbors, *before))
         changes = [change for row in cluster.rows for change in _read_changes(row)]
         self.changes = [change for change in changes if change.is_made]
-        self.after = ClusterState(_apply_effects(self.declared, changes))
         sides = (item for change in self.changes for item in (change.before, change.after))
         self._changed = {item.identity for item in sides if item}
+        self.declared = self._sort((*self.neighbors, *after))
+        """The objects that the proposed manifests have."""
+        self.before = ClusterState(self._sort((*self.neighbors, *before)))
+        self.after = ClusterState(_apply_effects(self.declared, changes))
+
+    def _sort(self, objects: Iterable[ClusterObject]) -> list[ClusterObject]:
+        """Put the changed objects last. Findings must not depend on which rows are compared."""
+        return sorted(objects, key=lambda item: (self.is_changed(item), item.identity))
 
     def is_changed(self, item: ClusterObject) -> bool:
         """Return whether the deployer creates, updates or deletes the object."""
@@ -347,7 +353,7 @@ def _apply_effects(
     return objects.values()
 
 
-def _read_object(value: KubeObject, row: ComparedRow) -> ClusterObject:
+def _read_object(value: KubeObject, row: ComparedRow | None) -> ClusterObject:
     metadata = get_map(value, "metadata")
     name = metadata.get("name") or f"{metadata.get('generateName')}{GENERATED_SUFFIX}"
     identity = Identity(*read_group_kind(value), str(metadata.get("namespace", "")), str(name))
@@ -359,7 +365,10 @@ def join_objects(objects: Sequence[ClusterObject]) -> str:
     return join_names(list(map(str, objects)))
 
 
-def parse_neighbors(text: str) -> list[ClusterObject]:
-    """Parse a YAML stream of objects that belong to no compared row."""
-    (render,) = parse_renders([RawRender(text, "the render", "")])
-    return [ClusterObject(*item) for item in Normalizer().normalize_render(render).items()]
+def read_neighbors(values: Iterable[KubeObject]) -> list[ClusterObject]:
+    """Return objects that belong to no compared row, normalized as the compared ones are."""
+    normalizer, objects = Normalizer(), (_read_object(value, None) for value in values)
+    return [
+        ClusterObject(item.identity, normalizer.normalize(Manifest(item.identity, item.value, "")))
+        for item in objects
+    ]

@@ -33,13 +33,22 @@ def is_created_again(cluster: Transition, address: Address) -> bool:
 
 def may_exist_elsewhere(cluster: Transition, namespace: str, names: Collection[str]) -> bool:
     """Return whether an operator or a source that isn't rendered may use one of these names."""
-    rendered = {release.owner for row in cluster.input.rows for release in row.releases}
     return cluster.input.has_gaps or any(
         _names(item, names)
         for item in cluster.after.objects.values()
         if (_is_operated(item) and item.identity.namespace in ("", namespace))
-        or (item.identity.kind in _DEPLOYING_KINDS and item.identity.title not in rendered)
+        or (
+            item.identity.kind in _DEPLOYING_KINDS
+            and item.identity.title not in cluster.input.rendered_owners
+            and (not namespace or namespace in find_strings(item.value))
+        )
     )
+
+
+def is_deployer(item: ClusterObject) -> bool:
+    """Return whether it's an object of Flux or Argo CD that says what to deploy."""
+    group, kind = item.identity.group_kind
+    return "fluxcd" in group or (group == "argoproj.io" and kind.startswith("Application"))
 
 
 def may_get_more_keys(item: ClusterObject) -> bool:

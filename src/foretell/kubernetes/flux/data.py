@@ -70,7 +70,7 @@ def read_data(reference: Fields, resolver: ReferenceResolver) -> ObjectData:
         item = _find_secret_creator(name, resolver)
     if item is None:
         return ObjectData(f"{kind}/{resolver.namespace}/{name}", is_in_git=False, is_complete=False)
-    manifest = Fields(item.parse().value, f"{item.title}: ")
+    manifest = Fields(item.value, f"{item.title}: ")
     read_entries = {"SealedSecret": _read_sealed, "ExternalSecret": _read_external}
     entries, is_complete = read_entries.get(item.kind, _read_plain)(manifest)
     return ObjectData(
@@ -86,7 +86,7 @@ def read_data(reference: Fields, resolver: ReferenceResolver) -> ObjectData:
 def _find_secret_creator(name: str, resolver: ReferenceResolver) -> RenderedObject | None:
     for item in reversed(resolver.objects):
         if item.kind in SECRET_KINDS and item.namespace == resolver.namespace and name in item.text:
-            target = item.parse().get_map("spec").get_map("target")
+            target = item.fields.get_map("spec").get_map("target")
             if name == (target.get_str("name") or item.name):
                 return item
     return None

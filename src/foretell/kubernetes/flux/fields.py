@@ -117,7 +117,7 @@ def read_spec(item: RenderedObject, prefix: str = "") -> Fields:
 
     Raises UndeclaredField for a field that the CRD lacks, and NotRenderable for an unsupported one.
     """
-    manifest = Fields(item.parse().value, prefix)
+    manifest = Fields(item.value, prefix)
     spec, (version, allow_list) = manifest.get_map("spec"), ALLOW_LISTS[item.kind]
     if not (undeclared := allow_list.check(spec)):
         return spec

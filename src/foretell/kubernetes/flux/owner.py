@@ -30,7 +30,7 @@ def read_kustomization_rules(
     owner: RenderedObject, objects: Sequence[RenderedObject]
 ) -> ReleaseObjects:
     """Return the rules of a Kustomization. `objects` are those that it may refer to."""
-    spec = get_map(owner.parse().value, "spec")
+    spec = get_map(owner.value, "spec")
     suspension = "its Kustomization is suspended" if spec.get("suspend") is True else ""
     no_prune = "its Kustomization has prune: false" if spec.get("prune") is False else ""
     policy = spec.get("deletionPolicy")
@@ -63,7 +63,7 @@ def read_resource_set_rules(
     owner: RenderedObject, objects: Sequence[RenderedObject]
 ) -> ReleaseObjects:
     """Return the rules of a ResourceSet (Flux Operator's docs, "Reconciliation configuration")."""
-    annotations = get_map(owner.parse().value, "metadata", "annotations")
+    annotations = get_map(owner.value, "metadata", "annotations")
     is_disabled = (
         str(annotations.get(f"{DeployTool.FLUX_OPERATOR}/reconcile")).lower() == "disabled"
     )
@@ -79,7 +79,7 @@ def read_helm_release_rules(
 
     `upgrade.force` replaces objects in place, and no setting under `uninstall` keeps an object.
     """
-    spec = get_map(owner.parse().value, "spec")
+    spec = get_map(owner.value, "spec")
     install, upgrade = get_map(spec, "install"), get_map(spec, "upgrade")
     suspension = "its HelmRelease is suspended" if spec.get("suspend") is True else ""
     chart = get_map(spec, "chart", "spec") or _find_source(spec, owner.namespace, objects)
@@ -147,7 +147,7 @@ def _find_source(spec: Spec, namespace: str, objects: Sequence[RenderedObject]) 
     reference = _get_source_reference(spec)
     key = reference.get("kind"), reference.get("namespace") or namespace, reference.get("name")
     sources = (item for item in objects if (item.kind, item.namespace, item.name) == key)
-    return next((get_map(item.parse().value, "spec") for item in sources), {})
+    return next((get_map(item.value, "spec") for item in sources), {})
 
 
 def _find_suspended_source(spec: Spec, namespace: str, objects: Sequence[RenderedObject]) -> str:

@@ -59,7 +59,7 @@ def list_references(
 
 
 def _list_references(owner: RenderedObject) -> Iterator[FluxReference]:
-    for entry in find_maps(owner.parse().value.get("spec"), _FIELDS_WITHOUT_REFERENCES):
+    for entry in find_maps(owner.value.get("spec"), _FIELDS_WITHOUT_REFERENCES):
         kind, name = str(entry.get("kind")), str(entry.get("name"))
         if included := get_field(entry, "repository", "name"):
             kind, name = "GitRepository", str(included)
@@ -80,7 +80,7 @@ def list_paths(owner: RenderedObject, objects: Sequence[RenderedObject]) -> list
         return [
             GitPath(_normalize(path + "*" * len(variable))) for path, variable in matches if path
         ]
-    spec = get_map(owner.parse().value, "spec")
+    spec = get_map(owner.value, "spec")
     spec = get_map(spec, "chart", "spec") or spec
     source = get_map(spec, "sourceRef")
     if source.get("kind") not in ("GitRepository", "ExternalArtifact"):
@@ -136,7 +136,7 @@ class ReferenceResolver:
         if reference.get_str("kind") != "GitRepository":
             return [self.resolve_path(reference, ".")]
         source = self.enter(reference).find("GitRepository", reference.get_str("name"))
-        spec = source.parse().get_map("spec") if source else Fields({})
+        spec = source.fields.get_map("spec") if source else Fields({})
         return [GitPath(".", spec.get_str("url"), _read_revision(spec.get_map("ref")))]
 
     def resolve_path(self, reference: Fields, path: str) -> GitPath:

@@ -1,6 +1,6 @@
 """The agents `kustomize` and `manifests`, which also render what Flux and Argo CD objects deploy.
 
 The packages `flux` and `argocd` translate such objects into the sources that `sources.specs`
-defines. The module `render` renders one source. The module `walk` repeats both steps until no
+defines. A renderer renders one source. The module `walk` repeats both steps until no
 new object appears.
 """

@@ -4,60 +4,48 @@ docs/adr/0023-render-only-what-a-commit-can-affect.md explains why each shortcut
 """
 
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
+from functools import partial
 from itertools import product
-from typing import Any, TypeVar
+from typing import Any
 
 from foretell.errors import AgentRejected
 from foretell.kubernetes.argocd.clusters import may_use_clusters
-from foretell.kubernetes.diff.identity import KUSTOMIZE_HASH
-from foretell.kubernetes.findings.needs import list_admission_words, list_search_words
+from foretell.kubernetes.findings.topics import Topic, list_topics
 from foretell.kubernetes.flux.references import FluxReference
 from foretell.kubernetes.gitops.applications import is_application_title
 from foretell.kubernetes.gitops.cascade import follow_cascade
 from foretell.kubernetes.gitops.follow import Node, ObjectTree, render_node, run_batches
-from foretell.kubernetes.gitops.inputs import SourceInspector
+from foretell.kubernetes.gitops.inputs import find_node_inputs, find_owner_inputs
 from foretell.kubernetes.gitops.placeholders import find_variables_to_hide
-from foretell.kubernetes.gitops.render import SourceRenderer
 from foretell.kubernetes.gitops.skipped import (
-    SkippedSource,
-    is_neighbor,
+    has_any_topic,
     list_values,
-    may_be_in_scope,
     may_define_clusters,
     may_deploy_files,
     may_generate_secrets,
     may_provide_any,
-    mentions_any,
     read_possible_secrets,
-    select_sources,
 )
 from foretell.kubernetes.gitops.walk import Start, TreeWalk
-from foretell.kubernetes.inputs import InputFinder, Inputs, encode
-from foretell.kubernetes.sources.specs import (
-    DeploySpec,
-    RenderGap,
-)
+from foretell.kubernetes.inputs import InputFinder, Inputs, Vocabulary, encode
+from foretell.kubernetes.sources.objects import RenderedObject
+from foretell.kubernetes.sources.rendering import RenderContext, SourceInspector
+from foretell.kubernetes.sources.specs import DeploySpec, RenderGap
 from foretell.model.context import DispatchContext
 from foretell.model.digest import digest
 from foretell.secrets.names import get_name_patterns
 from foretell.secrets.sensitivity import is_secret_manifest
 from foretell.text.paths import list_parents
 
-ROOT_KEYS = {
-    *("path", "namespace", "exclude", "images", "kustomization", "substitute", "helm"),
-    *("ext_vars", "tlas", "libs", "environment", "clusters", "cluster_secrets"),
-}
-"""The keys of the config that matter only through the specs of sources."""
 MAX_INPUT_BYTES = 1024**3
-"""The limit for the `Inputs` of all sources, which the worker's own process keeps and searches."""
-T = TypeVar("T")
+"""The limit for the `Inputs` of all sources, which the worker's own process keeps."""
 
 
 async def render_affected(
     finder: InputFinder,
-    sides: Sequence[tuple[SourceRenderer, Start]],
+    sides: Sequence[tuple[RenderContext, Start]],
     context: DispatchContext,
 ) -> list[ObjectTree]:
     """Return the tree of each side that exists, with `unchanged_owners` and `changed_files`.
@@ -86,91 +74,76 @@ class _Entry:
 
 
 class _JointWalk:
-    """Walks the current and the proposed side. A side that doesn't exist has no walk."""
+    """Walks the current and the proposed side. A side that doesn't exist has no walk.
+
+    It renders the *affected* sources, whose objects may change, and the *needed* ones: those that
+    may lead to an affected source, or that checks and rules read together with it.
+    """
 
     def __init__(
         self, finder: InputFinder, walks: Sequence[TreeWalk], context: DispatchContext
     ) -> None:
         self._finder, self._changes, self._walks = finder, finder.changes, walks
+        self._context = context
         self._plans_all = context.plans_all or len(walks) == 1
-        self._needs_all_objects = context.needs_all_objects
-        self._has_mandatory_rules = context.has_mandatory_rules
-        self._settings = {
-            walk: encode(walk.renderer.config.model_dump(exclude=ROOT_KEYS)) for walk in walks
-        }
-        self._entries: list[_Entry] = []
+        self._all_entries: list[_Entry] = []
         self._input_bytes = 0
-        self._chart_names = frozenset[str]()
         self._affected: set[str] = set()
         self._needed: set[str] = set()
-        """The keys to render: the affected ones, and those that an affected one may depend on."""
-        self._searched_changes: set[tuple[str, str]] = set()
         self._shared_trees: dict[tuple[str, tuple[str, ...], str], ObjectTree] = {}
 
     async def run(self) -> list[ObjectTree]:
         """Return the tree of each walk."""
-        self._chart_names = await self._finder.list_chart_names()
         for walk in self._walks:
             await self._add_entries(walk, walk.nodes)
-        steps = (
-            self._render_needed,
-            self._visit_complete_owners,
-            self._find_missing_references,
-            self._find_cluster_secrets,
-            self._find_changed_specs,
-            self._visit_incomplete_owners,
-            self._find_neighbors,
-            self._find_cascades,
-            self._find_dependents,
-            self._complete_rows,
-        )
-        # Each step returns whether it made progress. An earlier step goes first.
-        while True:
-            self._entries = [entry for entry in self._entries if not entry.node.is_discarded]
-            for step in steps:
-                if await step():
-                    break
-            else:
-                return await self._build_trees()
+        await self._follow_owners()
+        while await self._find_consequences():
+            await self._follow_owners()
+        return await self._build_trees()
+
+    # Down from the root: which sources exist, and which of them read a change?
+
+    async def _follow_owners(self) -> None:
+        """Render the needed sources, and add the sources of the owners in them, until none is left.
+
+        An owner waits for the objects that it refers to, as long as another source may have them.
+        """
+        while (
+            await self._render_needed()
+            or await self._visit(max_rank=0)
+            or await self._find_missing_objects()
+            or self._mark_needed(self._find_unpaired_keys())
+            or await self._visit(max_rank=1)
+            or await self._visit(max_rank=2)
+        ):
+            pass
+
+    async def _visit(self, max_rank: int) -> bool:
+        count = len(self._all_entries)
+        for walk in self._walks:
+            await self._add_entries(walk, await walk.visit(max_rank))
+        return len(self._all_entries) > count
 
     async def _add_entries(self, walk: TreeWalk, nodes: Sequence[Node]) -> None:
-        inspector = SourceInspector(self._finder, walk.renderer)
-        charts = {
-            FluxReference.to(item): item for item in walk.candidates if item.kind == "HelmChart"
-        }
+        inspector = SourceInspector(self._finder, walk.render_context)
+        entries, settings = [], walk.render_context.settings_key
         for node in nodes:
             spec, owner = node.spec, node.owner
-            if isinstance(spec, DeploySpec):
-                identity, inputs = encode(spec), await inspector.find_inputs(spec)
-            else:
-                assert owner is not None, "the config is always a spec"
-                identity = encode((spec, owner.text))
-                inputs = await inspector.find_possible_inputs(owner, walk.candidates)
-                for chart in map(charts.__getitem__, charts.keys() & node.references):
-                    inputs |= await inspector.find_possible_inputs(chart, walk.candidates)
-            key = digest("node", self._settings[walk], node.cluster, node.title, identity)
-            self._add_entry(_Entry(walk, node, key, inputs))
-
-    def _add_entry(self, entry: _Entry) -> None:
-        self._input_bytes += entry.inputs.estimate_bytes()
-        if self._input_bytes > MAX_INPUT_BYTES:
-            raise AgentRejected("the sources read too many files together: plan a smaller folder")
-        self._entries.append(entry)
-        if self._plans_all or self._reads_changes(entry):
-            self._mark_affected([entry.key])
-        elif self._may_deploy_files(entry):
-            self._needed.add(entry.key)
-
-    def _reads_changes(self, entry: _Entry) -> bool:
-        inputs, changes = entry.inputs, self._changes
-        is_watched = any(
-            path in changes.files or path in changes.folders for path in inputs.watched
-        )
-        return is_watched or not inputs.paths.isdisjoint(changes.paths)
-
-    def _may_deploy_files(self, entry: _Entry) -> bool:
-        follows = entry.walk.renderer.config.follow
-        return follows and may_deploy_files(entry.inputs, self._chart_names)
+            identity = spec if isinstance(spec, DeploySpec) else (spec, owner and owner.text)
+            key = digest("node", settings, node.cluster, node.title, encode(identity))
+            inputs = await find_node_inputs(inspector, node, walk.candidates)
+            entries.append(_Entry(walk, node, key, inputs))
+            self._input_bytes += inputs.estimate_bytes()
+            if self._input_bytes > MAX_INPUT_BYTES:
+                raise AgentRejected(
+                    "the sources read too many files together: plan a smaller folder"
+                )
+        self._all_entries += entries
+        self._mark_affected(x.key for x in entries if x.inputs.are_changed_by(self._changes))
+        if self._plans_all:
+            self._mark_needed(entry.key for entry in entries)
+        elif entries and walk.render_context.config.follow:
+            await self._search(partial(may_deploy_files, await self._finder.list_charts()), entries)
 
     async def _render_needed(self) -> bool:
         """Render the needed nodes of one side. The other side then reuses the unchanged ones."""
@@ -182,179 +155,157 @@ class _JointWalk:
             lacks_objects = any(gap.lacks_objects for gap in tree.gaps)
             if lacks_objects and owner and owner.kind in ("ApplicationSet", "ResourceSet"):
                 # The owners that it failed to generate would read files too.
-                inspector = SourceInspector(self._finder, entry.walk.renderer)
-                entry.inputs |= await inspector.find_possible_inputs(owner)
-                self._mark_affected([entry.key] if self._reads_changes(entry) else [])
+                inspector = SourceInspector(self._finder, entry.walk.render_context)
+                entry.inputs |= await find_owner_inputs(inspector, owner)
+                if entry.inputs.are_changed_by(self._changes):
+                    self._mark_affected([entry.key])
         return bool(entries)
 
     async def _render(self, entry: _Entry) -> ObjectTree:
-        renderer, node = entry.walk.renderer, entry.node
-        if entry.key in self._affected:
-            return await render_node(renderer, node)
+        render_context, node = entry.walk.render_context, entry.node
+        if self._plans_all or entry.key in self._affected:
+            return await render_node(render_context, node)
         key = entry.key, node.owners, node.file
         if key not in self._shared_trees:
-            self._shared_trees[key] = await render_node(renderer, node)
+            self._shared_trees[key] = await render_node(render_context, node)
         return self._shared_trees[key]
 
-    async def _visit_complete_owners(self) -> bool:
-        return await self._visit(max_rank=0)
-
-    async def _visit_incomplete_owners(self) -> bool:
-        return await self._visit(max_rank=1) or await self._visit(max_rank=2)
-
-    async def _visit(self, max_rank: int) -> bool:
-        count = len(self._entries)
-        for walk in self._walks:
-            if nodes := await walk.visit(max_rank):
-                await self._add_entries(walk, nodes)
-        return len(self._entries) > count
-
-    async def _find_missing_references(self) -> bool:
-        """Select the skipped sources that may define an object that an owner needs.
+    async def _find_missing_objects(self) -> bool:
+        """Select the sources that may define what an owner refers to, or a cluster of Argo CD.
 
         A Secret is only worth the search if its user is rendered.
         """
-        missing = set[FluxReference]()
+        missing = defaultdict[str, set[FluxReference]](set)
         for walk in self._walks:
             waiting = (item for node in await walk.list_waiting() for item in node.references)
             references = {item for item in waiting if item.kind != "Secret"}
             for entry in self._entries:
                 if entry.walk is walk and entry.key in self._needed:
                     references.update(entry.node.references)
-            missing |= references - walk.defined
-        return bool(missing) and await self._search_skipped(may_provide_any, missing)
-
-    async def _find_cluster_secrets(self) -> bool:
-        """Select the skipped sources that may define a cluster, if an ApplicationSet needs them."""
+            for reference in references - walk.defined:
+                missing[reference.cluster].add(reference)
         owners = (entry.node.owner for entry in self._entries if entry.node.owner)
-        return any(map(may_use_clusters, owners)) and self._mark_needed(
-            entry.key for entry in self._list_skipped() if may_define_clusters(entry.inputs)
+        return await self._search_clusters(may_provide_any, missing) or (
+            any(map(may_use_clusters, owners))
+            and await self._search(may_define_clusters, self._entries)
         )
 
-    async def _find_changed_specs(self) -> bool:
-        """Select the nodes that were added or removed, or whose spec changed."""
-        return self._mark_needed(self._find_unpaired_keys())
+    # Outward from the changed objects: what else do they affect, and what do checks need?
 
-    def _find_unpaired_keys(self) -> set[str]:
-        keys = [{item.key for item in self._entries if item.walk is walk} for walk in self._walks]
-        return keys[0] ^ keys[-1]
-
-    async def _find_neighbors(self) -> bool:
-        """Select the unchanged sources that may define or use an object that changes."""
-        before, after = (
-            {(item.key, item.text): item for item in walk.list_objects()}
-            for walk in (self._walks[0], self._walks[-1])
+    async def _find_consequences(self) -> bool:
+        """Select the sources that the changes so far lead to. Return whether one is new."""
+        self._mark_affected(self._find_unpaired_keys())
+        if not self._affected:
+            return False
+        count = len(self._needed)
+        trees = [walk.build_tree() for walk in self._walks]
+        changed = {(x.key, x.text): x for x in trees[0].objects}
+        for item in trees[-1].objects:
+            if not changed.pop((item.key, item.text), None):
+                changed[item.key, item.text] = item
+        cascade = await self._finder.isolation.run(
+            follow_cascade, trees[0], trees[-1], self._list_changed_files()
         )
-        objects = before | after
-        changed = {key: objects[key, text] for key, text in before.keys() ^ after.keys()}
-        added_or_removed = {key for key, _ in before} ^ {key for key, _ in after}
         # An object that can't be read can change without a change in the specs that name it.
         references = set(map(FluxReference.to, changed.values()))
-        users = (
-            item.key for item in self._entries if references.intersection(item.node.references)
+        self._mark_affected(
+            entry.key
+            for entry in self._entries
+            if (entry.node.cluster, entry.node.title) in cascade.disturbed
+            or references.intersection(entry.node.references)
         )
-        if self._mark_affected(users):
-            return True
-        by_name = defaultdict[str, list[tuple[FluxReference, bool]]](list)
-        for key, item in changed.items():
-            name, is_added_or_removed = KUSTOMIZE_HASH.sub("", item.name), key in added_or_removed
-            for reference in {
-                FluxReference.to(item),
-                replace(FluxReference.to(item), kind=item.kind),
-            }:
-                by_name[name].append((reference, is_added_or_removed))
-        return bool(by_name) and await self._search_skipped(is_neighbor, by_name)
+        topics = await self._list_topics(trees, {item.cluster for item in changed.values()})
+        for cluster, scopes in cascade.deleted_scopes.items():
+            topics[cluster].update(scope.kind or (scope.namespace,) for scope in scopes)
+        await self._search_clusters(has_any_topic, topics)
+        if self._context.needs_all_objects:
+            rows = {_find_row(entry) for entry in self._entries if entry.key in self._affected}
+            self._mark_needed(entry.key for entry in self._entries if _find_row(entry) in rows)
+        return len(self._needed) > count
 
-    async def _find_cascades(self) -> bool:
-        """Select the unchanged sources whose objects go with an owner, a Namespace or a CRD."""
-        if self._plans_all or not (self._affected or self._find_unpaired_keys()):
-            return False
-        trees = [walk.build_tree() for walk in self._walks]
-        cascade = await self._finder.isolation.run(
-            follow_cascade, *trees, self._list_changed_files()
-        )
-        nodes = ((entry.key, entry.node) for entry in self._entries)
-        keys = (key for key, node in nodes if (node.cluster, node.title) in cascade.disturbed)
-        if self._mark_affected(keys):
-            return True
-        scopes = cascade.deleted_scopes
-        return bool(scopes) and await self._search_skipped(may_be_in_scope, scopes)
+    async def _list_topics(
+        self, trees: Sequence[ObjectTree], clusters: Collection[str]
+    ) -> defaultdict[str, set[Topic]]:
+        topics = defaultdict[str, set[Topic]](set)
+        for cluster in {entry.node.cluster for entry in self._list_skipped()}.intersection(
+            clusters
+        ):
+            sides = [_list_values(tree.objects, cluster) for tree in (trees[0], trees[-1])]
+            validates = self._finder.validates
+            topics[cluster] = await self._finder.isolation.run(
+                list_topics, *sides, validates=validates
+            )
+        return topics
 
-    async def _find_dependents(self) -> bool:
-        """Select the unchanged sources whose objects may need something that the change removes.
+    # The selection
 
-        If an API server judges the change, also select those that decide what it admits.
-        """
-        before, after = (
-            {item.key: item.text for item in walk.list_objects()}
-            for walk in (self._walks[0], self._walks[-1])
-        )
-        pairs = {(text, after.get(key, "")) for key, text in before.items()}
-        if self._finder.validates:
-            pairs |= {("", text) for key, text in after.items() if key not in before}
-        changes = {(old, new) for old, new in pairs if old != new} - self._searched_changes
-        self._searched_changes |= changes
-        if not (changes and self._list_skipped()):
-            return False
-        run = self._finder.isolation.run
-        words = await run(list_search_words, [pair for pair in changes if pair[0]])
-        if self._finder.validates:
-            words |= await run(list_admission_words, changes)
-        return bool(words) and await self._search_skipped(mentions_any, words)
-
-    async def _complete_rows(self) -> bool:
-        """Select the other sources of each affected row, if rules read unchanged objects."""
-        if not self._needs_all_objects:
-            return False
-        affected = self._affected | self._find_unpaired_keys()
-        rows = {_find_row(entry) for entry in self._entries if entry.key in affected}
-        return self._mark_needed(entry.key for entry in self._entries if _find_row(entry) in rows)
-
-    async def _search_skipped(
-        self, is_needed: Callable[[SkippedSource, T], bool], objects: T
-    ) -> bool:
-        """Select skipped sources. Each is searched for each object, so that runs in the sandbox."""
-        sources = {
-            entry.key: SkippedSource(entry.node.cluster, entry.inputs)
-            for entry in self._list_skipped()
-        }
-        if not sources:
-            return False
-        keys = await self._finder.isolation.run(select_sources, sources, is_needed, objects)
-        return self._mark_needed(keys)
+    @property
+    def _entries(self) -> list[_Entry]:
+        return [entry for entry in self._all_entries if not entry.node.is_discarded]
 
     def _list_skipped(self) -> list[_Entry]:
         return [entry for entry in self._entries if entry.node.tree is None]
+
+    def _find_unpaired_keys(self) -> set[str]:
+        """Return the nodes that were added or removed, or whose spec changed."""
+        keys = [{item.key for item in self._entries if item.walk is walk} for walk in self._walks]
+        return keys[0] ^ keys[-1] if len(keys) > 1 else keys[0]
+
+    async def _search(
+        self, matches: Callable[[Vocabulary], bool], entries: Iterable[_Entry]
+    ) -> bool:
+        """Select the entries whose words match. An unaffected one has the same on both sides."""
+        sources = {
+            entry.key: entry.inputs
+            for entry in entries
+            if entry.key not in self._needed and isinstance(entry.node.spec, DeploySpec)
+        }
+        return self._mark_needed(await self._finder.select(self._changes.head, sources, matches))
+
+    async def _search_clusters(
+        self, matches: Callable[[Any, Vocabulary], bool], wanted: Mapping[str, object]
+    ) -> bool:
+        """Like `_search`, for what is `wanted` in each cluster."""
+        count = len(self._needed)
+        for cluster, items in wanted.items():
+            entries = (entry for entry in self._entries if entry.node.cluster == cluster)
+            await self._search(partial(matches, items), entries)
+        return len(self._needed) > count
 
     def _mark_needed(self, keys: Iterable[str]) -> bool:
         count = len(self._needed)
         self._needed.update(keys)
         return len(self._needed) > count
 
-    def _mark_affected(self, keys: Iterable[str]) -> bool:
-        keys = set(keys)
-        self._affected |= keys
-        return self._mark_needed(keys)
+    def _mark_affected(self, keys: Iterable[str]) -> None:
+        self._affected.update(keys)
+        self._needed |= self._affected
 
-    def _list_changed_files(self) -> dict[str, frozenset[str]]:
-        """Return the changed files that each affected owner reads."""
+    def _list_changed_files(self, *, of_all: bool = False) -> dict[str, frozenset[str]]:
+        """Return the changed files that each affected owner reads, or that each owner reads."""
         changed_files = defaultdict[str, frozenset[str]](frozenset)
         for entry in self._entries:
-            if entry.key in self._affected:
+            if of_all or entry.key in self._affected:
                 changed_files[entry.node.title] |= entry.inputs.paths & self._changes.files
         return dict(changed_files)
 
+    # The result
+
     async def _build_trees(self) -> list[ObjectTree]:
-        self._affected |= self._find_unpaired_keys()
-        affected = [entry for entry in self._entries if entry.key in self._affected]
-        changed_files = self._list_changed_files()
+        changed_files = self._list_changed_files(of_all=self._plans_all)
         titles = {entry.node.title for entry in self._entries}
+        affected = [entry for entry in self._entries if entry.key in self._affected]
+        generates_secrets = False
+        for walk in self._walks:
+            sources = {entry.key: entry.inputs for entry in affected if entry.walk is walk}
+            if await self._finder.select(walk.render_context.root, sources, may_generate_secrets):
+                generates_secrets = True
         trees = [self._build_tree(walk) for walk in self._walks]
         for tree in trees:
             tree.unchanged_owners = frozenset(titles - changed_files.keys())
             tree.changed_files = changed_files
-            tree.generates_secrets = any(may_generate_secrets(entry.inputs) for entry in affected)
-        if self._has_mandatory_rules:
+            tree.generates_secrets = generates_secrets
+        if self._context.has_mandatory_rules:
             trees[-1].gaps += self._list_gaps_of_old_specs()
         if affected and (skipped := self._list_skipped()):
             trees[-1].values += await self._read_skipped_values(skipped)
@@ -383,21 +334,26 @@ class _JointWalk:
                 yield RenderGap(reason, entry.node.title, lacks_objects=False)
 
     def _build_tree(self, walk: TreeWalk) -> ObjectTree:
-        """Return one side's tree, without the gaps and notes of unaffected sources."""
+        """Return one side's tree. Only with `--all` has it the gaps of unaffected sources."""
         entries = [entry for entry in self._entries if entry.walk is walk]
         unaffected = {entry.node for entry in entries if entry.key not in self._affected}
-        return walk.build_tree(silent=unaffected)
+        tree = walk.build_tree(silent=() if self._plans_all else unaffected)
+        tree.unaffected_owners = {node.title for node in unaffected}
+        return tree
 
     async def _read_skipped_values(
         self, skipped: Sequence[_Entry]
     ) -> list[tuple[str, Mapping[str, Any]]]:
         """Return the values and files of skipped sources, so that their secrets are masked."""
-        renderer = self._walks[-1].renderer
+        render_context = self._walks[-1].render_context
         entries = [entry for entry in skipped if entry.walk is self._walks[-1]]
         values = [(entry.node.title, item) for entry in entries for item in list_values(entry.node)]
         paths = sorted({path for entry in entries for path in entry.inputs.paths})
         documents = await self._finder.isolation.run(
-            read_possible_secrets, renderer.root, paths, get_name_patterns(renderer.compare)
+            read_possible_secrets,
+            render_context.root,
+            paths,
+            get_name_patterns(render_context.compare),
         )
         for entry in entries:
             for path in sorted(documents.keys() & entry.inputs.paths):
@@ -409,7 +365,13 @@ class _JointWalk:
         return values
 
 
+def _list_values(objects: Iterable[RenderedObject], cluster: str) -> list[dict[str, Any]]:
+    return [item.value for item in objects if item.cluster == cluster]
+
+
 def _find_row(entry: _Entry) -> str:
     """Return the title of the application whose row has the entry's objects, or ""."""
-    owners = reversed(entry.node.owners) if entry.walk.renderer.config.application_rows else ()
+    owners = (
+        reversed(entry.node.owners) if entry.walk.render_context.config.application_rows else ()
+    )
     return next((title for title in owners if is_application_title(title)), "")

@@ -34,12 +34,13 @@ from foretell.kubernetes.gitops.placeholders import (
     list_placeholder_gaps,
 )
 from foretell.kubernetes.gitops.refusals import resolve_refusals
-from foretell.kubernetes.gitops.render import SharedRenderState, SourceRenderer
 from foretell.kubernetes.gitops.walk import render_tree
 from foretell.kubernetes.inputs import InputFinder
 from foretell.kubernetes.kustomize.kustomization import parse_image
+from foretell.kubernetes.renderers import RENDERERS, find_file_renderer
 from foretell.kubernetes.sources.config import FolderConfig, make_config_reader
 from foretell.kubernetes.sources.fields import Fields
+from foretell.kubernetes.sources.rendering import RenderContext, SharedRenderState
 from foretell.kubernetes.sources.specs import (
     DeploySpec,
     Folder,
@@ -77,7 +78,7 @@ class ManifestsAgent(ManifestAgent[FolderConfig]):
 
     def __init__(self, tools: AgentTools) -> None:
         super().__init__(tools)
-        self._shared = SharedRenderState()
+        self._shared = SharedRenderState(RENDERERS)
 
     async def render_sides(
         self,
@@ -91,14 +92,18 @@ class ManifestsAgent(ManifestAgent[FolderConfig]):
         if finder is None:
             return await super().render_sides(current, proposed)
         if any(side.config.repo_url for side in sides) and has_same_config(current, proposed):
-            tree = ObjectTree(unchanged_owners=frozenset({""}), changed_files={})
-            return (TreeRender("", config=sides[0].config, tree=tree),) * 2
+            return self.make_unaffected_sides(sides[0].config)
         checkouts = [await self._check_out(side) for side in sides]
         roots = {checkout.root for checkout in checkouts}
         if not roots <= {finder.changes.base, finder.changes.head}:
             return await super().render_sides(current, proposed)
         renders = await self._render_affected(finder, list(zip(sides, checkouts, strict=True)))
         return renders[0] if current else None, renders[-1] if proposed else None
+
+    def make_unaffected_sides(self, config: FolderConfig) -> tuple[TreeRender, TreeRender]:
+        """Return both sides of a target whose inputs are the same, without rendering it."""
+        tree = ObjectTree(unchanged_owners=frozenset({""}), changed_files={})
+        return (TreeRender("", config=config, tree=tree),) * 2
 
     def _add_clusters(self, side: ConfiguredSide[FolderConfig]) -> ConfiguredSide[FolderConfig]:
         """Add the resources that the inventory marks as clusters of Argo CD to the config."""
@@ -113,11 +118,13 @@ class ManifestsAgent(ManifestAgent[FolderConfig]):
     ) -> list[TreeRender]:
         specs = [self._make_deploy_spec(side.config, checkout.path) for side, checkout in sides]
 
-        async def render(renderers: Sequence[SourceRenderer]) -> list[ObjectTree]:
-            starts = list(zip(renderers, specs, strict=True))
+        async def render(render_contexts: Sequence[RenderContext]) -> list[ObjectTree]:
+            starts = list(zip(render_contexts, specs, strict=True))
             return await render_affected(finder, starts, sides[0][0].context)
 
-        trees = await render_with_clusters([self._make_renderer(*side) for side in sides], render)
+        trees = await render_with_clusters(
+            [self._make_render_context(*side) for side in sides], render
+        )
         return [
             replace(await self._make_render(side, checkout, tree), changes=finder.changes)
             for (side, checkout), tree in zip(sides, trees, strict=True)
@@ -179,29 +186,29 @@ class ManifestsAgent(ManifestAgent[FolderConfig]):
         checkout: SourceTree,
         unresolved_variables: Mapping[str, Sequence[str]],
     ) -> TreeRender:
-        renderer = replace(
-            self._make_renderer(side, checkout), unresolved_variables=unresolved_variables
+        render_context = replace(
+            self._make_render_context(side, checkout), unresolved_variables=unresolved_variables
         )
         deploy_spec = self._make_deploy_spec(side.config, checkout.path)
 
-        async def render(renderers: Sequence[SourceRenderer]) -> list[ObjectTree]:
-            return [await render_tree(renderers[0], deploy_spec)]
+        async def render(render_contexts: Sequence[RenderContext]) -> list[ObjectTree]:
+            return [await render_tree(render_contexts[0], deploy_spec)]
 
         try:
             # Targets share this render, and it continues if they time out. So it needs its own
             # timeout.
             async with asyncio.timeout(self.timeout.total_seconds()):
-                (tree,) = await render_with_clusters([renderer], render)
+                (tree,) = await render_with_clusters([render_context], render)
         except TimeoutError:
             message = f"rendering {checkout.name} timed out: plan a smaller folder"
             raise AgentRejected(message, reason="timeout") from None
         return await self._make_render(side, checkout, tree)
 
-    def _make_renderer(
+    def _make_render_context(
         self, side: ConfiguredSide[FolderConfig], checkout: SourceTree
-    ) -> SourceRenderer:
+    ) -> RenderContext:
         plan_id, compare = side.context.plan_id, side.context.compare
-        return SourceRenderer(
+        return RenderContext(
             self.tools, self.sources, self._shared, side.config, checkout.root, plan_id, compare
         )
 
@@ -221,7 +228,7 @@ class ManifestsAgent(ManifestAgent[FolderConfig]):
             tree=tree,
             is_in_pull_request_repository=_is_in_pull_request_repository(side),
             notes=tuple(sorted(notes)),
-            renderer=self._make_renderer(side, checkout),
+            render_context=self._make_render_context(side, checkout),
         )
 
     def _make_deploy_spec(self, config: FolderConfig, path: str) -> DeploySpec:
@@ -232,11 +239,13 @@ class ManifestsAgent(ManifestAgent[FolderConfig]):
         source: SourceSpec = Folder(
             GitPath(path), overrides, self.needs_kustomization, exclude=tuple(config.exclude)
         )
-        if helm := config.helm:
-            if overrides or config.exclude:
-                raise AgentRejected(
-                    "`helm` can't be combined with exclude, images or kustomization"
-                )
+        file_renderer = find_file_renderer(path)
+        if (config.helm or file_renderer) and (overrides or config.exclude):
+            tool = file_renderer.name if file_renderer else "`helm`"
+            raise AgentRejected(f"{tool} can't be combined with exclude, images or kustomization")
+        if file_renderer:
+            source = file_renderer.make_source(GitPath(path))
+        elif helm := config.helm:
             source = Release(
                 GitPath(path),
                 helm.release_name,
@@ -265,7 +274,6 @@ class ManifestsAgent(ManifestAgent[FolderConfig]):
             self.tools.isolation,
             self.tools.api_servers,
             super().compare_sides,
-            self.subject,
             context,
         )
         return await comparer.compare(current, proposed, placeholders)
@@ -279,8 +287,8 @@ class ManifestsAgent(ManifestAgent[FolderConfig]):
             return current, proposed
         cascade = await self.tools.isolation.run(follow_cascade, before, after, after.changed_files)
         before, after = cascade.apply(before, after)
-        if proposed and proposed.renderer and cascade.installs:
-            after, notes = await render_installs(proposed.renderer, after, cascade.installs)
+        if proposed and proposed.render_context and cascade.installs:
+            after, notes = await render_installs(proposed.render_context, after, cascade.installs)
             proposed = replace(proposed, notes=tuple(sorted({*proposed.notes, *notes})))
         return (
             current and replace(current, tree=before),

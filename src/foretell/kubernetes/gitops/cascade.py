@@ -130,9 +130,7 @@ class _Follower:
         for *_, item in self._old.values():
             if item.identity.group_kind in (NAMESPACE, CRD):
                 effect = self._decide(item.key).effect
-                if effect is not Effect.NONE and (
-                    scope := DeletedScope.find(dict(item.parse().value), effect)
-                ):
+                if effect is not Effect.NONE and (scope := DeletedScope.find(item.value, effect)):
                     scopes[item.cluster] += (scope,)
         self.scopes = dict(scopes)
         return self._get_state() != previous
@@ -227,8 +225,8 @@ class _Follower:
             claim.owner.is_deleted or claim.owner.is_reinstalled for claim in old_claims
         )
         if not (key in self._changed or scope or is_uninstalled):
-            return Prediction(Effect.NONE)  # without parsing it
-        before, after = (dict(side[-1].parse().value) if side else None for side in (old, new))
+            return Prediction(Effect.NONE)
+        before, after = (side[-1].value if side else None for side in (old, new))
         case = ObjectCase(before, after, old_claims, new_claims, not is_equal(before, after))
         if before and after and case.is_changed:
             deployer = new_claims[-1].owner.latest.deployer

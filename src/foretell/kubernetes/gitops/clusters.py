@@ -16,27 +16,30 @@ from foretell.kubernetes.argocd.clusters import (
 )
 from foretell.kubernetes.gitops.follow import ObjectTree
 from foretell.kubernetes.gitops.gaps import find_incomparable_objects
-from foretell.kubernetes.gitops.render import SourceRenderer
 from foretell.kubernetes.sources.reading import read_objects
+from foretell.kubernetes.sources.rendering import RenderContext
 from foretell.kubernetes.sources.specs import ArgoCluster, DeploySpec, Folder, GitPath, RenderGap
 from foretell.system.tree import safe_join
+from foretell.text.nested import find_strings, get_field
 
 _MAX_ROUNDS = 4
 _UNSETTLED = RenderGap("its ApplicationSets keep adding and removing clusters")
 
 
 async def render_with_clusters(
-    renderers: Sequence[SourceRenderer],
-    render: Callable[[Sequence[SourceRenderer]], Awaitable[list[ObjectTree]]],
+    render_contexts: Sequence[RenderContext],
+    render: Callable[[Sequence[RenderContext]], Awaitable[list[ObjectTree]]],
 ) -> list[ObjectTree]:
-    """Return the tree of each side. `render` returns the trees for renderers that have clusters."""
-    clusters = _combine([_list_configured(renderer) for renderer in renderers])
+    """Return the tree of each side. `render` returns the trees for contexts that have clusters."""
+    clusters = _combine([_list_configured(render_context) for render_context in render_contexts])
     for _ in range(_MAX_ROUNDS):
-        pairs = zip(renderers, clusters, strict=True)
-        trees = await render([replace(renderer, clusters=known) for renderer, known in pairs])
+        pairs = zip(render_contexts, clusters, strict=True)
+        trees = await render(
+            [replace(render_context, clusters=known) for render_context, known in pairs]
+        )
         if not any(may_use_clusters(item) for tree in trees for item in tree.objects):
             return trees
-        sides = zip(renderers, trees, reversed(trees), strict=True)
+        sides = zip(render_contexts, trees, reversed(trees), strict=True)
         found = _combine([await _find_clusters(*side) for side in sides])
         if found == clusters:
             return trees if found[0] is not None else list(map(_doubt_local_cluster, trees))
@@ -49,32 +52,32 @@ def _combine(sides: Sequence[list[ArgoCluster]]) -> Sequence[list[ArgoCluster] |
     return sides if any(sides) else [None] * len(sides)
 
 
-def _list_configured(renderer: SourceRenderer) -> list[ArgoCluster]:
-    return [ArgoCluster(**cluster.model_dump()) for cluster in renderer.config.clusters]
+def _list_configured(render_context: RenderContext) -> list[ArgoCluster]:
+    return [ArgoCluster(**cluster.model_dump()) for cluster in render_context.config.clusters]
 
 
 async def _find_clusters(
-    renderer: SourceRenderer, tree: ObjectTree, other: ObjectTree
+    render_context: RenderContext, tree: ObjectTree, other: ObjectTree
 ) -> list[ArgoCluster]:
     """Return the clusters of one side. If several have the same name, the last one counts."""
     # A Secret isn't removed only because this side can't render its source.
     missing = sorted(find_incomparable_objects(other, tree), key=lambda item: item.key)
     secrets = list(filter(may_define_cluster, (*missing, *tree.objects)))
     clusters = []
-    for path in renderer.config.cluster_secrets:
-        clusters += await _read_other_secrets(renderer, path)
-    clusters += await renderer.tools.isolation.run(read_clusters, secrets)
-    configured = _list_configured(renderer)
+    for path in render_context.config.cluster_secrets:
+        clusters += await _read_other_secrets(render_context, path)
+    clusters += await render_context.tools.isolation.run(read_clusters, secrets)
+    configured = _list_configured(render_context)
     return configured + [cluster for cluster in clusters if cluster.server or not configured]
 
 
-async def _read_other_secrets(renderer: SourceRenderer, path: str) -> list[ArgoCluster]:
+async def _read_other_secrets(render_context: RenderContext, path: str) -> list[ArgoCluster]:
     """Return the clusters at a path of `clusterSecrets`, which this side may not have."""
-    unreadable, run_isolated = [ArgoCluster(path, "")], renderer.tools.isolation.run
+    unreadable, run_isolated = [ArgoCluster(path, "")], render_context.tools.isolation.run
     try:
-        if not safe_join(renderer.root, path).exists():
+        if not safe_join(render_context.root, path).exists():
             return []
-        output = await renderer.render(Folder(GitPath(path)))
+        output = await render_context.render(Folder(GitPath(path)))
         read = await run_isolated(read_objects, output.documents, DeploySpec((), "default"))
     except (AgentRejected, InvalidRequest):
         return unreadable  # the target that deploys the path reports the error
@@ -83,12 +86,15 @@ async def _read_other_secrets(renderer: SourceRenderer, path: str) -> list[ArgoC
 
 
 def _doubt_local_cluster(tree: ObjectTree) -> ObjectTree:
-    """Make an error unknown if it's about the local cluster's name, which a Secret can change."""
-    generated = {item.title for item in tree.objects if "ApplicationSet/" in item.owners[-1]}
-    gaps = [
-        replace(gap, is_error=False)
-        if gap.owner in generated and LOCAL_CLUSTER.name in gap.reason
-        else gap
-        for gap in tree.gaps
-    ]
+    """Make an error unknown if its source has the local cluster's name: a Secret can change it."""
+    doubted = {
+        item.title
+        for item in tree.objects
+        if "ApplicationSet/" in item.owners[-1]
+        for text in find_strings(
+            [get_field(item.value, "spec", key) for key in ("source", "sources")]
+        )
+        if LOCAL_CLUSTER.name in text
+    }
+    gaps = [replace(gap, is_error=False) if gap.owner in doubted else gap for gap in tree.gaps]
     return replace(tree, gaps=gaps)

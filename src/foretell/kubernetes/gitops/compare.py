@@ -23,7 +23,7 @@ from foretell.kubernetes.agent import (
 )
 from foretell.kubernetes.diff.comparison import SCHEME
 from foretell.kubernetes.diff.effects import find_scope
-from foretell.kubernetes.gitops.affected import ROOT_KEYS
+from foretell.kubernetes.diff.identity import KubeObject
 from foretell.kubernetes.gitops.applications import (
     CLUSTER_ROW,
     Row,
@@ -44,10 +44,10 @@ from foretell.kubernetes.gitops.gaps import (
     list_gaps_for_duplicate_objects,
     make_comparison_gap,
 )
-from foretell.kubernetes.gitops.render import SourceRenderer
 from foretell.kubernetes.gitops.shared_secrets import find_shared_secrets
-from foretell.kubernetes.sources.config import FolderConfig
+from foretell.kubernetes.sources.config import ROOT_KEYS, FolderConfig
 from foretell.kubernetes.sources.objects import RenderedObject, join_documents
+from foretell.kubernetes.sources.rendering import RenderContext
 from foretell.kubernetes.sources.specs import (
     RenderGap,
 )
@@ -67,7 +67,7 @@ class TreeRender(Manifests):
     """The objects of one side. `text` is empty, because each cluster is compared separately.
 
     `render_without_variables` renders again, and leaves the given Flux variables unresolved.
-    `changes` is set if the tree knows its changed files. `renderer` renders its sources.
+    `changes` is set if the tree knows its changed files. `render_context` renders its sources.
     `computed_inputs` has the settings and values of owners that aren't objects, by title. They're
     shown if the owner can't be rendered.
     """
@@ -79,7 +79,7 @@ class TreeRender(Manifests):
     owner_notes: tuple[tuple[str, str], ...] = ()
     """Pairs of an owner's title and a note, which only the row of that owner shows."""
     changes: Changes | None = None
-    renderer: SourceRenderer | None = field(default=None, repr=False)
+    render_context: RenderContext | None = field(default=None, repr=False)
     computed_inputs: Mapping[str, Mapping[str, Any]] = field(default_factory=dict, repr=False)
     render_without_variables: (
         Callable[[Mapping[str, Sequence[str]]], Awaitable["TreeRender"]] | None
@@ -157,7 +157,6 @@ class RowComparer:
     compare_objects: Callable[
         [Manifests | None, Manifests | None, DispatchContext, frozenset[str]], Awaitable[TargetDiff]
     ]
-    subject: str
     context: DispatchContext
 
     async def compare(
@@ -173,7 +172,7 @@ class RowComparer:
         compared = ComparedClusters(
             self.context.compare,
             trees.sides[-1].config.kube_version or "",
-            has_gaps=bool(proposed and any(gap.lacks_objects for gap in proposed.tree.gaps)),
+            proposed.tree if proposed else ObjectTree(),
             placeholders=placeholders,
             api_servers=self.api_servers,
         )
@@ -195,24 +194,22 @@ class RowComparer:
         self, trees: _Trees, rows: Sequence[Row]
     ) -> Mapping[str, Sequence[str]]:
         """Return for each row the secrets of all Secrets and parent rows, if it has a copy."""
-        row_texts = {
-            row.name: _join_unique(
+        row_objects = {
+            row.name: _list_unique(
                 item for side in row.sides for item in (*side.objects, *side.second_render)
             )
             for row in rows
             if row.name != CLUSTER_ROW  # all other rows are nested in it
         }
-        if not row_texts:
+        if not row_objects:
             return {}
         parents = {title for row in rows for title in row.owners - row.titles}
         objects = (item for side in trees.sides for item in side.tree.objects)
         values, names = await self.isolation.run(
             find_shared_secrets,
-            _join_unique(
-                item for item in objects if item.kind == "Secret" or item.title in parents
-            ),
+            _list_unique(x for x in objects if x.kind == "Secret" or x.title in parents),
             [item for side in trees.sides for owner, item in side.tree.values if owner in parents],
-            row_texts,
+            row_objects,
             self.context.compare,
         )
         return dict.fromkeys(names, values)
@@ -235,19 +232,15 @@ class RowComparer:
             old, new = row.sides[0], row.sides[-1]
             before = current and _select_objects(current, old, new, trees.left_out[0], cluster)
             after = proposed and _select_objects(proposed, new, old, trees.left_out[-1], cluster)
+            if after and (cluster or row.gaps or row.name or old.related or new.related):
+                after = replace(after, is_partial=True)
             diff = await self.compare_objects(before, after, self.context, secrets)
             result = diff.results[0]
             compared.add(cluster, row, result, before, after)
             if proposed and proposed.is_in_pull_request_repository:
                 result = _attach_source_files(result, row.sides[-1].objects, cluster)
             results.append(_tag_cluster(result, mask(cluster)))
-            # Drop the warning "<subject> renders no objects" if only some objects were compared.
-            is_partial = cluster or row.gaps or row.name or any(side.related for side in row.sides)
-            warnings += (
-                warning
-                for warning in diff.warnings
-                if not (is_partial and warning.startswith(self.subject))
-            )
+            warnings += diff.warnings
         diff = TargetDiff((_merge_cluster_results(results),), tuple(dict.fromkeys(warnings)))
         if not row.gaps:
             return diff
@@ -328,6 +321,10 @@ def _make_rows(
     return rows
 
 
+def _list_unique(objects: Iterable[RenderedObject]) -> list[KubeObject]:
+    return list({item.text: item.value for item in objects}.values())
+
+
 def _join_unique(objects: Iterable[RenderedObject]) -> str:
     return join_documents({item.text: item for item in objects}.values())
 
@@ -366,9 +363,14 @@ def _select_objects(
         text if second_render == text else second_render,
         name=render.name,
         values=side.values,
+        is_partial=render.is_partial,
         related=join_documents(
             (*filterfalse(is_compared, side.objects), *overwritten, *side.related)
         ),
+        parsed={
+            join_documents([item]): item.value
+            for item in (*side.objects, *side.second_render, *side.related)
+        },
         releases=tuple(list_releases(side, objects, cluster)),
         deleted_scopes=render.tree.deleted_scopes.get(cluster, ()),
         variants=_join_unique(

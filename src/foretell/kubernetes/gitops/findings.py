@@ -8,7 +8,7 @@ from foretell.kubernetes.agent import Manifests, TargetDiff
 from foretell.kubernetes.findings.cluster import ClusterInput, ComparedRow
 from foretell.kubernetes.findings.collect import collect_findings
 from foretell.kubernetes.gitops.applications import Row
-from foretell.kubernetes.sources.objects import join_documents
+from foretell.kubernetes.gitops.follow import ObjectTree
 from foretell.model.finding import Finding, sort_findings
 from foretell.model.inventory import CompareSettings
 from foretell.model.result import KindResult
@@ -18,11 +18,11 @@ from foretell.system.sandbox import Isolation
 
 @dataclass(frozen=True, slots=True)
 class ComparedClusters:
-    """Collects the compared rows of each cluster. "" is the target's own cluster."""
+    """Collects the compared rows of each cluster of the proposed `tree`. "" is the target's own."""
 
     settings: CompareSettings
     kube_version: str
-    has_gaps: bool
+    tree: ObjectTree
     placeholders: frozenset[str]
     api_servers: ApiServers | None
     _rows: dict[str, list[ComparedRow]] = field(default_factory=lambda: defaultdict(list))
@@ -41,11 +41,17 @@ class ComparedClusters:
         findings = defaultdict[str, list[Finding]](list)
         unaffected = [row for row in rows if not diffs[row.name].is_affected]
         neighbors = [item for row in unaffected for item in row.sides[-1].objects]
+        # With `--all`, the tree also has the gaps of unaffected sources. Findings must be the same.
+        incomplete = {gap.owner for gap in self.tree.gaps if gap.lacks_objects}
         for name, compared in self._rows.items():
-            text = join_documents(item for item in neighbors if item.cluster == name)
-            version = "" if name else self.kube_version
             cluster = ClusterInput(
-                compared, self.settings, text, self.has_gaps, version, self.placeholders
+                compared,
+                self.settings,
+                [item.value for item in neighbors if item.cluster == name],
+                has_gaps=bool(incomplete - self.tree.unaffected_owners),
+                kube_version="" if name else self.kube_version,
+                placeholders=self.placeholders,
+                rendered_owners={x.title for x in self.tree.nodes.values() if not x.has_gaps},
             )
             by_row = await collect_findings(cluster, isolation, self.api_servers)
             for row_name, items in by_row.items():

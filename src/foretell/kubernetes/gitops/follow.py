@@ -1,7 +1,7 @@
 """Render what one Flux or Argo CD object deploys, as a node of a tree."""
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Mapping, Sequence, Set
 from dataclasses import dataclass, field, replace
 from typing import Any, TypeVar
 
@@ -9,29 +9,22 @@ from foretell.errors import AgentRejected, AgentUnavailable, AmbiguousYaml, Fore
 from foretell.kubernetes.diff.effects import DeletedScope
 from foretell.kubernetes.diff.releases import ChartVersion, ReleaseObjects
 from foretell.kubernetes.flux.references import FluxReference
-from foretell.kubernetes.gitops.argo import render_application_set, render_argo_source
-from foretell.kubernetes.gitops.flux import render_resource_set, render_with_includes
 from foretell.kubernetes.gitops.readers import make_gap
-from foretell.kubernetes.gitops.render import SourceRenderer, check_render_size
 from foretell.kubernetes.sources.objects import (
     RenderedObject,
     RenderResult,
     YamlDocument,
 )
 from foretell.kubernetes.sources.reading import read_objects
+from foretell.kubernetes.sources.rendering import RenderContext, check_render_size
 from foretell.kubernetes.sources.specs import (
-    ApplicationSet,
-    ArgoSource,
     DeploySpec,
-    Folder,
     NotRenderable,
     Placeholder,
     Release,
     RemoteChart,
     RenderGap,
-    ResourceSet,
     SourceSpec,
-    find_includes,
 )
 from foretell.model.digest import digest
 
@@ -82,6 +75,8 @@ class ObjectTree:
     deleted_scopes: Mapping[str, tuple[DeletedScope, ...]] = field(default_factory=dict)
     notes: set[str] = field(default_factory=set)
     unchanged_owners: frozenset[str] = frozenset()
+    unaffected_owners: Set[str] = frozenset()
+    """Like `unchanged_owners`, but also with `--all`."""
     changed_files: Mapping[str, frozenset[str]] | None = None
     generates_secrets: bool = False
 
@@ -124,6 +119,8 @@ class Node:
     references: Sequence[FluxReference] = ()
     is_discarded: bool = False
     replaced_by: str = ""
+    has_gaps: bool = False
+    """Whether some of its objects can't be rendered. It's set in place of `tree`."""
 
     @property
     def title(self) -> str:
@@ -156,7 +153,9 @@ class Node:
         if source and not chart and isinstance(source.chart, RemoteChart):
             chart = ChartVersion(source.chart.name.rpartition("/")[2])
         release = replace(self.release, chart=chart) if source and chart else self.release
-        return Node(self.owner, self.spec, release)
+        gaps = [self.spec] if isinstance(self.spec, RenderGap) else []
+        gaps += self.tree.gaps if self.tree else ()
+        return Node(self.owner, self.spec, release, has_gaps=any(x.lacks_objects for x in gaps))
 
     @property
     def rank(self) -> int:
@@ -182,37 +181,29 @@ def find_helm_release(deploy_spec: DeploySpec) -> Release | None:
     return next((release for release in releases if release.deployer.runs_helm), None)
 
 
-async def render_node(renderer: SourceRenderer, node: Node) -> ObjectTree:
+async def render_node(render_context: RenderContext, node: Node) -> ObjectTree:
     """Render the sources of one owner. Errors except AgentUnavailable become gaps."""
     if isinstance(node.spec, RenderGap):
         return ObjectTree(gaps=[node.spec])
     try:
-        return await render_spec(renderer, node.spec, node)
+        return await render_spec(render_context, node.spec, node)
     except AgentUnavailable:
         raise
     except ForetellError as error:
         return ObjectTree(gaps=[make_gap(node.owner, error, may_fail=node.spec.may_fail)])
 
 
-async def _render_source(renderer: SourceRenderer, source: SourceSpec) -> RenderResult:
+async def _render_source(render_context: RenderContext, source: SourceSpec) -> RenderResult:
     try:
-        match source:
-            case ApplicationSet():
-                return await render_application_set(renderer, source)
-            case ArgoSource():
-                return await render_argo_source(renderer, source)
-            case ResourceSet():
-                return await render_resource_set(renderer, source)
-            case Folder() | Release() if location := find_includes(source):
-                return await render_with_includes(renderer, source, location)
-            case _:
-                return await renderer.render(source)
+        return await render_context.render(source)
     except NotRenderable as error:
         gap = RenderGap(error.message, is_ambiguous=isinstance(error, AmbiguousYaml))
         return RenderResult(gaps=(gap,))
 
 
-async def render_spec(renderer: SourceRenderer, deploy_spec: DeploySpec, node: Node) -> ObjectTree:
+async def render_spec(
+    render_context: RenderContext, deploy_spec: DeploySpec, node: Node
+) -> ObjectTree:
     """Render the sources of a node. Raises a ForetellError if one of them is invalid."""
     owners, title, cluster, file = node.owners, node.title, node.cluster, node.file
     if len(owners) > _MAX_DEPTH:
@@ -221,7 +212,7 @@ async def render_spec(renderer: SourceRenderer, deploy_spec: DeploySpec, node: N
     async def read_owned_objects(
         documents: Sequence[YamlDocument], affixes: tuple[str, ...]
     ) -> list[RenderedObject]:
-        read = await renderer.tools.isolation.run(read_objects, documents, deploy_spec)
+        read = await render_context.tools.isolation.run(read_objects, documents, deploy_spec)
         tree.gaps += (replace(gap, owner=title) for gap in read.refusals)
         tree.variable_sources |= {(title, name): x for name, x in read.variable_sources.items()}
         return [
@@ -240,7 +231,7 @@ async def render_spec(renderer: SourceRenderer, deploy_spec: DeploySpec, node: N
     if deploy_spec.variables:
         tree.values.append((title, deploy_spec.variables.values))
     for source in deploy_spec.sources:
-        output = await _render_source(renderer, source)
+        output = await _render_source(render_context, source)
         objects = second_render = await read_owned_objects(output.documents, output.name_affixes)
         if output.second_render is not None:
             second_render = await read_owned_objects(output.second_render, output.name_affixes)

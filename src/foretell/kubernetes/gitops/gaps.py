@@ -76,11 +76,11 @@ def align_references(
         if before.text == item.text:
             return item
         siblings = [other for other in incomparable if other.owners[-1] == item.owners[-1]]
-        text = dump(_revert_names(before.parse().value, item.parse().value, siblings))
-        if text != item.text:
+        value = _revert_names(before.value, item.value, siblings)
+        if (text := dump(value)) != item.text:
             reason = "references to objects that only one side can render aren't compared"
             gaps.append(RenderGap(reason, item.title, lacks_objects=False))
-        return replace(item, text=text)
+        return replace(item, text=text, value=value)
 
     objects = [revert_references(item) for item in proposed.objects]
     second_render = [revert_references(item) for item in proposed.second_render]

@@ -9,20 +9,20 @@ from functools import partial
 
 from foretell.kubernetes.gitops.cascade import OwnerKey
 from foretell.kubernetes.gitops.follow import Node, ObjectTree, render_node, run_batches
-from foretell.kubernetes.gitops.render import SourceRenderer
 from foretell.kubernetes.sources.objects import RenderedObject
+from foretell.kubernetes.sources.rendering import RenderContext
 from foretell.kubernetes.sources.specs import DeploySpec
 
 
 async def render_installs(
-    renderer: SourceRenderer, tree: ObjectTree, installs: Collection[OwnerKey]
+    render_context: RenderContext, tree: ObjectTree, installs: Collection[OwnerKey]
 ) -> tuple[ObjectTree, set[str]]:
     """Return the tree with these releases rendered as installs, and the notes of the renders."""
     nodes = list(filter(None, (_make_install(tree.nodes[key]) for key in sorted(installs))))
     origins = {(node.cluster, node.owners) for node in nodes}
     titles = {node.title for node in nodes}
     added = ObjectTree()
-    async for _, part in run_batches(partial(render_node, renderer), nodes):
+    async for _, part in run_batches(partial(render_node, render_context), nodes):
         added.extend(part)
 
     def merge(old: list[RenderedObject], new: list[RenderedObject]) -> list[RenderedObject]:

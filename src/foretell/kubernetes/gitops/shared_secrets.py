@@ -3,27 +3,28 @@
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from foretell.kubernetes.diff import collect_secrets
+from foretell.kubernetes.diff.identity import KubeObject
 from foretell.model.inventory import CompareSettings
 from foretell.secrets.masking import Secrets
 from foretell.secrets.names import get_name_patterns
-from foretell.text.yaml import load_documents
 
 
 def find_shared_secrets(
-    shared_text: str, shared_values: Any, row_texts: Mapping[str, str], settings: CompareSettings
+    shared_objects: Sequence[KubeObject],
+    shared_values: Any,
+    row_objects: Mapping[str, Sequence[KubeObject]],
+    settings: CompareSettings,
 ) -> tuple[Sequence[str], Sequence[str]]:
-    """Return the secrets in the shared manifests and values, and the rows that have a copy of one.
+    """Return the secrets in the shared objects and values, and the rows that have a copy of one.
 
     The secrets are collected and indexed once. Doing so for each row would take quadratic time.
     """
     plain, shared = (Secrets(get_name_patterns(settings)) for _ in range(2))
-    shared.collect(shared_values)
-    collect_secrets(shared_text, shared)
+    for value in (shared_values, *shared_objects):
+        shared.collect(value)
     values = sorted(shared.list_values())
 
-    def has_copy(text: str) -> bool:
-        documents = [document.value for document in load_documents(text, source="the render")]
-        return any(shared.mask_value(item) != plain.mask_value(item) for item in documents)
+    def has_copy(objects: Sequence[KubeObject]) -> bool:
+        return any(shared.mask_value(item) != plain.mask_value(item) for item in objects)
 
-    return values, [name for name, text in row_texts.items() if values and has_copy(text)]
+    return values, [name for name, objects in row_objects.items() if values and has_copy(objects)]

@@ -19,9 +19,9 @@ from foretell.kubernetes.gitops.follow import (
     run_batches,
 )
 from foretell.kubernetes.gitops.readers import SPEC_READERS, OwnerReading, read_owners
-from foretell.kubernetes.gitops.render import SourceRenderer, check_render_size
 from foretell.kubernetes.inputs import encode
 from foretell.kubernetes.sources.objects import RenderedObject
+from foretell.kubernetes.sources.rendering import RenderContext, check_render_size
 from foretell.kubernetes.sources.specs import DeploySpec, Folder, NotRenderable, RenderGap
 from foretell.model.digest import digest
 
@@ -40,8 +40,8 @@ class TreeWalk:
     `defined` has the references to them.
     """
 
-    def __init__(self, renderer: SourceRenderer, start: Start) -> None:
-        self.renderer = renderer
+    def __init__(self, render_context: RenderContext, start: Start) -> None:
+        self.render_context = render_context
         if isinstance(start, DeploySpec):
             start = [Node(None, start, _make_root_release(start))]
         self.nodes = [replace(node) for node in start]
@@ -62,7 +62,7 @@ class TreeWalk:
         self._size_bytes += tree.measure_bytes()
         check_render_size(self._size_bytes)
         outdated: list[Node] = []
-        for item in tree.objects if self.renderer.config.follow else ():
+        for item in tree.objects if self.render_context.config.follow else ():
             key = item.cluster, item.text
             if can_be_referenced(item):
                 self.candidates.append(item)
@@ -96,15 +96,15 @@ class TreeWalk:
     async def list_waiting(self) -> list[Node]:
         """Return a node for each owner that hasn't been visited, with its spec as of now."""
         if self._waiting is None and self._unvisited:
-            owners, renderer = list(self._unvisited.values()), self.renderer
+            owners, render_context = list(self._unvisited.values()), self.render_context
             # A reading depends on an object's placeholders and on who applies it.
             inputs = (
                 [(x.cluster, x.text, x.owners[-1], encode(x.placeholders)) for x in items]
                 for items in (owners, self.candidates)
             )
-            readings = await renderer.tools.cache.get_or_create(
+            readings = await render_context.tools.cache.get_or_create(
                 digest("specs", *inputs),
-                lambda: renderer.tools.isolation.run(read_owners, owners, self.candidates),
+                lambda: render_context.tools.isolation.run(read_owners, owners, self.candidates),
             )
             nodes = list(map(self._make_node, owners, readings))
             for node in nodes:
@@ -116,11 +116,11 @@ class TreeWalk:
         return self._waiting or []
 
     def _make_node(self, owner: RenderedObject, reading: OwnerReading) -> Node:
-        spec, hidden = reading.spec, self.renderer.unresolved_variables.get(owner.title)
+        spec, hidden = reading.spec, self.render_context.unresolved_variables.get(owner.title)
         if isinstance(spec, DeploySpec) and spec.variables and hidden:
             spec = replace(spec, variables=replace(spec.variables, hidden=tuple(hidden)))
-        if isinstance(spec, DeploySpec) and self.renderer.clusters is not None:
-            spec = add_clusters(spec, self.renderer.clusters, owner)
+        if isinstance(spec, DeploySpec) and self.render_context.clusters is not None:
+            spec = add_clusters(spec, self.render_context.clusters, owner)
         return Node(owner, spec, reading.release, references=reading.references)
 
     def _replaces(self, node: Node, parent: Node) -> bool:
@@ -137,7 +137,9 @@ class TreeWalk:
         if not is_same or location.path != posixpath.normpath(folder.location.path):
             return False
         with suppress(NotRenderable):
-            return node.cluster == parent.cluster and self.renderer.is_in_planned_revision(location)
+            return node.cluster == parent.cluster and self.render_context.is_in_planned_revision(
+                location
+            )
         return False
 
     async def visit(self, max_rank: int) -> list[Node]:
@@ -177,26 +179,26 @@ def _get_key(node: Node) -> _Key:
     return node.owner.cluster, node.owner.text
 
 
-async def render_tree(renderer: SourceRenderer, start: Start) -> ObjectTree:
+async def render_tree(render_context: RenderContext, start: Start) -> ObjectTree:
     """Return the objects of the spec, and everything that its Flux and Argo CD objects deploy.
 
     A source that can't be rendered is recorded in `gaps`. These errors are raised instead:
     AgentUnavailable from any source, and any ForetellError other than NotRenderable from the
     sources of the configured path. Also raises AgentRejected if the tree is too large.
     """
-    walk = TreeWalk(renderer, start)
+    walk = TreeWalk(render_context, start)
     if isinstance(start, DeploySpec):
         (root,) = walk.nodes
         try:
-            walk.add_tree(root, await render_spec(renderer, start, root))
+            walk.add_tree(root, await render_spec(render_context, start, root))
         except NotRenderable as error:
             return ObjectTree(gaps=[RenderGap(error.message)])
     else:
-        async for node, tree in run_batches(partial(render_node, renderer), walk.nodes):
+        async for node, tree in run_batches(partial(render_node, render_context), walk.nodes):
             walk.add_tree(node, tree)
     while waiting := await walk.list_waiting():
         nodes = await walk.visit(min(node.rank for node in waiting))
-        async for node, tree in run_batches(partial(render_node, renderer), nodes):
+        async for node, tree in run_batches(partial(render_node, render_context), nodes):
             walk.add_tree(node, tree)
     return walk.build_tree()
 

@@ -4,30 +4,38 @@ import asyncio
 import os
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, fields, replace
+from functools import partial
 from pathlib import Path
 
 from pydantic import field_validator
 
 from foretell.engine.agent.config import OneLine
 from foretell.engine.agent.interface import AgentTools
-from foretell.kubernetes.agent import ConfiguredSide, Manifests, TargetDiff
+from foretell.kubernetes.agent import ConfiguredSide, Manifests, TargetDiff, has_same_config
 from foretell.kubernetes.gitops.affected import render_affected
 from foretell.kubernetes.gitops.agent import ManifestsAgent
 from foretell.kubernetes.gitops.clusters import render_with_clusters
 from foretell.kubernetes.gitops.compare import TreeRender
 from foretell.kubernetes.gitops.follow import Node, ObjectTree
-from foretell.kubernetes.gitops.render import SourceRenderer
+from foretell.kubernetes.gitops.skipped import may_deploy_files
 from foretell.kubernetes.gitops.walk import render_tree
 from foretell.kubernetes.helmfile.cli import build_helmfile
+from foretell.kubernetes.helmfile.inputs import add_possible_inputs
 from foretell.kubernetes.helmfile.releases import ReleaseSet, UnknownPart, read_releases
 from foretell.kubernetes.inputs import InputFinder
 from foretell.kubernetes.sources.config import FolderConfig, make_config_reader
+from foretell.kubernetes.sources.rendering import RenderContext
 from foretell.kubernetes.sources.specs import RenderGap
 from foretell.model.context import DispatchContext
 from foretell.model.result import UNRENDERED, KindResult
 from foretell.system.reads import Changes, Reads
 from foretell.system.sources import SourceTree
 from foretell.text.wording import join_names
+
+_NEW_USE = RenderGap(
+    "it has a new use of a variable, a secret or `tpl`, whose value rules can't see",
+    lacks_objects=False,
+)
 
 
 class HelmfileConfig(FolderConfig):
@@ -74,30 +82,25 @@ class HelmfileAgent(ManifestsAgent):
         roots = {checkout.root for checkout in checkouts}
         if finder and not roots <= {finder.changes.base, finder.changes.head}:
             finder = None
+        if finder and await _is_untouched(finder, current, proposed, checkouts):
+            return self.make_unaffected_sides(sides[0].config)
         sets = await self._compute_sides(sides, checkouts, finder)
         if any(item.has_failed for item in sets):
             sets = _keep_only_failures(sets)
         sets, notes = _mark_abandoned(sets, is_removed=proposed is None)
 
-        async def render(renderers: Sequence[SourceRenderer]) -> list[ObjectTree]:
-            starts = list(zip(renderers, _make_nodes(sets), strict=True))
+        async def render(render_contexts: Sequence[RenderContext]) -> list[ObjectTree]:
+            starts = list(zip(render_contexts, _make_nodes(sets), strict=True))
             if finder:
                 return await render_affected(finder, starts, sides[0].context)
             return [await render_tree(*start) for start in starts]
 
-        renderers = list(map(self._make_renderer, sides, checkouts))
-        trees = await render_with_clusters(renderers, render)
-        if finder:
-            await _add_changes(finder, trees, sets, plans_all=sides[0].context.plans_all)
-        else:
-            for tree, release_set in zip(trees, sets, strict=True):
-                tree.gaps += (part.gap for part in release_set.list_unknown_parts())
+        render_contexts = list(map(self._make_render_context, sides, checkouts))
+        trees = await render_with_clusters(render_contexts, render)
+        await _add_unknown_parts(finder, trees, sets, plans_all=sides[0].context.plans_all)
         old_uses = sets[0].uses if current else frozenset()
         if sides[0].context.has_mandatory_rules and sets[-1].uses - old_uses:
-            reason = (
-                "it has a new use of a variable, a secret or `tpl`, whose value rules can't see"
-            )
-            trees[-1].gaps.append(RenderGap(reason, lacks_objects=False))
+            trees[-1].gaps.append(_NEW_USE)
         trees[-1].notes.update(notes)
         renders = [
             await self._finish_side(*arguments, finder)
@@ -153,7 +156,8 @@ class HelmfileAgent(ManifestsAgent):
         inputs = {release.owner.title: release.inputs for release in release_set.releases}
         tree.values += (("", item.get("values", {})) for item in inputs.values())
         render = await self._make_render(side, checkout, tree)
-        render = replace(render, changes=finder.changes if finder else None, computed_inputs=inputs)
+        changes = finder.changes if finder else None
+        render = replace(render, changes=changes, computed_inputs=inputs, is_partial=True)
         inherited = {field.name: getattr(render, field.name) for field in fields(render)}
         return _HelmfileRender(**inherited, needs=release_set.needs)
 
@@ -166,18 +170,40 @@ class HelmfileAgent(ManifestsAgent):
     ) -> TargetDiff:
         """Compare the objects. With placeholders, equal objects don't prove "No changes"."""
         diff = await super().compare_sides(current, proposed, context, placeholders)
-        # Only some releases are rendered, so "the helmfile renders no objects" would be wrong.
-        warnings = tuple(text for text in diff.warnings if not text.startswith(self.subject))
         sides = [side for side in (current, proposed) if isinstance(side, _HelmfileRender)]
         needs = join_names(sorted({name for side in sides for name in side.needs}), limit=6)
         if not (needs and diff.is_affected):
-            return replace(diff, warnings=warnings)
+            return diff
         result, *others = diff.results
         if result.has_changes is False:
             result = replace(result, has_changes=None, content_hash="", plan_key_id="")
             others = [KindResult(UNRENDERED, "", "", has_changes=None)]
         note = f"a plan doesn't evaluate {needs}, so changes that depend on that aren't shown"
-        return replace(diff, results=(result, *others), warnings=(*warnings, note))
+        return replace(diff, results=(result, *others), warnings=(*diff.warnings, note))
+
+
+async def _is_untouched(
+    finder: InputFinder,
+    current: ConfiguredSide[FolderConfig] | None,
+    proposed: ConfiguredSide[FolderConfig] | None,
+    checkouts: Sequence[SourceTree],
+) -> bool:
+    """Return whether no changed file is near enough for the helmfile, or its releases, to read it.
+
+    A template can compute any path. So with a mandatory rule, only a run of helmfile can tell.
+    """
+    if (
+        not (proposed and has_same_config(current, proposed))
+        or proposed.context.has_mandatory_rules
+    ):
+        return False
+    for checkout in checkouts:
+        inputs, _ = await finder.run(checkout.root, add_possible_inputs, checkout.path)
+        if inputs.are_changed_by(finder.changes):
+            return False
+    # Its releases can have Flux or Argo CD objects, which deploy files anywhere.
+    deploys_files = partial(may_deploy_files, await finder.list_charts())
+    return not await finder.select(finder.changes.head, {"": inputs}, deploys_files)
 
 
 def _edits_only_other_files(changes: Changes, opened: frozenset[str]) -> bool:
@@ -233,14 +259,18 @@ def _make_nodes(sets: Sequence[ReleaseSet]) -> list[list[Node]]:
     ]
 
 
-async def _add_changes(
-    finder: InputFinder,
+async def _add_unknown_parts(
+    finder: InputFinder | None,
     trees: Sequence[ObjectTree],
     sets: Sequence[ReleaseSet],
     *,
     plans_all: bool,
 ) -> None:
     """Add the changed files that helmfile reads, and a gap for each unknown part that changes."""
+    if finder is None:
+        for tree, release_set in zip(trees, sets, strict=True):
+            tree.gaps += (part.gap for part in release_set.list_unknown_parts())
+        return
     changes, files = finder.changes, dict(trees[0].changed_files or {})
     parts = [item.list_unknown_parts() for item in sets]
     in_both = set(parts[0]) & set(parts[-1]) if len(sets) == 2 and not plans_all else set()
@@ -262,12 +292,11 @@ async def _add_changes(
 async def _find_changed_inputs(finder: InputFinder, part: UnknownPart) -> frozenset[str]:
     changes = finder.changes
     inputs = [
-        (await finder.run(root, _add_possible_inputs, part.paths))[0]
-        for root in (changes.base, changes.head)
+        (await finder.run(root, _add_paths, part.paths))[0] for root in (changes.base, changes.head)
     ]
     return (inputs[0].paths | inputs[1].paths) & changes.files
 
 
-def _add_possible_inputs(reads: Reads, paths: Iterable[str]) -> None:
+def _add_paths(reads: Reads, paths: Iterable[str]) -> None:
     for path in paths:
         reads.add_possible_inputs(path)

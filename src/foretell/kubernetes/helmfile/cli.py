@@ -11,6 +11,7 @@ import signal
 import tempfile
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import closing, suppress
+from copy import deepcopy
 from dataclasses import dataclass, field, replace
 from datetime import timedelta
 from pathlib import Path
@@ -276,7 +277,10 @@ def _format_error(output: bytes, copy: Path, opened: Collection[str]) -> str:
 def _parse_output(copy: Path, output: bytes) -> list[State]:
     _, *parts = _SOURCE.split(output.decode(errors="replace"))
     states = [
-        State(os.path.relpath(file, copy), Fields(Fields.parse(text, "helmfile's output").value))
+        State(
+            os.path.relpath(file, copy),
+            Fields(deepcopy(Fields.parse(text, "helmfile's output").value)),
+        )
         for file, text in zip(parts[::2], parts[1::2], strict=True)
     ]
     # helmfile evaluates files concurrently, and one file can be included with different values.

@@ -238,7 +238,7 @@ class _Translator:
         fields = Fields({**state.get_map("helmDefaults").value, **own_fields.value})
         namespace = state.get_str("namespace") or fields.get_str("namespace") or self.namespace
         owner = RenderedObject(
-            "helmfile", "Release", namespace, fields.get_str("name"), "", self.state.file
+            "helmfile", "Release", namespace, fields.get_str("name"), "", {}, self.state.file
         )
         context = state.get_str("kubeContext") or fields.get_str("kubeContext")
         release = HelmfileRelease(replace(owner, owners=("",)), context, _read_deployer(fields))

@@ -15,8 +15,8 @@ from typing import Any
 
 from foretell.errors import AgentRejected
 from foretell.kubernetes.jsonnet import tanka
+from foretell.kubernetes.jsonnet.source import JsonnetSource, JsonnetVariable
 from foretell.kubernetes.sources.folders import RepositoryReader
-from foretell.kubernetes.sources.specs import JsonnetSource, JsonnetVariable
 from foretell.system.reads import Reads
 from foretell.text.paths import list_parents
 

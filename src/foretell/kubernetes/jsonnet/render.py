@@ -16,8 +16,9 @@ from foretell.kubernetes.helm.client import GO_MEMORY_ENV, MAX_MEMORY_BYTES, MAX
 from foretell.kubernetes.inputs import read_input
 from foretell.kubernetes.jsonnet import child, tanka
 from foretell.kubernetes.jsonnet.program import JsonnetProgram
+from foretell.kubernetes.jsonnet.source import JsonnetSource
 from foretell.kubernetes.sources.objects import RenderResult, YamlDocument
-from foretell.kubernetes.sources.specs import JsonnetSource, NotRenderable
+from foretell.kubernetes.sources.specs import NotRenderable
 from foretell.model.digest import digest
 from foretell.secrets.names import SecretNames
 from foretell.system.process import CompletedProcess, Limits, ProcessError, TimedOut, run

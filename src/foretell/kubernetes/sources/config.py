@@ -15,6 +15,11 @@ from foretell.kubernetes.helm.config import (
     Revision,
 )
 
+ROOT_KEYS = {
+    *("path", "namespace", "exclude", "images", "kustomization", "substitute", "helm"),
+    *("ext_vars", "tlas", "libs", "environment", "clusters", "cluster_secrets"),
+}
+"""The keys of the config that matter only through the specs of sources."""
 _Tool = Literal["kustomize", "helm", "directory", "jsonnet"]
 
 

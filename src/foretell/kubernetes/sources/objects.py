@@ -4,7 +4,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Self
 
-from foretell.kubernetes.diff.identity import Identity
+from foretell.kubernetes.diff.identity import Identity, KubeObject
 from foretell.kubernetes.diff.manifests import RawRender, parse_renders
 from foretell.kubernetes.diff.releases import ChartVersion
 from foretell.kubernetes.sources.fields import Fields
@@ -67,6 +67,8 @@ class RenderedObject:
     namespace: str
     name: str
     text: str = field(repr=False)
+    value: KubeObject = field(repr=False, compare=False)
+    """Never change it in place. `text` is its canonical YAML, which is faster to compare."""
     file: str = ""
     is_hook: bool = False
     is_in_crds: bool = False
@@ -91,14 +93,15 @@ class RenderedObject:
         """Return `KIND/NAMESPACE/NAME`."""
         return "/".join(filter(None, (self.kind, self.namespace, self.name)))
 
-    def parse(self) -> Fields:
-        """Parse the YAML. Field errors show only the field's path, without the object's title."""
-        return Fields(Fields.parse(self.text, self.title).value)
+    @property
+    def fields(self) -> Fields:
+        """Return the value. Field errors show only the field's path, without the object's title."""
+        return Fields(self.value)
 
 
 def join_documents(documents: Iterable[YamlDocument | RenderedObject]) -> str:
     """Return one YAML stream."""
-    return "---\n".join(document.text for document in documents)
+    return "".join(f"---\n{document.text}" for document in documents)
 
 
 def parse_objects(text: str, source: str) -> list[dict[str, Any]]:

@@ -24,7 +24,7 @@ from foretell.kubernetes.sources.specs import (
 from foretell.kubernetes.sources.variables import InvalidSubstitution, Substitution
 from foretell.model.context import merge_config
 from foretell.model.result import format_object_title
-from foretell.text.nested import get_map
+from foretell.text.nested import get_map, is_equal
 from foretell.text.wording import join_names
 from foretell.text.yaml import dump
 
@@ -84,12 +84,14 @@ def _make_object(
     metadata = merge_config(
         manifest.value["metadata"], deploy_spec.metadata, {"namespace": namespace or None}
     )
-    text = dump({**manifest.value, "metadata": metadata})
+    value = {**manifest.value, "metadata": metadata}
+    is_same = manifest.value is document.value and is_equal(metadata, manifest.value["metadata"])
+    text = document.text if is_same else dump(value)
     is_hook = bool(read_hook_phases(manifest.value))
     origin = document.file, is_hook, document.is_in_crds, document.cluster
     used = placeholders.union(find_placeholders(deploy_spec.placeholders, text))
     return RenderedObject(
-        group, kind, namespace, name, text, *origin, placeholders=(*sorted(used),)
+        group, kind, namespace, name, text, value, *origin, placeholders=(*sorted(used),)
     )
 
 

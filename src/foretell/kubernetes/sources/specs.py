@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
-from typing import Any
+from typing import Any, Protocol
 
 from foretell.errors import AgentRejected
 from foretell.errors import NotRenderable as NotRenderable
@@ -110,6 +110,14 @@ class RemoteChart:
     version: str
 
 
+class SourceSpec(Protocol):
+    """What one renderer turns into objects. It's a frozen dataclass, with all its settings."""
+
+    @property
+    def location(self) -> GitPath | RemoteChart:
+        """Where its files are."""
+
+
 @dataclass(frozen=True, slots=True)
 class Assignment:
     """An argument of `helm --set` or `--set-string`. `source` names it in errors."""
@@ -151,6 +159,10 @@ class Release:
     is_install: bool = False
     """Whether a deployer that runs Helm installs it. Other deployers always render an install."""
 
+    @property
+    def location(self) -> GitPath | RemoteChart:
+        return self.chart
+
 
 @dataclass(frozen=True, slots=True)
 class Folder:
@@ -166,36 +178,6 @@ class Folder:
     exclude: tuple[str, ...] = ()
     ignores_missing_components: bool = False
     capabilities: Mapping[str, Any] = field(default_factory=dict)
-
-
-@dataclass(frozen=True, slots=True)
-class JsonnetVariable:
-    """An external variable, or an argument of the top-level function. Its value is text or code."""
-
-    name: str
-    value: str = field(repr=False)
-    is_code: bool = False
-    is_argument: bool = False
-
-
-@dataclass(frozen=True, slots=True)
-class JsonnetSource:
-    """A Jsonnet file. `libraries` are folders to import from, of which later ones win.
-
-    If Argo CD doesn't evaluate it, it `is_standalone` and follows the conventions of Tanka. Then
-    `location` can be a folder, and `environment` can name one of its inline environments.
-    """
-
-    location: GitPath
-    libraries: tuple[str, ...] = ()
-    variables: tuple[JsonnetVariable, ...] = ()
-    is_standalone: bool = False
-    environment: str = ""
-
-    @property
-    def values(self) -> dict[str, str]:
-        """The variables by name, for masking."""
-        return {variable.name: variable.value for variable in self.variables}
 
 
 @dataclass(frozen=True, slots=True)
@@ -247,6 +229,7 @@ class ApplicationSet:
     spec: Mapping[str, Any] = field(repr=False)
     uses_clusters: bool = False
     clusters: tuple[ArgoCluster, ...] | None = None
+    location: GitPath = GitPath(".")
 
 
 @dataclass(frozen=True, slots=True)
@@ -255,16 +238,12 @@ class ResourceSet:
 
     templates: tuple[str, ...] = field(repr=False)
     inputs: tuple[Mapping[str, Any], ...] = field(repr=False)
-
-
-ToolSpec = Folder | Release | JsonnetSource
-"""A source that one tool renders."""
-SourceSpec = ToolSpec | ArgoSource | ApplicationSet | ResourceSet
+    location: GitPath = GitPath(".")
 
 
 def find_includes(source: Folder | Release) -> GitPath | None:
     """Return where a source is, if its Flux GitRepository includes other ones."""
-    location = source.location if isinstance(source, Folder) else source.chart
+    location = source.location
     artifact = location.artifact if isinstance(location, GitPath) else None
     return location if isinstance(location, GitPath) and artifact and artifact.includes else None
 

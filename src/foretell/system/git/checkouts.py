@@ -57,6 +57,10 @@ _SUBMODULE_MODES: Final = b":160000 160000 "
 _WORKTREE_COPIES: Final = "worktree"
 
 
+class RevisionNotFound(AgentRejected):
+    """A repository has no branch, tag or commit of that name."""
+
+
 class Checkouts:
     """Resolves revisions, and checks out each commit of a repository once.
 
@@ -107,7 +111,7 @@ class Checkouts:
         if sha is None and revision == "HEAD":
             raise AgentRejected(f"{repository} has no commits yet: make one first")
         if sha is None:
-            raise AgentRejected(f"revision {revision} not found in {repository}")
+            raise RevisionNotFound(f"revision {revision} not found in {repository}")
         return sha
 
     async def check_out(self, repository: UrlOrPath, sha: str) -> Path:

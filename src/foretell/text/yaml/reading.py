@@ -36,8 +36,9 @@ _BYTE_ORDER_MARKS = (
     (codecs.BOM_UTF16_LE, "utf-16"),
     (codecs.BOM_UTF16_BE, "utf-16"),
 )
-_SEPARATOR = re.compile(r"^---(?=[ \t\n]|\Z)", re.MULTILINE)
-_DIRECTIVE = re.compile(r"^%", re.MULTILINE)
+_MAX_RECENT_CHARACTERS = 4 * 1024**2
+"""Up to twice as much text is kept. Parsed, it takes about six times its size."""
+_SEPARATOR = re.compile(r"\n---(?=[ \t\n]|\Z)")
 # Possessive quantifiers, because otherwise the match takes 300 bytes of memory for each line.
 _ONLY_COMMENTS_OR_BLANK = re.compile(
     r"(?:[ \t\ufeff]*+(?:#[^\n\x85\u2028\u2029]*+)?+\n)*+"
@@ -65,6 +66,34 @@ class LoadedDocument:
     is_portable: bool = True
 
 
+class _RecentDocuments:
+    """The documents that this process has parsed last, so that a text is parsed once.
+
+    Overlays share their bases, and clusters most of their objects. Threads may use it together.
+    """
+
+    def __init__(self) -> None:
+        self._new: dict[tuple[str, YamlLimits], list[ParsedDocument]] = {}
+        self._old = self._new.copy()
+        self._characters = 0
+
+    def get(self, text: str, limits: YamlLimits) -> list[ParsedDocument]:
+        """Return the documents of a text, or [] if they aren't kept."""
+        if not (documents := self._new.get((text, limits), [])):
+            self.add(text, limits, documents := self._old.get((text, limits), []))
+        return documents
+
+    def add(self, text: str, limits: YamlLimits, documents: list[ParsedDocument]) -> None:
+        if documents and len(text) <= _MAX_RECENT_CHARACTERS:
+            self._characters += len(text)
+            if self._characters > _MAX_RECENT_CHARACTERS:
+                self._old, self._new, self._characters = self._new, {}, len(text)
+            self._new[text, limits] = documents
+
+
+_RECENT = _RecentDocuments()
+
+
 def load_documents(
     text: str | bytes,
     *,
@@ -75,8 +104,8 @@ def load_documents(
 ) -> list[LoadedDocument]:
     """Return the documents that aren't empty.
 
-    `source` names the input in errors. Pass the same `cache` to several calls to parse equal
-    documents once. With `unique_keys` a repeated key is an error.
+    `source` names the input in errors. Recent documents aren't parsed again, and neither are any
+    number of them in the same `cache`. With `unique_keys` a repeated key is an error.
 
     Raises InvalidRequest with `source`, the document's number and the line.
     """
@@ -85,9 +114,10 @@ def load_documents(
     documents: list[LoadedDocument] = []
     number = 0
     for chunk in _split_stream(_normalize_text(text, source, limits)):
-        parsed = cache.get(chunk.text)
-        if parsed is None:
-            parsed = cache[chunk.text] = _parse_chunk(chunk, source, limits, number)
+        if not (parsed := cache.get(chunk.text) or _RECENT.get(chunk.text, limits)):
+            parsed = _parse_chunk(chunk, source, limits, number)
+            _RECENT.add(chunk.text, limits, parsed)
+        cache[chunk.text] = parsed
         document_text = chunk.text if len(parsed) == 1 else ""
         for value, line, duplicates, ambiguity, is_portable in parsed:
             number += 1
@@ -145,9 +175,8 @@ def _split_stream(text: str) -> Iterator[_Chunk]:
     A stream with a directive (`%YAML`) isn't split, because the directive belongs to the `---`
     after it.
     """
-    starts = (
-        [] if _DIRECTIVE.search(text) else [match.start() for match in _SEPARATOR.finditer(text)]
-    )
+    lines = f"\n{text}"
+    starts = [] if "\n%" in lines else [match.start() for match in _SEPARATOR.finditer(lines)]
     head = text[: starts[0]] if starts else text
     if not _ONLY_COMMENTS_OR_BLANK.match(head):
         yield _Chunk(head, 1)

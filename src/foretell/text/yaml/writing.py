@@ -8,6 +8,7 @@ that a reviewer can't see, such as bidirectional marks.
 """
 
 import re
+from functools import lru_cache
 from typing import Any
 
 from foretell.text.diff.fields import LocatedValue
@@ -38,10 +39,7 @@ def dump(value: Any) -> str:
 
 
 class Writer:
-    """Writes many documents. It caches the quoted form of each string."""
-
-    def __init__(self) -> None:
-        self._quote_cache: dict[str, str] = {}
+    """Writes documents, and finds the line of each field in them."""
 
     def dump(self, value: Any) -> str:
         """Return the canonical YAML of `value`. It ends with a newline."""
@@ -113,8 +111,8 @@ class Writer:
     def _format_key(self, key: str, indent: str) -> str:
         """Return `key:`, or YAML's explicit form `? key` with `:` on the next line if it's long."""
         if len(key) > _MAX_SIMPLE_KEY_LENGTH:
-            return f"? {self._quote(key)}\n{indent}:"
-        return self._quote(key) + ":"
+            return f"? {_quote(key)}\n{indent}:"
+        return _quote(key) + ":"
 
     def _format_scalar(self, value: Any, indent: str) -> str:
         if type(value) is str:
@@ -122,7 +120,7 @@ class Writer:
                 return _format_block(value, indent + "  ")
             if "\n" in value.strip("\n"):
                 return _format_quoted_lines(value, indent + "  ")
-            return self._quote(value)
+            return _quote(value)
         if value is None:
             return "null"
         if isinstance(value, bool):
@@ -131,15 +129,13 @@ class Writer:
             return "{}" if isinstance(value, dict) else "[]"
         return repr(value)
 
-    def _quote(self, text: str) -> str:
-        quoted = self._quote_cache.get(text)
-        if quoted is None:
-            quoted = self._quote_cache[text] = _quote(text)
-        return quoted
-
 
 def _quote(text: str) -> str:
     """Return the text on one line, with quotes if it needs them."""
+    return _quote_short(text) if len(text) <= _MAX_SIMPLE_KEY_LENGTH else _quote_any(text)
+
+
+def _quote_any(text: str) -> str:
     if not text.isprintable():
         return _quote_with_escapes(text)
     if len(text) > _MAX_PLAIN_LENGTH or not _PLAIN.fullmatch(text):
@@ -148,6 +144,9 @@ def _quote(text: str) -> str:
     if type(resolve_scalar(text)) is not str or _SPECIAL_IN_YAML_1_1.fullmatch(text):
         return _quote_with_escapes(text)
     return text
+
+
+_quote_short = lru_cache(maxsize=16_384)(_quote_any)
 
 
 def _quote_with_escapes(text: str) -> str:

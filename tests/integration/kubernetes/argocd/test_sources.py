@@ -11,13 +11,13 @@ import pytest
 from foretell.errors import AgentRejected, ForetellError
 from foretell.kubernetes.argocd.source import ResolvedSource, resolve_source
 from foretell.kubernetes.argocd.translate import read_application
+from foretell.kubernetes.jsonnet.source import JsonnetSource
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.specs import (
     ArgoSource,
     DeploySpec,
     Folder,
     GitPath,
-    JsonnetSource,
     NotRenderable,
     Release,
     RemoteChart,
@@ -42,8 +42,9 @@ OVERLAY = {
 
 def read_spec(annotations: Any = None, **spec: Any) -> DeploySpec:
     spec = {"project": "retail", "destination": {"namespace": "shop"}, **spec}
-    text = dump({"metadata": {"annotations": annotations}, "spec": spec})
-    return read_application(RenderedObject("argoproj.io", "Application", "ops", "web", text), [])
+    value = {"metadata": {"annotations": annotations}, "spec": spec}
+    owner = RenderedObject("argoproj.io", "Application", "ops", "web", dump(value), value)
+    return read_application(owner, [])
 
 
 def read_source(*others: Any, **fields: Any) -> ArgoSource:
@@ -124,7 +125,7 @@ def test_only_the_planned_commit_is_unknown(tmp_path: Path) -> None:
     checkout = tmp_path / "0123456789abcdef"
     pinned = resolve(checkout, CHART, source, {GitPath("", URL): checkout})
     assert (pinned.uses_planned_commit, pinned.gaps) == (False, ())
-    assert "0123456" in repr(pinned.parts[0].assignments[0].text)  # type: ignore[union-attr]
+    assert "0123456" in repr(pinned.parts[0].assignments[0].text)  # type: ignore[attr-defined]
 
 
 def test_values_files_come_from_patterns_refs_and_urls(tmp_path: Path) -> None:

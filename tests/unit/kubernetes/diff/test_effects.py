@@ -34,8 +34,8 @@ _READERS = {
 
 
 def read_owner(kind: str, name: str = "web", finalizer: str = "", **spec: Any) -> ReleaseObjects:
-    text = json.dumps({"metadata": {"finalizers": [finalizer] if finalizer else []}, "spec": spec})
-    return _READERS[kind](RenderedObject("", kind, "ci", name, text), [])
+    value = {"metadata": {"finalizers": [finalizer] if finalizer else []}, "spec": spec}
+    return _READERS[kind](RenderedObject("", kind, "ci", name, json.dumps(value), value), [])
 
 
 def flux(name: str = "web", **spec: Any) -> ReleaseObjects:

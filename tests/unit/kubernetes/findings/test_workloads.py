@@ -5,9 +5,9 @@ from typing import Any
 import pytest
 
 from foretell.kubernetes.diff.identity import KubeObject
-from foretell.kubernetes.findings.needs import list_search_words
+from foretell.kubernetes.findings.topics import list_topics
 from foretell.text.nested import FieldPath, replace_at
-from tests.unit.kubernetes.findings.objects import find, join, make, service, summarize, workload
+from tests.unit.kubernetes.findings.objects import find, make, service, summarize, workload
 
 API, RELABELED = workload(), workload(labels={"app": "backend"})
 NEW_IMAGE = {"image": "api:2"}
@@ -299,17 +299,8 @@ def test_fields_of_any_type_are_tolerated(wrong: Any) -> None:
 
 
 @pytest.mark.parametrize(
-    ("before", "after", "words"),
-    [
-        (OLD, [], {("", "flags")}),
-        (OLD, [NEW | {"data": {}}], {("", "flags")}),
-        (OLD, [NEW], set()),
-        (API, [workload(container=NEW_IMAGE)], set()),
-        (API, [RELABELED], {("", "app", "api")}),
-        (service(), [service(selector={"app": "next"})], {("", "next")}),
-    ],
+    ("after", "has_neighbors"), [(workload(container=NEW_IMAGE), False), (RELABELED, True)]
 )
-def test_other_sources_matter_only_if_something_is_lost(
-    before: KubeObject, after: list[KubeObject], words: set[tuple[str, ...]]
-) -> None:
-    assert list_search_words([(join([before]), join(after))]) == words
+def test_a_change_of_images_alone_has_no_neighbors(after: KubeObject, has_neighbors: bool) -> None:
+    sides = ([item | {"metadata": {"name": "api", "namespace": "app"}}] for item in (API, after))
+    assert (("app",) in list_topics(*sides, validates=False)) == has_neighbors

@@ -9,10 +9,8 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from foretell.discovery.files import RepositoryFiles
 from foretell.discovery.revisions import (
     DiscoveredRepository,
-    PlannedChange,
     RepositoryOrigin,
     RepositoryRevision,
     RevisionInventories,
@@ -25,9 +23,11 @@ from foretell.discovery.revisions import (
 )
 from foretell.discovery.targets import DiscoveredTarget, Tool
 from foretell.engine.store.rows import PlanInputs
+from foretell.gate.change import PlannedChange
 from foretell.inventory.changes import ItemAction, compare_inventories
 from foretell.inventory.load import LoadedInventory
 from foretell.inventory.load.schema import DiscoveryModel
+from foretell.kubernetes.sources.files import RepositoryFiles
 from foretell.kubernetes.sources.folders import KUSTOMIZATION_FILES
 from foretell.model.context import Source
 from foretell.model.inventory import Deployment, Inventory, InventoryKind
@@ -64,6 +64,21 @@ class PullRequestFiles:
     inventory_paths: Sequence[Path]
 
 
+@dataclass(frozen=True, slots=True)
+class _Configs:
+    """What to compare under the head's config (`planned`), and under the base's (`approved`).
+
+    The base can have two: discovery in both revisions, and the targets that only the base finds.
+    """
+
+    planned: RevisionInventories
+    approved: Sequence[RevisionInventories]
+
+    @property
+    def differ(self) -> bool:
+        return self.planned is not self.approved[0] or len(self.approved) > 1
+
+
 def read_pull_request(files: PullRequestFiles) -> PlannedChange:
     """Return what to plan. Raises ForetellError if an inventory is invalid."""
     folders = files.changes.base, files.changes.head
@@ -79,18 +94,20 @@ def read_pull_request(files: PullRequestFiles) -> PlannedChange:
         action = "changed" if is_modified else "added" if head.inventory else "deleted"
         if not (is_modified and inventory_changes):
             inventory_changes.insert(0, f"{path.as_posix()} {action}")
-    planned, approved = _pair_inventories(files, current, proposed)
-    all_inputs = planned.make_plan_inputs(files.base, files.head, files.changes)
-    if planned is not approved[0] or len(approved) > 1:
+    configs = _pair_inventories(files, current, proposed)
+    all_inputs = configs.planned.make_plan_inputs(files.base, files.head, files.changes)
+    if configs.differ:
         has_other_changes = files.changes.files != {path.as_posix()}
-        all_inputs = _apply_base_config(all_inputs, approved, files, current, has_other_changes)
+        all_inputs = _apply_base_config(
+            all_inputs, configs.approved, files, current, has_other_changes
+        )
     return PlannedChange(
         files.changes,
         path.as_posix(),
         current.workspace,
         all_inputs,
         current.inventory.policies,
-        planned.questions,
+        configs.planned.questions,
         current.discovery.exclude,
         tuple(inventory_changes),
     )
@@ -98,30 +115,26 @@ def read_pull_request(files: PullRequestFiles) -> PlannedChange:
 
 def _pair_inventories(
     files: PullRequestFiles, current: LoadedInventory, proposed: LoadedInventory
-) -> tuple[RevisionInventories, list[RevisionInventories]]:
-    """Return what to compare under the head's config, and under the base's.
-
-    If the configs are the same, the first result is the first item of the second.
-    """
+) -> _Configs:
     folders = files.changes.base, files.changes.head
-    if current.lists_deployments:
-        approved = [RevisionInventories(current, current)]
-    else:
-        approved, planned = _discover(files, current, proposed)
+    approved: Sequence[RevisionInventories] = [RevisionInventories(current, current)]
+    if not current.lists_deployments:
+        discovered = _discover(files, current, proposed)
         if not proposed.lists_deployments:
-            return planned, approved
+            return discovered
+        approved = discovered.approved
     if proposed.lists_deployments == current.lists_deployments and not any(
         change.kind is not InventoryKind.POLICY
         for change in compare_inventories(current.inventory, proposed.inventory)
     ):
-        return approved[0], approved
-    return pair_listed_inventories(current, proposed, *folders), approved
+        return _Configs(approved[0], approved)
+    return _Configs(pair_listed_inventories(current, proposed, *folders), approved)
 
 
 def _discover(
     files: PullRequestFiles, current: LoadedInventory, proposed: LoadedInventory
-) -> tuple[list[RevisionInventories], RevisionInventories]:
-    """Return the discovered inventories under the base's settings, and under the head's."""
+) -> _Configs:
+    """Discover the inventories under the head's settings, and under the base's."""
     base, head, origin = files.changes.base, files.changes.head, files.origin
     alone = discover_repository(RepositoryFiles([base]), origin, current.discovery)
     both = RepositoryFiles([base, head])
@@ -141,8 +154,8 @@ def _discover(
         targets = [*lost, *(replace(target, revision=1) for target in lost)]
         approved.append(describe(replace(together, targets=targets)))
     if proposed.discovery == current.discovery:
-        return approved, approved[0]
-    return approved, describe(discover(proposed.discovery))
+        return _Configs(approved[0], approved)
+    return _Configs(describe(discover(proposed.discovery)), approved)
 
 
 def _find_lost_targets(
@@ -193,7 +206,6 @@ def _apply_base_config(
         own = configs.get(inputs.deployment.slug, [])
         settings = inputs.deployment.plan
         settings = replace(settings, enabled=settings.enabled or None, compare=current.compare)
-
         settings = own[0].deployment.plan if own else settings
 
         def keep_settings(deployment: Deployment) -> Deployment:

@@ -5,24 +5,9 @@ from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from foretell.engine.coverage.inputs import InputType
-from foretell.model.commit import ChangedFile, Coverage
+from foretell.model.commit import ChangedFile
 from foretell.model.inventory import Policy
 from foretell.text.paths import matches_any
-
-_BLOCKING_TYPES = frozenset(
-    {
-        InputType.MANIFEST,
-        InputType.HELM,
-        InputType.KUSTOMIZE,
-        InputType.HELMFILE,
-        InputType.JSONNET,
-        InputType.SUBMODULE,
-        InputType.GIT_ATTRIBUTES,
-    }
-)
-"""Files that can hold Kubernetes objects. The file of a skipped target has a longer note: there,
-the policy's selector decides, and the target gets the verdict."""
 
 
 def mark_blocking_files(
@@ -41,8 +26,7 @@ def mark_blocking_files(
 
     def blocks(file: ChangedFile) -> bool:
         return (
-            file.coverage is Coverage.NOT_COVERED
-            and file.note in _BLOCKING_TYPES
+            file.may_have_objects
             and os.path.lexists(head / file.path)
             and not all(matches_any(file.path, globs) for globs in exemptions)
         )

@@ -4,13 +4,13 @@ from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from foretell.discovery.gate import PullRequestFiles, read_pull_request
 from foretell.discovery.revisions import RepositoryOrigin
 from foretell.engine.agent.errors import mask_errors
 from foretell.engine.agent.interface import AgentTools
 from foretell.engine.agent.repository import fetch_source
 from foretell.engine.store.rows import PlanInputs, RepositoryFindings
 from foretell.errors import InvalidRequest
+from foretell.gate.pull_request import PullRequestFiles, read_pull_request
 from foretell.model.commit import ChangedFile
 from foretell.model.context import Source
 from foretell.model.inventory import Policy, RepositorySettings

@@ -1,0 +1,47 @@
+"""A change to plan, and the account of its files once it's planned."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from foretell.engine.coverage.accounting import FileAccounting
+from foretell.engine.coverage.checkouts import ComparedCheckouts
+from foretell.engine.coverage.lines import locate_findings
+from foretell.engine.store.rows import PlanInputs
+from foretell.gate.blocking import mark_blocking_files
+from foretell.kubernetes.renderers import find_file_renderer
+from foretell.model.commit import ChangedFile
+from foretell.model.inventory import Policy
+from foretell.model.summary import PlanReport
+from foretell.system.reads import Changes
+
+
+@dataclass(frozen=True, slots=True)
+class PlannedChange:
+    """What to plan for the `changes` between two revisions, and how to judge it.
+
+    `inventory_path` is relative to the repository, and may not exist. `excluded` are the globs that
+    discovery leaves out. `questions` and `inventory_changes` are those of `CommitReport`.
+    """
+
+    changes: Changes
+    inventory_path: str
+    workspace: str
+    all_inputs: Sequence[PlanInputs]
+    policies: Sequence[Policy]
+    questions: tuple[str, ...]
+    excluded: Sequence[str]
+    inventory_changes: tuple[str, ...] = ()
+
+    def account_for_files(self, reports: Sequence[PlanReport]) -> tuple[ChangedFile, ...]:
+        """Return an entry for each changed file, given the finished report of each deployment."""
+        checkouts = ComparedCheckouts(self.changes.base, self.changes.head, _name_renderer)
+        accounting = FileAccounting(reports, self.all_inputs, checkouts, self.inventory_path)
+        files = accounting.account_for(self.changes.files)
+        targets = (rollup for report in reports for rollup in report.targets)
+        files = locate_findings(files, targets, self.changes.base, self.changes.head)
+        return mark_blocking_files(files, self.policies, self.excluded, self.changes.head)
+
+
+def _name_renderer(file_name: str) -> str:
+    renderer = find_file_renderer(file_name)
+    return renderer.name if renderer else ""

@@ -1,0 +1,50 @@
+"""Find the Jsonnet files that render Kubernetes objects, without evaluating them."""
+
+import posixpath
+from collections.abc import Iterator, Sequence
+
+from foretell.kubernetes.jsonnet.program import list_imports
+from foretell.kubernetes.jsonnet.tanka import MAIN_FILE, PROJECT_FILES
+from foretell.kubernetes.sources.files import RepositoryFiles
+from foretell.text.paths import find_reachable, join, list_parents
+
+
+def find_programs(files: RepositoryFiles, paths: Sequence[str]) -> dict[str, set[str]]:
+    """Return the files to evaluate, each with all that it imports.
+
+    Jsonnet also generates dashboards and pipelines. So a program must be a Tanka environment, or
+    have the word `apiVersion` in its files.
+    """
+    imports = {path: set(_find_imports(files, path)) for path in paths}
+    imported = set[str]().union(*imports.values())
+    programs = {}
+    for path in paths:
+        is_environment = _is_environment(files, path)
+        if is_environment or (path.endswith(".jsonnet") and path not in imported):
+            parts = find_reachable(path, lambda file: imports.get(file, ()))
+            if is_environment or any("apiVersion" in files.read(file) for file in parts):
+                programs[path] = parts - {path}
+    return programs
+
+
+def _find_project(files: RepositoryFiles, path: str) -> str | None:
+    projects = (
+        folder
+        for folder in list_parents(path)
+        if any(join(folder, name) in files.files for name in PROJECT_FILES)
+    )
+    return next(projects, None)
+
+
+def _find_imports(files: RepositoryFiles, path: str) -> Iterator[str]:
+    folders = posixpath.dirname(path), join(_find_project(files, path) or "", "lib")
+    for name, _ in list_imports(files.read(path)):
+        yield from {join(folder, name) for folder in folders} & files.files
+
+
+def _is_environment(files: RepositoryFiles, path: str) -> bool:
+    folder, name = posixpath.split(path)
+    return name == MAIN_FILE and (
+        "tanka.dev" in files.read(join(folder, "spec.json"))
+        or ("environments" in folder.split("/") and _find_project(files, path) is not None)
+    )

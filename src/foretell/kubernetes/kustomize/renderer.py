@@ -1,0 +1,148 @@
+"""Render a folder: with kustomize if it has a kustomization, and otherwise as plain manifests."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from pathlib import Path
+
+from foretell.engine.agent.errors import RendererError
+from foretell.errors import ForetellError, NotRenderable
+from foretell.kubernetes.inputs import Inputs
+from foretell.kubernetes.kustomize.cli import get_kustomize_version, run_kustomize
+from foretell.kubernetes.kustomize.kustomization import KustomizeBuild, prepare_folder
+from foretell.kubernetes.sources.objects import RenderResult, YamlDocument, join_documents
+from foretell.kubernetes.sources.remotes import Remote
+from foretell.kubernetes.sources.rendering import (
+    MAX_REMOTES,
+    RenderContext,
+    Renderer,
+    SourceInspector,
+    add_ignore_files,
+    check_render_size,
+)
+from foretell.kubernetes.sources.specs import Folder, Release, RenderGap
+from foretell.model.digest import digest
+from foretell.system.reads import Reads
+
+
+class FolderRenderer(Renderer[Folder]):
+    """Renders a kustomization, or plain manifests."""
+
+    source_type = Folder
+
+    async def find_inputs(self, inspector: SourceInspector, source: Folder) -> Inputs:
+        if not inspector.is_local(source.location):
+            inputs = Inputs(has_remote_files=True)
+            inputs |= await inspector.find_possible_inputs([source.location])
+            return add_ignore_files(inputs) if source.location.artifact else inputs
+        remotes: list[tuple[Remote, bool]] = []
+        while True:
+            inputs, result = await inspector.record(_add_folder, source, remotes)
+            if result is None or isinstance(result, list):
+                break
+            remotes.append((result, inspector.is_local(result)))
+        missing = [remote for remote, is_local in remotes if not is_local]
+        inputs |= Inputs(has_remote_files=bool(missing))
+        inputs |= await inspector.find_possible_inputs(missing)
+        for release in result or ():
+            inputs |= await inspector.find_inputs(release)
+        return inputs
+
+    async def render(self, context: RenderContext, source: Folder) -> RenderResult:
+        root = await context.check_out(source.location)
+        fetched: dict[Remote, Path | bytes | RenderGap] = {}
+        while len(fetched) <= MAX_REMOTES:
+            match await context.tools.isolation.run(prepare_folder, root, source, fetched):
+                case RenderResult() as output:
+                    return output
+                case KustomizeBuild() as build:
+                    return await run_build(context, build)
+                case remote:  # a base or file that must be fetched first
+                    fetched[remote] = await context.fetch_source(remote)
+        raise NotRenderable(f"it has more than {MAX_REMOTES} remote bases and files")
+
+
+def _add_folder(
+    reads: Reads, folder: Folder, remotes: Sequence[tuple[Remote, bool]]
+) -> list[Release] | Remote:
+    """Record what a folder's render reads, and return its Helm releases.
+
+    `remotes` says for each remote base or file whether it's in this checkout. If one is missing
+    there, return it.
+    """
+    fetched = {remote: reads.root if is_local else RenderGap("") for remote, is_local in remotes}
+    try:
+        match prepare_folder(reads.root, folder, fetched, reads):
+            case RenderResult():
+                return []
+            case KustomizeBuild(charts=charts):
+                return list(charts.values())
+            case remote if len(remotes) < MAX_REMOTES:
+                return remote
+    except (ForetellError, OSError):
+        pass  # the render reports it
+    # Reading stopped early, but the deployer may get further.
+    path, components = folder.location.path, folder.overrides.get("components")
+    for name in (".", *(components if isinstance(components, list) else ())):
+        reads.add_possible_inputs(f"{path}/{name}")
+    return []
+
+
+async def run_build(context: RenderContext, build: KustomizeBuild) -> RenderResult:
+    """Render the charts of a build, then run kustomize.
+
+    If kustomize fails and the build has gaps, return only the gaps instead of raising.
+    """
+    charts: dict[str, RenderResult] = {}
+    size_bytes = 0
+    for file, release in build.charts.items():
+        if namespaces := build.chart_namespaces.get(file):
+            release = namespaces.apply(release, await get_kustomize_version(context.tools))
+        try:
+            charts[file] = await context.render(release)
+        except NotRenderable as error:
+            charts[file] = RenderResult(gaps=(RenderGap(error.message),))
+        size_bytes += sum(len(document.text) for document in charts[file].documents)
+        check_render_size(size_bytes)
+    gaps = (*build.gaps, *(gap for chart in charts.values() for gap in chart.gaps))
+    first_docs = {file: chart.documents for file, chart in charts.items()}
+    second_docs = {file: chart.second_render or chart.documents for file, chart in charts.items()}
+    try:
+        documents = await _run_kustomize(context, build, first_docs)
+        second_render = None
+        if second_docs != first_docs:
+            second_render = await _run_kustomize(context, build, second_docs)
+    except RendererError:
+        if not (gaps := tuple(gap for gap in gaps if not gap.check)):
+            raise
+        # The cause may be a patch for an object that couldn't be rendered.
+        reason = f"{gaps[0].reason}. The kustomization doesn't build without it"
+        return RenderResult(gaps=(replace(gaps[0], reason=reason), *gaps[1:]))
+    values = tuple(values for chart in charts.values() for values in chart.values)
+    return RenderResult(
+        documents,
+        second_render,
+        gaps,
+        values,
+        tuple(build.generators),
+        tuple(build.name_affixes),
+        tuple(note for chart in charts.values() for note in chart.notes),
+        next((chart.chart for chart in charts.values()), None),
+    )
+
+
+async def _run_kustomize(
+    context: RenderContext, build: KustomizeBuild, charts: Mapping[str, Sequence[YamlDocument]]
+) -> tuple[YamlDocument, ...]:
+    skipped = [item for chart in charts.values() for item in chart if item.skips_post_renderers]
+    files = build.files | {
+        file: join_documents(item for item in chart if not item.skips_post_renderers).encode()
+        for file, chart in charts.items()
+    }
+
+    async def run() -> tuple[YamlDocument, ...]:
+        async with context.shared_state.program_semaphore:
+            build_with_charts = replace(build, files=files)
+            return await run_kustomize(context.tools, build_with_charts, context.config.timeout)
+
+    key = digest("kustomize", [*files], *files.values(), build.annotations and build.origins)
+    return (*skipped, *await context.tools.cache.get_or_create(key, run))

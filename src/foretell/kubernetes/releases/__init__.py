@@ -1,0 +1,1 @@
+"""Render the Helm releases that Flux, Argo CD, Kustomize and helmfile describe."""

@@ -1,0 +1,386 @@
+"""The interface of a renderer, and the services that it gets. CONTRIBUTING.md has a recipe."""
+
+import asyncio
+import os
+import posixpath
+import re
+import tempfile
+from abc import ABC, abstractmethod
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence, Set
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from typing import Any, Generic, TypeVar
+
+from foretell.engine.agent.interface import AgentTools
+from foretell.errors import AgentError, AgentRejected, ForetellError, NotRenderable
+from foretell.kubernetes.helm.chart import Chart, read_chart
+from foretell.kubernetes.helm.client import MAX_OUTPUT_BYTES, get_helm, pull_chart
+from foretell.kubernetes.helm.config import ChartReference
+from foretell.kubernetes.helm.render import HelmInputs, HelmOutput, HelmRenderer
+from foretell.kubernetes.inputs import InputFinder, Inputs, encode
+from foretell.kubernetes.sources.artifacts import IGNORE_FILE, copy_with_includes
+from foretell.kubernetes.sources.config import ROOT_KEYS, FolderConfig
+from foretell.kubernetes.sources.files import RepositoryFiles
+from foretell.kubernetes.sources.objects import RenderResult
+from foretell.kubernetes.sources.remotes import (
+    Remote,
+    authorize_chart,
+    authorize_file,
+    choose_repository,
+    to_chart_reference,
+)
+from foretell.kubernetes.sources.specs import (
+    ArgoCluster,
+    Folder,
+    GitPath,
+    Release,
+    RemoteChart,
+    RemoteFile,
+    RenderGap,
+    SourceSpec,
+    find_includes,
+)
+from foretell.kubernetes.unrendered import describe_fetch_error
+from foretell.model.digest import digest
+from foretell.model.inventory import COMPARE_ALL, CompareSettings
+from foretell.system.memory_cache import MemoryCache
+from foretell.system.network import Network
+from foretell.system.reads import Reads
+from foretell.system.scratch import get_scratch_folder
+from foretell.system.sources import Sources
+from foretell.text.urls import parse_url_or_path
+
+MAX_REMOTES = 50
+_MAX_SOURCES = 4000
+_MAX_CACHED_FETCHES = 10_000
+_MAX_CACHED_RENDERS, _MAX_CACHED_RENDER_BYTES = 2000, 16 * 1024**2
+F = TypeVar("F", Path, bytes)
+S = TypeVar("S", bound=SourceSpec)
+T = TypeVar("T")
+
+
+class Renderer(ABC, Generic[S]):
+    """Turns one type of source into objects. `kubernetes/renderers.py` lists all of them."""
+
+    source_type: type[S]
+
+    @abstractmethod
+    async def find_inputs(self, inspector: "SourceInspector", source: S) -> Inputs:
+        """Return the files that `render` would read, without fetching or rendering anything.
+
+        A plan skips the source if none of them changes. So never leave one out, and never raise.
+        """
+
+    @abstractmethod
+    async def render(self, context: "RenderContext", source: S) -> RenderResult:
+        """Return the objects of a source.
+
+        Raises NotRenderable if it's unsupported, or another ForetellError if it's invalid.
+        """
+
+
+class FileRenderer(Renderer[S]):
+    """A renderer whose sources are files that Foretell recognizes, also if no owner names them."""
+
+    name: str
+    """What reports call its files."""
+    file_names: re.Pattern[str]
+    """Matches the whole name of each file that is written for it."""
+    agent_type = "manifests"
+
+    @abstractmethod
+    def make_source(self, location: GitPath) -> S:
+        """Return the source of a file that `recognize` has found."""
+
+    def recognize(self, files: RepositoryFiles, paths: Sequence[str]) -> Mapping[str, Set[str]]:
+        """Return those of its `paths` that are sources, each with the other files that it reads.
+
+        This is an estimate for discovery, from the text. It must not run a program.
+        """
+        return {path: set() for path in paths}
+
+    def get_target_path(self, file: str) -> str:
+        """Return the `path` in the config of a source's target."""
+        return file
+
+    def claims(self, path: str) -> bool:
+        """Return whether a file is written for this renderer."""
+        return bool(self.file_names.fullmatch(posixpath.basename(path)))
+
+
+@dataclass(frozen=True, slots=True)
+class SharedRenderState:
+    """The renderers, the concurrency limits and the caches that all targets share.
+
+    Fetches don't share the render cache, where new renders could evict a checkout. The other side
+    of the plan would then resolve the branch again, and might get another commit.
+    """
+
+    renderers: Sequence[Renderer[Any]]
+    fetches: MemoryCache = field(default_factory=lambda: MemoryCache(_MAX_CACHED_FETCHES))
+    renders: MemoryCache = field(
+        default_factory=lambda: MemoryCache(
+            _MAX_CACHED_RENDERS, _MAX_CACHED_RENDER_BYTES, cancels_unused=True
+        )
+    )
+    helm: HelmRenderer = field(default_factory=HelmRenderer)
+    program_semaphore: asyncio.Semaphore = field(
+        default_factory=lambda: asyncio.Semaphore(os.cpu_count() or 1)
+    )
+
+    def find_renderer(self, source: S) -> Renderer[S]:
+        """Return the renderer for this type of source."""
+        return next(item for item in self.renderers if item.source_type is type(source))
+
+
+@dataclass(slots=True)
+class RenderContext:
+    """Renders the sources of one side. `root` is the checkout of the planned repository.
+
+    `unresolved_variables` maps the title of a Flux Kustomization to the variables that must stay
+    `${NAME}` in its objects, because the other side can't resolve them. `clusters` are those of
+    Argo CD, or None if they're unknown.
+    """
+
+    tools: AgentTools
+    checkouts: Sources
+    shared_state: SharedRenderState
+    config: FolderConfig
+    root: Path
+    plan_id: str = ""
+    compare: CompareSettings = COMPARE_ALL
+    unresolved_variables: Mapping[str, Sequence[str]] = field(default_factory=dict)
+    clusters: Sequence[ArgoCluster] | None = None
+    _source_count: int = 0
+
+    @property
+    def settings_key(self) -> str:
+        """A text that is equal for two sides if equal sources and files give equal objects."""
+        return encode(self.config.model_dump(exclude=ROOT_KEYS))
+
+    async def render(self, source: SourceSpec) -> RenderResult:
+        """Render a source, once for all targets. If it can't be fetched, return only a gap.
+
+        Raises NotRenderable if it's unsupported, or another ForetellError if it's invalid.
+        """
+        self._source_count += 1
+        if self._source_count > _MAX_SOURCES:
+            raise AgentRejected(
+                f"cannot render more than {_MAX_SOURCES:,} folders and charts: "
+                "plan a smaller folder"
+            )
+        inputs = self.plan_id, self.settings_key, encode((str(self.root), self.compare, source))
+        return await self.shared_state.renders.get_or_create(
+            digest("source", *inputs), lambda: self._render(source)
+        )
+
+    async def _render(self, source: SourceSpec) -> RenderResult:
+        if isinstance(source, Folder | Release) and (location := find_includes(source)):
+            return await self._render_with_includes(source, location)
+        if isinstance(gap := await self.fetch_source(source.location), RenderGap):
+            return RenderResult(gaps=(gap,))
+        output = await self.shared_state.find_renderer(source).render(self, source)
+        is_planned = self.is_in_planned_revision(source.location)
+        return output if is_planned else _forget_files(output, ("",))
+
+    async def _render_with_includes(
+        self, source: Folder | Release, location: GitPath
+    ) -> RenderResult:
+        """Render a source of Flux from a copy of its repository, with the included folders."""
+        artifact = location.artifact
+        assert artifact
+        root = await self.check_out(location)
+        checkouts = {item: await self.check_out(item) for _, item in artifact.includes}
+        inside = GitPath(location.path, artifact=replace(artifact, includes=(), sparse_folders=()))
+        if isinstance(source, Folder):
+            source = replace(source, location=inside)
+        else:
+            source = replace(source, chart=inside)
+        with tempfile.TemporaryDirectory(dir=get_scratch_folder()) as folder:
+            copy = Path(folder).resolve()
+            await self.tools.isolation.run(copy_with_includes, artifact, root, checkouts, copy)
+            output = await replace(self, root=copy).render(source)
+        included = tuple(f"{folder}/" for folder, _ in artifact.includes)
+        return _forget_files(output, included if self.is_in_planned_revision(location) else ("",))
+
+    def is_in_planned_revision(self, origin: GitPath | RemoteChart) -> bool:
+        """Return whether `origin` is in the repository and revision being planned.
+
+        Raises NotRenderable if the config doesn't allow its repository or branch.
+        """
+        return isinstance(origin, GitPath) and self._choose_repository(origin) is None
+
+    def _choose_repository(self, location: GitPath) -> str | None:
+        return choose_repository(
+            location, self.config, unlisted=self.tools.settings.allows_unlisted_sources
+        )
+
+    async def fetch_source(self, source: Remote | RemoteChart) -> Path | bytes | RenderGap:
+        """Return a checkout, a packed chart or a file's content, or a gap if the fetch fails."""
+        try:
+            match source:
+                case GitPath():
+                    return await self.check_out(source)
+                case RemoteChart():
+                    return await self.pull(to_chart_reference(source))
+                case RemoteFile():
+                    return await self._download(source)
+        except NotRenderable as error:
+            return RenderGap(error.message)
+
+    async def open_chart(self, name: str, path: Path) -> Chart:
+        """Return a chart that has all its dependencies."""
+        info = await self.tools.cache.get_or_create(
+            digest("chart-content", str(path)), lambda: self.tools.isolation.run(read_chart, path)
+        )
+        return Chart(name, path, None, info)
+
+    async def run_helm(self, inputs: HelmInputs) -> HelmOutput:
+        """Run `helm template`. Raises RendererError."""
+        return await self.shared_state.helm.render_cached(self.tools, inputs, self.compare)
+
+    async def check_out(self, location: GitPath) -> Path:
+        """Return the checkout that has `location`. Raises NotRenderable if it can't be fetched."""
+        url = self._choose_repository(location)
+        revision = location.revision or "HEAD"
+        if url is None:  # `location` is in the revision being planned
+            return self.root
+
+        async def fetch() -> Path:
+            tree = await self.checkouts.find(
+                ".", repo_url=url, revision=revision, source=None, plan_id=self.plan_id
+            )
+            return tree.root
+
+        return await self.fetch_once(str(parse_url_or_path(url)), [url, revision], fetch)
+
+    async def pull(self, reference: ChartReference) -> Path:
+        """Return a packed chart. Raises NotRenderable if it can't be fetched."""
+        settings = self.tools.settings
+        chart = authorize_chart(reference, self.config, unlisted=settings.allows_unlisted_sources)
+        binary = await get_helm(self.tools)
+        cache = settings.cache_dir / "charts"
+        return await self.fetch_once(
+            f"a chart from {chart.url.server}",
+            [chart.name, chart.url.user, chart.url.password],
+            lambda: pull_chart(
+                binary, chart, cache, Network.from_settings(settings), self.checkouts.cache_limit
+            ),
+        )
+
+    async def _download(self, file: RemoteFile) -> bytes:
+        from foretell.kubernetes.sources.download import download_file  # slow to import
+
+        url = authorize_file(
+            file, self.config, unlisted=self.tools.settings.allows_unlisted_sources
+        )
+        network = Network.from_settings(self.tools.settings)
+        name = f"files from {url.server}"
+        return await self.fetch_once(name, [file.url], lambda: download_file(url, network))
+
+    async def fetch_once(
+        self, name: str, key: Sequence[str], fetch: Callable[[], Awaitable[F]]
+    ) -> F:
+        """Call `fetch` once per plan and `key`, so both sides get the same commit of a branch.
+
+        A failure raises NotRenderable, which makes the result unknown instead of errored: the
+        cluster may have access that Foretell lacks. On a Foretell server, a temporary failure
+        raises AgentUnavailable instead, so that the invocation is retried.
+        """
+
+        async def try_fetch() -> F | str:
+            try:
+                return await fetch()
+            except AgentError as error:
+                return describe_fetch_error(error, name, is_local=self.tools.settings.is_local)
+
+        fetched = await self.shared_state.fetches.get_or_create(
+            digest("fetch", self.plan_id, key), try_fetch
+        )
+        if isinstance(fetched, str):
+            raise NotRenderable(fetched)
+        return fetched
+
+
+@dataclass(frozen=True, slots=True)
+class SourceInspector:
+    """Finds the inputs of the sources that `context` would render."""
+
+    finder: InputFinder
+    context: RenderContext
+
+    async def find_inputs(self, source: SourceSpec) -> Inputs:
+        """Return the inputs of a source."""
+        if isinstance(source, Folder | Release) and (location := find_includes(source)):
+            return await self._find_included_inputs(source, location)
+        return await self.context.shared_state.find_renderer(source).find_inputs(self, source)
+
+    async def record(self, step: Callable[..., T], *args: object) -> tuple[Inputs, T | None]:
+        """Return what `step(reads, *args)` reads in the sandbox, and its result unless it fails."""
+        return await self.finder.run(self.context.root, _keep_reads, step, *args)
+
+    async def find_possible_inputs(self, locations: Iterable[Remote]) -> Inputs:
+        """Return what a program that Foretell doesn't run may read, if it starts at these paths."""
+        inputs = Inputs()
+        for location in locations:
+            if isinstance(location, GitPath) and self.may_be_local(location):
+                inputs |= (await self.record(Reads.add_possible_inputs, location.path))[0]
+        return inputs
+
+    async def _find_included_inputs(self, source: Folder | Release, location: GitPath) -> Inputs:
+        """Return the possible inputs of a source whose GitRepository includes other ones."""
+        assert location.artifact
+        if isinstance(source, Folder):
+            components = source.overrides.get("components", ())
+            paths = [f"{location.path}/{name}" for name in (".", *components)]
+        else:
+            paths = [location.path, *source.default_values]
+        locations = [replace(location, path=path) for path in paths]
+        locations += (included for _, included in location.artifact.includes)
+        inputs = Inputs(has_remote_files=not all(map(self.is_local, locations)))
+        return add_ignore_files(inputs | await self.find_possible_inputs(locations))
+
+    def is_local(self, location: Remote) -> bool:
+        """Return whether a path is in the planned revision."""
+        try:
+            return isinstance(location, GitPath) and self.context.is_in_planned_revision(location)
+        except NotRenderable:
+            return False
+
+    def may_be_local(self, location: GitPath) -> bool:
+        """Return whether a path is in the planned revision, or may be under an unknown URL."""
+        try:
+            return self.context.is_in_planned_revision(location)
+        except NotRenderable:
+            return posixpath.normpath(location.path) != "."  # every repository has that path
+
+
+def add_ignore_files(inputs: Inputs) -> Inputs:
+    """Add the `.sourceignore` of each folder that leads to an input of Flux."""
+    folders = {posixpath.dirname(path) for path in inputs.paths}
+    return inputs | Inputs(frozenset(posixpath.join(folder, IGNORE_FILE) for folder in folders))
+
+
+def _keep_reads(reads: Reads, step: Callable[..., T], *args: object) -> T | None:
+    """Run a step. If it fails, the render reports that, and its reads up to there are kept."""
+    with suppress(ForetellError, OSError):
+        return step(reads, *args)
+    return None
+
+
+def _forget_files(output: RenderResult, folders: tuple[str, ...]) -> RenderResult:
+    """Remove the names of the files in `folders`: reports link only to the planned revision."""
+    documents = (
+        replace(item, file="") if f"{item.file}/".startswith(folders) else item
+        for item in output.documents
+    )
+    return replace(output, documents=tuple(documents))
+
+
+def check_render_size(size_bytes: int) -> None:
+    """Raise AgentRejected if the rendered objects are too large to compare."""
+    if size_bytes > MAX_OUTPUT_BYTES:
+        raise AgentRejected(
+            f"the rendered objects exceed {MAX_OUTPUT_BYTES // 1024**2} MB: plan a smaller folder"
+        )
