@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from foretell.cli.app import run
-from foretell.terraform.apply.result import MAX_BYTES, RunResult, parse_result
+from foretell.terraform.execution.result import MAX_BYTES, RunResult, parse_result
 from tests.unit.terraform.plan.plan_samples import KEY, SECRET
 
 VALUE = "Ordinary-value-55"

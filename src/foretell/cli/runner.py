@@ -15,9 +15,9 @@ from typer.core import TyperCommand
 from foretell.cli.options import EXIT_ERROR, CommandExit
 from foretell.cli.signals import make_stop_event
 from foretell.inventory.validation import parse_duration
-from foretell.terraform.apply.job import Pod, run_job
-from foretell.terraform.apply.operations import Operation, RunControl, RunRequest
-from foretell.terraform.apply.result import (
+from foretell.terraform.execution.job import Pod, run_job
+from foretell.terraform.execution.operations import Operation, RunControl, RunRequest
+from foretell.terraform.execution.result import (
     ErrorKind,
     RunError,
     RunResult,

@@ -31,7 +31,7 @@ from foretell.operator.pods import (
     release_pod,
 )
 from foretell.operator.scope import Scope, find_condition, format_owner_selector, is_terminating
-from foretell.terraform.apply.result import MAX_TAIL_BYTES, ErrorKind, RunResult, parse_result
+from foretell.terraform.execution.result import MAX_TAIL_BYTES, ErrorKind, RunResult, parse_result
 from foretell.text.nested import get_field
 from foretell.text.wording import truncate
 

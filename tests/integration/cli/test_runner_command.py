@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from foretell.cli.app import run
-from foretell.terraform.apply.result import parse_result
+from foretell.terraform.execution.result import parse_result
 from foretell.terraform.plan.hash import EMPTY_HASH
 from tests.runner_pod import FakePod, get_error_kind_and_step, list_steps
 from tests.unit.terraform.plan.plan_samples import SECRET, change, document

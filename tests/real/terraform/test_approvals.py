@@ -17,7 +17,7 @@ import structlog
 
 from foretell.cli.app import run
 from foretell.system.http_server import serve_app
-from foretell.terraform.apply import approved
+from foretell.terraform.execution import approved
 from foretell.terraform.local import runs
 from tests.ci_jobs import (
     GITHUB_TOKEN,

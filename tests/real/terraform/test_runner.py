@@ -9,7 +9,7 @@ from threading import Thread
 
 import pytest
 
-from foretell.terraform.apply.result import ApplyCounts, Drift, PlanSummary
+from foretell.terraform.execution.result import ApplyCounts, Drift, PlanSummary
 from foretell.terraform.plan.hash import EMPTY_HASH
 from tests.runner_pod import VALUE, FakePod, get_error_kind_and_step, list_steps
 from tests.unit.terraform.plan.plan_samples import SECRET

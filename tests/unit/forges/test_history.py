@@ -2,7 +2,6 @@
 
 import httpx
 
-from foretell.apply.records import PlanRecord, RecordSigner
 from foretell.forges.comment import CommentWriter
 from foretell.forges.gitea.history import GiteaHistory
 from foretell.forges.github.auth import TokenAuth
@@ -12,6 +11,7 @@ from foretell.forges.github.history import GithubHistory
 from foretell.forges.gitlab.ci import GitlabProject
 from foretell.forges.gitlab.client import Gitlab
 from foretell.forges.gitlab.history import GitlabHistory
+from foretell.merges.records import PlanRecord, RecordSigner
 from foretell.model.pull_request import MergedPullRequest, Vote
 from foretell.system.http import HttpClient, HttpOptions
 from foretell.testing.agents import FakeRateLimiter

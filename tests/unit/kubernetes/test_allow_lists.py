@@ -2,10 +2,9 @@ from typing import Any
 
 import pytest
 
-from foretell.errors import AgentRejected
+from foretell.errors import AgentRejected, NotRenderable
 from foretell.kubernetes.sources.allow_lists import AllowList
 from foretell.kubernetes.sources.fields import Fields
-from foretell.kubernetes.sources.specs import NotRenderable
 from tests.real.crds import list_mismatches
 
 SPEC = AllowList("path", irrelevant="retry", sources=AllowList("url", unsupported="plugin"))

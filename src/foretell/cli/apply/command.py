@@ -35,13 +35,13 @@ from foretell.system.git import Checkouts
 from foretell.system.programs import Programs
 from foretell.system.settings import PREFIX, Settings, make_agent_settings, read_settings
 from foretell.system.tree import find_work_tree, is_inside_any, make_private_folder
-from foretell.terraform.apply.approved import ApplyOutcome, ApprovedApply, apply_approved
-from foretell.terraform.apply.masking import Masker
-from foretell.terraform.apply.operations import Operation, RunControl, RunRequest
-from foretell.terraform.apply.result import ApplyCounts, ErrorKind
-from foretell.terraform.apply.summary import describe_apply_counts
 from foretell.terraform.cli import choose_executable, find_terraform, find_terragrunt
 from foretell.terraform.driver import ERRORED_STATE
+from foretell.terraform.execution.approved import ApplyOutcome, ApprovedApply, apply_approved
+from foretell.terraform.execution.masking import Masker
+from foretell.terraform.execution.operations import Operation, RunControl, RunRequest
+from foretell.terraform.execution.result import ApplyCounts, ErrorKind
+from foretell.terraform.execution.summary import describe_apply_counts
 from foretell.terraform.fingerprints import load_fingerprint
 from foretell.terraform.graph.units import UNIT_FILES
 from foretell.terraform.isolation import FORGE_TOKEN_VARIABLES

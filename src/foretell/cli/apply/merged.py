@@ -8,12 +8,6 @@ from pathlib import Path
 
 import typer
 
-from foretell.apply.comments import summarize_outcomes
-from foretell.apply.merges import MergeFinder
-from foretell.apply.records import RecordSigner
-from foretell.apply.run import ApplyRun
-from foretell.apply.schedule import choose_apply_exit_code
-from foretell.apply.stacks import MergedRepository, StackApplier
 from foretell.cli.log import show_warnings
 from foretell.cli.repository import describe_scope, locate_inventory, read_origin
 from foretell.cli.runner import log
@@ -22,8 +16,14 @@ from foretell.engine.local import open_runner
 from foretell.errors import InvalidRequest
 from foretell.forges.pipeline import retry_request
 from foretell.forges.registry import open_repository
+from foretell.merges.comments import summarize_outcomes
+from foretell.merges.finder import MergeFinder
+from foretell.merges.records import RecordSigner
+from foretell.merges.run import ApplyRun
+from foretell.merges.schedule import choose_apply_exit_code
+from foretell.merges.stacks import MergedRepository, StackApplier
 from foretell.system.settings import make_agent_settings, read_settings
-from foretell.terraform.apply.operations import RunControl
+from foretell.terraform.execution.operations import RunControl
 from foretell.terraform.local.settings import TerraformSettings
 from foretell.terraform.local.side import read_repository_key
 

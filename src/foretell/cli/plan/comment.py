@@ -189,6 +189,6 @@ def _prepare_record(
     agent_settings = make_agent_settings(settings, trusted=False)
     if not agent_settings.get(TerraformSettings).plan_key:
         return None
-    from foretell.apply.plan_record import prepare_plan_record  # slow to import
+    from foretell.merges.plan_record import prepare_plan_record  # slow to import
 
     return prepare_plan_record(report, job.ref, scope, agent_settings, passed=passed)

@@ -5,6 +5,7 @@ from collections import Counter
 from collections.abc import Iterator, Mapping
 from typing import Any
 
+from foretell.errors import NotRenderable
 from foretell.kubernetes.argocd.application import RESOURCES_FINALIZER
 from foretell.kubernetes.argocd.clusters import has_cluster_generator
 from foretell.kubernetes.argocd.generators import GeneratorRunner, list_kinds
@@ -12,7 +13,7 @@ from foretell.kubernetes.argocd.parameters import Parameters, SetTemplates
 from foretell.kubernetes.argocd.steps import StepContext, map_together
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.objects import RenderResult, YamlDocument
-from foretell.kubernetes.sources.specs import ApplicationSet, NotRenderable, RenderGap
+from foretell.kubernetes.sources.specs import ApplicationSet, RenderGap
 from foretell.model.context import merge_config
 from foretell.text.yaml import dump
 

@@ -6,7 +6,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 from itertools import chain, islice
 
-from foretell.errors import AgentRejected
+from foretell.errors import AgentRejected, NotRenderable
 from foretell.kubernetes.argocd.clusters import generate_from_clusters
 from foretell.kubernetes.argocd.git_generator import generate_from_git
 from foretell.kubernetes.argocd.parameters import (
@@ -18,7 +18,7 @@ from foretell.kubernetes.argocd.parameters import (
 from foretell.kubernetes.argocd.steps import map_together
 from foretell.kubernetes.helm.render import merge_values
 from foretell.kubernetes.sources.fields import Fields
-from foretell.kubernetes.sources.specs import ArgoCluster, NotRenderable
+from foretell.kubernetes.sources.specs import ArgoCluster
 from foretell.text.yaml import load_plain_values
 
 _MAX_APPLICATIONS = 1000

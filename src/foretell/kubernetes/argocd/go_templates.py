@@ -12,9 +12,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from foretell.errors import AgentRejected
+from foretell.errors import AgentRejected, NotRenderable
 from foretell.kubernetes.sources.fields import Fields
-from foretell.kubernetes.sources.specs import NotRenderable
 
 GO_TEMPLATE_CHART = Path(__file__).with_name("go_template")
 _COMMENT = re.compile(r"(?s)\{\{(?:-\s)?/\*.*?\*/(?:\s-)?\}\}")

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from typing import Any
 
-from foretell.errors import AgentRejected
+from foretell.errors import AgentRejected, NotRenderable
 from foretell.kubernetes.argocd.environment import BuildEnvironment
 from foretell.kubernetes.argocd.patterns import WILDCARD, list_candidates, matches_path
 from foretell.kubernetes.argocd.repository import is_pinned
@@ -18,7 +18,6 @@ from foretell.kubernetes.sources.specs import (
     ArgoSource,
     Assignment,
     GitPath,
-    NotRenderable,
     Release,
     RemoteChart,
     RemoteFile,

@@ -5,8 +5,8 @@ import re
 from collections.abc import Iterator, Sequence
 from fnmatch import fnmatchcase
 
+from foretell.errors import NotRenderable
 from foretell.kubernetes.sources.folders import RepositoryReader
-from foretell.kubernetes.sources.specs import NotRenderable
 from foretell.system.tree import list_entries
 
 WILDCARD = re.compile(r"[*?\[]")

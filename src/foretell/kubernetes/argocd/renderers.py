@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 from foretell.engine.agent.errors import RendererError
-from foretell.errors import AgentRejected
+from foretell.errors import AgentRejected, NotRenderable
 from foretell.kubernetes.argocd import go_templates
 from foretell.kubernetes.argocd.application_set import (
     generate_applications,
@@ -37,7 +37,6 @@ from foretell.kubernetes.sources.specs import (
     ApplicationSet,
     ArgoSource,
     GitPath,
-    NotRenderable,
     RemoteChart,
     RenderGap,
 )

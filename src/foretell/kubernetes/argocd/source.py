@@ -10,7 +10,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from fnmatch import fnmatchcase
 
-from foretell.errors import AgentRejected, ForetellError
+from foretell.errors import AgentRejected, ForetellError, NotRenderable
 from foretell.kubernetes.argocd.allow_lists import SOURCE, describe_undeclared
 from foretell.kubernetes.argocd.directory import read_directory
 from foretell.kubernetes.argocd.environment import UNKNOWN_REVISION, BuildEnvironment
@@ -26,7 +26,6 @@ from foretell.kubernetes.sources.objects import YamlDocument
 from foretell.kubernetes.sources.specs import (
     ArgoSource,
     GitPath,
-    NotRenderable,
     RemoteChart,
     RenderGap,
     SourceSpec,

@@ -8,15 +8,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, TypeVar
 
+from foretell.errors import NotRenderable
 from foretell.kubernetes.argocd.go_templates import GoTemplateJob
 from foretell.kubernetes.sources.folders import RepositoryReader
-from foretell.kubernetes.sources.specs import (
-    GitPath,
-    NotRenderable,
-    RemoteChart,
-    RemoteFile,
-    RenderGap,
-)
+from foretell.kubernetes.sources.specs import GitPath, RemoteChart, RemoteFile, RenderGap
 from foretell.system.reads import Reads
 
 T = TypeVar("T")

@@ -9,7 +9,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
-from foretell.errors import AgentRejected
+from foretell.errors import AgentRejected, NotRenderable
 from foretell.kubernetes.argocd import allow_lists
 from foretell.kubernetes.argocd.application import GENERATE_PATHS
 from foretell.kubernetes.argocd.clusters import has_cluster_generator
@@ -29,7 +29,6 @@ from foretell.kubernetes.sources.specs import (
     ArgoSource,
     DeploySpec,
     GitPath,
-    NotRenderable,
     RemoteChart,
     RenderGap,
 )

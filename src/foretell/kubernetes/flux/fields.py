@@ -1,9 +1,10 @@
 """The allow-lists of Flux 2.9 and the Flux Operator 0.58."""
 
+from foretell.errors import NotRenderable
 from foretell.kubernetes.sources.allow_lists import AllowList
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.objects import RenderedObject
-from foretell.kubernetes.sources.specs import NotRenderable, UndeclaredField
+from foretell.kubernetes.sources.specs import UndeclaredField
 
 _NAME = AllowList("name")
 _REFERENCE = AllowList("kind name namespace", irrelevant="apiVersion")

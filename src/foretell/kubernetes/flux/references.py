@@ -7,11 +7,11 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import Self
 
-from foretell.errors import AgentRejected, ForetellError
+from foretell.errors import AgentRejected, ForetellError, NotRenderable
 from foretell.kubernetes.flux.fields import read_spec
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.objects import RenderedObject
-from foretell.kubernetes.sources.specs import Artifact, GitPath, NotRenderable
+from foretell.kubernetes.sources.specs import Artifact, GitPath
 from foretell.text.nested import find_maps, find_strings, get_field, get_map
 
 SECRET_KINDS = ("Secret", "SealedSecret", "ExternalSecret")

@@ -11,7 +11,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from foretell.errors import AgentRejected
+from foretell.errors import AgentRejected, NotRenderable
 from foretell.kubernetes.diff.identity import read_group_kind
 from foretell.kubernetes.flux.fields import read_spec
 from foretell.kubernetes.flux.translate import make_deploy_spec
@@ -22,7 +22,7 @@ from foretell.kubernetes.sources.objects import (
     YamlDocument,
     parse_objects,
 )
-from foretell.kubernetes.sources.specs import DeploySpec, NotRenderable, RenderGap, ResourceSet
+from foretell.kubernetes.sources.specs import DeploySpec, RenderGap, ResourceSet
 from foretell.text.nested import get_field, get_map
 from foretell.text.yaml import dump
 

@@ -4,7 +4,7 @@ import re
 from collections.abc import Sequence
 from dataclasses import replace
 
-from foretell.errors import AgentRejected
+from foretell.errors import AgentRejected, NotRenderable
 from foretell.kubernetes.flux.data import (
     ENCRYPTED,
     ObjectData,
@@ -19,7 +19,6 @@ from foretell.kubernetes.sources.remotes import parse_remote
 from foretell.kubernetes.sources.specs import (
     DeploySpec,
     Folder,
-    NotRenderable,
     Placeholder,
     SourceSpec,
     Variables,

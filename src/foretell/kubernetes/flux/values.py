@@ -5,14 +5,14 @@ from copy import deepcopy
 from dataclasses import dataclass, field
 from typing import Any
 
-from foretell.errors import AgentRejected
+from foretell.errors import AgentRejected, NotRenderable
 from foretell.kubernetes.flux.data import ENCRYPTED, ObjectData, read_data
 from foretell.kubernetes.flux.references import ReferenceResolver
 from foretell.kubernetes.helm.chart import check_value_count
 from foretell.kubernetes.helm.render import merge_values
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.set_values import escape_value, set_values
-from foretell.kubernetes.sources.specs import NotRenderable, Placeholder, find_placeholders
+from foretell.kubernetes.sources.specs import Placeholder, find_placeholders
 
 
 @dataclass(slots=True)

@@ -5,7 +5,13 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Mapp
 from dataclasses import dataclass, field, replace
 from typing import Any, TypeVar
 
-from foretell.errors import AgentRejected, AgentUnavailable, AmbiguousYaml, ForetellError
+from foretell.errors import (
+    AgentRejected,
+    AgentUnavailable,
+    AmbiguousYaml,
+    ForetellError,
+    NotRenderable,
+)
 from foretell.kubernetes.diff.effects import DeletedScope
 from foretell.kubernetes.diff.releases import ChartVersion, ReleaseObjects
 from foretell.kubernetes.flux.references import FluxReference
@@ -19,7 +25,6 @@ from foretell.kubernetes.sources.reading import read_objects
 from foretell.kubernetes.sources.rendering import RenderContext, check_render_size
 from foretell.kubernetes.sources.specs import (
     DeploySpec,
-    NotRenderable,
     Placeholder,
     Release,
     RemoteChart,

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from foretell.errors import AgentRejected, AmbiguousYaml, ForetellError
+from foretell.errors import AgentRejected, AmbiguousYaml, ForetellError, NotRenderable
 from foretell.kubernetes.argocd import owner as argo_rules
 from foretell.kubernetes.argocd import translate as argo
 from foretell.kubernetes.diff.identity import GroupKind
@@ -19,7 +19,6 @@ from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.specs import (
     DeploySpec,
     FluxCheck,
-    NotRenderable,
     RenderGap,
     UndeclaredField,
     find_placeholders,

@@ -7,6 +7,7 @@ from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 
+from foretell.errors import NotRenderable
 from foretell.kubernetes.argocd.clusters import add_clusters
 from foretell.kubernetes.diff.releases import APPLY, ReleaseObjects
 from foretell.kubernetes.flux.references import FluxReference, can_be_referenced
@@ -22,7 +23,7 @@ from foretell.kubernetes.gitops.readers import SPEC_READERS, OwnerReading, read_
 from foretell.kubernetes.inputs import encode
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.rendering import RenderContext, check_render_size
-from foretell.kubernetes.sources.specs import DeploySpec, Folder, NotRenderable, RenderGap
+from foretell.kubernetes.sources.specs import DeploySpec, Folder, RenderGap
 from foretell.model.digest import digest
 
 _Key = tuple[str, str]

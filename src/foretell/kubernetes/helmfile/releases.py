@@ -11,7 +11,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, Self
 
-from foretell.errors import AgentRejected
+from foretell.errors import AgentRejected, NotRenderable
 from foretell.kubernetes.diff.releases import HELM, Deployer, ReleaseObjects
 from foretell.kubernetes.helm.render import merge_values
 from foretell.kubernetes.helmfile.cli import Build
@@ -27,7 +27,6 @@ from foretell.kubernetes.sources.specs import (
     DeploySpec,
     Folder,
     GitPath,
-    NotRenderable,
     Release,
     RemoteChart,
     RenderGap,

@@ -11,14 +11,13 @@ from typing import Any
 
 from foretell.engine.agent.errors import RendererError, mask_quoted_secrets
 from foretell.engine.agent.interface import AgentTools
-from foretell.errors import AgentRejected
+from foretell.errors import AgentRejected, NotRenderable
 from foretell.kubernetes.helm.client import GO_MEMORY_ENV, MAX_MEMORY_BYTES, MAX_OUTPUT_BYTES
 from foretell.kubernetes.inputs import read_input
 from foretell.kubernetes.jsonnet import child, tanka
 from foretell.kubernetes.jsonnet.program import JsonnetProgram
 from foretell.kubernetes.jsonnet.source import JsonnetSource
 from foretell.kubernetes.sources.objects import RenderResult, YamlDocument
-from foretell.kubernetes.sources.specs import NotRenderable
 from foretell.model.digest import digest
 from foretell.secrets.names import SecretNames
 from foretell.system.process import CompletedProcess, Limits, ProcessError, TimedOut, run

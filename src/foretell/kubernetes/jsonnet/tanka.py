@@ -6,11 +6,10 @@ from collections.abc import Iterator, Mapping
 from hashlib import sha256
 from typing import Any
 
-from foretell.errors import AgentRejected
+from foretell.errors import AgentRejected, NotRenderable
 from foretell.kubernetes.jsonnet.source import JsonnetVariable
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.folders import RepositoryReader
-from foretell.kubernetes.sources.specs import NotRenderable
 from foretell.model.context import merge_config
 from foretell.text.nested import describe_type, get_dotted
 from foretell.text.paths import list_parents

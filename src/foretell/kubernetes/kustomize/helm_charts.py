@@ -4,8 +4,9 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 from typing import Any
 
+from foretell.errors import NotRenderable
 from foretell.kubernetes.sources.fields import Fields
-from foretell.kubernetes.sources.specs import GitPath, NotRenderable, Release, RemoteChart
+from foretell.kubernetes.sources.specs import GitPath, Release, RemoteChart
 from foretell.text.yaml import check_key_case
 
 _FIELDS = (

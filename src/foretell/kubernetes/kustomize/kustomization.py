@@ -12,7 +12,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
-from foretell.errors import AgentRejected
+from foretell.errors import AgentRejected, NotRenderable
 from foretell.kubernetes.kustomize.helm_charts import ChartNamespaces, read_helm_chart
 from foretell.kubernetes.kustomize.overrides import apply_overrides
 from foretell.kubernetes.sources.artifacts import ArtifactFiles
@@ -23,7 +23,6 @@ from foretell.kubernetes.sources.remotes import Remote, parse_remote
 from foretell.kubernetes.sources.specs import (
     Folder,
     GitPath,
-    NotRenderable,
     Release,
     RemoteChart,
     RemoteFile,

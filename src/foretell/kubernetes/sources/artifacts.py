@@ -12,9 +12,9 @@ from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path
 
-from foretell.errors import AgentRejected
+from foretell.errors import AgentRejected, NotRenderable
 from foretell.kubernetes.inputs import read_input
-from foretell.kubernetes.sources.specs import Artifact, GitPath, NotRenderable
+from foretell.kubernetes.sources.specs import Artifact, GitPath
 from foretell.system.reads import Reads
 from foretell.system.tree import link_or_copy, list_entries
 from foretell.text.paths import list_parents

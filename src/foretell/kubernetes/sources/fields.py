@@ -4,8 +4,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any, TypeVar
 
-from foretell.errors import AgentRejected
-from foretell.kubernetes.sources.specs import NotRenderable
+from foretell.errors import AgentRejected, NotRenderable
 from foretell.text.yaml import load_plain_values
 
 T = TypeVar("T")

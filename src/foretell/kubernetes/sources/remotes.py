@@ -5,15 +5,10 @@ from contextlib import suppress
 from dataclasses import replace
 from urllib.parse import parse_qsl
 
-from foretell.errors import InvalidRequest
+from foretell.errors import InvalidRequest, NotRenderable
 from foretell.kubernetes.helm.config import ChartReference
 from foretell.kubernetes.sources.config import FolderConfig
-from foretell.kubernetes.sources.specs import (
-    GitPath,
-    NotRenderable,
-    RemoteChart,
-    RemoteFile,
-)
+from foretell.kubernetes.sources.specs import GitPath, RemoteChart, RemoteFile
 from foretell.text.urls import HTTP_SCHEMES, Url, parse_url_or_path, to_git_syntax
 
 _PINNED = re.compile(r"[0-9a-f]{7,64}|v?\d+\.\d+\.\d[\w.+-]*|refs/tags/[\w./+-]+")

@@ -6,7 +6,6 @@ from enum import StrEnum
 from typing import Any, Protocol
 
 from foretell.errors import AgentRejected
-from foretell.errors import NotRenderable as NotRenderable
 from foretell.kubernetes.diff.releases import APPLY, Deployer
 
 

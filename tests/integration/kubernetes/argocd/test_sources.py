@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from foretell.errors import AgentRejected, ForetellError
+from foretell.errors import AgentRejected, ForetellError, NotRenderable
 from foretell.kubernetes.argocd.source import ResolvedSource, resolve_source
 from foretell.kubernetes.argocd.translate import read_application
 from foretell.kubernetes.jsonnet.source import JsonnetSource
@@ -18,7 +18,6 @@ from foretell.kubernetes.sources.specs import (
     DeploySpec,
     Folder,
     GitPath,
-    NotRenderable,
     Release,
     RemoteChart,
     RemoteFile,

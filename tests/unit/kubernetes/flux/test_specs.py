@@ -5,13 +5,13 @@ from typing import Any
 
 import pytest
 
-from foretell.errors import AgentRejected
+from foretell.errors import AgentRejected, NotRenderable
 from foretell.kubernetes.flux.references import list_paths
 from foretell.kubernetes.flux.releases import read_helm_release
 from foretell.kubernetes.flux.translate import read_kustomization
 from foretell.kubernetes.sources.objects import RenderedObject, YamlDocument
 from foretell.kubernetes.sources.reading import read_objects
-from foretell.kubernetes.sources.specs import DeploySpec, NotRenderable, Release, UndeclaredField
+from foretell.kubernetes.sources.specs import DeploySpec, Release, UndeclaredField
 from tests.canary import assert_absent
 from tests.real.gitops import CANARY, URL, manifest
 

@@ -13,13 +13,13 @@ from typing import Any
 import pytest
 from msgspec import structs
 
-from foretell.apply.merges import MergeFinder
-from foretell.apply.records import PlanRecord, RecordSigner
-from foretell.apply.run import ApplyRun
-from foretell.apply.schedule import ShownPlan, StackProgress, StackState
-from foretell.apply.stacks import ComparedStacks, describe_result
 from foretell.errors import Forbidden
 from foretell.forges.history import BranchTip
+from foretell.merges.finder import MergeFinder
+from foretell.merges.records import PlanRecord, RecordSigner
+from foretell.merges.run import ApplyRun
+from foretell.merges.schedule import ShownPlan, StackProgress, StackState
+from foretell.merges.stacks import ComparedStacks, describe_result
 from foretell.model.pull_request import (
     CommentReaction,
     MergedPullRequest,
@@ -28,9 +28,9 @@ from foretell.model.pull_request import (
     ReviewState,
     Vote,
 )
-from foretell.terraform.apply.approved import ApplyPermit
-from foretell.terraform.apply.operations import Operation
-from foretell.terraform.apply.result import ErrorKind, RunError, RunnerStep, make_result
+from foretell.terraform.execution.approved import ApplyPermit
+from foretell.terraform.execution.operations import Operation
+from foretell.terraform.execution.result import ErrorKind, RunError, RunnerStep, make_result
 from foretell.terraform.plan.fingerprint import PlanDigests
 from foretell.terraform.terragrunt.copy import EXCLUDED
 

@@ -20,17 +20,17 @@ from foretell.model.verdict import Verdict
 from foretell.system.agent_settings import AgentSettings
 from foretell.system.confinement import Confinement
 from foretell.system.scratch import make_program_tmp_dir, make_staging_dir
-from foretell.terraform.apply.masking import Masker
-from foretell.terraform.apply.operations import (
+from foretell.terraform.cli import TerraformCli
+from foretell.terraform.driver import ERRORED_STATE, Terraform
+from foretell.terraform.execution.masking import Masker
+from foretell.terraform.execution.operations import (
     RootModule,
     RunControl,
     RunFailed,
     Runner,
     RunRequest,
 )
-from foretell.terraform.apply.result import ErrorKind, RunError, RunResult, make_result
-from foretell.terraform.cli import TerraformCli
-from foretell.terraform.driver import ERRORED_STATE, Terraform
+from foretell.terraform.execution.result import ErrorKind, RunError, RunResult, make_result
 from foretell.terraform.fingerprints import load_fingerprint
 from foretell.terraform.hcl import format_backend_config
 from foretell.terraform.installation import read_backend, read_installation, read_lineage

@@ -2,7 +2,7 @@
 
 import pytest
 
-from foretell.terraform.apply.masking import Masker
+from foretell.terraform.execution.masking import Masker
 from foretell.terraform.plan.redaction import MaskingRules
 from tests.unit.terraform.plan.plan_samples import SECRET, change, plan
 

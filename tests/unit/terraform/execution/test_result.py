@@ -6,7 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from foretell.errors import InvalidRequest
-from foretell.terraform.apply.result import (
+from foretell.terraform.execution.result import (
     ApplyCounts,
     Drift,
     ErrorKind,

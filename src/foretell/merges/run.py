@@ -7,11 +7,14 @@ from functools import partial
 from secrets import token_hex
 from typing import Final, TypeVar
 
-from foretell.apply.approvals import make_code
-from foretell.apply.comments import WaitingPlan, format_plan_comment, format_progress_comment
-from foretell.apply.merges import Merge
-from foretell.apply.records import ApplyRecord, FailedApply
-from foretell.apply.schedule import (
+from foretell.errors import ForetellError
+from foretell.forges.comment import CommentWriter
+from foretell.forges.pipeline import RepositoryClient, retry_request
+from foretell.merges.approvals import make_code
+from foretell.merges.comments import WaitingPlan, format_plan_comment, format_progress_comment
+from foretell.merges.finder import Merge
+from foretell.merges.records import ApplyRecord, FailedApply
+from foretell.merges.schedule import (
     ShownPlan,
     StackProgress,
     StackState,
@@ -19,13 +22,10 @@ from foretell.apply.schedule import (
     merge_graphs,
     sort_stacks,
 )
-from foretell.apply.stacks import MergedTarget
-from foretell.errors import ForetellError
-from foretell.forges.comment import CommentWriter
-from foretell.forges.pipeline import RepositoryClient, retry_request
+from foretell.merges.stacks import MergedTarget
 from foretell.model.digest import digest
 from foretell.report.markdown.comment import COMMENT_LIMIT, MARKER_LENGTH
-from foretell.terraform.apply.approved import ApplyPermit
+from foretell.terraform.execution.approved import ApplyPermit
 from foretell.terraform.plan.fingerprint import PlanDigests, digest_plan
 from foretell.terraform.plan.hash import EMPTY_HASH
 from foretell.text.wording import join_names

@@ -4,7 +4,7 @@ import re
 from collections.abc import Callable, Sequence
 from typing import Final
 
-from foretell.terraform.apply.result import MAX_TAIL_BYTES, ApplyCounts, Drift, PlanSummary
+from foretell.terraform.execution.result import MAX_TAIL_BYTES, ApplyCounts, Drift, PlanSummary
 from foretell.terraform.plan.counts import MAX_RESOURCES
 from foretell.terraform.plan.hash import hash_plan
 from foretell.terraform.plan.plan import Change, ParsedPlan

@@ -7,13 +7,6 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
-from foretell.apply.schedule import (
-    Graph,
-    ShownPlan,
-    StackProgress,
-    StackState,
-    name_stacks,
-)
 from foretell.discovery.revisions import (
     RepositoryOrigin,
     RepositoryRevision,
@@ -27,6 +20,13 @@ from foretell.engine.agent.errors import mask_errors
 from foretell.engine.in_memory import PlanRunner
 from foretell.engine.validate import PolicyGate
 from foretell.errors import AgentError, ForetellError, InvalidRequest
+from foretell.merges.schedule import (
+    Graph,
+    ShownPlan,
+    StackProgress,
+    StackState,
+    name_stacks,
+)
 from foretell.model.context import DispatchContext, Source
 from foretell.model.inventory import Policy
 from foretell.model.plan import PlanRequest, PlanStatus
@@ -35,7 +35,8 @@ from foretell.model.verdict import Verdict
 from foretell.secrets.names import get_name_patterns
 from foretell.system.sources import Sources
 from foretell.system.tree import safe_join
-from foretell.terraform.apply.approved import (
+from foretell.terraform.driver import EXIT_CODE_CHANGES
+from foretell.terraform.execution.approved import (
     ApplyOutcome,
     ApplyPermit,
     ApprovedApply,
@@ -43,11 +44,10 @@ from foretell.terraform.apply.approved import (
     UnapprovedPlan,
     apply_approved,
 )
-from foretell.terraform.apply.masking import Masker
-from foretell.terraform.apply.operations import Operation, RunControl, RunRequest
-from foretell.terraform.apply.result import ErrorKind, RunnerStep, RunResult
-from foretell.terraform.apply.summary import describe_apply_counts
-from foretell.terraform.driver import EXIT_CODE_CHANGES
+from foretell.terraform.execution.masking import Masker
+from foretell.terraform.execution.operations import Operation, RunControl, RunRequest
+from foretell.terraform.execution.result import ErrorKind, RunnerStep, RunResult
+from foretell.terraform.execution.summary import describe_apply_counts
 from foretell.terraform.graph.expressions import is_known
 from foretell.terraform.local.agent import TerraformAgent
 from foretell.terraform.local.runs import StackRunner

@@ -13,8 +13,9 @@ from msgspec import structs
 
 from foretell.errors import InvalidRequest
 from foretell.system.process import search_path
-from foretell.terraform.apply.masking import Masker, find_sensitive_strings
-from foretell.terraform.apply.operations import (
+from foretell.terraform.driver import AUTOMATION_ENV
+from foretell.terraform.execution.masking import Masker, find_sensitive_strings
+from foretell.terraform.execution.operations import (
     Operation,
     RootModule,
     RunControl,
@@ -22,8 +23,7 @@ from foretell.terraform.apply.operations import (
     Runner,
     RunRequest,
 )
-from foretell.terraform.apply.result import ErrorKind, Image, RunResult, make_result
-from foretell.terraform.driver import AUTOMATION_ENV
+from foretell.terraform.execution.result import ErrorKind, Image, RunResult, make_result
 from foretell.terraform.graph.configuration import CONFIGURATION_SUFFIXES
 from foretell.terraform.plan.redaction import MaskingRules, list_child_objects
 from foretell.terraform.plan_key import read_key_file

@@ -8,16 +8,16 @@ from pathlib import Path
 
 import pytest
 
-from foretell.apply.approvals import (
+from foretell.merges.approvals import (
     Approvals,
     Discussion,
     read_approvals,
     select_unfinished,
 )
-from foretell.apply.comments import WaitingPlan, format_plan_comment, format_progress_comment
-from foretell.apply.plan_record import _digest_stacks, attach_plan_record
-from foretell.apply.records import ApplyRecord, Approval, PlanRecord, RecordSigner
-from foretell.apply.schedule import (
+from foretell.merges.comments import WaitingPlan, format_plan_comment, format_progress_comment
+from foretell.merges.plan_record import _digest_stacks, attach_plan_record
+from foretell.merges.records import ApplyRecord, Approval, PlanRecord, RecordSigner
+from foretell.merges.schedule import (
     ShownPlan,
     StackProgress,
     StackState,

@@ -5,9 +5,9 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Final
 
-from foretell.apply.approvals import make_code
-from foretell.apply.records import ApplyRecord, Approval, RecordSigner, measure_record
-from foretell.apply.schedule import ShownPlan, StackProgress, StackState
+from foretell.merges.approvals import make_code
+from foretell.merges.records import ApplyRecord, Approval, RecordSigner, measure_record
+from foretell.merges.schedule import ShownPlan, StackProgress, StackState
 from foretell.model.pull_request import Vote
 from foretell.model.result import abbreviate_plan_hashes
 from foretell.report.markdown.escape import escape_inline, format_code_block, truncate_lines

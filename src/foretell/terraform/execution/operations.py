@@ -16,8 +16,9 @@ from msgspec.structs import replace
 from foretell.errors import InvalidRequest
 from foretell.system.confinement import Confinement
 from foretell.system.process import Supervisor
-from foretell.terraform.apply.masking import Masker
-from foretell.terraform.apply.result import (
+from foretell.terraform.driver import ERRORED_STATE, CommandFailed, Terraform, make_apply_limits
+from foretell.terraform.execution.masking import Masker
+from foretell.terraform.execution.result import (
     ApplyCounts,
     ErrorKind,
     RunError,
@@ -26,13 +27,12 @@ from foretell.terraform.apply.result import (
     Runtime,
     make_result,
 )
-from foretell.terraform.apply.summary import (
+from foretell.terraform.execution.summary import (
     describe_deletions,
     parse_change_counts,
     summarize_drift,
     summarize_plan,
 )
-from foretell.terraform.driver import ERRORED_STATE, CommandFailed, Terraform, make_apply_limits
 from foretell.terraform.installation import read_previous_outputs
 from foretell.terraform.plan.counts import describe_counts
 from foretell.terraform.plan.hash import EMPTY_HASH

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Final
 
-from foretell.apply.records import ApplyRecord, Approval, PlanRecord, RecordSigner
+from foretell.merges.records import ApplyRecord, Approval, PlanRecord, RecordSigner
 from foretell.model.digest import digest
 from foretell.model.pull_request import (
     CommentReaction,

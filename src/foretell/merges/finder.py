@@ -12,13 +12,13 @@ from datetime import datetime
 from functools import partial
 from typing import Final
 
-from foretell.apply.approvals import Approvals, Discussion, read_approvals, select_unfinished
-from foretell.apply.records import RecordSigner
-from foretell.apply.schedule import Graph, StackProgress, StackState, list_reachable
-from foretell.apply.stacks import ComparedStacks, MergedRepository, MergedTarget
 from foretell.errors import InvalidRequest
 from foretell.forges.history import BranchTip, MergeHistory
 from foretell.forges.pipeline import retry_request
+from foretell.merges.approvals import Approvals, Discussion, read_approvals, select_unfinished
+from foretell.merges.records import RecordSigner
+from foretell.merges.schedule import Graph, StackProgress, StackState, list_reachable
+from foretell.merges.stacks import ComparedStacks, MergedRepository, MergedTarget
 from foretell.model.pull_request import CommentReaction, MergedPullRequest
 from foretell.system.git.changes import (
     find_merge_base,

@@ -5,10 +5,10 @@ from contextlib import suppress
 from functools import partial
 from pathlib import Path
 
-from foretell.apply.records import PlanRecord, RecordSigner, measure_record, shrink_record
-from foretell.apply.schedule import name_stacks
 from foretell.errors import InvalidRequest
 from foretell.forges.pipeline import AttachRecord
+from foretell.merges.records import PlanRecord, RecordSigner, measure_record, shrink_record
+from foretell.merges.schedule import name_stacks
 from foretell.model.commit import CommitReport
 from foretell.model.plan import CommitRef
 from foretell.model.rollup import InvocationState

@@ -1,6 +1,6 @@
 """Summaries have addresses, actions and counts, within their limits."""
 
-from foretell.terraform.apply.summary import describe_deletions, summarize_drift, summarize_plan
+from foretell.terraform.execution.summary import describe_deletions, summarize_drift, summarize_plan
 from tests.unit.terraform.plan.plan_samples import KEY, change, output, plan
 
 
