@@ -87,6 +87,10 @@ class RepositoryOrigin:
         url = parse_url(self.url)
         return (posixpath.basename(url.repository) if url else "") or self.folder_name
 
+    def choose_branch(self, settings: DiscoveryModel) -> str | None:
+        """Return the branch that changes are merged into, or None for `main` and `master`."""
+        return settings.branch or (None if self.branch in ("", "main", "master") else self.branch)
+
 
 @dataclass(frozen=True, slots=True)
 class RevisionInventories:
@@ -261,7 +265,7 @@ def discover_repository(
 ) -> DiscoveredRepository:
     """Find the targets in all revisions of `files`."""
     found = discover(files, origin.name, origin.url, settings)
-    branch = settings.branch or (None if origin.branch in ("", "main", "master") else origin.branch)
+    branch = origin.choose_branch(settings)
     settings = settings.model_copy(update={"repo_aliases": found.repo_aliases, "branch": branch})
     questions = [*found.questions, *_ask_about_terraform(files, found.targets, settings)]
     questions += _ask_about_workspaces(files, found.targets, settings)

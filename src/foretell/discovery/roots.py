@@ -6,99 +6,15 @@ exists in only one of the revisions. So it's never planned on its own, with the 
 
 import posixpath
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Iterable, Iterator, Sequence
 
-from foretell.discovery.aliases import FLUX_SYSTEM, RepositoryAliases
+from foretell.discovery.graph import Reach, SourceGraph, ValuesFiles
 from foretell.discovery.layout import RepositoryLayout, is_skipped
 from foretell.discovery.names import is_in_environments_folder, is_shared, read_names
 from foretell.discovery.questions import Question, ask_if_deployed
-from foretell.discovery.references import GitOpsObject, has_field
+from foretell.discovery.references import has_field
 from foretell.kubernetes.sources.files import is_within
-from foretell.text.paths import find_reachable, list_parents
-
-ValuesFiles = Mapping[str, Sequence[str]]
-"""The values files of each chart that isn't a subchart or a library."""
-
-
-@dataclass(frozen=True, slots=True)
-class Reach:
-    """What a path leads to. `deployed` are the paths that its objects name, at any depth."""
-
-    paths: frozenset[str]
-    deployed: frozenset[str]
-
-
-class ReferenceGraph:
-    """Follows a path to its parts, and to what its Flux, Argo CD and helmfile objects deploy."""
-
-    def __init__(
-        self, layout: RepositoryLayout, aliases: RepositoryAliases, values_files: ValuesFiles
-    ) -> None:
-        self._layout, self._aliases, self._values_files = layout, aliases, values_files
-        self._parts: dict[str, list[str]] = {}
-        self._deployed = {
-            file: set(self._find_deployed_paths(file))
-            for file in (*layout.gitops_objects, *layout.helmfiles.paths)
-        }
-
-    def _find_deployed_paths(self, file: str) -> Iterator[str]:
-        layout = self._layout
-        for pattern in layout.helmfiles.paths.get(file, ()):
-            yield from filter(None, layout.files.find(pattern))
-        chart = layout.find_chart(file)
-        values_files = () if chart is None else self._values_files.get(chart, ())
-        for item in layout.gitops_objects.get(file, ()):
-            if self._aliases.may_use_this_repository(item):
-                yield from layout.find_deployed_paths(file, item, values_files)
-
-    def list_objects(self, path: str) -> list[GitOpsObject]:
-        """Return the Flux and Argo CD objects that are rendered with a path."""
-        objects = self._layout.gitops_objects
-        return [item for part in self.list_parts(path) for item in objects.get(part, ())]
-
-    def list_parts(self, path: str) -> set[str]:
-        """Return the path and everything that is rendered with it, without what that deploys."""
-        return find_reachable(path, self._get_parts)
-
-    def find_reach(self, path: str) -> Reach:
-        """Return everything that the path leads to."""
-        paths = find_reachable(path, self._list_neighbors)
-        deployed = (other for file in paths for other in self._deployed.get(file, ()))
-        return Reach(frozenset(paths), frozenset(deployed))
-
-    def list_deployed(self, path: str) -> set[str]:
-        """Return what the objects in this path deploy directly."""
-        return {other for part in self.list_parts(path) for other in self._deployed.get(part, ())}
-
-    def _list_neighbors(self, path: str) -> Iterable[str]:
-        return *self._get_parts(path), *self._deployed.get(path, ())
-
-    def _get_parts(self, path: str) -> list[str]:
-        if path not in self._parts:
-            self._parts[path] = list(self._layout.list_parts(path))
-        return self._parts[path]
-
-    def find_flux_clusters(self) -> list[str]:
-        """Return the folders that Flux is bootstrapped with, which deploy themselves."""
-        layout, folders = self._layout, set[str]()
-        for file in layout.files.files:
-            if f"/{file}".endswith(f"/{FLUX_SYSTEM}/gotk-sync.yaml") and not is_skipped(file):
-                folders.add(posixpath.dirname(posixpath.dirname(file)))
-        for file, objects in layout.gitops_objects.items():
-            if not is_skipped(file) and layout.find_chart(file) is None:
-                for item in objects:
-                    folders.update(self._list_synced_folders(file, item))
-        bases = {part for folder in folders for part in self.list_parts(folder) - {folder}}
-        return sorted(folders - bases)
-
-    def _list_synced_folders(self, file: str, item: GitOpsObject) -> list[str]:
-        """Return the folders of a cluster, if this is the object that Flux starts from."""
-        if item.kind == "FluxInstance":
-            return list(self._layout.find_deployed_paths(file, item))
-        if (item.kind, item.name) == ("Kustomization", FLUX_SYSTEM):
-            return [path for path in self._deployed[file] if file in self.list_parts(path)]
-        return []
+from foretell.text.paths import list_parents
 
 
 class Roots:
@@ -108,7 +24,7 @@ class Roots:
     """
 
     def __init__(
-        self, layout: RepositoryLayout, graph: ReferenceGraph, values_files: ValuesFiles
+        self, layout: RepositoryLayout, graph: SourceGraph, values_files: ValuesFiles
     ) -> None:
         self._layout, self._graph, self._values_files = layout, graph, values_files
         self.paths: list[str] = []

@@ -12,6 +12,7 @@ from dataclasses import dataclass, replace
 from enum import StrEnum
 
 from foretell.discovery.aliases import RepositoryAliases
+from foretell.discovery.graph import SourceGraph
 from foretell.discovery.helmfiles import DEFAULT_ENVIRONMENT, read_helmfile_names
 from foretell.discovery.layout import RepositoryLayout, is_skipped
 from foretell.discovery.names import (
@@ -26,7 +27,7 @@ from foretell.discovery.names import (
 )
 from foretell.discovery.questions import Question
 from foretell.discovery.references import find_values
-from foretell.discovery.roots import ReferenceGraph, Roots, ValuesFiles, list_installable_charts
+from foretell.discovery.roots import Roots, list_installable_charts
 from foretell.discovery.values import EnvironmentFiles, find_values_files
 from foretell.inventory.load.schema import DiscoveryModel
 from foretell.kubernetes.renderers import find_file_renderer
@@ -82,15 +83,30 @@ class Discovery:
     questions: Sequence[Question]
 
 
-def discover(files: RepositoryFiles, name: str, url: str, settings: DiscoveryModel) -> Discovery:
-    """Find the targets of the repository called `name`. `url` is its git remote, or ""."""
+def build_graph(
+    files: RepositoryFiles, name: str, url: str, settings: DiscoveryModel
+) -> tuple[SourceGraph, RepositoryAliases]:
+    """Return the graph and the URLs of the repository called `name`, whose remote is `url`."""
     layout = RepositoryLayout(files)
     aliases = RepositoryAliases(layout, name, [*settings.repo_aliases, url])
     values_files = find_values_files(layout, list_installable_charts(layout))
-    graph = ReferenceGraph(layout, aliases, values_files)
+    return SourceGraph(layout, aliases, values_files), aliases
+
+
+def build_targets_at(
+    graph: SourceGraph, path: str, settings: DiscoveryModel
+) -> Iterator[DiscoveredTarget]:
+    """Yield the targets of a source, whether or not it's a root. They aren't named yet."""
+    return _TargetBuilder(graph, set(), settings).build(path)
+
+
+def discover(files: RepositoryFiles, name: str, url: str, settings: DiscoveryModel) -> Discovery:
+    """Find the targets of the repository called `name`. `url` is its git remote, or ""."""
+    graph, aliases = build_graph(files, name, url, settings)
+    layout, values_files = graph.layout, graph.values_files
     roots = Roots(layout, graph, values_files)
-    builder = _TargetBuilder(layout, graph, roots, settings)
-    targets = _keep_names_of_moved_targets(builder.build_all(values_files), files, graph)
+    builder = _TargetBuilder(graph, roots.deployed, settings)
+    targets = _keep_names_of_moved_targets(builder.build_all(roots), files, graph)
     targets = _name_targets(_share_cluster_secrets(targets, layout, graph), name)
     answered = [*settings.include, *settings.exclude]
     questions = [
@@ -106,29 +122,20 @@ def discover(files: RepositoryFiles, name: str, url: str, settings: DiscoveryMod
 class _TargetBuilder:
     """Builds the targets of each kind of root, and collects the questions about them."""
 
-    def __init__(
-        self,
-        layout: RepositoryLayout,
-        graph: ReferenceGraph,
-        roots: Roots,
-        settings: DiscoveryModel,
-    ) -> None:
-        self._layout, self._graph, self._roots, self._settings = layout, graph, roots, settings
-        self._files = layout.files
+    def __init__(self, graph: SourceGraph, deployed: set[str], settings: DiscoveryModel) -> None:
+        self._layout, self._graph, self._settings = graph.layout, graph, settings
+        self._files, self._deployed = graph.layout.files, deployed
         self.questions: list[Question] = []
 
-    def build_all(self, values_files: ValuesFiles) -> list[DiscoveredTarget]:
+    def build_all(self, all_roots: Roots) -> list[DiscoveredTarget]:
         """Return the targets of the roots, of the included paths and of Terraform folders."""
         layout, files, settings = self._layout, self._files, self._settings
-        roots = {path for path in self._roots.paths if not matches_any(path, settings.exclude)}
+        roots = {path for path in all_roots.paths if not matches_any(path, settings.exclude)}
         manifests = (roots & files.files).difference(layout.programs)
         included = {path for pattern in settings.include for path in files.find(pattern)}
-        targets = list(self._build_manifests(sorted(manifests - included)))
+        targets = list(self._build_manifests(sorted(manifests - included), all_roots))
         for path in sorted((roots - manifests) | included):
-            if path in layout.charts and path not in layout.kustomizations:
-                targets += self._build_chart(path, values_files.get(path, ()))
-            else:
-                targets += list(self._build_program(path)) or self._build_folder(path)
+            targets += self.build(path)
         for path in layout.helmfiles.roots:
             if not matches_any(path, settings.exclude):
                 targets += self._build_helmfile(path)
@@ -137,6 +144,12 @@ class _TargetBuilder:
             if not is_module and not matches_any(folder, settings.exclude):
                 targets += self._build_root_module(folder)
         return [*targets, *self._build_units()]
+
+    def build(self, path: str) -> Iterator[DiscoveredTarget]:
+        """Yield the targets of a chart, a program, a folder or a manifest."""
+        if path in self._layout.charts and path not in self._layout.kustomizations:
+            return self._build_chart(path, self._graph.values_files.get(path, ()))
+        return iter(list(self._build_program(path)) or self._build_folder(path))
 
     def _build_units(self) -> Iterator[DiscoveredTarget]:
         """Yield a target for each unit. Its last folder names it, as in `prod/eu-west-1/vpc`."""
@@ -179,9 +192,11 @@ class _TargetBuilder:
                     replace(x, path=target_path) for x in _make_targets(tool, stem, revisions)
                 )
 
-    def _build_manifests(self, manifests: Sequence[str]) -> Iterator[DiscoveredTarget]:
+    def _build_manifests(
+        self, manifests: Sequence[str], roots: Roots
+    ) -> Iterator[DiscoveredTarget]:
         """Yield a target for each outermost folder of plain manifests."""
-        layout, roots = self._layout, self._roots
+        layout = self._layout
         # The top of the repository also has unrelated files, so each manifest there is on its own.
         folders = set(map(posixpath.dirname, manifests)) - {""}
         folders = {folder for folder in folders if not is_within(folder, roots.deployed)}
@@ -288,7 +303,7 @@ class _TargetBuilder:
             file
             for file in candidates
             if not matches_any(file, self._settings.exclude)
-            and (file.startswith(f"{path}/") or not is_within(file, self._roots.deployed))
+            and (file.startswith(f"{path}/") or not is_within(file, self._deployed))
         ]
         split = EnvironmentFiles(self._files, path, candidates, self._settings.shared_values)
         self.questions += split.questions
@@ -328,7 +343,7 @@ def _find_manifest_folder(file: str, folders: set[str]) -> str:
 
 
 def _keep_names_of_moved_targets(
-    targets: Sequence[DiscoveredTarget], files: RepositoryFiles, graph: ReferenceGraph
+    targets: Sequence[DiscoveredTarget], files: RepositoryFiles, graph: SourceGraph
 ) -> list[DiscoveredTarget]:
     """Give a target that was only moved the same names in both revisions: the new ones."""
     only_once = [target for target in targets if len(files.list_revisions(target.path)) == 1]
@@ -352,7 +367,7 @@ def _keep_names_of_moved_targets(
 
 
 def _share_cluster_secrets(
-    targets: Sequence[DiscoveredTarget], layout: RepositoryLayout, graph: ReferenceGraph
+    targets: Sequence[DiscoveredTarget], layout: RepositoryLayout, graph: SourceGraph
 ) -> list[DiscoveredTarget]:
     """Give each target with a `clusters` generator the cluster Secrets of the targets without one.
 

@@ -296,6 +296,8 @@ class _PlanRun:
             phases=done.phases,
             is_affected=done.is_affected,
             changed_files=done.changed_files,
+            uses=done.uses,
+            lacks_only_owners=done.lacks_only_owners,
             verdicts=verdicts,
             results=self._record_results(invocation, done),
         )

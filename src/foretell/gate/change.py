@@ -1,8 +1,10 @@
 """A change to plan, and the account of its files once it's planned."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from typing import Any
 
+from foretell.discovery.revisions import RepositoryOrigin
 from foretell.engine.coverage.accounting import FileAccounting
 from foretell.engine.coverage.checkouts import ComparedCheckouts
 from foretell.engine.coverage.lines import locate_findings
@@ -10,7 +12,7 @@ from foretell.engine.store.rows import PlanInputs
 from foretell.gate.blocking import mark_blocking_files
 from foretell.kubernetes.renderers import find_file_renderer
 from foretell.model.commit import ChangedFile
-from foretell.model.inventory import Policy
+from foretell.model.inventory import CompareSettings, Policy
 from foretell.model.summary import PlanReport
 from foretell.system.reads import Changes
 
@@ -19,8 +21,8 @@ from foretell.system.reads import Changes
 class PlannedChange:
     """What to plan for the `changes` between two revisions, and how to judge it.
 
-    `inventory_path` is relative to the repository, and may not exist. `excluded` are the globs that
-    discovery leaves out. `questions` and `inventory_changes` are those of `CommitReport`.
+    `inventory_path` is relative to the repository, and may not exist. `discovery` and `compare` are
+    the base's settings. `questions` and `inventory_changes` are those of `CommitReport`.
     """
 
     changes: Changes
@@ -29,8 +31,15 @@ class PlannedChange:
     all_inputs: Sequence[PlanInputs]
     policies: Sequence[Policy]
     questions: tuple[str, ...]
-    excluded: Sequence[str]
+    origin: RepositoryOrigin
+    discovery: Mapping[str, Any]
+    compare: CompareSettings
     inventory_changes: tuple[str, ...] = ()
+
+    @property
+    def excluded(self) -> Sequence[str]:
+        """The globs that discovery leaves out."""
+        return list(self.discovery.get("exclude", ()))
 
     def account_for_files(self, reports: Sequence[PlanReport]) -> tuple[ChangedFile, ...]:
         """Return an entry for each changed file, given the finished report of each deployment."""

@@ -108,7 +108,9 @@ def read_pull_request(files: PullRequestFiles) -> PlannedChange:
         all_inputs,
         current.inventory.policies,
         configs.planned.questions,
-        current.discovery.exclude,
+        files.origin,
+        current.discovery.model_dump(mode="json", by_alias=True, exclude={"overrides"}),
+        current.compare,
         tuple(inventory_changes),
     )
 

@@ -40,7 +40,7 @@ from foretell.model.context import DispatchContext, Side
 from foretell.model.digest import Key, derive_key_with_id, digest
 from foretell.model.inventory import CompareSettings
 from foretell.model.plan import InvocationId, JsonObject
-from foretell.model.result import Done, Kind, KindResult, Outcome, join_notes
+from foretell.model.result import Done, Kind, KindResult, Outcome, SourceUse, join_notes
 from foretell.secrets.masking import Secrets
 from foretell.secrets.names import get_name_patterns
 from foretell.system.clock import PhaseTimer
@@ -337,6 +337,8 @@ class TargetDiff:
     changed_files: tuple[str, ...] | None = None
     parts: Mapping[str, "TargetDiff"] = field(default_factory=dict)
     is_input_complete: bool | None = None
+    uses: tuple[SourceUse, ...] = ()
+    lacks_only_owners: bool = False
 
     def to_outcome(self) -> Done:
         """Return the diff as the outcome of an agent."""
@@ -348,6 +350,8 @@ class TargetDiff:
             changed_files=self.changed_files,
             parts={name: part.to_outcome() for name, part in self.parts.items()},
             is_input_complete=self.is_input_complete,
+            uses=self.uses,
+            lacks_only_owners=self.lacks_only_owners,
         )
 
 

@@ -49,8 +49,10 @@ class ChangedFile:
     targets: tuple[TargetId, ...] = ()
     note: str = ""
     charts: tuple[str, ...] = ()
+    is_unread: bool = False
+    """Whether it isn't covered because no target reads it, not even one that is turned off."""
     may_have_objects: bool = False
-    """Whether it can hold Kubernetes objects, although no target reads it."""
+    """Whether it can hold Kubernetes objects that no rule sees."""
     blocks: bool = False
     finding_lines: tuple[tuple[str, str, int], ...] = ()
     """The object, the field and the line in this file of each finding that is annotated here."""

@@ -312,6 +312,22 @@ class Phase:
 
 
 @dataclass(frozen=True, slots=True)
+class SourceUse:
+    """The changed `files` that a Flux or Argo CD object may read. `owner` is its title.
+
+    `paths` are the folders, charts and values files that it names at `revision`, and `namespace`
+    is where it deploys them. If Foretell can't follow it, `obstacle` says why and what to do.
+    """
+
+    files: tuple[str, ...]
+    owner: str
+    paths: tuple[str, ...] = ()
+    revision: str = ""
+    namespace: str = ""
+    obstacle: str = ""
+
+
+@dataclass(frozen=True, slots=True)
 class Done:
     """A finished agent's results, one for each kind.
 
@@ -327,6 +343,9 @@ class Done:
     plan, and the other fields then cover only what belongs to no part. A part has no parts.
 
     Rules get the whole change unless a result is unknown. Set `is_input_complete` for an exception.
+
+    `uses` say what the owners do with the changed files. `lacks_only_owners` means that the result
+    is unknown only because of those with an obstacle.
     """
 
     results: tuple[KindResult, ...]
@@ -337,6 +356,8 @@ class Done:
     changed_files: tuple[str, ...] | None = None
     parts: Mapping[str, "Done"] = field(default_factory=dict)
     is_input_complete: bool | None = None
+    uses: tuple[SourceUse, ...] = ()
+    lacks_only_owners: bool = False
 
     @property
     def is_complete(self) -> bool:

@@ -23,6 +23,7 @@ from foretell.model.result import (
     KindResult,
     Phase,
     ResourceChange,
+    SourceUse,
     Status,
 )
 from foretell.model.verdict import Verdict
@@ -88,7 +89,8 @@ class InvocationState:
     """One invocation. `results` is empty until the agent has finished.
 
     `seconds` is the time from its first attempt until the agent finished. It's set only if the
-    invocation was loaded from the database. `is_affected` and `changed_files` are those of `Done`.
+    invocation was loaded from the database. The fields after it are those of `Done`. A server
+    doesn't store the last two.
     """
 
     id: InvocationId
@@ -102,6 +104,8 @@ class InvocationState:
     seconds: float | None = field(default=None, compare=False)
     is_affected: bool = True
     changed_files: tuple[str, ...] | None = None
+    uses: tuple[SourceUse, ...] = field(default=(), compare=False)
+    lacks_only_owners: bool = field(default=False, compare=False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -126,6 +130,8 @@ class TargetState:
     cluster: str = ""
     deployment: str = ""
     is_base_config: bool = False
+    assumptions: tuple[str, ...] = ()
+    """Why it was rendered on its own, and how to avoid that."""
 
     @property
     def ref(self) -> str:

@@ -216,10 +216,12 @@ class TargetDocument(Document, kw_only=True):
 
     `affected` is false if none of the target's inputs changed, so that it wasn't rendered.
     `deployment` is a slug. It's set only in a server's plan of a whole repository.
+    With `assumptions`, a source was rendered on its own, because no owner could be followed.
     """
 
     id: Id
     deployment: str | msgspec.UnsetType = msgspec.UNSET
+    assumptions: tuple[str, ...] = ()
     environment_id: Id
     environment_name: str
     resource_id: Id
@@ -554,6 +556,7 @@ def make_target_document(rollup: TargetRollup, mode: DiffMode = DiffMode.FULL) -
         message=rollup.message or None,
         has_changes=rollup.has_changes,
         affected=rollup.is_affected,
+        assumptions=target.assumptions,
         findings=rollup.findings,
         diff=_make_diff_document(rollup, mode),
         agents=tuple(_make_agent_document(agent, mode) for agent in rollup.agents),
@@ -738,6 +741,7 @@ def _read_target(document: TargetDocument) -> TargetState:
         resource_identifier=document.resource_identifier,
         change=document.change or "",
         deployment=document.deployment or "",
+        assumptions=document.assumptions,
         invocations=tuple(_read_agent(agent, changes_by_result) for agent in document.agents),
     )
 

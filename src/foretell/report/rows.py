@@ -526,7 +526,8 @@ def _find_immutable_updates(rollup: TargetRollup) -> Iterator[Remark]:
 
 
 def _find_notes(rollup: TargetRollup) -> Iterator[Remark]:
-    """Yield a remark for each line in the messages of agents that completed."""
+    """Yield a remark for each assumption, and each line of the agents that completed."""
+    yield from (Remark("", line, "note") for line in rollup.target.assumptions)
     for remark in _find_messages(rollup, Status.COMPLETED, "note"):
         yield from (remark._replace(message=line) for line in remark.message.split("\n") if line)
 

@@ -75,7 +75,7 @@ async def test_a_row_does_not_parse_the_objects_of_other_rows(
     planner: Planner, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     related: list[str] = []
-    monkeypatch.setattr(agent, "collect_secrets", lambda text, _: related.append(text))
+    monkeypatch.setattr(agent, "collect_secrets", lambda text, *_: related.append(text))
     names = [f"app{number}" for number in range(5)]
     root = "".join(application(name, path=name) for name in names)
     edits = {f"{name}/a.yaml": manifest("Secret", name, stringData={"a": CANARY}) for name in names}

@@ -22,6 +22,7 @@ from foretell.engine.in_memory import FinishedPlan, PlanRunner, PreparedPlan
 from foretell.engine.local import find_installed_agents, open_runner
 from foretell.engine.store.rows import PlanInputs
 from foretell.errors import InvalidRequest
+from foretell.gate.assumptions import add_assumed_targets, find_unrendered_files, plan_on_assumption
 from foretell.gate.change import PlannedChange
 from foretell.model.commit import CommitReport
 from foretell.model.context import Source
@@ -96,7 +97,9 @@ async def read_change(
         inventories.make_plan_inputs(base, head, changes),
         inventories.merge_policies(),
         inventories.questions,
-        inventories.base.discovery.exclude,
+        revisions.origin,
+        inventories.base.discovery.model_dump(mode="json", by_alias=True, exclude={"overrides"}),
+        inventories.base.compare,
     )
     return change, (base, head)
 
@@ -118,6 +121,14 @@ async def plan_change(
     inputs = _select_deployment(change.all_inputs, options.deployment)
     if not options.validates:
         settings = settings.model_copy(update={"validate_objects": False})
+    # Uncommitted files have no revision. They're planned with the base's `version.tag`, so that
+    # the tag doesn't show up as a change. In the report, call them WORKTREE instead.
+    display_tag = options.tag or head.revision or WORKTREE
+
+    def make_reports(plans: Iterable[FinishedPlan]) -> list[PlanReport]:
+        reports = (make_report_with_context_lines(plan, options.context_lines) for plan in plans)
+        return [replace(report, tag=display_tag, github=None) for report in reports]
+
     async with open_runner(
         settings, has_rules=bool(policies), isolation=isolation, only_agent=options.only_agent
     ) as runner:
@@ -128,24 +139,22 @@ async def plan_change(
         unselected = [item for item in change.all_inputs if item.deployment.slug not in slugs]
         await runner.introduce_peers(prepared, unselected)
         plans = await run_plans(runner, prepared, policies, progress)
+        reports = make_reports(plans)
+        files = await runner.isolation.run(change.account_for_files, reports)
+        # Only a plan of all deployments knows which files nothing renders.
+        is_whole = not (unselected or options.only_agent)
+        if is_whole and (uses := find_unrendered_files(change, reports, files)):
+            second = await runner.isolation.run(plan_on_assumption, change, sources, uses)
+            prepare = partial(runner.prepare, change.workspace, replace(request, plans_all=False))
+            prepared = await asyncio.gather(*map(prepare, second.all_inputs))
+            assumed = make_reports(await run_plans(runner, prepared, policies, progress))
+            reports, files = add_assumed_targets(reports, files, second, assumed, policies)
         if runner.validator:
             await _print_rule_warnings(runner.validator, policies)
     if options.policy_input_folder:
         from foretell.cli.policy.inputs import write_policy_inputs  # slow to import
 
         await write_policy_inputs(plans, options.policy_input_folder)
-    # Uncommitted files have no revision. They were planned with the base's `version.tag`, so that
-    # the tag doesn't show up as a change. In the report, call them WORKTREE instead.
-    display_tag = options.tag or head.revision or WORKTREE
-    reports = [
-        replace(
-            make_report_with_context_lines(plan, options.context_lines),
-            tag=display_tag,
-            github=None,
-        )
-        for plan in plans
-    ]
-    files = await runner.isolation.run(change.account_for_files, reports)
     return CommitReport(
         display_tag,
         tuple(reports),

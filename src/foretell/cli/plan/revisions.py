@@ -10,6 +10,7 @@ import typer
 
 from foretell.cli.repository import locate_inventory, read_origin
 from foretell.discovery.revisions import (
+    RepositoryOrigin,
     RepositoryRevision,
     RevisionInventories,
     choose_inventory_path,
@@ -50,6 +51,7 @@ class LocalRevisions:
     base: LocalCheckout
     head: LocalCheckout
     inventories: RevisionInventories
+    origin: RepositoryOrigin
 
 
 async def read_revisions(
@@ -88,7 +90,7 @@ async def read_revisions(
     )
     for note in inventories.notes:
         typer.echo(escape_invisible(note), err=True)
-    return LocalRevisions(root, path, base, head, inventories)
+    return LocalRevisions(root, path, base, head, inventories, origin)
 
 
 def make_missing_inventory_error(file: Path) -> InvalidRequest:

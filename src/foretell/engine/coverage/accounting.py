@@ -159,7 +159,11 @@ class FileAccounting:
             return ChangedFile(path, Coverage.NOT_COVERED, note=note)
         has_objects = may_have_objects(input_type)
         return ChangedFile(
-            path, Coverage.NOT_COVERED, note=str(input_type), may_have_objects=has_objects
+            path,
+            Coverage.NOT_COVERED,
+            note=str(input_type),
+            is_unread=True,
+            may_have_objects=has_objects,
         )
 
     def _is_configuration(self, path: str) -> bool:

@@ -45,6 +45,7 @@ from foretell.kubernetes.gitops.gaps import (
     make_comparison_gap,
 )
 from foretell.kubernetes.gitops.shared_secrets import find_shared_secrets
+from foretell.kubernetes.gitops.uses import has_other_gaps, list_uses
 from foretell.kubernetes.sources.config import ROOT_KEYS, FolderConfig
 from foretell.kubernetes.sources.objects import RenderedObject, join_documents
 from foretell.kubernetes.sources.rendering import RenderContext
@@ -185,7 +186,15 @@ class RowComparer:
                 if len(rows) == 1:
                     raise
                 diff = TargetDiff((KindResult(UNRENDERED, "", "", None),), failure=error.message)
-            diffs[row.name] = replace(diff, changed_files=trees.list_changed_files(row))
+            mask_row = Secrets(get_name_patterns(self.context.compare), secrets).mask_text
+            uses = list(list_uses(trees.sides[-1].tree, row, mask_row))
+            diffs[row.name] = replace(
+                diff,
+                changed_files=trees.list_changed_files(row),
+                uses=tuple(uses),
+                lacks_only_owners=bool(row.gaps)
+                and not (diff.failure or has_other_gaps(row, uses)),
+            )
         diffs = await compared.add_findings(diffs, list(rows.values()), self.isolation)
         parts = {name: diff for name, diff in diffs.items() if name != CLUSTER_ROW}
         return replace(diffs[self.context.part], parts=parts)

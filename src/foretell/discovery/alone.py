@@ -1,0 +1,138 @@
+"""Find the sources to render on their own, if no owner that Foretell can follow renders a file."""
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from typing import Any
+
+from foretell.discovery.graph import SourceGraph
+from foretell.discovery.inventory import describe_targets
+from foretell.discovery.names import shorten
+from foretell.discovery.targets import DiscoveredTarget, Tool, build_graph, build_targets_at
+from foretell.inventory.load.schema import DiscoveryModel
+from foretell.kubernetes.sources.files import RepositoryFiles
+from foretell.model.result import SourceUse
+from foretell.text.paths import matches_any
+from foretell.text.wording import join_names
+
+_MAX_TARGETS = 200
+_NAMESPACE = re.compile(r"[a-z0-9](?:[-a-z0-9]{0,61}[a-z0-9])?")
+
+
+@dataclass(frozen=True, slots=True)
+class LoneSource:
+    """A source that is rendered on its own. `assumption` says why, and how to avoid that."""
+
+    target: DiscoveredTarget
+    namespace: str
+    assumption: str
+
+
+@dataclass(frozen=True, slots=True)
+class LoneSources:
+    """What to render on its own.
+
+    `inventories` has the content of an inventory file for each revision, and `assumptions` the
+    line for each of their resources. `unlisted` are the files in a kustomization's folder that no
+    kustomization lists.
+    """
+
+    inventories: Sequence[Mapping[str, Any]]
+    assumptions: Mapping[str, str]
+    unlisted: frozenset[str]
+
+
+def find_lone_sources(
+    files: RepositoryFiles,
+    origin: tuple[str, str],
+    settings: DiscoveryModel,
+    uses: Mapping[str, Sequence[SourceUse]],
+) -> LoneSources:
+    """Return the outermost sources that read the files in `uses`, unless an owner renders them.
+
+    `uses` has for each file what its owners, if any, do with it. `origin` has the repository's
+    name and URL.
+    """
+    graph, aliases = build_graph(files, *origin, settings)
+    sources: dict[tuple[object, ...], LoneSource] = {}
+    for file, own in uses.items():
+        for source in _list_sources(graph, file, own, settings):
+            sources.setdefault((source.target.revision, source.target.names), source)
+    names = sorted({source.target.names for source in sources.values()})[:_MAX_TARGETS]
+    chosen = [source for source in sources.values() if source.target.names in names]
+    settings = settings.model_copy(update={"repo_aliases": aliases.urls, "overrides": {}})
+    return LoneSources(
+        [_describe(chosen, revision, settings) for revision in range(len(files.revisions))],
+        {source.target.resource: source.assumption for source in chosen},
+        frozenset(filter(graph.is_unlisted, uses)),
+    )
+
+
+def _list_sources(
+    graph: SourceGraph, file: str, uses: Sequence[SourceUse], settings: DiscoveryModel
+) -> Iterator[LoneSource]:
+    rendered = {path for use in uses if not use.obstacle for path in use.paths}
+    blocked = [use for use in uses if use.obstacle]
+    named = {path for use in blocked for path in use.paths}
+    for path in sorted(graph.find_outermost_readers(file, stop_at=rendered | named) - rendered):
+        if matches_any(path, settings.exclude):
+            continue
+        owners = [use for use in blocked if path in use.paths]
+        for target in build_targets_at(graph, path, settings):
+            if target.tool in (Tool.HELM, Tool.APP_OF_APPS) and owners:
+                for use in owners:
+                    yield _make_source(_with_values(graph, target, use), [use], settings)
+            else:
+                yield _make_source(target, owners or blocked, settings)
+
+
+def _with_values(graph: SourceGraph, target: DiscoveredTarget, use: SourceUse) -> DiscoveredTarget:
+    """Return a chart's target with the values files of its owner, in place of guessed ones."""
+    existing = graph.layout.files.revisions[target.revision].files
+    name = use.owner.rpartition("/")[2]
+    return replace(target, environment=name, files=tuple(x for x in use.paths if x in existing))
+
+
+def _make_source(
+    target: DiscoveredTarget, owners: Sequence[SourceUse], settings: DiscoveryModel
+) -> LoneSource:
+    path = target.path or "."
+    tool = Tool.APP_OF_APPS if target.tool is Tool.HELM else target.tool
+    environment = shorten(target.environment or "assumed")
+    resource = f"{path} ({environment})" if target.files else path
+    namespaces = {use.namespace for use in owners if _NAMESPACE.fullmatch(use.namespace)}
+    return LoneSource(
+        replace(target, tool=tool, deployment=tool, environment=environment, resource=resource),
+        namespaces.pop() if len(namespaces) == 1 else "default",
+        f"{path} was rendered on its own{_explain(owners, settings)}",
+    )
+
+
+def _explain(owners: Sequence[SourceUse], settings: DiscoveryModel) -> str:
+    if not owners:
+        return ", because nothing is known to deploy it. If you do, add it to `discovery.include`"
+    planned = {"", "HEAD", *([settings.branch] if settings.branch else ["main", "master"])}
+    revisions = sorted({use.revision.removeprefix("refs/heads/") for use in owners})
+    titles = sorted({use.owner for use in owners})
+    if planned.isdisjoint(revisions):
+        return (
+            f", and is deployed when this reaches {join_names([f'`{x}`' for x in revisions])}. "
+            "If you merge into that branch, set `discovery.branch`"
+        )
+    obstacle = next(use.obstacle for use in owners if use.owner == titles[0])
+    return f", in place of {join_names(titles, limit=1)}: {obstacle}"
+
+
+def _describe(
+    sources: Sequence[LoneSource], revision: int, settings: DiscoveryModel
+) -> dict[str, Any]:
+    own = [source for source in sources if source.target.revision == revision]
+    content = describe_targets([source.target for source in own], settings)
+    for agent in content["jobAgents"]:
+        agent["config"] |= {
+            "namespace": "{{ resource.config.namespace }}",
+            "applicationRows": False,
+        }
+    for resource, source in zip(content["resources"], own, strict=True):
+        resource["config"]["namespace"] = source.namespace
+    return content

@@ -1,0 +1,158 @@
+"""If no owner can be followed, the sources that read a changed file are rendered on their own."""
+
+import json
+from collections.abc import Callable, Iterator, Mapping
+from pathlib import Path
+from typing import Any
+
+import pytest
+import structlog
+
+from foretell.cli.app import run
+from tests.canary import assert_absent
+from tests.ci_jobs import Branches
+from tests.real.gitops import CANARY, CHART, DEPLOYMENT, URL, manifest, write_files
+
+OVERLAY = "apps/web/prod/kustomization.yaml"
+APP = {
+    "inventory.yaml": f"discovery: {{repoAliases: ['{URL}']}}\n",
+    "apps/web/base/web.yaml": DEPLOYMENT,
+    "apps/web/base/kustomization.yaml": "resources: [web.yaml]",
+    OVERLAY: "resources: [../base]\nimages: [{name: web, newTag: '1'}]",
+}
+BUMP = {OVERLAY: APP[OVERLAY].replace("'1'", "'2'")}
+RULE = """
+policies:
+  - name: all
+    rules:
+      - planValidationOpa:
+          name: any
+          enforcement: mandatory
+          rego: |
+            package foretell
+            deny contains "no" if input.resource.name == "other"
+"""
+Plan = Callable[[Mapping[str, str], Mapping[str, str]], tuple[int, list[Any], list[Any]]]
+
+
+def make_spec(**source: Any) -> dict[str, Any]:
+    source = {"repoURL": URL, "path": "apps/web/prod", **source}
+    return {"source": source, "destination": {"namespace": "shop"}}
+
+
+def application(**source: Any) -> dict[str, str]:
+    return {"argo/web.yaml": manifest("Application", "web", **make_spec(**source))}
+
+
+def application_set(path: str) -> dict[str, str]:
+    template = {"metadata": {"name": "web-{{name}}"}, "spec": make_spec(path=path)}
+    generators = [{"clusters": {"selector": {"matchLabels": {"tier": "edge"}}}}]
+    return {
+        "argo/web.yaml": manifest("ApplicationSet", "web", generators=generators, template=template)
+    }
+
+
+SWITCHED_OFF = {
+    "argo/Chart.yaml": "apiVersion: v2\nname: argo\nversion: 1.0.0",
+    "argo/values.yaml": "enabled: false",
+    "argo/templates/web.yaml": "\n".join(
+        ("{{ if .Values.enabled }}", *application().values(), "{{ end }}")
+    ),
+}
+
+
+@pytest.fixture
+def plan(
+    real_program: Callable[[str], Path],
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    capsys: pytest.CaptureFixture[str],
+) -> Iterator[Plan]:
+    for name, program in (("HELM", "helm4"), ("KUSTOMIZE", "kustomize"), ("OPA", "opa")):
+        monkeypatch.setenv(f"FORETELL_{name}", str(real_program(program)))
+    monkeypatch.setenv("FORETELL_DATA_DIR", str(tmp_path / "data"))
+    monkeypatch.setenv("FORETELL_CACHE_DIR", str(tmp_path / "cache"))
+
+    def run_plan(
+        files: Mapping[str, str], edits: Mapping[str, str]
+    ) -> tuple[int, list[Any], list[Any]]:
+        """Return the exit code, the affected targets and the changed files."""
+        monkeypatch.chdir(Branches(tmp_path / "shop", APP | files, {"a": ""}, {"b": ""}).folder)
+        write_files(Path(), edits)
+        code = run(["plan", "--base", "HEAD", "--no-validate", "-o", "json"])
+        output = capsys.readouterr().out
+        assert_absent(CANARY, output)
+        plans = document if isinstance(document := json.loads(output), list) else [document]
+        targets = [target for item in plans for target in item["targets"] if target["affected"]]
+        return code, targets, plans[0]["changedFiles"]
+
+    yield run_plan
+    structlog.reset_defaults()
+
+
+@pytest.mark.parametrize(
+    ("owner", "namespace", "reason"),
+    [
+        (application_set("apps/web/prod"), "default", "list them under `clusters`"),
+        (application_set("apps/web/{{name}}"), "default", "list them under `clusters`"),
+        (application(targetRevision="release"), "shop", "when this reaches `release`"),
+        (application(plugin={"name": "own"}), "shop", "say so under `plugins`"),
+        (SWITCHED_OFF, "default", "add it to `discovery.include`"),
+    ],
+    ids=["clusters", "computed path", "branch", "plug-in", "switched off"],
+)
+def test_an_overlay_is_rendered_once_on_its_own(
+    plan: Plan, owner: dict[str, str], namespace: str, reason: str
+) -> None:
+    code, (target,), (file,) = plan(owner, BUMP)
+    (change,), (assumption,) = target["diff"]["resources"], target["assumptions"]
+    assert (change["kind"], change["namespace"], change["name"]) == ("Deployment", namespace, "web")
+    assert assumption.startswith("apps/web/prod was rendered on its own")
+    assert reason in assumption
+    assert (code, target["hasChanges"], file["coverage"]) == (0, True, "planned")
+
+
+def test_an_owner_that_can_be_followed_needs_no_assumption(plan: Plan) -> None:
+    _, (target,), _ = plan(application(), {"apps/web/base/web.yaml": DEPLOYMENT.replace("1", "3")})
+    assert (target["hasChanges"], target["assumptions"]) == (True, [])
+
+
+def test_a_chart_gets_the_values_files_of_its_owner(plan: Plan) -> None:
+    helm = {"valueFiles": ["../../sizes/large.yaml"]}
+    owner = application(path="charts/web", targetRevision="release", helm=helm)
+    files = {**CHART, **owner, "sizes/large.yaml": f"{{a: owner, password: {CANARY}}}"}
+    _, (target,), _ = plan(files, {"charts/web/values.yaml": "{a: hidden, b: shown}"})
+    assert "shown" in json.dumps(target["diff"])
+    assert "hidden" not in json.dumps(target["diff"])
+
+
+def test_an_assumed_render_never_proves_no_changes(plan: Plan) -> None:
+    _, (target,), _ = plan(application(plugin={}), {OVERLAY: f"{APP[OVERLAY]}\n# a comment"})
+    assert (target["hasChanges"], target["assumptions"]) == (None, [])
+
+
+def test_its_findings_and_errors_do_not_block(plan: Plan) -> None:
+    job = "apiVersion: batch/v1\nkind: Job\nmetadata: {name: a}\nspec: {template: {spec: %s}}"
+    files = {**SWITCHED_OFF, "apps/web/base/web.yaml": job % "{containers: [{image: web}]}"}
+    code, (target,), _ = plan(files, BUMP)
+    assert (code, target["findings"][0]["severity"]) == (0, "fails")
+
+
+@pytest.mark.parametrize(
+    ("edits", "reason"),
+    [
+        ({OVERLAY: "resources: [missing.yaml]"}, "missing.yaml doesn't exist"),
+        ({"apps/web/prod/new.yaml": DEPLOYMENT}, "no kustomization lists it"),
+    ],
+)
+def test_what_is_still_not_covered_says_why(plan: Plan, edits: dict[str, str], reason: str) -> None:
+    code, targets, (file,) = plan(SWITCHED_OFF, edits)
+    assert (code, targets, file["coverage"]) == (0, [], "not-covered")
+    assert reason in file["note"]
+
+
+@pytest.mark.parametrize("owner", [SWITCHED_OFF, application(plugin={})], ids=["unread", "plug-in"])
+def test_it_is_incomplete_input_for_a_mandatory_rule(plan: Plan, owner: dict[str, str]) -> None:
+    code, targets, _ = plan(owner | {"inventory.yaml": APP["inventory.yaml"] + RULE}, BUMP)
+    (assumed,) = (target for target in targets if target["assumptions"])
+    assert (code, assumed["agents"][0]["validations"][0]["passed"]) == (3, False)
