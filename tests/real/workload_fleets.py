@@ -118,7 +118,8 @@ class WorkloadFleet:
         files: dict[str, str | None] = {"cluster/all.yaml": "".join(self._list_owners())}
         files |= {f"{owner}/filler.yaml": manifest("ConfigMap", owner) for owner in self._names}
         for name, item in {**_OBJECTS, **change}.items():
-            files[f"{self.owners[name]}/{name}.yaml"] = item and json.dumps(self._place(name, item))
+            text = json.dumps(self._place(name, item)) if item else None
+            files[f"{self.owners[name]}/{name}.yaml"] = text
         return files
 
     @property

@@ -3,11 +3,13 @@
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
+from fnmatch import fnmatchcase
 from typing import Any
 
 from foretell.discovery.graph import SourceGraph
 from foretell.discovery.inventory import describe_targets
 from foretell.discovery.names import shorten
+from foretell.discovery.references import simplify
 from foretell.discovery.targets import DiscoveredTarget, Tool, build_graph, build_targets_at
 from foretell.inventory.load.schema import DiscoveryModel
 from foretell.kubernetes.sources.files import RepositoryFiles
@@ -77,13 +79,27 @@ def _list_sources(
     for path in sorted(graph.find_outermost_readers(file, stop_at=rendered | named) - rendered):
         if matches_any(path, settings.exclude):
             continue
-        owners = [use for use in blocked if path in use.paths]
+        owners = _select_owners(blocked, path)
         for target in build_targets_at(graph, path, settings):
-            if target.tool in (Tool.HELM, Tool.APP_OF_APPS) and owners:
-                for use in owners:
-                    yield _make_source(_with_values(graph, target, use), [use], settings)
+            exact = [use for use in owners if path in use.paths]
+            if target.tool in (Tool.HELM, Tool.APP_OF_APPS) and exact:
+                yield from (
+                    _make_source(_with_values(graph, target, x), [x], settings) for x in exact
+                )
             else:
-                yield _make_source(target, owners or blocked, settings)
+                yield _make_source(target, owners, settings)
+
+
+def _select_owners(uses: Sequence[SourceUse], path: str) -> Sequence[SourceUse]:
+    """Return the owners that most likely deploy a path. A template can stand for many."""
+
+    def rank(use: SourceUse) -> tuple[bool, ...]:
+        patterns = [pattern for pattern in map(simplify, use.paths) if pattern.strip("*/")]
+        is_namesake = use.owner.rpartition("/")[2] in path.split("/")
+        return path in use.paths, any(fnmatchcase(path, x) for x in patterns), is_namesake
+
+    best = max(map(rank, uses), default=())
+    return [use for use in uses if rank(use) == best]
 
 
 def _with_values(graph: SourceGraph, target: DiscoveredTarget, use: SourceUse) -> DiscoveredTarget:
@@ -114,7 +130,7 @@ def _explain(owners: Sequence[SourceUse], settings: DiscoveryModel) -> str:
     planned = {"", "HEAD", *([settings.branch] if settings.branch else ["main", "master"])}
     revisions = sorted({use.revision.removeprefix("refs/heads/") for use in owners})
     titles = sorted({use.owner for use in owners})
-    if planned.isdisjoint(revisions):
+    if planned.isdisjoint(revisions) and "*" not in simplify(" ".join(revisions)):
         return (
             f", and is deployed when this reaches {join_names([f'`{x}`' for x in revisions])}. "
             "If you merge into that branch, set `discovery.branch`"

@@ -62,7 +62,8 @@ def plan_on_assumption(
     settings = settings.model_copy(update={"branch": origin.choose_branch(settings)})
     lone = find_lone_sources(files, (origin.name, origin.url), settings, uses)
     empty = LoadedInventory(workspace=change.workspace, compare=change.compare)
-    inventories = RevisionInventories(*(add_items(empty, item) for item in lone.inventories))
+    base, head = (add_items(empty, item) for item in lone.inventories)
+    inventories = RevisionInventories(base, head)
     all_inputs = inventories.make_plan_inputs(*sources, change.changes)
     return AssumedPlans(all_inputs, lone.assumptions, lone.unlisted)
 
@@ -76,7 +77,8 @@ def add_assumed_targets(
 ) -> tuple[list[PlanReport], tuple[ChangedFile, ...]]:
     """Return the reports and the files with the assumed targets that show a change.
 
-    These take the place of the targets that were only unknown for the same files.
+    These take the place of the targets that were only unknown for the same files. A file stays in
+    doubt if any source that reads it can't be rendered.
     """
     tried = [item for report in assumed_reports for item in report.targets if item.is_affected]
     shown = [
@@ -84,10 +86,17 @@ def add_assumed_targets(
         for rollup in tried
         if rollup.resources and rollup.status is Status.COMPLETED
     ]
-    files = tuple(_account_for(file, shown, tried, plans.unlisted) for file in files)
+    failed = [rollup for rollup in tried if rollup.status is not Status.COMPLETED]
+    paths = {path for rollup in shown for path in _list_files(rollup)}
+    paths -= {path for rollup in failed for path in _list_files(rollup)}
+    files = tuple(
+        _add_readers(file, shown)
+        if file.path in paths
+        else _explain_unread(file, [*failed, *tried], plans.unlisted)
+        for file in files
+    )
     if not shown:
         return list(reports), files
-    paths = {path for rollup in shown for path in _list_files(rollup)}
     reports = [_with_targets(item, _remove_replaced(item.targets, paths)) for item in reports]
     if len(reports) == 1:  # scripts expect one plan
         return [_with_targets(reports[0], [*reports[0].targets, *shown])], files
@@ -133,20 +142,21 @@ def _remove_replaced(targets: Sequence[TargetRollup], paths: set[str]) -> list[T
     ]
 
 
-def _account_for(
-    file: ChangedFile,
-    shown: Sequence[TargetRollup],
-    tried: Sequence[TargetRollup],
-    unlisted: frozenset[str],
+def _add_readers(file: ChangedFile, shown: Sequence[TargetRollup]) -> ChangedFile:
+    if file.blocks:
+        return file
+    readers = (item.target.id for item in shown if file.path in _list_files(item))
+    return replace(file, coverage=Coverage.PLANNED, note="", targets=(*file.targets, *readers))
+
+
+def _explain_unread(
+    file: ChangedFile, tried: Sequence[TargetRollup], unlisted: frozenset[str]
 ) -> ChangedFile:
-    """Add the assumed targets that read a file, or else say why it's still not covered."""
-    readers = tuple(item.target.id for item in shown if file.path in _list_files(item))
-    if readers and not file.blocks:
-        return replace(file, coverage=Coverage.PLANNED, note="", targets=(*file.targets, *readers))
-    if readers or not file.is_unread:
+    """Say why a file is still not covered, with the result of the first source that reads it."""
+    if not file.is_unread:
         return file
     reason = "no kustomization lists it" if file.path in unlisted else ""
-    for rollup in (item for item in tried if file.path in _list_files(item)):
+    if rollup := next((item for item in tried if file.path in _list_files(item)), None):
         result = shorten(rollup.message.partition("\n")[0], 300) or "no object changes"
         reason = f"nothing is known to deploy {rollup.target.resource_name}. On its own, {result}"
     return replace(file, note="; ".join(filter(None, (file.note, reason))))

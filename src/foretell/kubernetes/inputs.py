@@ -20,7 +20,7 @@ from typing import Any, TypeVar
 from foretell.model.digest import digest
 from foretell.system.ids import new_id
 from foretell.system.memory_cache import MemoryCache
-from foretell.system.reads import Changes, Reads, Snapshot
+from foretell.system.reads import Changes, FrozenCheckout, Reads
 from foretell.system.sandbox import Isolation
 from foretell.system.tree import list_entries
 
@@ -70,7 +70,7 @@ class Inputs:
         return is_watched or not self.paths.isdisjoint(changes.paths)
 
 
-class _Checkout(Snapshot):
+class _Checkout(FrozenCheckout):
     def __init__(self, root: Path) -> None:
         super().__init__(root)
         self.read_words = cache(lambda path: _join_words(read_input(root, path)))

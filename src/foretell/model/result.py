@@ -316,7 +316,8 @@ class SourceUse:
     """The changed `files` that a Flux or Argo CD object may read. `owner` is its title.
 
     `paths` are the folders, charts and values files that it names at `revision`, and `namespace`
-    is where it deploys them. If Foretell can't follow it, `obstacle` says why and what to do.
+    is where it deploys them. Each may be a template.
+    If Foretell can't follow it, `obstacle` says why and what to do.
     """
 
     files: tuple[str, ...]

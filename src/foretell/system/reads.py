@@ -25,7 +25,7 @@ _PATH_TO_PARENT = re.compile(rb"\.(?<![\w.-]\.)\.(?:/[\w.@+\x80-\xff-]+)*(?![\w.
 """Matches a path such as `../base`, and the start of a variable in its last name."""
 
 
-class Snapshot:
+class FrozenCheckout:
     """A checkout that doesn't change, so that its links, folders and files are read only once.
 
     `root` is a path without symbolic links.
@@ -38,9 +38,9 @@ class Snapshot:
         self.find_paths_to_parents = cache(self._find_paths_to_parents)
         self._read_link = cache(partial(_read_link, root))
 
-    def __reduce__(self) -> tuple[type["Snapshot"], tuple[Path]]:
+    def __reduce__(self) -> tuple[type["FrozenCheckout"], tuple[Path]]:
         """Send only the root to a sandbox."""
-        return Snapshot, (self.root,)
+        return FrozenCheckout, (self.root,)
 
     def _resolve(self, path: str) -> tuple[str | None, tuple[str, ...]]:
         """Return the path without links or None if it leads out, and each entry on the way."""
@@ -87,9 +87,9 @@ class Reads:
     find. `searched` has the folders in which it also looked for other entries.
     """
 
-    def __init__(self, checkout: Path | Snapshot) -> None:
+    def __init__(self, checkout: Path | FrozenCheckout) -> None:
         """Pass a path without symbolic links, or a snapshot that several steps share."""
-        self._snapshot = Snapshot(checkout) if isinstance(checkout, Path) else checkout
+        self._snapshot = FrozenCheckout(checkout) if isinstance(checkout, Path) else checkout
         self.root = self._snapshot.root
         self.paths: set[str] = set()
         self.searched: set[str] = set()

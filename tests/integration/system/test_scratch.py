@@ -80,7 +80,7 @@ def test_a_killed_process_leaves_no_children_and_no_files(tmp_path: Path) -> Non
         assert (Path(folder) / "password").exists()
         assert Path(folder).stat().st_mode & 0o777 == 0o700
         wait_until(lambda: len(find_children(folder)) >= 4)
-        assert list(plans.glob("*/work/tree/.terraform/backend"))
+        assert list(plans.glob("*/*/tree/.terraform/backend"))
         process.kill()
     wait_until(lambda: not find_children(folder))
     wait_until(lambda: not Path(folder).exists())

@@ -77,7 +77,9 @@ def plan(
         files: Mapping[str, str], edits: Mapping[str, str]
     ) -> tuple[int, list[Any], list[Any]]:
         """Return the exit code, the affected targets and the changed files."""
-        monkeypatch.chdir(Branches(tmp_path / "shop", APP | files, {"a": ""}, {"b": ""}).folder)
+        monkeypatch.chdir(
+            Branches(tmp_path / "shop", {**APP, **files}, {"a": ""}, {"b": ""}).folder
+        )
         write_files(Path(), edits)
         code = run(["plan", "--base", "HEAD", "--no-validate", "-o", "json"])
         output = capsys.readouterr().out
@@ -93,8 +95,8 @@ def plan(
 @pytest.mark.parametrize(
     ("owner", "namespace", "reason"),
     [
-        (application_set("apps/web/prod"), "default", "list them under `clusters`"),
-        (application_set("apps/web/{{name}}"), "default", "list them under `clusters`"),
+        (application_set("apps/web/prod"), "shop", "list them under `clusters`"),
+        (application_set("apps/web/{{name}}"), "shop", "list them under `clusters`"),
         (application(targetRevision="release"), "shop", "when this reaches `release`"),
         (application(plugin={"name": "own"}), "shop", "say so under `plugins`"),
         (SWITCHED_OFF, "default", "add it to `discovery.include`"),
@@ -151,8 +153,18 @@ def test_what_is_still_not_covered_says_why(plan: Plan, edits: dict[str, str], r
     assert reason in file["note"]
 
 
+def test_a_source_that_renders_does_not_hide_one_that_fails(plan: Plan) -> None:
+    patch = "patches: [{patch: '{apiVersion: apps/v1, kind: Deployment, metadata: {name: web}}'}]"
+    files = application_set("apps/web/{{name}}")
+    files["apps/web/edge/kustomization.yaml"] = f"resources: [../base]\n{patch}"
+    renamed = DEPLOYMENT.replace("name: web", "name: shop", 1)
+    _, targets, _ = plan(files, {"apps/web/base/web.yaml": renamed})
+    assert [target["hasChanges"] for target in targets if target["assumptions"]] == [True]
+    assert [target["hasChanges"] for target in targets if not target["assumptions"]] == [None]
+
+
 @pytest.mark.parametrize("owner", [SWITCHED_OFF, application(plugin={})], ids=["unread", "plug-in"])
 def test_it_is_incomplete_input_for_a_mandatory_rule(plan: Plan, owner: dict[str, str]) -> None:
     code, targets, _ = plan(owner | {"inventory.yaml": APP["inventory.yaml"] + RULE}, BUMP)
     (assumed,) = (target for target in targets if target["assumptions"])
-    assert (code, assumed["agents"][0]["validations"][0]["passed"]) == (3, False)
+    assert (code, assumed["agents"][0]["validations"][0]["status"]) == (3, "denied")

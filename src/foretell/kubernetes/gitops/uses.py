@@ -5,10 +5,12 @@ from collections.abc import Callable, Iterator
 from dataclasses import replace
 
 from foretell.kubernetes.argocd.source import list_named_paths
+from foretell.kubernetes.argocd.translate import list_paths
 from foretell.kubernetes.gitops.applications import Row
 from foretell.kubernetes.gitops.follow import Node, ObjectTree
-from foretell.kubernetes.sources.specs import ArgoSource, DeploySpec, GitPath, Release, RenderGap
+from foretell.kubernetes.sources.specs import ArgoSource, DeploySpec, GitPath, Release
 from foretell.model.result import SourceUse
+from foretell.text.nested import get_field
 
 
 def list_uses(tree: ObjectTree, row: Row, mask: Callable[[str], str]) -> Iterator[SourceUse]:
@@ -33,13 +35,19 @@ def has_other_gaps(row: Row, uses: list[SourceUse]) -> bool:
 
 
 def _describe(node: Node, use: SourceUse) -> SourceUse:
-    if isinstance(node.spec, RenderGap):
+    if node.owner and node.owner.kind == "ApplicationSet":
+        locations = list_paths(node.owner)
+        namespace = get_field(
+            node.owner.value, "spec", "template", "spec", "destination", "namespace"
+        )
+    elif isinstance(node.spec, DeploySpec):
+        locations, namespace = list(_list_locations(node.spec)), node.spec.namespace
+    else:
         return use
-    locations = list(_list_locations(node.spec))
     return replace(
         use,
         paths=tuple(posixpath.normpath(location.path) for location in locations),
-        namespace=node.spec.namespace,
+        namespace=str(namespace or ""),
         revision=next((location.revision for location in locations), ""),
     )
 

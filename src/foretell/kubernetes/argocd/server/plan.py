@@ -27,7 +27,7 @@ from foretell.kubernetes.argocd.server.query import (
 )
 from foretell.kubernetes.argocd.server.render import (
     RenderedApplication,
-    Renderer,
+    ServerRenderer,
     make_deleted_object_stubs,
 )
 from foretell.kubernetes.argocd.server.sources import prefix_with_source
@@ -67,7 +67,7 @@ _SHORT_COMMIT_LENGTH = 7
 class Planner:
     """Plans targets."""
 
-    def __init__(self, tools: AgentTools, renderer: Renderer) -> None:
+    def __init__(self, tools: AgentTools, renderer: ServerRenderer) -> None:
         self._tools = tools
         self._renderer = renderer
 

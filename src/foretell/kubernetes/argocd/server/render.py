@@ -57,7 +57,7 @@ class RenderedApplication(Manifests):
     objects_with_temporary_name: tuple[str, ...] = ()
 
 
-class Renderer:
+class ServerRenderer:
     """Renders each query once, and deletes every temporary Application that it creates."""
 
     def __init__(self, cache: MemoryCache) -> None:
