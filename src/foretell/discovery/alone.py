@@ -120,8 +120,13 @@ def _make_source(
     return LoneSource(
         replace(target, tool=tool, deployment=tool, environment=environment, resource=resource),
         namespaces.pop() if len(namespaces) == 1 else "default",
-        f"{path} was rendered on its own{_explain(owners, settings)}",
+        describe_assumption(path, owners, settings),
     )
+
+
+def describe_assumption(path: str, owners: Sequence[SourceUse], settings: DiscoveryModel) -> str:
+    """Say why a path was rendered on its own, and which setting avoids that."""
+    return f"{path or '.'} was rendered on its own{_explain(owners, settings)}"
 
 
 def _explain(owners: Sequence[SourceUse], settings: DiscoveryModel) -> str:

@@ -119,7 +119,7 @@ def _describe_resource(target: DiscoveredTarget) -> dict[str, Any]:
     if target.cluster_secrets:
         config["clusterSecrets"] = list(target.cluster_secrets)
     return {
-        "identifier": f"{target.deployment}/{target.environment}/{target.resource}",
+        "identifier": target.identifier,
         "name": target.resource,
         "metadata": {DEPLOYMENT_KEY: target.deployment, "environment": target.environment},
         "config": config,

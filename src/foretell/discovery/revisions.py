@@ -7,12 +7,13 @@ import os
 import posixpath
 import re
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from fnmatch import fnmatchcase
 from pathlib import Path
 
 from foretell.discovery.aliases import parse_url
+from foretell.discovery.alone import describe_assumption
 from foretell.discovery.inventory import DEPLOYMENT_KEY, describe_targets, is_enabled, selects_state
 from foretell.discovery.questions import Question
 from foretell.discovery.targets import DiscoveredTarget, Tool, discover
@@ -66,7 +67,7 @@ def find_inventory(checkout: Path, relative_path: Path = Path(DEFAULT_FILE)) -> 
 
 def _is_ansible_inventory(file: Path) -> bool:
     text = file.read_text("utf-8", "replace")
-    keys = {field.alias for field in InventoryModel.model_fields.values()}
+    keys = {info.alias for info in InventoryModel.model_fields.values()}
     return bool(_ANSIBLE_KEY.search(text)) and not any(f"{key}:" in text for key in keys)
 
 
@@ -97,13 +98,15 @@ class RevisionInventories:
     """The inventories to compare.
 
     `questions` are the guesses that matter to this change. `notes` say which inventory was used,
-    and what seems wrong with it.
+    and what seems wrong with it. `assumptions` has a line for each resource that lacks an owner,
+    by identifier.
     """
 
     base: LoadedInventory
     head: LoadedInventory
     questions: tuple[str, ...] = ()
     notes: tuple[str, ...] = ()
+    assumptions: Mapping[str, str] = field(default_factory=dict)
 
     def merge_policies(self) -> list[Policy]:
         """Return the policies of both revisions. The head can only add policies and rules."""
@@ -234,7 +237,12 @@ def add_discovered(
         if any(map(files.has_changed, question.paths))
     )
     notes = (*inventories.notes, *warnings, *repository.list_unused_overrides())
-    return RevisionInventories(base, head, tuple(questions), notes)
+    assumptions = {
+        target.identifier: describe_assumption(target.path, (), repository.settings)
+        for target in repository.targets
+        if target.lacks_owner
+    }
+    return RevisionInventories(base, head, tuple(questions), notes, assumptions)
 
 
 @dataclass(frozen=True, slots=True)

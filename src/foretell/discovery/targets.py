@@ -53,6 +53,7 @@ class DiscoveredTarget:
 
     `files` are its values or variables files, and `exclude` has globs relative to `path`.
     `cluster_secrets` are the paths of other targets that register clusters with its Argo CD.
+    With `lacks_owner`, Flux or Argo CD deploys the repository, but no object names this path.
     """
 
     revision: int
@@ -67,6 +68,12 @@ class DiscoveredTarget:
     helmfile_environment: str = ""
     workspace: str | None = None
     cluster_secrets: tuple[str, ...] = ()
+    lacks_owner: bool = False
+
+    @property
+    def identifier(self) -> str:
+        """The identifier of its resource."""
+        return "/".join(self.names)
 
     @property
     def names(self) -> tuple[str, str, str]:
@@ -108,6 +115,7 @@ def discover(files: RepositoryFiles, name: str, url: str, settings: DiscoveryMod
     builder = _TargetBuilder(graph, roots.deployed, settings)
     targets = _keep_names_of_moved_targets(builder.build_all(roots), files, graph)
     targets = _name_targets(_share_cluster_secrets(targets, layout, graph), name)
+    targets = _mark_ownerless(targets, graph, settings)
     answered = [*settings.include, *settings.exclude]
     questions = [
         question
@@ -401,6 +409,25 @@ def _share_cluster_secrets(
     return [
         add_secrets(item) if (item.path, item.environment) in hubs else item for item in targets
     ]
+
+
+def _mark_ownerless(
+    targets: Sequence[DiscoveredTarget], graph: SourceGraph, settings: DiscoveryModel
+) -> list[DiscoveredTarget]:
+    """Set `lacks_owner`. A changed owner doesn't count, so a change can't relax its own checks."""
+    files = graph.layout.files
+    if not any(
+        graph.list_deployed(file) and not (is_skipped(file) or files.has_changed(file))
+        for file in graph.layout.gitops_objects
+    ):
+        return list(targets)
+    included = {path for pattern in settings.include for path in files.find(pattern)}
+
+    def lacks_owner(target: DiscoveredTarget) -> bool:
+        is_listed = target.tool in (Tool.TERRAFORM, Tool.HELMFILE) or target.path in included
+        return not (is_listed or graph.list_objects(target.path))
+
+    return [replace(target, lacks_owner=lacks_owner(target)) for target in targets]
 
 
 def _ask_about_removed(

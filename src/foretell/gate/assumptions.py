@@ -35,6 +35,18 @@ class AssumedPlans:
     unlisted: frozenset[str]
 
 
+def mark_ownerless(
+    report: PlanReport, assumptions: Mapping[str, str], policies: Sequence[Policy]
+) -> PlanReport:
+    """Mark as assumed each target that changes objects, and whose resource has an assumption."""
+
+    def mark(rollup: TargetRollup) -> TargetRollup:
+        line = assumptions.get(rollup.target.resource_identifier)
+        return _mark_as_assumed(rollup, line, policies) if line and rollup.resources else rollup
+
+    return _with_targets(report, list(map(mark, report.targets))) if assumptions else report
+
+
 def find_unrendered_files(
     change: PlannedChange, reports: Sequence[PlanReport], files: Iterable[ChangedFile]
 ) -> dict[str, list[SourceUse]]:

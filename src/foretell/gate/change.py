@@ -22,7 +22,8 @@ class PlannedChange:
     """What to plan for the `changes` between two revisions, and how to judge it.
 
     `inventory_path` is relative to the repository, and may not exist. `discovery` and `compare` are
-    the base's settings. `questions` and `inventory_changes` are those of `CommitReport`.
+    the base's settings. `questions` and `inventory_changes` are those of `CommitReport`, and
+    `assumptions` those of `RevisionInventories`.
     """
 
     changes: Changes
@@ -34,6 +35,7 @@ class PlannedChange:
     origin: RepositoryOrigin
     discovery: Mapping[str, Any]
     compare: CompareSettings
+    assumptions: Mapping[str, str]
     inventory_changes: tuple[str, ...] = ()
 
     @property

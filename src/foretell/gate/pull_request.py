@@ -111,6 +111,7 @@ def read_pull_request(files: PullRequestFiles) -> PlannedChange:
         files.origin,
         current.discovery.model_dump(mode="json", by_alias=True, exclude={"overrides"}),
         current.compare,
+        configs.planned.assumptions,
         tuple(inventory_changes),
     )
 

@@ -21,6 +21,12 @@ APP = {
     OVERLAY: "resources: [../base]\nimages: [{name: web, newTag: '1'}]",
 }
 BUMP = {OVERLAY: APP[OVERLAY].replace("'1'", "'2'")}
+JOB = """\
+apiVersion: batch/v1
+kind: Job
+metadata: {name: a}
+spec: {template: {spec: {containers: [{image: web}]}}}
+"""
 RULE = """
 policies:
   - name: all
@@ -133,11 +139,27 @@ def test_an_assumed_render_never_proves_no_changes(plan: Plan) -> None:
     assert (target["hasChanges"], target["assumptions"]) == (None, [])
 
 
-def test_its_findings_and_errors_do_not_block(plan: Plan) -> None:
-    job = "apiVersion: batch/v1\nkind: Job\nmetadata: {name: a}\nspec: {template: {spec: %s}}"
-    files = {**SWITCHED_OFF, "apps/web/base/web.yaml": job % "{containers: [{image: web}]}"}
-    code, (target,), _ = plan(files, BUMP)
+def test_its_findings_do_not_block(plan: Plan) -> None:
+    code, (target,), _ = plan({**SWITCHED_OFF, "apps/web/base/web.yaml": JOB}, BUMP)
     assert (code, target["findings"][0]["severity"]) == (0, "fails")
+
+
+@pytest.mark.parametrize(
+    ("files", "edits", "code"),
+    [
+        (application(), {}, 0),
+        ({}, {}, 3),
+        ({}, application(), 3),
+        (application() | {"inventory.yaml": "discovery: {include: [setup/job.yaml]}"}, {}, 3),
+    ],
+    ids=["beside an owner", "no owners", "new owner", "included"],
+)
+def test_a_folder_that_no_owner_names_is_an_assumption(
+    plan: Plan, files: dict[str, str], edits: dict[str, str], code: int
+) -> None:
+    edits = edits | {"setup/job.yaml": JOB.replace("web", "shop")}
+    result, targets, _ = plan(files | {"setup/job.yaml": JOB}, edits)
+    assert (result, any(target["assumptions"] for target in targets)) == (code, code == 0)
 
 
 @pytest.mark.parametrize(

@@ -22,7 +22,12 @@ from foretell.engine.in_memory import FinishedPlan, PlanRunner, PreparedPlan
 from foretell.engine.local import find_installed_agents, open_runner
 from foretell.engine.store.rows import PlanInputs
 from foretell.errors import InvalidRequest
-from foretell.gate.assumptions import add_assumed_targets, find_unrendered_files, plan_on_assumption
+from foretell.gate.assumptions import (
+    add_assumed_targets,
+    find_unrendered_files,
+    mark_ownerless,
+    plan_on_assumption,
+)
 from foretell.gate.change import PlannedChange
 from foretell.model.commit import CommitReport
 from foretell.model.context import Source
@@ -100,6 +105,7 @@ async def read_change(
         revisions.origin,
         inventories.base.discovery.model_dump(mode="json", by_alias=True, exclude={"overrides"}),
         inventories.base.compare,
+        inventories.assumptions,
     )
     return change, (base, head)
 
@@ -139,7 +145,7 @@ async def plan_change(
         unselected = [item for item in change.all_inputs if item.deployment.slug not in slugs]
         await runner.introduce_peers(prepared, unselected)
         plans = await run_plans(runner, prepared, policies, progress)
-        reports = make_reports(plans)
+        reports = [mark_ownerless(x, change.assumptions, policies) for x in make_reports(plans)]
         files = await runner.isolation.run(change.account_for_files, reports)
         # Only a plan of all deployments knows which files nothing renders.
         is_whole = not (unselected or options.only_agent)
