@@ -104,7 +104,7 @@ class RevisionInventories:
 
     base: LoadedInventory
     head: LoadedInventory
-    questions: tuple[str, ...] = ()
+    questions: tuple[Question, ...] = ()
     notes: tuple[str, ...] = ()
     assumptions: Mapping[str, str] = field(default_factory=dict)
 
@@ -232,9 +232,7 @@ def add_discovered(
         if not matches_any_target(policy, _split_by_deployment(head).values())
     )
     questions = (
-        question.text
-        for question in repository.questions
-        if any(map(files.has_changed, question.paths))
+        question for question in repository.questions if any(map(files.has_changed, question.paths))
     )
     notes = (*inventories.notes, *warnings, *repository.list_unused_overrides())
     assumptions = {

@@ -4,6 +4,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from foretell.discovery.questions import Question
 from foretell.discovery.revisions import RepositoryOrigin
 from foretell.engine.coverage.accounting import FileAccounting
 from foretell.engine.coverage.checkouts import ComparedCheckouts
@@ -22,8 +23,8 @@ class PlannedChange:
     """What to plan for the `changes` between two revisions, and how to judge it.
 
     `inventory_path` is relative to the repository, and may not exist. `discovery` and `compare` are
-    the base's settings. `questions` and `inventory_changes` are those of `CommitReport`, and
-    `assumptions` those of `RevisionInventories`.
+    the base's settings. `inventory_changes` are those of `CommitReport`. `questions` and
+    `assumptions` are those of `RevisionInventories`.
     """
 
     changes: Changes
@@ -31,7 +32,7 @@ class PlannedChange:
     workspace: str
     all_inputs: Sequence[PlanInputs]
     policies: Sequence[Policy]
-    questions: tuple[str, ...]
+    questions: Sequence[Question]
     origin: RepositoryOrigin
     discovery: Mapping[str, Any]
     compare: CompareSettings
@@ -42,6 +43,12 @@ class PlannedChange:
     def excluded(self) -> Sequence[str]:
         """The globs that discovery leaves out."""
         return list(self.discovery.get("exclude", ()))
+
+    def list_open_questions(self, reports: Sequence[PlanReport]) -> tuple[str, ...]:
+        """Return the questions, except those that the assumption of a target asks too."""
+        targets = (rollup.target for report in reports for rollup in report.targets)
+        assumed = {(target.resource_name,) for target in targets if target.assumptions}
+        return tuple(item.text for item in self.questions if item.paths not in assumed)
 
     def account_for_files(self, reports: Sequence[PlanReport]) -> tuple[ChangedFile, ...]:
         """Return an entry for each changed file, given the finished report of each deployment."""

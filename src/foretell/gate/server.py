@@ -42,7 +42,7 @@ class PullRequestReader:
             settings,
             revisions,
             {inputs.deployment.slug: inputs.deployment.name for inputs in change.all_inputs},
-            (*change.questions, *map(_ask_about_policy, unused_policies)),
+            (*change.list_open_questions(()), *map(_ask_about_policy, unused_policies)),
             change.inventory_changes,
         )
         return [replace(item, owner=workspace.deployment) for item in change.all_inputs], findings

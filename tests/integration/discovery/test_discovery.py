@@ -155,7 +155,9 @@ def test_whether_values_are_shared_is_a_question_until_it_is_answered(
         files["inventory.yaml"] = f"discovery: {{sharedValues: {{{file}: {answer}}}}}"
     found = discover(files, {file: "a: c"})
     assert (file in list_targets(found.head)[f"web/{last}/web"]) is is_shared
-    assert [file in question for question in found.questions] == ([True] if answer is None else [])
+    assert [file in question.text for question in found.questions] == (
+        [True] if answer is None else []
+    )
     assert not discover(files, {f"web/values-{last}.yaml": "a: c"}).questions
 
 
@@ -193,7 +195,7 @@ def test_a_moved_target_keeps_its_names(discover: Discover) -> None:
 def test_a_removed_root_may_never_have_been_deployed(discover: Discover) -> None:
     files = dict.fromkeys(("old/a.yaml", "web/a.yaml"), DEPLOYMENT)
     (question,) = discover(files, {"old/a.yaml": None}).questions
-    assert question.startswith("Was old deployed? The guess is yes")
+    assert question.text.startswith("Was old deployed? The guess is yes")
 
 
 def test_a_folder_of_manifests_leaves_out_other_targets(discover: Discover) -> None:
@@ -226,7 +228,7 @@ def test_flux_clusters_own_what_their_paths_can_become(discover: Discover) -> No
 def test_a_folder_that_flux_does_not_deploy_is_a_question(discover: Discover) -> None:
     edits = {"apps/draft/kustomization.yaml": "namespace: a"}
     (question,) = discover(FLEET, edits).questions
-    assert question.startswith("Do you deploy apps/draft?")
+    assert question.text.startswith("Do you deploy apps/draft?")
     answered = discover({**FLEET, "inventory.yaml": "discovery: {include: [apps/draft]}"}, edits)
     assert ("apps/draft" in list_paths(answered), answered.questions) == (True, ())
 
@@ -355,7 +357,7 @@ def test_an_unknown_url_may_be_this_repository(
     found = discover({**CHART, "root.yaml": root}, {"charts/web/values.yaml": "a: c"}, origin)
     assert (URL in found.head.inventory.agents[-1].config["repoAliases"]) is is_alias
     assert ("charts/web" not in list_paths(found)) is is_alias
-    assert [question in text for text in found.questions] == ([True] if question else [])
+    assert [question in item.text for item in found.questions] == ([True] if question else [])
     assert CANARY.encode() not in pickle.dumps(found)
 
 
@@ -379,7 +381,7 @@ def test_terraform_workspaces(discover: Discover, name: str, expected: str | Non
     resources = found.head.inventory.resources
     workspaces = {item.metadata["environment"]: item.config["workspace"] for item in resources}
     assert workspaces == {"prod": expected, "dev": expected and "dev"}
-    is_asked = any("planned against one state" in text for text in found.questions)
+    is_asked = any("planned against one state" in item.text for item in found.questions)
     assert is_asked is (expected is None)
     files["inventory.yaml"] = files["inventory.yaml"].replace(
         "{plan:", "{jobAgentConfig: {workspace: default}, plan:"

@@ -91,6 +91,7 @@ def plan(
         output = capsys.readouterr().out
         assert_absent(CANARY, output)
         plans = document if isinstance(document := json.loads(output), list) else [document]
+        assert not plans[0]["questions"]
         targets = [target for item in plans for target in item["targets"] if target["affected"]]
         return code, targets, plans[0]["changedFiles"]
 
@@ -118,6 +119,12 @@ def test_an_overlay_is_rendered_once_on_its_own(
     assert assumption.startswith("apps/web/prod was rendered on its own")
     assert reason in assumption
     assert (code, target["hasChanges"], file["coverage"]) == (0, True, "planned")
+
+
+def test_an_assumption_is_not_asked_again(plan: Plan) -> None:
+    unused = "apps/web/common/kustomization.yaml"
+    _, (target,), _ = plan({unused: APP[OVERLAY]}, {unused: BUMP[OVERLAY]})
+    assert "`discovery.include`" in target["assumptions"][0]
 
 
 def test_an_owner_that_can_be_followed_needs_no_assumption(plan: Plan) -> None:

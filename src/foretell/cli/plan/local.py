@@ -165,7 +165,7 @@ async def plan_change(
         display_tag,
         tuple(reports),
         files,
-        change.questions,
+        change.list_open_questions(reports),
         inventory_changes=change.inventory_changes,
     )
 
