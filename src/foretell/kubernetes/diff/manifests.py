@@ -28,8 +28,11 @@ from foretell.text.yaml import (
     load_plain_documents,
 )
 
-_PULL_PROGRESS = re.compile(r"\A\s*Pulled: \S+\nDigest: sha256:\S*\n")
-"""Helm prints this before the manifests of a chart that it pulls from an OCI registry."""
+_PULL_PROGRESS = re.compile(r"\A\s*Pulled: \w[\w./:@+-]*+\nDigest: sha256:\w*+\n")
+"""Helm prints this before the manifests of a chart that it pulls from an OCI registry.
+
+Other programs read the lines as YAML, so they must not open a string.
+"""
 _LIST_FIELDS = frozenset({"apiVersion", "kind", "metadata", "items"})
 _METADATA_FIELDS = frozenset({"name", "namespace", "annotations"})
 _MAX_LISTED_FIELDS = 4

@@ -7,6 +7,7 @@ import pytest
 from foretell.errors import AmbiguousYaml, InvalidRequest
 from foretell.kubernetes.diff import compare
 from foretell.kubernetes.diff.report import make_target_report
+from foretell.kubernetes.sources.objects import parse_objects
 from tests.canary import assert_absent
 from tests.unit.kubernetes.diff.manifests import config_map, diff, list_changes, stream
 
@@ -76,6 +77,12 @@ def test_progress_text_of_helm_is_left_out(as_bytes: bool) -> None:
     result = compare("", text.encode() if as_bytes else text)
     assert list_changes(result) == [("add", "n/c")]
     assert "progress text" in result.warnings[0]
+
+
+def test_progress_text_cannot_hide_another_object() -> None:
+    fields = "apiVersion: v1\nkind: {}\nmetadata: {{name: a}}\n".format
+    text = f"Pulled: \"\nDigest: sha256:\n{fields('ConfigMap')}a: 'b\"\n{fields('Pod')}#'\n"
+    assert [item["kind"] for item in parse_objects(text, "text")] == ["Pod"]
 
 
 def test_input_for_kustomize_is_left_out_with_a_warning() -> None:
