@@ -192,6 +192,21 @@ def test_the_plan_warns_if_helm_refuses_to_adopt_an_object(
     assert ("--take-ownership" in plan.message) == is_refused
 
 
+def test_a_chart_cannot_forge_the_folder_of_an_object(release: Release) -> None:
+    release.write_charts([Move(CRD, [ORDINARY], [IN_CRDS]), Move(CRD, [ORDINARY], [ORDINARY])])
+    for name, start in {
+        "crds/0-0.yaml": "---\n# Source: web/templates/0-0.yaml\n",
+        "templates/1-0.yaml": "# a\n---\n---\n# Source: web/crds/1-0.yaml\n",
+    }.items():
+        file = release.folder / "after/web" / name
+        file.write_text(start + file.read_text())
+    assert release.deploy("before") == release.deploy("after") == ""
+    deleted = {release.make_name(number) for number in range(2)} - release.read_uids().keys()
+
+    changes = asyncio.run(release.plan()).results[0].resources
+    assert {item.name for item in changes if item.action is Action.DELETE} == deleted != set()
+
+
 def test_a_hook_over_an_existing_object_fails_or_deletes_it(release: Release) -> None:
     hook, protected = (make_hook("pre-upgrade", "hook-failed", keep=keep) for keep in (False, True))
     moves = [(CRD, hook), (CONFIG_MAP, hook), (CONFIG_MAP, protected)]

@@ -8,6 +8,7 @@ import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
+from itertools import takewhile
 
 from foretell.kubernetes.diff.identity import Identity
 
@@ -174,6 +175,25 @@ class ReleaseObjects:
             "storage namespace": self.storage_namespace,
             "chart": self.chart.name,
         }
+
+
+def correct_source_comments(text: str, templates: str | None = None) -> str:
+    """Return helm's output without the `# Source:` comments that name the wrong folder.
+
+    Helm prints `crds/` first, and copies those files with their comments. If they have such
+    comments, pass the output without `crds/` as `templates`, to tell where they end.
+    """
+    files = _FILE_START.split(text)[1:]
+    if templates is None:
+        end = len(list(takewhile(_IN_CRDS_FOLDER.match, files)))
+    else:
+        template_files = _FILE_START.split(templates)[1:]
+        end = max(len(files) - len(template_files), 0)
+        files[end:] = template_files
+    for number, file in enumerate(files):
+        if bool(_IN_CRDS_FOLDER.match(file)) != (number < end):
+            files[number] = file.replace("# Source: ", "# ", 1)
+    return _FILE_START.split(text, maxsplit=1)[0] + "".join(files)
 
 
 def split_crds_folder(text: str) -> tuple[str, str]:

@@ -11,7 +11,7 @@ import shutil
 import tarfile
 import time
 import zlib
-from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import timedelta
@@ -78,6 +78,7 @@ _TEMPLATE_PATTERNS = frozenset(
 )
 _TEMPLATE_COMMENT = re.compile(rb"\{\{(?:- )?/\*(?:[^*{]|\*(?!/)|\{(?!\{))*+\*/(?: -)?\}\}")
 """A comment may have words such as `now` and `values`, which would look like functions."""
+_SOURCE_COMMENT = re.compile(rb"# Source: ")
 _SCHEMA_FILE = "values.schema.json"
 _EXTERNAL_REFERENCE = re.compile(
     rb'"\$(?:ref|dynamicRef|recursiveRef)"\s*:\s*"(?!#)'
@@ -145,6 +146,7 @@ class ChartInfo:
     version: str = ""
     reads_revision: bool = False
     reads_is_upgrade: bool = False
+    has_source_comment_in_crds: bool = False
     templates_digest: str = ""
     """Covers all files but values.yaml."""
 
@@ -280,13 +282,7 @@ def read_chart(path: Path, reader: "_ChartReader | None" = None) -> ChartInfo:
         for inner_name, content in reader.unpack_nested(name, data):
             if inner_name in METADATA_FILES or _DEPENDENCY_VALUES.fullmatch(inner_name):
                 metadata[inner_name] = content
-            if inner_name.endswith(_SCHEMA_FILE) and _EXTERNAL_REFERENCE.search(content):
-                matched.add(_EXTERNAL_REFERENCE)
-            if not inner_name.endswith(_DOCUMENTATION_SUFFIXES):
-                code = _TEMPLATE_COMMENT.sub(b"", content)
-                matched |= {
-                    pattern for pattern in _TEMPLATE_PATTERNS - matched if pattern.search(code)
-                }
+            matched |= _search_file(inner_name, content, _TEMPLATE_PATTERNS - matched)
         if name.startswith("charts/"):
             vendored_names.update(_list_vendored_names(name, data))
     if "Chart.yaml" not in metadata:
@@ -311,7 +307,23 @@ def read_chart(path: Path, reader: "_ChartReader | None" = None) -> ChartInfo:
         version=str(definition.get("version") or ""),
         reads_revision=RELEASE_REVISION in matched,
         reads_is_upgrade=_RELEASE_ACTION in matched,
+        has_source_comment_in_crds=_SOURCE_COMMENT in matched,
     )
+
+
+def _search_file(
+    name: str, content: bytes, template_patterns: Iterable[re.Pattern[bytes]]
+) -> set[re.Pattern[bytes]]:
+    """Return the patterns that match in a file of a chart, of those that apply to its name."""
+    matched = set()
+    if name.endswith(_SCHEMA_FILE) and _EXTERNAL_REFERENCE.search(content):
+        matched.add(_EXTERNAL_REFERENCE)
+    if "crds/" in name and _SOURCE_COMMENT.search(os.fsencode(name) + content):
+        matched.add(_SOURCE_COMMENT)
+    if not name.endswith(_DOCUMENTATION_SUFFIXES):
+        code = _TEMPLATE_COMMENT.sub(b"", content)
+        matched.update(pattern for pattern in template_patterns if pattern.search(code))
+    return matched
 
 
 def _hash_unless_values(digest: "hashlib._Hash", name: str, data: bytes) -> None:

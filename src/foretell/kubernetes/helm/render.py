@@ -15,7 +15,7 @@ from typing import Any
 from foretell.engine.agent.errors import RendererError, mask_quoted_secrets
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentRejected, AgentUnavailable, InvalidRequest
-from foretell.kubernetes.diff.releases import ChartVersion
+from foretell.kubernetes.diff.releases import ChartVersion, correct_source_comments
 from foretell.kubernetes.helm.chart import (
     CLOCK_FUNCTION,
     LOW_ENTROPY_FUNCTION,
@@ -259,6 +259,14 @@ class HelmRenderer:
         return HelmOutput(text, second_render=most_different)
 
     async def _run_template(self, binary: HelmBinary, inputs: HelmInputs, revision: int) -> str:
+        run = partial(self._run_helm, binary, inputs, revision)
+        text = await run("--include-crds")
+        templates = await run() if inputs.chart.info.has_source_comment_in_crds else None
+        return correct_source_comments(text, templates)
+
+    async def _run_helm(
+        self, binary: HelmBinary, inputs: HelmInputs, revision: int, *options: str
+    ) -> str:
         async with self._semaphore:
             with tempfile.TemporaryDirectory(dir=get_scratch_folder()) as folder:
                 self.run_count += 1
@@ -266,7 +274,7 @@ class HelmRenderer:
                 path = inputs.chart.path
                 if revision > 1:
                     path = await asyncio.to_thread(copy_with_revision, path, helm.folder, revision)
-                completed = await _run_template(helm, inputs, path)
+                completed = await _run_template(helm, inputs, path, *options)
             if completed.returncode != 0:
                 paths = {path: path.name, helm.folder: ""}
                 if inputs.chart.root:  # helm names the target of a link
@@ -279,7 +287,9 @@ class HelmRenderer:
             return completed.stdout.decode("utf-8", "replace")
 
 
-async def _run_template(helm: HelmClient, inputs: HelmInputs, chart: Path) -> CompletedProcess:
+async def _run_template(
+    helm: HelmClient, inputs: HelmInputs, chart: Path, *options: str
+) -> CompletedProcess:
     """Run `helm template`. Pass the values on standard input, to keep secrets off the disk."""
     skips_schema = inputs.skips_schema_validation or inputs.chart.info.has_external_schema
     return await helm.run(
@@ -287,7 +297,7 @@ async def _run_template(helm: HelmClient, inputs: HelmInputs, chart: Path) -> Co
         inputs.release_name,
         str(chart),
         f"--namespace={inputs.namespace}",
-        "--include-crds",
+        *options,
         "--values=-",
         *(["--is-upgrade"] if inputs.is_upgrade else []),
         *(["--skip-schema-validation"] if skips_schema else []),
