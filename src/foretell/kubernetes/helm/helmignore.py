@@ -12,6 +12,10 @@ from foretell.text.patterns import make_matcher
 HELMIGNORE = ".helmignore"
 _DEFAULT_PATTERN = "templates/.?*"
 _GLOB_TOKEN = re.compile(r"\\.|\[(?:\\.|[^\]\\])*+\]?|\*\*|.")
+_CLASS_MEMBER = re.compile(r"\\(.)|([^-^])")
+"""In Go's patterns, `[\\w]` has only the letter w."""
+_SPACES = "".join(x for x in map(chr, range(0x3001)) if x.isspace() and x not in "\x1c\x1d\x1e\x1f")
+"""What Go strips from a line. Python also counts four control characters as spaces."""
 _WILDCARDS = {"*": "[^/]*", "?": "[^/]"}
 
 
@@ -22,9 +26,11 @@ class _Pattern:
     matches_name: Callable[[str], bool]
     is_negated: bool
     only_matches_folders: bool
+    matches_whole_path: bool
 
     def excludes(self, name: str, *, is_folder: bool) -> bool:
         """Return whether Helm skips this path. Unlike in git, `!a` skips everything but `a`."""
+        name = name if self.matches_whole_path else name.rpartition("/")[2]
         matches = (is_folder or not self.only_matches_folders) and self.matches_name(name)
         return matches != self.is_negated
 
@@ -71,24 +77,26 @@ def make_ignore_check(helmignore: bytes) -> Callable[[str], bool]:
 
 def _parse_patterns(content: bytes, chart_name: str) -> Iterator[_Pattern]:
     lines = content.decode("utf-8-sig", "replace").split("\n")
-    for number, line in enumerate(map(str.strip, [*lines, _DEFAULT_PATTERN]), start=1):
+    for number, line in enumerate([*lines, _DEFAULT_PATTERN], start=1):
+        line = line.strip(_SPACES)
         if not line or line.startswith("#"):
             continue
         glob = line.removeprefix("!").removesuffix("/")
-        folder_prefix = "" if "/" in glob else "(?:.*/)?"
         try:
             tokens = map(_translate_token, _GLOB_TOKEN.findall(glob.removeprefix("/")))
-            matches_name = make_matcher(f"^{folder_prefix}{''.join(tokens)}$")
+            matches_name = make_matcher(f"^{''.join(tokens)}$")
         except ValueError as error:
             raise AgentRejected(
                 f"line {number} of {HELMIGNORE} in chart {chart_name} is invalid: "
                 "write a pattern such as `docs/*.md`, without `**`"
             ) from error
-        yield _Pattern(matches_name, line.startswith("!"), line.endswith("/"))
+        yield _Pattern(matches_name, line.startswith("!"), line.endswith("/"), "/" in glob)
 
 
 def _translate_token(token: str) -> str:
     """Return the regex for a wildcard, a `[…]` or a character. Raises ValueError if invalid."""
     if token in ("**", "[]", "\\"):
         raise ValueError(f"Helm rejects {token}")
+    if token.startswith("[") and token.endswith("]"):
+        return f"[{_CLASS_MEMBER.sub(lambda item: re.escape(item[1] or item[2]), token[1:-1])}]"
     return token if token.startswith("[") else _WILDCARDS.get(token, re.escape(token[-1]))
