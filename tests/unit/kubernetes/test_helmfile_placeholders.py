@@ -41,8 +41,10 @@ def test_it_edits_templates(text: str, edited: str | None, needs: str) -> None:
         ("a.txt", '{{ env "CI" }}', True),
         ("a.yaml", "{{ tpl .Values.text . }}", False),
         ("a.gotmpl", '{{ tpl (readFile "b.txt") . }} {{/* }} env */}} {{ "env" }}', False),
+        ("a.gotmpl", "{{ if $.Chart }}", True),
+        ("a.gotmpl", "{{ .Release.Chart }} {{`{{ .Chart.Name }}`}}", False),
     ],
-    ids=range(8),
+    ids=range(10),
 )
 def test_it_finds_uses_as_go_reads_a_template(path: str, text: str, is_use: bool) -> None:
     assert bool(edit_file(path, text).uses) == is_use

@@ -34,6 +34,8 @@ _INCLUDED_FILE = re.compile(r'tpl\s++\(\s*+readFile\s++"[^"\\]++"\s*+\)')
 _READERS = ("requiredEnv", "env", "expandenv", "exec", "envExec")
 _MAX_NESTING = 3
 _ONLY_PRINTS = re.compile(r"\{\{-?\s*+env\s++\S++\s*+(?:\|\s*+(?:s?quote|b64enc)\s*+)*+-?")
+_OVERRIDDEN = re.compile(r"""\bchartPath["']?\s*+:|(?<![\w)])\.Chart\b(?!\.)""")
+"""A plan's option `--chart` overwrites a release's `chartPath`, and sets `.Chart` in templates."""
 _REFERENCE = re.compile(r"(?:secret)?ref\+(?=[\w%]{1,40}://)")
 _REFERENCED_FILE = re.compile(r"ref\+(?:file|sops|tfstate)://([^\s#?+\"']++)")
 _ENCRYPTED = re.compile(r"ENC\[AES256_GCM,[^\[\]\s]*+\]")
@@ -75,6 +77,9 @@ def edit_file(path: str, text: str) -> EditedFile:
         edited = text
         calls = [(action, call) for action, call in calls if call["function"] in _READERS]
     uses = {action for action, _ in calls}
+    if _OVERRIDDEN.search(text):
+        needs.update(["chartPath or .Chart"] if is_template else [])
+        uses.update(filter(_OVERRIDDEN.search, text.split("\n")))
     if "ref+" in edited and _REFERENCE.search(edited):
         needs.add("secret references")
         uses.update(filter(_REFERENCE.search, edited.split("\n")))
