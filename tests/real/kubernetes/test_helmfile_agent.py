@@ -115,6 +115,9 @@ async def test_values_files_have_the_types_that_helm_reads(planner: Planner) -> 
         (helmfile(BOTH_FILES, helmBinary="./tools/h"), "tools/h"),
         (helmfile(BOTH_FILES, helmBinary="helm3"), "helmBinary or its files changed"),
         (helmfile(BOTH_FILES, helmDefaults={"args": ["--dry-run"]}), "helmDefaults.args"),
+        (helmfile(BOTH_FILES, helmDefaults={"args": ["--kubeconfig=a"]}), "helmDefaults.args"),
+        (helmfile(BOTH_FILES, helmDefaults={"diffArgs": ["--post-renderer=a"]}), "diffArgs"),
+        (helmfile({**BOTH_FILES, "chartPath": "charts/other"}), "chartPath"),
     ],
 )
 async def test_what_a_deployment_does_differently_is_unknown(

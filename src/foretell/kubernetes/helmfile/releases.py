@@ -56,17 +56,22 @@ _STATE = AllowList(
     irrelevant="commonLabels missingFileHandler missingFileHandlerConfig",
 )
 _STATE_DEFAULTS = {"helmBinary": "helm", "kustomizeBinary": "kustomize"}
+_OPTION_FIELDS = ("args", "diffArgs", "syncArgs")
 _OPTION = re.compile(r"""(?<![^\s"'])-[^\s=]*""")
 _OTHER_OPTIONS = frozenset(
     f"--{name}"
     for name in (
         "atomic", "burst-limit", "cleanup-on-fail", "create-namespace", "debug", "description",
         "disable-openapi-validation", "force", "force-conflicts", "hide-notes", "history-max",
-        "insecure-skip-tls-verify", "kube-context", "kubeconfig", "plain-http", "qps",
+        "insecure-skip-tls-verify", "kube-context", "plain-http", "qps",
         "rollback-on-failure", "timeout", "verify", "wait", "wait-for-jobs",
+        # Of the plug-in helm-diff:
+        "color", "context", "disable-validation", "no-color",
+        "normalize-manifests", "output", "show-secrets", "strip-trailing-cr", "suppress",
+        "suppress-output-line-regex", "suppress-secrets", "three-way-merge",
     )
 )  # fmt: skip
-"""The options of helm that don't change what it renders."""
+"""The options of helm that neither change what it renders, nor start a program."""
 _RELEASE_FIELD = re.compile(r"\{\{ *+\.Release\.(Name|Namespace) *+\}\}")
 _PATH_FIELDS = ("jsonPatches", "strategicMergePatches", "transformers", "dependencies")
 _NOT_SHOWN = ("chartPath", "labels", "hooks", "secrets", "set", "setString", "setTemplate")
@@ -259,7 +264,7 @@ class _Translator:
             spec = DeploySpec((source,), namespace, may_fail=may_fail)
         except AgentRejected as error:
             gap = RenderGap(error.message, owner.title, not isinstance(error, NotRenderable))
-            named = fields.pick("chart", "postRenderer", "args", "syncArgs", *_PATH_FIELDS)
+            named = fields.pick("chart", "postRenderer", *_OPTION_FIELDS, *_PATH_FIELDS)
             parts.append(UnknownPart(gap, encode([named, inputs]), self._find_paths(named)))
             spec = None
         return replace(release, spec=spec, inputs=inputs, unknown_parts=tuple(parts))
@@ -302,7 +307,7 @@ class _Translator:
     ) -> Release | Folder:
         if undeclared := _RELEASE.check(fields):
             raise NotRenderable(f"{undeclared[0]} isn't supported")
-        for key in ("args", "syncArgs"):
+        for key in _OPTION_FIELDS:
             if not _OTHER_OPTIONS.issuperset(_OPTION.findall(" ".join(fields.get_strs(key)))):
                 raise NotRenderable(f"helmDefaults.{key} has an option that may change the render")
         chart = self._find_chart(fields.get_str("chart"), fields.get_str("version"))
