@@ -25,7 +25,9 @@ _SOURCE_EXCERPT: Final = re.compile(
 Terraform writes those as `    │ var.db is "orders"`, and Terragrunt as `with local.db as "orders"`.
 Nothing says which are secret: a file with a syntax error has no sensitive values yet.
 """
-_UNQUOTED_JSON: Final = re.compile(r'"[^"\n]*"(?=\s+is\s+not\s+a\s+valid\s+JSON\s+keyword)')
+_INVALID_KEYWORD: Final = re.compile(
+    r'"[^"\n]*"(?=\s+is\s+not\s+a\s+valid\s+(?:JSON|template\s+control)\s+keyword)'
+)
 _PREAMBLE: Final = re.compile(
     r"(?s)^Error: \w+ encountered problems during initiali.*?(?=^Error: )", re.M
 )
@@ -101,7 +103,7 @@ def read_diagnostics(
     The text is cut at `MAX_CHARS`. See `make_error` for the parameters.
     """
     text = _PREAMBLE.sub("", _SOURCE_EXCERPT.sub("", _BOX.sub("", output)))
-    text = _UNQUOTED_JSON.sub(MASK, text)
+    text = _INVALID_KEYWORD.sub(MASK, text)
     for path, name in sorted(path_aliases.items(), key=lambda alias: -len(str(alias[0]))):
         text = text.replace(f"{path}/", f"{name}/" if name else "").replace(str(path), name or ".")
     if match := _NO_OUTPUTS.search(text):

@@ -141,3 +141,8 @@ def test_configured_names_decide_what_is_masked() -> None:
         "terraform plan", output, {}, secret_names=SecretNames(mask=("pin",), show=("token",))
     )
     assert error.message.endswith('pin = ***\ntoken = "word"')
+
+
+def test_a_part_of_a_value_that_looks_like_a_template_is_masked() -> None:
+    output = 'Error: Invalid keyword\n\n"canary" is not a valid template control keyword.\n'
+    assert "canary" not in read_diagnostics(output)
