@@ -84,6 +84,8 @@ class Impact(StrEnum):
 
 PLAN_KIND = Kind("plan")
 """The kind of Terraform results. In these, a no-op is a change such as a move or an import."""
+VALUES = Kind("values")
+"""The kind of Helm values. They count as a change only if the objects may change too."""
 UNRENDERED = Kind("unrendered")
 """The kind of an extra result that is added if there are gaps. It lets rules detect gaps even if
 the main result has changes, and so isn't unknown. Its diff shows the changed input files."""

@@ -18,6 +18,7 @@ from foretell.model.plan import (
     TargetId,
 )
 from foretell.model.result import (
+    VALUES,
     Kind,
     KindChanges,
     KindResult,
@@ -107,6 +108,12 @@ class InvocationState:
     uses: tuple[SourceUse, ...] = field(default=(), compare=False)
     lacks_only_owners: bool = field(default=False, compare=False)
 
+    @property
+    def deciding_results(self) -> tuple[ResultState, ...]:
+        """Return the results, without Helm values if the objects are proven equal."""
+        others = tuple(result for result in self.results if result.kind != VALUES)
+        return others if {result.has_changes for result in others} == {False} else self.results
+
 
 @dataclass(frozen=True, slots=True)
 class TargetState:
@@ -182,6 +189,11 @@ class TargetRollup:
         return tuple(result for agent in self.agents for result in agent.invocation.results)
 
     @property
+    def deciding_results(self) -> tuple[ResultState, ...]:
+        """Return the results of all agents, without those that are only information."""
+        return tuple(item for agent in self.agents for item in agent.invocation.deciding_results)
+
+    @property
     def resources(self) -> tuple[ResourceChange, ...]:
         """Return the changed objects of all results."""
         return tuple(change for result in self.results for change in result.resources)
@@ -198,14 +210,14 @@ class TargetRollup:
 
     @property
     def diff(self) -> str | None:
-        """Return the joined diffs of all results, None if there is none."""
-        diffs = [result.diff for result in self.results if result.diff]
+        """Return the joined diffs of the deciding results, None if there is none."""
+        diffs = [result.diff for result in self.deciding_results if result.diff]
         return "".join(diffs) if diffs else None
 
 
 def aggregate_agent(invocation: InvocationState) -> AgentRollup:
     """Aggregate the results of one agent. Missing results count as unknown."""
-    change_flags = [result.has_changes for result in invocation.results]
+    change_flags = [result.has_changes for result in invocation.deciding_results]
     status = find_worst_status(
         [invocation.status, *(result.status for result in invocation.results)]
     )

@@ -20,7 +20,7 @@ from foretell.model.impact import (
     name_fields,
     rank_by_risk,
 )
-from foretell.model.result import UNRENDERED, Action, Impact, ResourceChange
+from foretell.model.result import UNRENDERED, VALUES, Action, Impact, ResourceChange
 from foretell.model.rollup import TargetRollup
 from foretell.model.summary import (
     ChangeKey,
@@ -44,7 +44,6 @@ MANY_TARGETS = 20
 _MAX_NAME_LIST_LENGTH = 40
 
 _PLACEHOLDERS = ("(sensitive", "***", "(known after apply)")
-_HELM_VALUES_KIND = "values"
 
 
 @dataclass(eq=False)
@@ -315,9 +314,12 @@ def list_shared_changes(edits: Sequence[Edit]) -> list[SharedChange]:
 
 def count_images(edits: Sequence[Edit]) -> Counter[str]:
     """Count the targets that get each new image, such as `prometheus v3.8.0 → v3.14.0`."""
-    return _count_targets(
-        edits, lambda change: () if change.result_kind == UNRENDERED else list_new_images(change)
-    )
+
+    def list_images(change: ResourceChange) -> Iterable[str]:
+        is_input = change.result_kind in (UNRENDERED, VALUES)
+        return () if is_input else list_new_images(change)
+
+    return _count_targets(edits, list_images)
 
 
 def list_possible_images(edits: Sequence[Edit]) -> list[str]:
@@ -422,14 +424,14 @@ def _deduplicate_changes(targets: Sequence[TargetRollup]) -> Iterator[list[Share
 
 def _list_changes(rollup: TargetRollup) -> Iterator[ResourceChange]:
     """Yield a target's changed objects. A diff that lists no objects counts as one change."""
-    for result in rollup.results:
+    for result in rollup.deciding_results:
         yield from result.resources
         if result.kind == UNRENDERED:
             yield from list_input_changes(result)
         # An agent may return output although nothing changes.
         elif result.diff and not result.resources and result.has_changes is not False:
             # Helm values only repeat the changes of the objects that are rendered from them.
-            is_redundant = result.kind == _HELM_VALUES_KIND and any(
+            is_redundant = result.kind == VALUES and any(
                 change.action is not Action.NO_OP for change in rollup.resources
             )
             yield ResourceChange(
@@ -502,7 +504,7 @@ def _make_status_key(rollup: TargetRollup) -> tuple[object, ...]:
     """
     kinds = tuple(
         (result.kind, result.has_changes)
-        for result in rollup.results
+        for result in rollup.deciding_results
         if result.has_changes is not False
     )
     verdicts = tuple(

@@ -8,8 +8,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from foretell.model.plan import ResultId
 from foretell.model.result import Status
 from foretell.model.rollup import (
+    ResultState,
     aggregate_agent,
     aggregate_has_changes,
     aggregate_target,
@@ -17,8 +19,11 @@ from foretell.model.rollup import (
     are_settled,
     find_worst_status,
 )
-from foretell.model.summary import summarize
+from foretell.model.summary import suggest_selector, summarize
+from foretell.report.edits import group_edits, list_shared_changes
+from foretell.testing.scripted import make_result
 from tests.random_reports import RandomValues
+from tests.unit.report.golden_plans import CHANGED, make_target
 
 flags = st.sampled_from([True, False, None])
 seeds = st.integers(0, 2**32)
@@ -153,3 +158,17 @@ def test_no_flag_of_a_result_can_hide_another(kinds: int) -> None:
     for combination in product([True, False, None], repeat=kinds):
         expected = True if True in combination else None if None in combination else False
         assert aggregate_has_changes(combination) is expected
+
+
+@pytest.mark.parametrize(
+    ("manifests", "expected"), [([False], False), ([None], True), ([True], True), ([], True)]
+)
+def test_helm_values_count_unless_the_objects_are_proven_equal(
+    manifests: list[bool | None], expected: bool
+) -> None:
+    results = [make_result("manifest", has_changes=flag) for flag in manifests]
+    states = [ResultState.from_result(ResultId(""), x) for x in (*results, make_result("values"))]
+    rollup = aggregate_target(make_target("prod", "eu", replace(CHANGED, results=tuple(states))))
+    assert rollup.has_changes is expected
+    assert bool(rollup.diff) is (suggest_selector([rollup]) != "false") is expected
+    assert bool(list_shared_changes(group_edits([rollup]))) is expected

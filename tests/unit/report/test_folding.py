@@ -126,13 +126,14 @@ def test_images_are_listed_before_the_targets(
 
 
 @pytest.mark.parametrize("has_objects", [True, False])
-def test_a_terminal_shows_values_only_if_no_object_changes(
+def test_a_terminal_shows_values_only_if_the_objects_are_unknown(
     has_objects: bool, capsys: pytest.CaptureFixture[str]
 ) -> None:
     values = replace(
         make_result("values"), has_changes=True, diff=diff_texts("tag: 1\n", "tag: 2\n").text
     )
     manifest = make_result("manifest", *([make_update("web", IMAGE)] if has_objects else []))
+    manifest = replace(manifest, has_changes=has_objects or None)
     report = Scenario([make_target("prod", "eu", make_invocation(manifest, values))]).report()
     assert ("<summary>Helm values: prod / eu" in format_comment(report)) is has_objects
     write_stored_plan(report, Output.TABLE)

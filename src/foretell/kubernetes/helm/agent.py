@@ -57,7 +57,7 @@ from foretell.kubernetes.unrendered import ChangedInputs, describe_fetch_error, 
 from foretell.model.context import DispatchContext
 from foretell.model.digest import Key, derive_key_with_id, digest, digest_with_key
 from foretell.model.plan import JsonObject
-from foretell.model.result import UNRENDERED, Kind, KindResult, Unmasked
+from foretell.model.result import UNRENDERED, VALUES, KindResult, Unmasked
 from foretell.secrets.change_notes import annotate_changes
 from foretell.secrets.masking import MASK, Secrets
 from foretell.secrets.names import SecretNames, get_name_patterns
@@ -68,7 +68,6 @@ from foretell.text.diff.fields import find_field_changes
 from foretell.text.diff.unified import diff_texts
 from foretell.text.yaml import Writer, dump
 
-VALUES = Kind("values")
 _MAX_CACHED_PULLS = 10_000
 _NOT_PULLED = "not-pulled"
 """The reason of an error that makes the result unknown: the cluster may be able to pull."""
@@ -398,6 +397,8 @@ class HelmAgent(ManifestAgent[HelmConfig]):
             results = await self._add_template_files(results, proposed)
         if not is_live:
             values_result = await self._compare_values(current, proposed, context, placeholders)
+            if values_result.has_changes and results[0].has_changes is False:
+                warnings.append("the Helm values change, but no object does")
             results = (*results, values_result)
         notes = dict.fromkeys(note for side in (current, proposed) if side for note in side.notes)
         warnings += map(Secrets(values=placeholders).mask_text, notes)
