@@ -125,6 +125,17 @@ class SourceGraph:
         bases = {part for folder in folders for part in self.list_parts(folder) - {folder}}
         return sorted(folders - bases)
 
+    def find_own_folder(self, path: str) -> str | None:
+        """Return the folder with which a file's Flux Kustomization deploys that very file."""
+        objects = self.layout.gitops_objects.get(path, ())
+        folders = (
+            folder
+            for item in objects
+            if item.kind == "Kustomization" and self._aliases.may_use_this_repository(item)
+            for folder in sorted(self.layout.find_deployed_paths(path, item))
+        )
+        return next((folder for folder in folders if path in self.list_parts(folder)), None)
+
     def _list_synced_folders(self, file: str, item: GitOpsObject) -> list[str]:
         """Return the folders of a cluster, if this is the object that Flux starts from."""
         if item.kind == "FluxInstance":

@@ -3,10 +3,12 @@
 import posixpath
 import re
 from collections.abc import Iterator, Sequence, Set
+from functools import cached_property
 
 from foretell.discovery.helmfiles import Helmfiles
 from foretell.discovery.references import (
     GitOpsObject,
+    convert_json_documents,
     find_gitops_objects,
     find_included_paths,
     find_values,
@@ -108,7 +110,7 @@ class RepositoryLayout:
                     revisions_by_path.setdefault(path, set()).add(position)
 
     def _add_yaml_file(self, path: str) -> None:
-        text = self.files.read(path)
+        text = convert_json_documents(self.files.read(path))
         if objects := list(find_gitops_objects(text)):
             self.gitops_objects[path] = objects
         if CLUSTER_LABEL in text and "cluster" in find_values(re.escape(CLUSTER_LABEL), text):
@@ -143,13 +145,21 @@ class RepositoryLayout:
         chart or `values_files` mention.
         """
         files = self.files
-        paths = {path for name in (*item.paths, *item.other_paths) for path in files.find(name)}
+        paths = {path for name in item.paths for path in files.find(name)}
+        for name in item.other_paths:
+            # A pattern such as `*/*` also matches other clusters, which can't be meant.
+            paths.update(x for x in files.find(name) if "*" not in name or x in self._side_inputs)
         if item.has_computed_path:
             chart = self.find_chart(file)
             own_values = [] if chart is None else files.find(join(chart, "values*.y*ml"))
             for source in {file, *own_values, *values_files}:
                 paths |= self._find_mentioned_folders(source)
         return {path for path in paths if path or self.is_package(path)}
+
+    @cached_property
+    def _side_inputs(self) -> set[str]:
+        """The paths that can be values files or components."""
+        return {*self.data_files, *self.components}
 
     def _find_mentioned_folders(self, file: str) -> set[str]:
         if file not in self._mentioned_folders:

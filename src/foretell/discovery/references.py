@@ -4,9 +4,12 @@ The text is searched, and not parsed, because it may be a template or invalid in
 template expression and each variable becomes `*`, so a path stands for all that it can become.
 """
 
+import json
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass
+
+from foretell.text.yaml import dump
 
 _COMMENT = re.compile(r"#(?<!\S#).*")
 _EXPRESSION = re.compile(r"\{\{.{0,300}?\}\}|\$\{[^\s\"'/]{0,100}\}|<<[^<>\n]{1,100}>>")
@@ -42,6 +45,18 @@ class GitOpsObject:
     """Values files and components."""
     has_computed_path: bool = False
     has_cluster_generator: bool = False
+
+
+def convert_json_documents(text: str) -> str:
+    """Rewrite the documents that are JSON objects in YAML's block style, which searches expect."""
+    return "\n---\n".join(map(_convert_json, _SEPARATOR.split(text)))
+
+
+def _convert_json(document: str) -> str:
+    try:
+        return dump(json.loads(document.removeprefix("---")))
+    except (ValueError, RecursionError):
+        return document
 
 
 def find_gitops_objects(text: str) -> Iterator[GitOpsObject]:

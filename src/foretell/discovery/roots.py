@@ -120,7 +120,7 @@ class Roots:
     def _add_deployer(self, path: str, reach: Reach) -> None:
         self._add_owner(path, reach)
         if path not in self._layout.helmfiles.paths:
-            self.paths.append(path)
+            self.paths.append(self._graph.find_own_folder(path) or path)
         kinds = {item.kind for item in self._graph.list_objects(path)}
         if path in self._clusters or "Kustomization" in kinds:
             self._flux_folders.update(_list_branches(path, reach.deployed).values())

@@ -221,11 +221,24 @@ class _TargetBuilder:
             *(item.get_target_path(x) for x in layout.programs if (item := find_file_renderer(x))),
         }
         for path, group in groups.items():
-            others = self._list_other_paths(path, separate, set(group))
+            others = self._list_other_paths(path, separate, {*group, *self._find_sources(group)})
             exclude = tuple(glob.escape(other.removeprefix(f"{path}/")) for other in others)
             revisions = frozenset[int]().union(*map(self._files.list_revisions, group))
             for target in _make_targets(Tool.MANIFESTS, path, revisions):
                 yield replace(target, exclude=exclude)
+
+    def _find_sources(self, group: Sequence[str]) -> Iterator[str]:
+        """Yield the files beside Flux objects that have their GitRepository.
+
+        The objects need them, even if they also deploy them.
+        """
+        objects = self._layout.gitops_objects
+        for file in group:
+            names = {item.source for item in objects.get(file, ()) if item.source}
+            for other in self._files.list_children(posixpath.dirname(file)) if names else ():
+                sources = (item for item in objects.get(other, ()) if item.kind == "GitRepository")
+                if any(source.name in names for source in sources):
+                    yield other
 
     def _list_other_paths(self, folder: str, separate: set[str], own: set[str]) -> Iterator[str]:
         """Yield the paths in a folder of manifests that aren't planned with it."""

@@ -1,5 +1,6 @@
 """What is discovered in two revisions of a repository. Nothing is rendered."""
 
+import json
 import pickle
 from collections.abc import Callable
 from pathlib import Path
@@ -7,6 +8,7 @@ from tempfile import mkdtemp
 from typing import Any
 
 import pytest
+import yaml
 
 from foretell.discovery.revisions import (
     RepositoryOrigin,
@@ -581,3 +583,41 @@ def test_a_stack_that_becomes_a_unit_stays_the_same_target(discover: Discover) -
     }
 
     assert list_paths(discover(files, {"live/prod/vpc/terragrunt.hcl": ""})) == ["live/prod/vpc"]
+
+
+def test_a_root_that_deploys_its_own_folder_is_planned_with_its_source(discover: Discover) -> None:
+    source = {"kind": "GitRepository", "name": "fleet"}
+    files = {
+        "live/root.yaml": manifest("Kustomization", "root", sourceRef=source, path="./live"),
+        "live/source.yaml": manifest("GitRepository", "fleet", url=URL),
+    }
+    assert list_paths(discover(files)) == ["live"]
+
+
+def test_a_root_keeps_the_source_beside_it_that_it_deploys_too(discover: Discover) -> None:
+    files = {
+        "live/root.yaml": flux("root", "./apps"),
+        "live/source.yaml": manifest("GitRepository", "flux-system", url=URL),
+        "apps/kustomization.yaml": "resources: [../live/source.yaml]",
+    }
+    (resource,) = discover(files).head.inventory.resources
+    assert (resource.config["path"], resource.config.get("exclude", [])) == ("live", [])
+
+
+@pytest.mark.parametrize("pattern", ["{{path}}/{{path.filename}}", "live/{{name}}/{{file}}"])
+def test_a_computed_values_file_swallows_no_other_cluster(discover: Discover, pattern: str) -> None:
+    helm = {"valueFiles": [f"../../{pattern}"]}
+    files = {
+        **chart("charts/web"),
+        "live/a/apps.yaml": application("web", "charts/web", helm=helm),
+        "live/b/apps.yaml": application("web", "charts/web"),
+    }
+    assert list_paths(discover(files)) == ["live/a", "live/b"]
+
+
+def test_yaml_files_can_be_written_as_json(discover: Discover) -> None:
+    def to_json(text: str) -> str:
+        return json.dumps(yaml.safe_load(text), indent=2)
+
+    files = {"web/web.yaml": to_json(DEPLOYMENT), "live/root.yaml": to_json(flux("root", "base"))}
+    assert list_paths(discover(files | {"base/web.yaml": DEPLOYMENT})) == ["live", "web"]

@@ -226,3 +226,10 @@ def test_nothing_outside_the_checkouts_is_read(tmp_path: Path) -> None:
     assert files.read("a.yaml") == ("base", "head")
     assert files.read("link/a.yaml") == ("", "")
     assert files.list_names("link") == files.list_names("../outside") == []
+
+
+@pytest.mark.parametrize("name", ["tests/a_test.yaml", "unittests/a/b.snap", "ci/a-values.yaml"])
+def test_the_tests_of_a_chart_are_no_input(name: str) -> None:
+    files = Files({"charts/api/Chart.yaml": ""})
+    assert classify_file(f"charts/api/{name}", files) is None
+    assert classify_file(f"charts/api/templates/{name}", files) == "Helm"

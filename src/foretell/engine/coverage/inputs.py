@@ -78,6 +78,7 @@ _TEST_OR_EDITOR_FILE = re.compile(
       | (?:tests|docs?/(?:.*/)?(?:examples?|samples?))/.*""",
     re.VERBOSE,
 )
+_CHART_TEST_FOLDERS = ("ci", "test", "tests", "unittest", "unittests")
 _DOCS_OR_CI_FILE = re.compile(
     r"(?:docs?|(?:.*/)?\.(?:github|gitlab|gitea|forgejo|circleci|buildkite|woodpecker))/.*"
 )
@@ -131,6 +132,8 @@ def classify_file(path: str, files: ComparedFiles) -> str | None:
     name = posixpath.basename(path)
     if _TEST_OR_EDITOR_FILE.fullmatch(path) or _NO_INPUT_NAME.fullmatch(name):
         return None
+    if _is_chart_test(path, files):
+        return None
     if _HIDDEN_SETTINGS.fullmatch(path):
         content_type = _classify_content(path, files)
         return None if content_type in (InputType.YAML, InputType.HELM) else content_type
@@ -144,6 +147,14 @@ def classify_file(path: str, files: ComparedFiles) -> str | None:
         # Programs for Pulumi or a CDK are source code too.
         return neighbor_type if neighbor_type is InputType.OTHER_TOOL else None
     return neighbor_type or _classify_content(path, files)
+
+
+def _is_chart_test(path: str, files: ComparedFiles) -> bool:
+    """Return whether a file is in a chart's folder for helm-unittest or chart-testing."""
+    return any(
+        name in _CHART_TEST_FOLDERS and "Chart.yaml" in files.list_names(chart)
+        for chart, name in map(posixpath.split, list_parents(path))
+    )
 
 
 def _classify_name(name: str, files: ComparedFiles) -> str | None:

@@ -49,6 +49,7 @@ _EDITED_FIELDS = (
     "labels", "commonLabels", "commonAnnotations", "resources", "buildMetadata",
 )  # fmt: skip
 """The fields that Foretell reads or edits itself."""
+_LISTING_FIELDS = frozenset({"apiVersion", "kind", "metadata", "resources", "bases"})
 _BUILTIN_KIND = re.compile(
     "(ConfigMap|Secret)Generator|(Annotations|Hash|ImageTag|Label|Namespace|Patch|PatchJson6902"
     "|PatchStrategicMerge|Prefix|Suffix|PrefixSuffix|Replacement|ReplicaCount)Transformer"
@@ -352,11 +353,9 @@ class _KustomizationCopier:
 
     def copy_plugin(self, entry: str) -> str:
         """Copy the config of built-in plug-ins. Raises NotRenderable for any other plug-in."""
-        if not _is_inline(entry) and self._resolve_local(entry).is_dir():
-            raise NotRenderable(f"{self._path} has plug-ins in a folder, which isn't supported")
-        text = entry if _is_inline(entry) else self._reader.read(self._resolve_local(entry))
-        plugins = []
-        for document in load_plain_documents(text, source=f"a plug-in of {self._path}"):
+        texts = [entry] if _is_inline(entry) else self._read_plugins(self._resolve_local(entry))
+        source, plugins = f"a plug-in of {self._path}", []
+        for document in (x for text in texts for x in load_plain_documents(text, source=source)):
             match document.value:
                 case {"apiVersion": "builtin", "kind": str(kind)} if _BUILTIN_KIND.fullmatch(kind):
                     plugins.append(dump(self._rewrite(Fields(document.value, f"{kind}: "))))
@@ -365,6 +364,26 @@ class _KustomizationCopier:
                 case _:
                     raise NotRenderable(f"{self._path} needs a plug-in, which Foretell doesn't run")
         return self._add_inline_file("---\n".join(plugins))
+
+    def _read_plugins(self, path: Path, depth: int = 0) -> Iterator[bytes]:
+        """Yield a file with plug-in configs, or the files that a folder's kustomization lists.
+
+        Paths in these configs start at the kustomization that uses them, and not at that folder.
+        """
+        if not path.is_dir():
+            yield self._reader.read(path)
+            return
+        kustomization = read_kustomization(self._reader, path)
+        name = self._reader.relative_path(path)
+        if depth > _MAX_DEPTH:
+            raise AgentRejected(f"kustomization {name} includes itself: remove the cycle")
+        # Any other field could edit a config, and so make it name a file that isn't checked.
+        edits = kustomization.value.keys() - _LISTING_FIELDS
+        entries = [*kustomization.get_strs("resources"), *kustomization.get_strs("bases")]
+        if edits or any(map(parse_remote, entries)):
+            raise NotRenderable(f"{name} edits or fetches plug-in configs, which isn't supported")
+        for entry in entries:
+            yield from self._read_plugins(self._reader.resolve(path, entry), depth + 1)
 
     def _add_charts(self, kustomization: Fields) -> Iterator[str]:
         """Add the `helmCharts` to the build, and yield the file that each is rendered into."""
