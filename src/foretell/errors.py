@@ -94,6 +94,10 @@ class IllegalTransition(ForetellError):
     """An impossible change of state: a bug, or two processes changed it at the same time."""
 
 
+class ProgramUnusable(InvalidRequest):
+    """A program such as helm is missing on this machine, or doesn't work."""
+
+
 class AgentError(ForetellError):
     """One target can't be planned. The others aren't affected.
 

@@ -19,6 +19,7 @@ from foretell.text.diff.fields import FieldChange, LocatedValue, find_field_chan
 from foretell.text.diff.unified import TextDiff, diff_texts
 from foretell.text.yaml import dump, load_documents
 
+SAME_ERROR_PREFIX = "it fails with or without this change: "
 _MAX_FILES = 50
 _MAX_FILE_BYTES = 256 * 1024
 _SYNTAX_ERROR = re.compile(r"line (\d++): invalid YAML")
@@ -32,6 +33,15 @@ _KEY_FILE = re.compile(
 _SECRETS_PATH = re.compile(r"(?:^|(?<!external)(?<!sealed)[./_-])(?:secrets?|credentials)[./]")
 """In a file such as `secrets.yaml` or `secrets/db`, a value with any name may be secret."""
 _GENERATED_SECRETS: SensitiveFlags = {"secretGenerator": {"*": {"literals": {"*": True}}}}
+_POSITION = re.compile(
+    r"(?<=line )\d+|(?<=column )\d+|(?<=document )\d+|(?<=/tmp)\w{8}\b| at [0-9a-f]{12,}\b"
+    r"|(?:(?<=\.yaml)|(?<=\.yml)|(?<=\.tpl)|(?<=\.txt)|(?<=sonnet)):\d[\d:-]*"
+)
+
+
+def strip_positions(message: str) -> str:
+    """Remove line numbers, commits and temporary names, which may differ between equal errors."""
+    return _POSITION.sub("", message)
 
 
 def describe_fetch_error(error: AgentError, name: str, *, is_local: bool) -> str:

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from foretell.errors import InvalidRequest, Unavailable
+from foretell.errors import ProgramUnusable, Unavailable
 from foretell.system.process import search_path
 from foretell.system.scratch import make_staging_dir
 
@@ -168,8 +168,8 @@ class Programs:
             print(f"Downloading {name} {version} to {path}", file=sys.stderr)
 
 
-def _make_missing_error(program: Program, reason: str) -> InvalidRequest:
-    return InvalidRequest(
+def _make_missing_error(program: Program, reason: str) -> ProgramUnusable:
+    return ProgramUnusable(
         f"{program.name} not found, and it can't be downloaded: {reason}. {program.advice}"
     )
 

@@ -133,7 +133,7 @@ async def test_a_release_from_git_is_followed_only_if_this_repository_has_its_ch
 async def test_all_renders_unaffected_sources_too(planner: Planner) -> None:
     done = await planner.commit(FLEET, README, plans_all=True)
     assert (done.is_affected, done.changed_files) == (True, ())
-    assert "missing doesn't exist" in done.failure
+    assert "missing doesn't exist" in done.message
 
 
 async def test_a_new_target_does_not_ask_for_a_base_revision(planner: Planner) -> None:
@@ -319,7 +319,7 @@ async def test_a_broken_kustomization_matters_only_if_its_files_change(planner: 
     path = "overlays/production"
     assert_unaffected(await planner.commit(files, README, KustomizeAgent, path=path))
     done = await planner.commit(files, SCALED, KustomizeAgent, path=path)
-    assert "base/missing.yaml doesn't exist" in done.failure
+    assert "base/missing.yaml doesn't exist" in done.message
     assert "+  replicas: 2" in get_unrendered_diff(done)
 
 
@@ -369,15 +369,65 @@ async def test_a_chart_is_affected_by_the_files_that_helm_uses(
     assert bool(count_runs(planner)) == is_read
 
 
-async def test_a_broken_chart_fails_only_on_the_proposed_side(planner: Planner) -> None:
+async def test_a_broken_chart_fails_only_if_the_error_is_new(planner: Planner) -> None:
     broken = {"charts/web/templates/a.yaml": '{{ required "set it" .Values.missing }}'}
     assert_unaffected(await planner.commit(CHART | broken, README, HelmAgent, chart="charts/web"))
-    done = await planner.commit(CHART | broken, EDITED_CHART, HelmAgent, chart="charts/web")
-    assert ("set it" in done.failure, done.changed_files) == (True, (VALUES,))
+    done = await planner.commit(CHART, broken, HelmAgent, chart="charts/web")
+    assert "set it" in done.failure
+    moved = EDITED_CHART | {path: f"\n\n{text}" for path, text in broken.items()}
+    done = await planner.commit(CHART | broken, moved, HelmAgent, chart="charts/web")
+    assert (done.failure, done.is_complete, "set it" in done.message) == ("", False, True)
     assert "+a: edited" in get_unrendered_diff(done)
     fix = dict.fromkeys(broken)
     done = await planner.commit(CHART | broken, fix, HelmAgent, chart="charts/web")
     assert (done.failure, done.results[0].has_changes) == ("", None)
+
+
+@pytest.mark.parametrize(
+    ("word", "has_changes"), [("a", False), ('{{ htpasswd "a" .Values.a }}', None)]
+)
+async def test_changed_values_leave_random_fields_unproven(
+    planner: Planner, word: str, has_changes: bool | None
+) -> None:
+    template = f"apiVersion: v1\nkind: Secret\nmetadata: {{name: db}}\nstringData:\n  word: {word}"
+    files = CHART | {"charts/web/templates/values.yaml": template}
+    done = await planner.commit(files, EDITED_CHART, HelmAgent, chart="charts/web")
+    assert (done.results[0].has_changes, done.is_complete) == (has_changes, True)
+    assert ("but no object does" in done.message) is (has_changes is False)
+
+
+async def test_an_owner_fails_only_if_its_error_is_new(planner: Planner) -> None:
+    template = "charts/web/templates/a.yaml"
+    files = CHART | {ROOT: application("web", path="charts/web"), template: '{{ fail "old" }}'}
+    for edits, plans_all in (({template: f"\n{files[template]}"}, False), (README, True)):
+        done = await planner.commit(files, edits, plans_all=plans_all)
+        assert (done.failure, done.is_complete) == ("", False)
+        assert done.message.count("it fails with or without this change") == 1
+    assert "new" in (await planner.commit(files, {template: '{{ fail "new" }}'})).failure
+
+
+async def test_a_missing_program_fails_although_both_sides_lack_it(planner: Planner) -> None:
+    (planner.folder / "helm").unlink()
+    files = CHART | {ROOT: application("web", path="charts/web")}
+    assert "helm" in (await planner.commit(files, EDITED_CHART)).failure
+    with pytest.raises(AgentRejected, match="helm"):
+        await planner.commit(files, EDITED_CHART, HelmAgent, chart="charts/web")
+
+
+@pytest.mark.parametrize(
+    ("content", "is_wrong"),
+    [("\0GITCRYPT\0data", False), ("a: !vault b", False), ("\0\1", True), ("a: [", True)],
+)
+async def test_an_unreadable_file_hides_no_other_manifest(
+    planner: Planner, content: str, is_wrong: bool
+) -> None:
+    files, unreadable = {"base/web.yaml": DEPLOYMENT}, {"base/other.yaml": content}
+    done = await planner.commit(files | unreadable, SCALED, path="base")
+    assert (list_changes(done), done.failure) == (["modify Deployment/default/web"], "")
+    assert ("base/other.yaml" in done.message, done.is_complete) == (True, False)
+    assert not done.results[1].diff
+    done = await planner.commit(files, unreadable, path="base")
+    assert (done.results[0].has_changes, bool(done.failure)) == (None, is_wrong)
 
 
 async def test_a_secret_is_masked_on_the_broken_side_too(planner: Planner) -> None:

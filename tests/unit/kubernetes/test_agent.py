@@ -7,6 +7,7 @@ import pytest
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentRejected
 from foretell.kubernetes.agent import DiffConfig, ManifestDiff, Manifests, compare_manifests
+from foretell.kubernetes.unrendered import strip_positions
 from foretell.model.inventory import CompareSettings, IgnoreEntry
 from foretell.model.result import Action
 from foretell.testing.agents import agent_tools
@@ -144,3 +145,10 @@ async def test_a_secret_among_the_values_is_masked_in_the_objects(tools: AgentTo
     result = (await compare(tools, render("blue-horse-9"), render("red-horse-10"))).result
     assert result.has_changes is True
     assert "horse" not in repr(result)
+
+
+def test_equal_errors_may_differ_in_commits_lines_and_temporary_folders() -> None:
+    error = "chart web{} in /tmp/tmp{}: web/a.yaml:{}: line {}: no image web:{}".format
+    first = strip_positions(error(" at 0123456789ab", "abcd_123", "1:10", 3, 1))
+    assert strip_positions(error("", "zyxw_987", "12:4", 14, 1)) == first
+    assert strip_positions(error("", "zyxw_987", "12:4", 14, 2)) != first

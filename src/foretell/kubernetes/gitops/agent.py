@@ -33,7 +33,7 @@ from foretell.kubernetes.gitops.placeholders import (
     list_new_uses,
     list_placeholder_gaps,
 )
-from foretell.kubernetes.gitops.refusals import resolve_refusals
+from foretell.kubernetes.gitops.refusals import resolve_old_errors, resolve_refusals
 from foretell.kubernetes.gitops.walk import render_tree
 from foretell.kubernetes.inputs import InputFinder
 from foretell.kubernetes.kustomize.kustomization import parse_image
@@ -304,6 +304,8 @@ class ManifestsAgent(ManifestAgent[FolderConfig]):
             _hide_variables(current, hidden), _hide_variables(proposed, hidden)
         )
         before, after, notes = resolve_refusals(current.tree, proposed.tree)
+        if context.revisions:
+            before, after = resolve_old_errors(before, after)
         gaps = [*after.gaps, *list_placeholder_gaps(before, after)]
         gaps += list_new_uses(before, after) if context.has_mandatory_rules else ()
         after = replace(after, gaps=gaps)

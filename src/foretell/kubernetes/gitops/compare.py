@@ -278,6 +278,9 @@ class RowComparer:
             for render in (trees.current, trees.proposed)
         )
         files = {file for owner in owners for file in side.tree.changed_files.get(owner, ())}
+        unreadable = {gap.file for gap in row.gaps if gap.lacks_objects}
+        if all(unreadable):  # the other files are shown as objects
+            files &= unreadable
         computed = {
             owner: [
                 render.computed_inputs.get(owner, {}) if render else {}

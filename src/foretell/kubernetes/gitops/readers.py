@@ -3,7 +3,13 @@
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from foretell.errors import AgentRejected, AmbiguousYaml, ForetellError, NotRenderable
+from foretell.errors import (
+    AgentRejected,
+    AmbiguousYaml,
+    ForetellError,
+    NotRenderable,
+    ProgramUnusable,
+)
 from foretell.kubernetes.argocd import owner as argo_rules
 from foretell.kubernetes.argocd import translate as argo
 from foretell.kubernetes.diff.identity import GroupKind
@@ -23,6 +29,7 @@ from foretell.kubernetes.sources.specs import (
     UndeclaredField,
     find_placeholders,
 )
+from foretell.system.process import ExecutableNotFound
 
 _MAX_REFERENCED_BYTES = 100 * 1024**2
 """Each owner gets its own copy of the variables and values that it refers to."""
@@ -123,5 +130,10 @@ def make_gap(owner: RenderedObject | None, error: ForetellError, *, may_fail: bo
     # A Kustomization outside of git may apply the configured path, and substitute its variables.
     may_have_variables = owner is not None and owner.owners == ("",) and "${" in owner.text
     is_unknown = isinstance(error, NotRenderable) or may_fail or may_have_variables
-    is_ambiguous = isinstance(error, AmbiguousYaml)
-    return RenderGap(str(error), title, is_error=not is_unknown, is_ambiguous=is_ambiguous)
+    return RenderGap(
+        str(error),
+        title,
+        is_error=not is_unknown,
+        is_ambiguous=isinstance(error, AmbiguousYaml),
+        lacks_program=isinstance(error, ProgramUnusable | ExecutableNotFound),
+    )

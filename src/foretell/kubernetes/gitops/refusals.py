@@ -1,6 +1,7 @@
-"""Decide whether what Flux refuses is an error of the change.
+"""Decide whether a render error, or what Flux refuses, is an error of the change.
 
-If the current side has the same fault, the cluster may run a version of Flux that accepts it.
+If the current side has a fault that Flux refuses too, the cluster may run a version of Flux that
+accepts it.
 """
 
 from collections.abc import Iterator
@@ -9,8 +10,33 @@ from dataclasses import replace
 from foretell.kubernetes.diff.identity import CLUSTER_SCOPED
 from foretell.kubernetes.gitops.follow import ObjectTree
 from foretell.kubernetes.sources.specs import FluxCheck, RenderGap
+from foretell.kubernetes.unrendered import SAME_ERROR_PREFIX, strip_positions
 
 _MAX_NOTES = 5
+
+
+def resolve_old_errors(current: ObjectTree, proposed: ObjectTree) -> tuple[ObjectTree, ObjectTree]:
+    """Return both trees, in which a render error that both have only makes the result unknown."""
+    before, after = (
+        {
+            gap: (gap.owner, strip_positions(gap.reason))
+            for gap in tree.gaps
+            if gap.is_error and not (gap.check or gap.lacks_program)
+        }
+        for tree in (current, proposed)
+    )
+    old_errors, keys = set(before.values()), before | after
+    unknown = {
+        key: replace(gap, reason=SAME_ERROR_PREFIX + gap.reason, is_error=False)
+        for gap, key in after.items()
+        if key in old_errors
+    }
+
+    def resolve(tree: ObjectTree) -> ObjectTree:
+        gaps = [unknown.get(keys[gap], gap) if gap in keys else gap for gap in tree.gaps]
+        return replace(tree, gaps=gaps)
+
+    return resolve(current), resolve(proposed)
 
 
 def resolve_refusals(

@@ -53,11 +53,17 @@ from foretell.kubernetes.helm.template_files import (
     find_template_files,
 )
 from foretell.kubernetes.inputs import InputFinder, Inputs
-from foretell.kubernetes.unrendered import ChangedInputs, describe_fetch_error, diff_inputs
+from foretell.kubernetes.unrendered import (
+    SAME_ERROR_PREFIX,
+    ChangedInputs,
+    describe_fetch_error,
+    diff_inputs,
+    strip_positions,
+)
 from foretell.model.context import DispatchContext
 from foretell.model.digest import Key, derive_key_with_id, digest, digest_with_key
 from foretell.model.plan import JsonObject
-from foretell.model.result import UNRENDERED, VALUES, KindResult, Unmasked
+from foretell.model.result import UNRENDERED, VALUES, Done, KindResult, Unmasked
 from foretell.secrets.change_notes import annotate_changes
 from foretell.secrets.masking import MASK, Secrets
 from foretell.secrets.names import SecretNames, get_name_patterns
@@ -360,6 +366,9 @@ class HelmAgent(ManifestAgent[HelmConfig]):
         results = (unknown, await self.tools.isolation.run(diff_inputs, inputs))
         failed, error = next((item, item.error) for item in reversed(sides) if item.error)
         message = Secrets(values=placeholders).mask_text(error.message)
+        if _have_same_error(sides):
+            await get_helm(self.tools)  # a missing helm fails on both sides too, and stays an error
+            return TargetDiff(results, (f"changes are unknown: {SAME_ERROR_PREFIX}{message}",))
         if failed is proposed and error.reason not in (_NOT_PULLED, AmbiguousYaml.reason):
             return TargetDiff(results, failure=message)
         prefix = "" if failed is proposed else CURRENT_ERROR_PREFIX
@@ -395,17 +404,22 @@ class HelmAgent(ManifestAgent[HelmConfig]):
                 results = (*results, KindResult(UNRENDERED, "", "", has_changes=None))
         if proposed is not None and proposed.folder:
             results = await self._add_template_files(results, proposed)
+        is_complete = Done(results).is_complete
         if not is_live:
             values_result = await self._compare_values(current, proposed, context, placeholders)
-            if values_result.has_changes and results[0].has_changes is False:
+            if values_result.has_changes and _has_random_fields(proposed):
+                # A value may change such a field unseen, as a password does in `htpasswd`.
+                results = tuple(map(_replace_no_changes_with_unknown, results))
+            elif values_result.has_changes and results[0].has_changes is False:
                 warnings.append("the Helm values change, but no object does")
             results = (*results, values_result)
         notes = dict.fromkeys(note for side in (current, proposed) if side for note in side.notes)
         warnings += map(Secrets(values=placeholders).mask_text, notes)
         warnings += _list_chart_warnings(current, proposed, context)
         is_partial = changes_an_owner(results[0]) or _starts_to_read_cluster(current, proposed)
-        is_complete = False if is_partial else None
-        return TargetDiff(results, tuple(warnings), is_input_complete=is_complete)
+        return TargetDiff(
+            results, tuple(warnings), is_input_complete=is_complete and not is_partial
+        )
 
     async def _render_with_alternate_placeholders(
         self, live: ChartRender, proposed: ChartRender
@@ -483,9 +497,23 @@ class HelmAgent(ManifestAgent[HelmConfig]):
             raise AgentRejected(message, reason=_NOT_PULLED) from None
 
 
+def _have_same_error(sides: Sequence[_SideOfRevision]) -> bool:
+    """Return whether the chart is invalid in the same way with and without the change."""
+    messages = [
+        strip_positions(side.error.message)
+        for side in sides
+        if side.error and side.error.reason == AgentRejected.reason
+    ]
+    return len(messages) == 2 and messages[0] == messages[1]
+
+
 def _check_objects(text: str, chart_name: str) -> None:
     with suppress(InvalidRequest):  # the comparison reports it, with secrets masked
         parse_renders([RawRender(text, f"the output of chart {chart_name}", "")])
+
+
+def _has_random_fields(render: ChartRender | None) -> bool:
+    return render is not None and render.second_render != render.text
 
 
 def _starts_to_read_cluster(current: ChartRender | None, proposed: ChartRender | None) -> bool:

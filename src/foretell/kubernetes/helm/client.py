@@ -15,7 +15,13 @@ from datetime import timedelta
 from pathlib import Path
 
 from foretell.engine.agent.interface import AgentTools
-from foretell.errors import AgentRejected, AgentUnavailable, InvalidRequest, Unavailable
+from foretell.errors import (
+    AgentRejected,
+    AgentUnavailable,
+    InvalidRequest,
+    ProgramUnusable,
+    Unavailable,
+)
 from foretell.kubernetes.helm.chart import prune_charts
 from foretell.kubernetes.helm.config import ChartReference
 from foretell.model.digest import digest
@@ -85,12 +91,12 @@ async def inspect_helm(path: Path) -> HelmBinary:
     try:
         completed = await run([str(path), "version", "--template", "{{.Version}}"], limits=limits)
     except ProcessError as error:
-        raise AgentRejected(f"cannot run helm at {path}: {error.message}") from error
+        raise ProgramUnusable(f"cannot run helm at {path}: {error.message}") from error
     version = _VERSION.match(completed.stdout.decode("utf-8", "replace").strip())
     if completed.returncode != 0 or version is None:
-        raise AgentRejected(f"{path} is not a working helm: {tail(completed.stderr, 300)}")
+        raise ProgramUnusable(f"{path} is not a working helm: {tail(completed.stderr, 300)}")
     if (int(version[1]), int(version[2])) < _MINIMUM_VERSION:
-        raise AgentRejected(f"helm at {path} is {version[0]}: install 3.17 or newer")
+        raise ProgramUnusable(f"helm at {path} is {version[0]}: install 3.17 or newer")
     return HelmBinary(path, version[0].removeprefix("v"))
 
 

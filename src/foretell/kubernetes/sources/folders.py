@@ -8,7 +8,7 @@ from dataclasses import dataclass, field, replace
 from fnmatch import fnmatchcase
 from pathlib import Path
 
-from foretell.errors import AgentRejected
+from foretell.errors import AgentRejected, AmbiguousYaml, InvalidRequest
 from foretell.kubernetes.helm.chart import MAX_CHART_BYTES
 from foretell.kubernetes.sources.artifacts import ArtifactFiles
 from foretell.kubernetes.sources.objects import YamlDocument
@@ -20,6 +20,7 @@ from foretell.text.yaml import LoadedDocument, load_plain_documents
 
 KUSTOMIZATION_FILES = ("kustomization.yaml", "kustomization.yml", "Kustomization")
 _MAX_FILES = 20_000
+_GIT_CRYPT_HEADER = b"\0GITCRYPT\0"
 _KUSTOMIZE_ANNOTATIONS = ("config.kubernetes.io/", "config.k8s.io/")
 
 
@@ -166,13 +167,27 @@ class RepositoryReader:
             yield from self.list_resources(base, folder, name)
 
     def _has_manifests(self, path: Path) -> bool:
-        """Return whether the file has Kubernetes objects to deploy. Records a gap for Jsonnet."""
+        """Return whether the file has Kubernetes objects to deploy.
+
+        Records a gap for Jsonnet and for an unreadable file, because kubectl applies the others.
+        """
         if path.suffix == ".jsonnet":
             self.record_gap(f"{self.relative_path(path)} needs Jsonnet", path.parent)
         if not path.name.endswith((".yaml", ".yml", ".json")):
             return False
         content = replace(self, reads=None).read(path)  # it's an input only if it has manifests
-        return any(map(_is_object, self._parse(path, content)))
+        name = self.relative_path(path)
+        try:
+            if not content.startswith(_GIT_CRYPT_HEADER):
+                return any(map(_is_object, self._parse(path, content)))
+            gap = RenderGap(f"{name} is encrypted with git-crypt")
+        except AmbiguousYaml as error:
+            gap = RenderGap(error.message, is_ambiguous=True)
+        except InvalidRequest as error:
+            gap = RenderGap(error.message, is_error=True)
+        self.gaps.append(replace(gap, file=name))
+        self.record_possible_inputs(path)
+        return False
 
     def _is_applied_by_flux(self, path: Path) -> bool:
         """Return whether Flux finds objects in the file. Records a gap if Flux refuses it."""

@@ -46,6 +46,10 @@ class RenderGap:
     check: FluxCheck | None = None
     is_ambiguous: bool = False
     """Whether the cause is YAML that isn't plain. Like an error, a change can repair that."""
+    file: str = ""
+    """The file that can't be read, if the source's other files are rendered."""
+    lacks_program: bool = False
+    """Whether a program such as helm isn't installed. That is an error even if it isn't new."""
 
 
 @dataclass(frozen=True, slots=True, order=True)
