@@ -97,9 +97,9 @@ async def test_the_copy_builds_the_same_as_the_original(program, real_program, t
         "overlays/production/patch.yaml": PATCH % "replicas: 3",
         "overlays/production/config/app.ini": "größe = 1\n",
         "overlays/production/app.env": "A=1\n",
-        "shared/kustomization.yaml": "resources: [inner]",
-        "shared/inner/kustomization.yaml": "resources: [patch.yaml]",
-        "shared/inner/patch.yaml": PLUGIN % ("PatchTransformer", "path: ready.yaml"),
+        "plugins/kustomization.yaml": "resources: [inner]",
+        "plugins/inner/kustomization.yaml": "resources: [patch.yaml]",
+        "plugins/inner/patch.yaml": PLUGIN % ("PatchTransformer", "path: ready.yaml"),
         "overlays/production/ready.yaml": PATCH % "minReadySeconds: 5",
         "overlays/production/prefix.yaml": PLUGIN
         % ("PrefixTransformer", "prefix: eu-, fieldSpecs: [{path: metadata/name}]"),
@@ -108,7 +108,7 @@ async def test_the_copy_builds_the_same_as_the_original(program, real_program, t
 components: [../../tls]
 patches: [{{path: patch.yaml}}]
 patchesStrategicMerge: ["{PATCH % "paused: true"}"]
-transformers: [prefix.yaml, ../../shared]
+transformers: [prefix.yaml, ../../plugins]
 images: [{{name: web, newTag: "1.10"}}]
 configMapGenerator: [{{name: app, files: [config/app.ini, other=app.env], envs: [app.env]}}]
 """)

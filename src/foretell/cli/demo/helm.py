@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from foretell.errors import AgentRejected
+from foretell.errors import ProgramUnusable
 from foretell.system.settings import Settings
 
 
@@ -17,5 +17,5 @@ async def find_demo_helm(settings: Settings) -> Path:
     programs = Programs(settings)
     try:
         return settings.helm or (await inspect_helm(await programs.find(HELM))).path
-    except AgentRejected:
+    except ProgramUnusable:
         return await programs.find_pinned(HELM)
