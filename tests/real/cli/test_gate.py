@@ -292,7 +292,7 @@ ATTACKS = {
     ),
     "tagged-merge-key": Case(
         {"app/bad.yaml": f"{LIST}!!merge <<: {{items: [{ITEM}]}}"},
-        (INCOMPLETE, "app/bad.yaml, line 4", "a tag"),
+        (INCOMPLETE, "app/bad.yaml, line 4", "a merge key that overrides"),
     ),
     "odd-separator": Case(
         {"app/web/pod.yaml": f"{BAD}---#: x\n{LIST}"},

@@ -524,7 +524,7 @@ def render_config_map(data: str, password: str = "") -> str:
         ("a: %s", "correcthorse #10", "correcthorse"),
         ("a: %s", "'Winter2024'", "Winter2024"),
         ("a: %s", "&x Winter2024", "Winter2024"),
-        ("a: %s", "!x Winter2024", "Winter2024"),
+        ("a: %s", "!!str Winter2024", "Winter2024"),
         ("a: %s", "4_815_162_342_108", "4815162342108"),
         ("a: login %s", "*Winter2024 #10", "Winter2024"),
         ("a: [%s]", "Winter2024,Summer2025", "Summer2025"),

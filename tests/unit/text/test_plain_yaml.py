@@ -11,7 +11,8 @@ from foretell.text.yaml import load_plain_documents, load_plain_values
 @pytest.mark.parametrize(
     ("text", "line", "construct"),
     [
-        ("a: []\n!!merge <<: {a: [s3cr3t]}", 2, "a tag"),
+        ("a: []\n!!merge <<: {a: [s3cr3t]}", 2, "a merge key that overrides"),
+        ("!!merge a: {b: 1}", 1, "a tag"),
         ("a: 1\n---\n! <<: {a: 2}", 3, "a tag"),
         ("a: !!binary czNjcjN0", 1, "a tag"),
         ("a:\n  !!str b: 1", 2, "a tag"),
@@ -49,6 +50,7 @@ def test_ambiguous_text_is_refused(text: str | bytes, line: int, construct: str)
         ("\ufeff--- # x\r\na: 1\r\n...\r\n--- \r\nb: !!str 1", [{"a": 1}, {"b": "1"}]),
         ("a: &a {b: 1}\nc: {<<: *a, b: 2}", [{"a": {"b": 1}, "c": {"b": 2}}]),
         ("a: 1\n<<: [{a: 1, b: 2}, {b: 3}]\n<<: {c: 4}", [{"a": 1, "b": 2, "c": 4}]),
+        ("!!merge <<: {a: 1}\nb: 2", [{"a": 1, "b": 2}]),
         ("a: &a [&a 1]\nb: *a", [{"a": [1], "b": 1}]),
         ("a: 1\na: 2", [{"a": 2}]),
         ("a: |\n  ---\n  %\n  !x", [{"a": "---\n%\n!x"}]),

@@ -256,7 +256,7 @@ class _DocumentBuilder:
             self._anchors[event.anchor] = (value, size)
         if self._expects_key():
             self._stack[-1].size += size - 1
-            is_merge = value == "<<" and event.implicit[0]  # only if unquoted
+            is_merge = value == "<<" and (event.implicit[0] or _is_tagged_merge_key(event))
             self._set_key(_MERGE_KEY if is_merge else value, line)
             return
         if value is None and self._stack and self._stack[-1].is_flow:
@@ -270,7 +270,8 @@ class _DocumentBuilder:
     def _read_scalar(self, event: Any) -> Scalar:
         tag, text = event.tag, event.value
         if tag is not None:
-            if tag != _CORE_TAG_PREFIX + "str" or self._expects_key():
+            is_key = self._expects_key()
+            if not (_is_tagged_merge_key(event) if is_key else tag == _CORE_TAG_PREFIX + "str"):
                 self._record_ambiguity("a tag", event.start_mark.line)
             return _convert_tagged(tag, text, event.start_mark.line)
         if not event.implicit[0]:  # a quoted or block scalar
@@ -370,6 +371,11 @@ _TYPES_BY_TAG: dict[str, tuple[type, ...]] = {
     "bool": (bool,),
     "null": (type(None),),
 }
+
+
+def _is_tagged_merge_key(event: Any) -> bool:
+    """Return whether a scalar is `!!merge <<`, which is how yq writes a merge key."""
+    return (event.tag, event.value) == (_CORE_TAG_PREFIX + "merge", "<<") and not event.style
 
 
 def _convert_tagged(tag: str, text: str, line: int) -> Scalar:
