@@ -384,9 +384,15 @@ async def test_a_broken_chart_fails_only_if_the_error_is_new(planner: Planner) -
 
 
 @pytest.mark.parametrize(
-    ("word", "has_changes"), [("a", False), ('{{ htpasswd "a" .Values.a }}', None)]
+    ("word", "has_changes"),
+    [
+        ("a", False),
+        ('{{ htpasswd "a" .Values.a }}', None),
+        ('a{{ if lookup "v1" "Secret" "a" "b" }}{{ .Values.a }}{{ end }}', None),
+        ('a{{ if .Capabilities.APIVersions.Has "a.io/v1" }}{{ .Values.a }}{{ end }}', None),
+    ],
 )
-async def test_changed_values_leave_random_fields_unproven(
+async def test_changed_values_leave_unseen_uses_unproven(
     planner: Planner, word: str, has_changes: bool | None
 ) -> None:
     template = f"apiVersion: v1\nkind: Secret\nmetadata: {{name: db}}\nstringData:\n  word: {word}"

@@ -407,8 +407,7 @@ class HelmAgent(ManifestAgent[HelmConfig]):
         is_complete = Done(results).is_complete
         if not is_live:
             values_result = await self._compare_values(current, proposed, context, placeholders)
-            if values_result.has_changes and _has_random_fields(proposed):
-                # A value may change such a field unseen, as a password does in `htpasswd`.
+            if values_result.has_changes and _may_use_values_unseen(proposed):
                 results = tuple(map(_replace_no_changes_with_unknown, results))
             elif values_result.has_changes and results[0].has_changes is False:
                 warnings.append("the Helm values change, but no object does")
@@ -512,8 +511,13 @@ def _check_objects(text: str, chart_name: str) -> None:
         parse_renders([RawRender(text, f"the output of chart {chart_name}", "")])
 
 
-def _has_random_fields(render: ChartRender | None) -> bool:
-    return render is not None and render.second_render != render.text
+def _may_use_values_unseen(render: ChartRender | None) -> bool:
+    """Return whether a value may go into a random field, or into what only a cluster turns on."""
+    if render is None or render.inputs is None:
+        return False
+    info = render.inputs.chart.info
+    lacks_apis = info.uses_capabilities and not render.inputs.api_versions
+    return render.second_render != render.text or info.uses_lookup or lacks_apis
 
 
 def _starts_to_read_cluster(current: ChartRender | None, proposed: ChartRender | None) -> bool:
