@@ -53,7 +53,7 @@ from tests.fakes import FakeAgents
 WORKSPACE = Workspace(WorkspaceId("a1111111-0000-4000-8000-000000000000"), "shop", "Shop")
 LIMITS = PlanLimits(workspace_per_minute=10**6)
 DEPLOYMENT_PATH = "/v1/workspaces/shop/deployments/web"
-KINDS = ("manifest", "cr", "values")
+KINDS = ("manifest", "cr", "plan")
 
 
 class ConfigDrivenAgent(Agent):

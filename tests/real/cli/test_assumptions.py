@@ -58,6 +58,15 @@ def application_set(path: str) -> dict[str, str]:
     }
 
 
+OTHER_CLUSTER = {
+    "argo/cluster.yaml": """\
+apiVersion: v1
+kind: Secret
+metadata: {name: lab, labels: {argocd.argoproj.io/secret-type: cluster, tier: edge}}
+stringData: {name: lab, server: "https://lab.example.com"}
+""",
+    "apps/web/lab/kustomization.yaml": "resources: [../base]",
+}
 SWITCHED_OFF = {
     "argo/Chart.yaml": "apiVersion: v2\nname: argo\nversion: 1.0.0",
     "argo/values.yaml": "enabled: false",
@@ -104,11 +113,12 @@ def plan(
     [
         (application_set("apps/web/prod"), "shop", "list them under `clusters`"),
         (application_set("apps/web/{{name}}"), "shop", "list them under `clusters`"),
+        (application_set("apps/web/{{name}}") | OTHER_CLUSTER, "default", "nothing is known"),
         (application(targetRevision="release"), "shop", "when this reaches `release`"),
         (application(plugin={"name": "own"}), "shop", "say so under `plugins`"),
         (SWITCHED_OFF, "default", "add it to `discovery.include`"),
     ],
-    ids=["clusters", "computed path", "branch", "plug-in", "switched off"],
+    ids=["clusters", "computed path", "other cluster", "branch", "plug-in", "switched off"],
 )
 def test_an_overlay_is_rendered_once_on_its_own(
     plan: Plan, owner: dict[str, str], namespace: str, reason: str

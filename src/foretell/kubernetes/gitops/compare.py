@@ -279,7 +279,7 @@ class RowComparer:
         )
         files = {file for owner in owners for file in side.tree.changed_files.get(owner, ())}
         unreadable = {gap.file for gap in row.gaps if gap.lacks_objects}
-        if all(unreadable):  # the other files are shown as objects
+        if unreadable and all(unreadable):  # the other files are shown as objects
             files &= unreadable
         computed = {
             owner: [
