@@ -290,6 +290,11 @@ ATTACKS = {
         (INCOMPLETE, "helmBinary"),
         files=HELMFILE | {"a.yaml.gotmpl": "host: false"} | discovered(),
     ),
+    "violation-in-assumed-source": Case(
+        {"app/x.yaml": UNREACHABLE, "other/bad.yaml": BAD},
+        ("uses the host's network", "on its own"),
+        files=APP | listed(policies=policy(onIncomplete="warn")),
+    ),
     "tagged-merge-key": Case(
         {"app/bad.yaml": f"{LIST}!!merge <<: {{items: [{ITEM}]}}"},
         (INCOMPLETE, "app/bad.yaml, line 4", "a merge key that overrides"),
@@ -435,8 +440,8 @@ LEGITIMATE = {
         ("policy new added",),
     ),
     "policy-only-warns": Case(
-        {"app/x.yaml": UNREACHABLE, "other/bad.yaml": BAD},
-        (INCOMPLETE,),
+        {"app/x.yaml": UNREACHABLE, "other/pod.yaml": BAD.replace("true", "false")},
+        (INCOMPLETE, "on its own"),
         files=APP | listed(policies=policy(onIncomplete="warn")),
     ),
     "policy-does-not-apply": Case(

@@ -114,6 +114,7 @@ async def test_the_comment_is_that_of_a_pipeline(
         "clusters/eu/apps.yaml": "".join(application(name, f"apps/{name}") for name in names),
         **{f"apps/{name}/web.yaml": DEPLOYMENT for name in names},
         **CHART,
+        "inventory.yaml": "discovery: {include: [charts/web]}",  # a server makes no assumptions
         "tools/overlays/prod/kustomization.yaml": "resources: [web.yaml]",
         "tools/overlays/prod/web.yaml": DEPLOYMENT,
     }
