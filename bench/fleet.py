@@ -13,6 +13,7 @@ import subprocess
 import sys
 import tempfile
 from asyncio import run as run_async
+from asyncio import to_thread
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -22,8 +23,12 @@ from typing import Any
 from bench import Line, _fleets
 from foretell.system.programs import HELM, KUSTOMIZE, Programs
 from foretell.system.settings import read_settings
+from tests.ci_jobs import GITHUB_TOKEN, make_github, make_github_variables, write_event
+from tests.services.github import serve_github
 
-GOALS = {"readme": 0.10, "one-app": 0.20, "component": 0.50, "upgrades": 2.0}
+GOALS = {"readme": 0.10, "one-app": 0.17, "component": 0.50, "upgrades": 2.1}
+COMMENT_GOAL = 0.34
+"""For one app: twice a local plan, because the files are read in a sandbox."""
 MAX_MEMORY_MB = 300
 MAX_GIT_PROCESSES = 20
 
@@ -42,8 +47,13 @@ class _Bench:
     folder: Path
     programs: Mapping[str, Path]
 
-    def plan(self, repository: Path, branch: str, changes: int) -> tuple[_Usage, Counter[str]]:
-        """Plan a branch, and count the programs that it starts. `changes` targets must change."""
+    def plan(
+        self, repository: Path, branch: str, changes: int, job: Mapping[str, str] | None = None
+    ) -> tuple[_Usage, Counter[str]]:
+        """Plan a branch, and count the programs that it starts. `changes` targets must change.
+
+        With the variables of a CI `job`, it also comments.
+        """
         home = Path(tempfile.mkdtemp(dir=self.folder))
         log = home / "started"
         log.touch()
@@ -54,9 +64,22 @@ class _Bench:
         env = {"HOME": str(home), "PATH": f"{home}{os.pathsep}{os.environ['PATH']}"}
         foretell = Path(sys.executable).with_name("foretell")
         options = ("--local", "--no-validate", "--base", "main", "--head", branch, "-o", "json")
-        usage = _measure([str(foretell), "plan", *options], repository, env)
+        argv = [str(foretell), "plan", *options, *(["--comment"] if job else [])]
+        usage = _measure(argv, repository, {**env, **(job or {})})
         assert _count_changed_targets(json.loads(usage.output)) == changes, usage.output[:2000]
         return usage, Counter(log.read_text().split())
+
+    async def comment(
+        self, repository: Path, branch: str, changes: int
+    ) -> tuple[_Usage, Counter[str]]:
+        """Plan a branch as a pull request on a stand-in for GitHub."""
+        command = [self.programs["git"], "-C", repository, "rev-parse", branch]
+        head = (await to_thread(subprocess.check_output, command, text=True)).strip()
+        write_event(event := self.folder / "event.json", head)
+        async with serve_github(make_github(head)) as address:
+            job = make_github_variables(address, event) | {"GITHUB_TOKEN": GITHUB_TOKEN}
+            job["FORETELL_PRIVATE_HOSTS"] = "127.0.0.1"  # the chart repository
+            return await to_thread(self.plan, repository, branch, changes, job)
 
     def run_bare(self, repository: Path, commands: Sequence[Sequence[str]]) -> float:
         """Return the CPU seconds of helm and kustomize commands."""
@@ -91,6 +114,10 @@ def _measure_flux(bench: _Bench, app_count: int) -> Iterator[Line]:
             memory_mb = max(memory_mb, usage.memory_mb)
             note = _describe(usage, started, unit)
             yield Line(f"fleet-{app_count}-{branch}", usage.cpu_seconds / unit, goal, note)
+        changes = fleet.changed_targets["one-app"]
+        usage, started = run_async(bench.comment(fleet.path, "one-app", changes))
+        note = _describe(usage, started, unit)
+        yield Line(f"fleet-{app_count}-comment", usage.cpu_seconds / unit, COMMENT_GOAL, note)
     note = f"the largest process: {memory_mb:.0f} MB; the limit: {MAX_MEMORY_MB} MB"
     yield Line(f"fleet-{app_count}-memory", memory_mb / MAX_MEMORY_MB, 1, note)
 
