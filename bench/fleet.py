@@ -73,8 +73,8 @@ class _Bench:
         self, repository: Path, branch: str, changes: int
     ) -> tuple[_Usage, Counter[str]]:
         """Plan a branch as a pull request on a stand-in for GitHub."""
-        command = [self.programs["git"], "-C", repository, "rev-parse", branch]
-        head = (await to_thread(subprocess.check_output, command, text=True)).strip()
+        command = [str(self.programs["git"]), "rev-parse", branch]
+        head = (await to_thread(_measure, command, repository, {})).output.decode().strip()
         write_event(event := self.folder / "event.json", head)
         async with serve_github(make_github(head)) as address:
             job = make_github_variables(address, event) | {"GITHUB_TOKEN": GITHUB_TOKEN}
