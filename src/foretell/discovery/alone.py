@@ -60,8 +60,9 @@ def find_lone_sources(
     for file, own in uses.items():
         for source in _list_sources(graph, file, own, settings):
             sources.setdefault((source.target.revision, source.target.names), source)
-    names = sorted({source.target.names for source in sources.values()})[:_MAX_TARGETS]
-    chosen = [source for source in sources.values() if source.target.names in names]
+    # With only some of its sources, a file would look planned.
+    is_too_many = len({source.target.names for source in sources.values()}) > _MAX_TARGETS
+    chosen = [] if is_too_many else list(sources.values())
     settings = settings.model_copy(update={"repo_aliases": aliases.urls, "overrides": {}})
     return LoneSources(
         [_describe(chosen, revision, settings) for revision in range(len(files.revisions))],

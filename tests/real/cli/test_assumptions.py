@@ -192,6 +192,16 @@ def test_what_is_still_not_covered_says_why(plan: Plan, edits: dict[str, str], r
     assert reason in file["note"]
 
 
+def test_too_many_sources_leave_the_owner_unknown(
+    plan: Plan, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("foretell.discovery.alone._MAX_TARGETS", 1)
+    files = application_set("apps/web/{{name}}")
+    files["apps/web/edge/kustomization.yaml"] = "resources: [../base]"
+    _, targets, _ = plan(files, {"apps/web/base/web.yaml": DEPLOYMENT.replace("1", "3")})
+    assert [(target["hasChanges"], target["assumptions"]) for target in targets] == [(None, [])]
+
+
 def test_a_source_that_renders_does_not_hide_one_that_fails(plan: Plan) -> None:
     patch = "patches: [{patch: '{apiVersion: apps/v1, kind: Deployment, metadata: {name: web}}'}]"
     files = application_set("apps/web/{{name}}")
