@@ -212,6 +212,9 @@ def _make_connection_flags(ports: Mapping[str, int]) -> list[str]:
 
 def _make_config_objects(accounts: Mapping[str, str]) -> list[dict[str, Any]]:
     config = {f"accounts.{name}": "apiKey" for name in accounts}
+    # Tests delete CRDs of these groups at any time. If one goes while Argo CD first lists all
+    # kinds, every Application has a ComparisonError for the next ten seconds.
+    config["resource.exclusions"] = "- apiGroups: ['*.test']"
     access = {"policy.default": "", "policy.csv": "\n".join(accounts.values())}
     return [
         _make_config_object("ConfigMap", "argocd-cm", {"data": config}),
