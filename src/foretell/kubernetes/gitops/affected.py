@@ -199,22 +199,22 @@ class _JointWalk:
             return False
         count = len(self._needed)
         trees = [walk.build_tree() for walk in self._walks]
-        changed = {(x.key, x.text): x for x in trees[0].objects}
-        for item in trees[-1].objects:
-            if not changed.pop((item.key, item.text), None):
-                changed[item.key, item.text] = item
+        before, after = ({(x.key, x.text): x for x in trees[index].objects} for index in (0, -1))
+        changed = [
+            item for key, item in (before | after).items() if (key in before) != (key in after)
+        ]
         cascade = await self._finder.isolation.run(
             follow_cascade, trees[0], trees[-1], self._list_changed_files()
         )
         # An object that can't be read can change without a change in the specs that name it.
-        references = set(map(FluxReference.to, changed.values()))
+        references = set(map(FluxReference.to, changed))
         self._mark_affected(
             entry.key
             for entry in self._entries
             if (entry.node.cluster, entry.node.title) in cascade.disturbed
             or references.intersection(entry.node.references)
         )
-        topics = await self._list_topics(trees, {item.cluster for item in changed.values()})
+        topics = await self._list_topics(trees, {item.cluster for item in changed})
         for cluster, scopes in cascade.deleted_scopes.items():
             topics[cluster].update(scope.kind or (scope.namespace,) for scope in scopes)
         await self._search_clusters(has_any_topic, topics)
