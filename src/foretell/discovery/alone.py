@@ -13,6 +13,7 @@ from foretell.discovery.references import simplify
 from foretell.discovery.targets import DiscoveredTarget, Tool, build_graph, build_targets_at
 from foretell.inventory.load.schema import DiscoveryModel
 from foretell.kubernetes.sources.files import RepositoryFiles
+from foretell.kubernetes.sources.remotes import is_pinned
 from foretell.model.result import SourceUse
 from foretell.text.paths import matches_any
 from foretell.text.wording import join_names
@@ -49,16 +50,20 @@ def find_lone_sources(
     origin: tuple[str, str],
     settings: DiscoveryModel,
     uses: Mapping[str, Sequence[SourceUse]],
+    *,
+    starts_at_owners: bool,
 ) -> LoneSources:
     """Return the outermost sources that read the files in `uses`, unless an owner renders them.
 
     `uses` has for each file what its owners, if any, do with it. `origin` has the repository's
-    name and URL.
+    name and URL. With `starts_at_owners`, return the files whose Flux and Argo CD objects name
+    such a source.
     """
     graph, aliases = build_graph(files, *origin, settings)
     sources: dict[tuple[object, ...], LoneSource] = {}
     for file, own in uses.items():
-        for source in _list_sources(graph, file, own, settings):
+        list_sources = _list_owners if starts_at_owners else _list_sources
+        for source in list_sources(graph, file, own, settings):
             sources.setdefault((source.target.revision, source.target.names), source)
     # With only some of its sources, a file would look planned.
     is_too_many = len({source.target.names for source in sources.values()}) > _MAX_TARGETS
@@ -69,6 +74,14 @@ def find_lone_sources(
         {source.target.resource: source.assumption for source in chosen},
         frozenset(filter(graph.is_unlisted, uses)),
     )
+
+
+def _list_owners(
+    graph: SourceGraph, file: str, uses: Sequence[SourceUse], settings: DiscoveryModel
+) -> Iterator[LoneSource]:
+    for path in sorted(graph.find_owners(file)):
+        if not matches_any(path, settings.exclude):
+            yield from (_make_source(x, ()) for x in build_targets_at(graph, path, settings))
 
 
 def _list_sources(
@@ -84,11 +97,9 @@ def _list_sources(
         for target in build_targets_at(graph, path, settings):
             exact = [use for use in owners if path in use.paths]
             if target.tool in (Tool.HELM, Tool.APP_OF_APPS) and exact:
-                yield from (
-                    _make_source(_with_values(graph, target, x), [x], settings) for x in exact
-                )
+                yield from (_make_source(_with_values(graph, target, x), [x]) for x in exact)
             else:
-                yield _make_source(target, owners, settings)
+                yield _make_source(target, owners)
 
 
 def _select_owners(uses: Sequence[SourceUse], path: str) -> Sequence[SourceUse]:
@@ -110,9 +121,7 @@ def _with_values(graph: SourceGraph, target: DiscoveredTarget, use: SourceUse) -
     return replace(target, environment=name, files=tuple(x for x in use.paths if x in existing))
 
 
-def _make_source(
-    target: DiscoveredTarget, owners: Sequence[SourceUse], settings: DiscoveryModel
-) -> LoneSource:
+def _make_source(target: DiscoveredTarget, owners: Sequence[SourceUse]) -> LoneSource:
     path = target.path or "."
     tool = Tool.APP_OF_APPS if target.tool is Tool.HELM else target.tool
     environment = shorten(target.environment or "assumed")
@@ -121,26 +130,36 @@ def _make_source(
     return LoneSource(
         replace(target, tool=tool, deployment=tool, environment=environment, resource=resource),
         namespaces.pop() if len(namespaces) == 1 else "default",
-        describe_assumption(path, owners, settings),
+        describe_assumption(path, owners),
     )
 
 
-def describe_assumption(path: str, owners: Sequence[SourceUse], settings: DiscoveryModel) -> str:
+def describe_assumption(path: str, owners: Sequence[SourceUse]) -> str:
     """Say why a path was rendered on its own, and which setting avoids that."""
-    return f"{path or '.'} was rendered on its own{_explain(owners, settings)}"
+    return f"{path or '.'} was rendered on its own{_explain(owners)}"
 
 
-def _explain(owners: Sequence[SourceUse], settings: DiscoveryModel) -> str:
+def describe_revisions(owners: Sequence[SourceUse]) -> str:
+    """Say when the owners on other branches or tags deploy a change, and which setting applies."""
+    revisions = sorted({use.revision.removeprefix("refs/heads/") for use in owners})
+    names = join_names([f"`{revision.removeprefix('refs/tags/')}`" for revision in revisions])
+    if all(map(is_pinned, revisions)):
+        return (
+            f"is pinned to {names}, and is deployed when this reaches a revision that it tracks. "
+            "To leave it out, add its files to `discovery.exclude`"
+        )
+    return (
+        f"is deployed when this reaches {names}. If you merge into that branch, set "
+        "`discovery.branch`"
+    )
+
+
+def _explain(owners: Sequence[SourceUse]) -> str:
     if not owners:
         return ", because nothing is known to deploy it. If you do, add it to `discovery.include`"
-    planned = {"", "HEAD", *([settings.branch] if settings.branch else ["main", "master"])}
-    revisions = sorted({use.revision.removeprefix("refs/heads/") for use in owners})
+    if all(use.revision and "*" not in simplify(use.revision) for use in owners):
+        return f", and {describe_revisions(owners)}"
     titles = sorted({use.owner for use in owners})
-    if planned.isdisjoint(revisions) and "*" not in simplify(" ".join(revisions)):
-        return (
-            f", and is deployed when this reaches {join_names([f'`{x}`' for x in revisions])}. "
-            "If you merge into that branch, set `discovery.branch`"
-        )
     obstacle = next(use.obstacle for use in owners if use.owner == titles[0])
     return f", in place of {join_names(titles, limit=1)}: {obstacle}"
 

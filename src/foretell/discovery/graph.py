@@ -13,6 +13,7 @@ from functools import cached_property
 from foretell.discovery.aliases import FLUX_SYSTEM, RepositoryAliases
 from foretell.discovery.layout import RepositoryLayout, is_skipped
 from foretell.discovery.references import GitOpsObject
+from foretell.kubernetes.sources.folders import KUSTOMIZATION_FILES
 from foretell.text.paths import find_reachable, list_parents
 
 ValuesFiles = Mapping[str, Sequence[str]]
@@ -94,6 +95,22 @@ class SourceGraph:
             if not list_readers(path) and path not in layout.components
             if any(path in paths for paths in sources)
         }
+
+    def find_owners(self, path: str) -> set[str]:
+        """Return the manifests whose Flux or Argo CD objects name a path or a reader of it."""
+        paths = {*find_reachable(path, self._list_readers), *list_parents(path)} - {""}
+        return {file for other in paths for file in self._owners.get(other, ())} - {path}
+
+    @cached_property
+    def _owners(self) -> Mapping[str, list[str]]:
+        layout, owners = self.layout, defaultdict(list)
+        for file in layout.gitops_objects:
+            name = posixpath.basename(file)
+            is_manifest = name.endswith((".yaml", ".yml")) and name not in KUSTOMIZATION_FILES
+            if is_manifest and layout.find_chart(file) is None and not is_skipped(file):
+                for path in self._deployed[file]:
+                    owners[path].append(file)
+        return owners
 
     def is_unlisted(self, file: str) -> bool:
         """Return whether a file is in the folder of a kustomization, but nothing reads it."""

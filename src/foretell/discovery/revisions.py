@@ -236,7 +236,7 @@ def add_discovered(
     )
     notes = (*inventories.notes, *warnings, *repository.list_unused_overrides())
     assumptions = {
-        target.identifier: describe_assumption(target.path, (), repository.settings)
+        target.identifier: describe_assumption(target.path, ())
         for target in repository.targets
         if target.lacks_owner
     }

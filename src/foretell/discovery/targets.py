@@ -427,7 +427,10 @@ def _share_cluster_secrets(
 def _mark_ownerless(
     targets: Sequence[DiscoveredTarget], graph: SourceGraph, settings: DiscoveryModel
 ) -> list[DiscoveredTarget]:
-    """Set `lacks_owner`. A changed owner doesn't count, so a change can't relax its own checks."""
+    """Set `lacks_owner`, and leave out what an owner that is switched off would deploy.
+
+    A changed owner doesn't count, so a change can't relax its own checks.
+    """
     files = graph.layout.files
     if not any(
         graph.list_deployed(file) and not (is_skipped(file) or files.has_changed(file))
@@ -440,7 +443,12 @@ def _mark_ownerless(
         is_listed = target.tool in (Tool.TERRAFORM, Tool.HELMFILE) or target.path in included
         return not (is_listed or graph.list_objects(target.path))
 
-    return [replace(target, lacks_owner=lacks_owner(target)) for target in targets]
+    marked = (replace(target, lacks_owner=lacks_owner(target)) for target in targets)
+    return [
+        target
+        for target in marked
+        if not target.lacks_owner or all(map(files.has_changed, graph.find_owners(target.path)))
+    ]
 
 
 def _ask_about_removed(

@@ -1,12 +1,14 @@
-"""Render on their own the changed files that no target has rendered, and judge the results.
+"""Render the changed files that no target has rendered, on assumptions, and judge the results.
 
 An assumed render can show a change, but proves nothing: see docs/adr/0041-render-on-assumption.md.
 """
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence, Set
 from dataclasses import dataclass, replace
+from itertools import filterfalse
 
-from foretell.discovery.alone import find_lone_sources
+from foretell.discovery.alone import LoneSources, describe_revisions, find_lone_sources
+from foretell.discovery.layout import is_skipped
 from foretell.discovery.revisions import RevisionInventories
 from foretell.engine.store.rows import PlanInputs
 from foretell.gate.change import PlannedChange
@@ -20,110 +22,183 @@ from foretell.model.result import SourceUse, Status
 from foretell.model.rollup import InvocationState, TargetRollup, aggregate_target
 from foretell.model.summary import PlanReport, summarize
 from foretell.model.verdict import list_rules, require_complete_input
+from foretell.system.sandbox import Isolation
 from foretell.text.paths import matches_any
-from foretell.text.wording import shorten
 
 _NAME = "assumed"
 
+RunPlans = Callable[[Sequence[PlanInputs], bool], Awaitable[list[PlanReport]]]
+"""Plans what a change affects in these deployments. The flag is `ignores_revisions`."""
+Uses = Mapping[str, Sequence[SourceUse]]
+"""What the owners of each file, if any, do with it."""
 
-@dataclass(frozen=True, slots=True)
-class AssumedPlans:
-    """The second round of a plan. The other fields are those of `LoneSources`."""
 
-    all_inputs: Sequence[PlanInputs]
-    assumptions: Mapping[str, str]
-    unlisted: frozenset[str]
+@dataclass(slots=True)
+class Assumer:
+    """Adds assumed targets to the `reports` of all deployments."""
+
+    change: PlannedChange
+    sources: tuple[Source, Source]
+    policies: Sequence[Policy]
+    isolation: Isolation
+    run_plans: RunPlans
+    reports: Sequence[PlanReport]
+    files: Sequence[ChangedFile] = ()
+
+    async def run(self) -> tuple[list[PlanReport], tuple[ChangedFile, ...]]:
+        """Return the reports and the changed files.
+
+        It tries the best means first. Each one gets the files that the earlier ones have left.
+        """
+        empty = {report.deployment_slug for report in self.reports if not report.targets}
+        self.reports = list(map(self._remove_unproven, self.reports))
+        self.files = await self.isolation.run(self.change.account_for_files, self.reports)
+        for means in (self._follow_other_revisions, self._render_owners, self._render_sources):
+            if uses := self._find_unrendered_files():
+                await means(uses)
+        reports = [item for item in self.reports if item.targets or item.deployment_slug in empty]
+        return reports, tuple(self.files)
+
+    def _remove_unproven(self, report: PlanReport) -> PlanReport:
+        """Remove the targets without an owner that would say "No changes" about a changed file."""
+
+        def is_unproven(rollup: TargetRollup) -> bool:
+            is_ownerless = rollup.target.resource_identifier in self.change.assumptions
+            return is_ownerless and bool(_list_files(rollup)) and _can_be_replaced(rollup)
+
+        return _with_targets(report, list(filterfalse(is_unproven, report.targets)))
+
+    def _find_unrendered_files(self) -> Uses:
+        """Return the files that no target reads, or whose owner can't be followed."""
+        uses = list(_list_uses(x for report in self.reports for x in report.targets))
+        undeployed = [glob for policy in self.change.policies for glob in policy.undeployed_paths]
+        unrendered = {
+            file.path: list[SourceUse]()
+            for file in self.files
+            if file.is_unread and not matches_any(file.path, [*self.change.excluded, *undeployed])
+        }
+        unrendered |= {file: [] for use in uses if use.obstacle for file in use.files}
+        for use in uses:
+            for file in unrendered.keys() & use.files:
+                unrendered[file].append(use)
+        return unrendered
+
+    async def _follow_other_revisions(self, uses: Uses) -> None:
+        """Plan again, as if the owners on other branches and tags tracked the planned revision."""
+        for report in self.reports:
+            others = [use for use in _list_uses(report.targets) if use.revision]
+            if not (any(use.files for use in others) or (others and not all(uses.values()))):
+                continue
+            slug = report.deployment_slug
+            inputs = [item for item in self.change.all_inputs if item.deployment.slug == slug]
+            (second,) = await self.run_plans(inputs, True)
+            known = {rollup.target.ref: rollup for rollup in report.targets}
+            shown = []
+            for rollup in second.targets:
+                own = [use for use in _list_uses([rollup]) if use.revision and use.files]
+                first = known.get(rollup.target.ref)
+                is_new = first is None or (own and _can_be_replaced(first))
+                if is_new and rollup.has_changes is not False and uses.keys() & _list_files(rollup):
+                    line = f"it {describe_revisions(own or others)}"
+                    rollup = replace(rollup, target=replace(rollup.target, parent_id=None))
+                    shown.append(_mark_as_assumed(rollup, line, self.policies))
+            if shown:
+                self._add(report, shown)
+
+    async def _render_owners(self, uses: Uses) -> None:
+        """Follow the Flux and Argo CD objects that name a file, but that nothing deploys."""
+
+        def is_shown(rollup: TargetRollup) -> bool:
+            return bool(rollup.resources) or _lacks_only_owners(rollup)
+
+        if unread := {path: own for path, own in uses.items() if not own}:
+            await self._render_alone(unread, is_shown, starts_at_owners=True)
+
+    async def _render_sources(self, uses: Uses) -> None:
+        """Render the outermost overlays, charts and manifests that read a file."""
+
+        def is_shown(rollup: TargetRollup) -> bool:
+            owners = (use for path in _list_files(rollup) for use in uses.get(path, ()))
+            is_known = any(use.obstacle and use.obstacle in rollup.message for use in owners)
+            return bool(rollup.resources) or not (rollup.has_changes is False or is_known)
+
+        lone, tried = await self._render_alone(uses, is_shown, starts_at_owners=False)
+        self.files = [_explain_unread(file, tried, lone.unlisted) for file in self.files]
+
+    async def _render_alone(
+        self, uses: Uses, is_shown: Callable[[TargetRollup], bool], *, starts_at_owners: bool
+    ) -> tuple[LoneSources, list[TargetRollup]]:
+        """Add the targets to show. Return the sources, and all affected targets."""
+        lone, all_inputs = await self.isolation.run(
+            _plan_alone, self.change, self.sources, uses, starts_at_owners
+        )
+        reports = await self.run_plans(all_inputs, False)
+        tried = [
+            _mark_as_assumed(rollup, lone.assumptions[rollup.target.resource_name], self.policies)
+            for report in reports
+            for rollup in report.targets
+            if rollup.is_affected
+        ]
+        if shown := list(filter(is_shown, tried)):
+            own = replace(reports[0], deployment_slug=_NAME, deployment_name=_NAME, targets=())
+            # Scripts expect one plan for one deployment.
+            self._add(self.reports[0] if len(self.reports) == 1 else own, shown)
+        return lone, tried
+
+    def _add(self, report: PlanReport, shown: Sequence[TargetRollup]) -> None:
+        """Add targets to a deployment, in place of those that were only unknown for their files."""
+        paths = {path for rollup in shown for path in _list_files(rollup)}
+        refs = {rollup.target.ref for rollup in shown}
+        reports = {item.deployment_slug: item for item in self.reports}
+        reports.setdefault(report.deployment_slug, report)
+        for slug, item in reports.items():
+            is_own = slug == report.deployment_slug
+            targets = _remove_replaced(item.targets, paths, refs if is_own else set())
+            reports[slug] = _with_targets(item, [*targets, *(shown if is_own else ())])
+        self.reports = list(reports.values())
+        self.files = [_add_readers(x, shown) if x.path in paths else x for x in self.files]
 
 
 def mark_ownerless(
     report: PlanReport, assumptions: Mapping[str, str], policies: Sequence[Policy]
 ) -> PlanReport:
-    """Mark as assumed each target that changes objects, and whose resource has an assumption."""
+    """Mark as assumed each target that changes or fails, and whose resource has an assumption."""
+    has_mandatory_rules = any(rule.mandatory for x in policies for rule in list_rules(x))
 
     def mark(rollup: TargetRollup) -> TargetRollup:
         line = assumptions.get(rollup.target.resource_identifier)
-        return _mark_as_assumed(rollup, line, policies) if line and rollup.resources else rollup
+        is_marked = not has_mandatory_rules if rollup.status is Status.ERRORED else rollup.resources
+        return _mark_as_assumed(rollup, line, policies) if line and is_marked else rollup
 
     return _with_targets(report, list(map(mark, report.targets))) if assumptions else report
 
 
-def find_unrendered_files(
-    change: PlannedChange, reports: Sequence[PlanReport], files: Iterable[ChangedFile]
-) -> dict[str, list[SourceUse]]:
-    """Return the files that no target reads, or whose owner can't be followed, with their uses."""
-    uses = [use for invocation in _list_invocations(reports) for use in invocation.uses]
-    undeployed = [glob for policy in change.policies for glob in policy.undeployed_paths]
-    unrendered = {
-        file.path: list[SourceUse]()
-        for file in files
-        if file.is_unread and not matches_any(file.path, [*change.excluded, *undeployed])
-    }
-    unrendered |= {file: [] for use in uses if use.obstacle for file in use.files}
-    for use in uses:
-        for file in unrendered.keys() & use.files:
-            unrendered[file].append(use)
-    return unrendered
-
-
-def plan_on_assumption(
-    change: PlannedChange, sources: tuple[Source, Source], uses: Mapping[str, Sequence[SourceUse]]
-) -> AssumedPlans:
+def _plan_alone(
+    change: PlannedChange, sources: tuple[Source, Source], uses: Uses, starts_at_owners: bool
+) -> tuple[LoneSources, Sequence[PlanInputs]]:
     """Return what to plan for these files. It reads the head's files, so it runs in the sandbox."""
     files = RepositoryFiles([change.changes.base, change.changes.head])
     settings, origin = DiscoveryModel.model_validate(change.discovery), change.origin
     settings = settings.model_copy(update={"branch": origin.choose_branch(settings)})
-    lone = find_lone_sources(files, (origin.name, origin.url), settings, uses)
+    lone = find_lone_sources(
+        files, (origin.name, origin.url), settings, uses, starts_at_owners=starts_at_owners
+    )
     empty = LoadedInventory(workspace=change.workspace, compare=change.compare)
     base, head = (add_items(empty, item) for item in lone.inventories)
-    inventories = RevisionInventories(base, head)
-    all_inputs = inventories.make_plan_inputs(*sources, change.changes)
-    return AssumedPlans(all_inputs, lone.assumptions, lone.unlisted)
-
-
-def add_assumed_targets(
-    reports: Sequence[PlanReport],
-    files: Sequence[ChangedFile],
-    plans: AssumedPlans,
-    assumed_reports: Sequence[PlanReport],
-    policies: Sequence[Policy],
-) -> tuple[list[PlanReport], tuple[ChangedFile, ...]]:
-    """Return the reports and the files with the assumed targets that show a change.
-
-    These take the place of the targets that were only unknown for the same files. A file stays in
-    doubt if any source that reads it can't be rendered.
-    """
-    tried = [item for report in assumed_reports for item in report.targets if item.is_affected]
-    shown = [
-        _mark_as_assumed(rollup, plans.assumptions[rollup.target.resource_name], policies)
-        for rollup in tried
-        if rollup.resources and rollup.status is Status.COMPLETED
-    ]
-    failed = [rollup for rollup in tried if rollup.status is not Status.COMPLETED]
-    paths = {path for rollup in shown for path in _list_files(rollup)}
-    paths -= {path for rollup in failed for path in _list_files(rollup)}
-    files = tuple(
-        _add_readers(file, shown)
-        if file.path in paths
-        else _explain_unread(file, [*failed, *tried], plans.unlisted)
-        for file in files
-    )
-    if not shown:
-        return list(reports), files
-    reports = [_with_targets(item, _remove_replaced(item.targets, paths)) for item in reports]
-    if len(reports) == 1:  # scripts expect one plan
-        return [_with_targets(reports[0], [*reports[0].targets, *shown])], files
-    own = replace(assumed_reports[0], deployment_slug=_NAME, deployment_name=_NAME)
-    return [
-        *(item for item in reports if item.targets or item.message),
-        _with_targets(own, shown),
-    ], files
+    return lone, RevisionInventories(base, head).make_plan_inputs(*sources, change.changes)
 
 
 def _mark_as_assumed(rollup: TargetRollup, line: str, policies: Sequence[Policy]) -> TargetRollup:
-    """Its findings don't block, and it's incomplete input for a mandatory rule."""
+    """Its errors and findings don't block, and it's incomplete input for a mandatory rule."""
     rules = {(rule.policy, rule.name): rule for policy in policies for rule in list_rules(policy)}
 
     def judge(invocation: InvocationState) -> InvocationState:
+        if invocation.status is not Status.COMPLETED:
+            message = f"changes are unknown, because it fails on its own: {invocation.message}"
+            results = (replace(x, has_changes=x.has_changes or None) for x in invocation.results)
+            invocation = replace(
+                invocation, status=Status.COMPLETED, reason="", message=message, results=(*results,)
+            )
         verdicts = (item for item in invocation.verdicts if not item.is_finding)
         judged = (require_complete_input(item, rules[item.policy, item.rule]) for item in verdicts)
         return replace(invocation, verdicts=tuple(judged))
@@ -132,17 +207,25 @@ def _mark_as_assumed(rollup: TargetRollup, line: str, policies: Sequence[Policy]
     return aggregate_target(replace(rollup.target, invocations=invocations, assumptions=(line,)))
 
 
-def _remove_replaced(targets: Sequence[TargetRollup], paths: set[str]) -> list[TargetRollup]:
-    """Remove each target whose only doubt is about files that assumed targets show."""
+def _can_be_replaced(rollup: TargetRollup) -> bool:
+    """Return whether a target has no change or verdict of its own, and no doubt but its owners."""
+    is_blocked = any(item.blocks for item in rollup.verdicts)
+    is_plain = rollup.has_changes is False or _lacks_only_owners(rollup)
+    return is_plain and not (rollup.resources or is_blocked)
+
+
+def _lacks_only_owners(rollup: TargetRollup) -> bool:
+    return bool(rollup.agents) and all(x.lacks_only_owners for x in rollup.target.invocations)
+
+
+def _remove_replaced(
+    targets: Sequence[TargetRollup], paths: Set[str], refs: Set[str]
+) -> list[TargetRollup]:
+    """Remove the targets in `refs`, and each whose only doubt is about these files."""
 
     def is_replaced(rollup: TargetRollup) -> bool:
-        has_own_result = rollup.resources or any(item.blocks for item in rollup.verdicts)
-        return (
-            not has_own_result
-            and bool(rollup.agents)
-            and all(item.lacks_only_owners for item in rollup.target.invocations)
-            and paths.issuperset(_list_files(rollup))
-        )
+        is_shown = _lacks_only_owners(rollup) and paths >= _list_files(rollup)
+        return _can_be_replaced(rollup) and (is_shown or rollup.target.ref in refs)
 
     removed = {rollup.target.id for rollup in targets if is_replaced(rollup)}
     return [
@@ -156,21 +239,23 @@ def _remove_replaced(targets: Sequence[TargetRollup], paths: set[str]) -> list[T
 
 def _add_readers(file: ChangedFile, shown: Sequence[TargetRollup]) -> ChangedFile:
     if file.blocks:
-        return file
+        return replace(file, is_unread=False)
     readers = (item.target.id for item in shown if file.path in _list_files(item))
-    return replace(file, coverage=Coverage.PLANNED, note="", targets=(*file.targets, *readers))
+    targets = (*file.targets, *readers)
+    return replace(file, coverage=Coverage.PLANNED, note="", is_unread=False, targets=targets)
 
 
 def _explain_unread(
-    file: ChangedFile, tried: Sequence[TargetRollup], unlisted: frozenset[str]
+    file: ChangedFile, tried: Sequence[TargetRollup], unlisted: Set[str]
 ) -> ChangedFile:
-    """Say why a file is still not covered, with the result of the first source that reads it."""
+    """Say why a file is still not covered. A kustomization's tests and examples needn't be."""
     if not file.is_unread:
         return file
+    if file.path in unlisted and is_skipped(file.path) and not file.blocks:
+        return ChangedFile(file.path, Coverage.NO_INPUT)
     reason = "no kustomization lists it" if file.path in unlisted else ""
-    if rollup := next((item for item in tried if file.path in _list_files(item)), None):
-        result = shorten(rollup.message.partition("\n")[0], 300) or "no object changes"
-        reason = f"nothing is known to deploy {rollup.target.resource_name}. On its own, {result}"
+    if name := next((x.target.resource_name for x in tried if file.path in _list_files(x)), ""):
+        reason = f"nothing is known to deploy {name}. On its own, no object changes"
     return replace(file, note="; ".join(filter(None, (file.note, reason))))
 
 
@@ -178,9 +263,9 @@ def _with_targets(report: PlanReport, targets: Sequence[TargetRollup]) -> PlanRe
     return replace(report, targets=tuple(targets), summary=report.summary and summarize(targets))
 
 
-def _list_files(rollup: TargetRollup) -> list[str]:
-    return [path for item in rollup.target.invocations for path in item.changed_files or ()]
+def _list_files(rollup: TargetRollup) -> set[str]:
+    return {path for item in rollup.target.invocations for path in item.changed_files or ()}
 
 
-def _list_invocations(reports: Sequence[PlanReport]) -> Iterator[InvocationState]:
-    return (item for plan in reports for x in plan.targets for item in x.target.invocations)
+def _list_uses(targets: Iterable[TargetRollup]) -> Iterator[SourceUse]:
+    return (use for rollup in targets for item in rollup.target.invocations for use in item.uses)

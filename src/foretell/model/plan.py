@@ -83,7 +83,8 @@ class PlanRequest:
     For a retry, `retry_of` is the earlier plan, whose errored targets are planned again. If
     `retry_target` is set too, only the targets with the same error as that target are retried.
 
-    With `plans_all`, a plan of two revisions also renders what the change can't affect.
+    With `plans_all`, a plan of two revisions also renders what the change can't affect. With
+    `ignores_revisions`, it follows each owner as if that tracked the planned revision.
     """
 
     tag: str
@@ -98,6 +99,7 @@ class PlanRequest:
     retry_of: PlanId | None = None
     retry_target: TargetId | None = None
     plans_all: bool = False
+    ignores_revisions: bool = False
 
 
 @dataclass(frozen=True, slots=True)

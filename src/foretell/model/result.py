@@ -317,9 +317,9 @@ class Phase:
 class SourceUse:
     """The changed `files` that a Flux or Argo CD object may read. `owner` is its title.
 
-    `paths` are the folders, charts and values files that it names at `revision`, and `namespace`
-    is where it deploys them. Each may be a template.
-    If Foretell can't follow it, `obstacle` says why and what to do.
+    `paths` are the folders, charts and values files that it names, and `namespace` is where it
+    deploys them. Each may be a template. `revision` is set if it tracks another branch or a tag of
+    this repository. If Foretell can't follow it, `obstacle` says why and what to do.
     """
 
     files: tuple[str, ...]

@@ -102,7 +102,8 @@ def plan(
         plans = document if isinstance(document := json.loads(output), list) else [document]
         assert not plans[0]["questions"]
         targets = [target for item in plans for target in item["targets"] if target["affected"]]
-        return code, targets, plans[0]["changedFiles"]
+        changed = {file["path"]: file for item in plans for file in item["changedFiles"]}
+        return code, targets, list(changed.values())
 
     yield run_plan
     structlog.reset_defaults()
@@ -113,12 +114,11 @@ def plan(
     [
         (application_set("apps/web/prod"), "shop", "list them under `clusters`"),
         (application_set("apps/web/{{name}}"), "shop", "list them under `clusters`"),
-        (application_set("apps/web/{{name}}") | OTHER_CLUSTER, "default", "nothing is known"),
-        (application(targetRevision="release"), "shop", "when this reaches `release`"),
+        (application_set("apps/web/{{name}}") | OTHER_CLUSTER, "shop", "under `clusters`"),
         (application(plugin={"name": "own"}), "shop", "say so under `plugins`"),
         (SWITCHED_OFF, "default", "add it to `discovery.include`"),
     ],
-    ids=["clusters", "computed path", "other cluster", "branch", "plug-in", "switched off"],
+    ids=["clusters", "computed path", "other cluster", "plug-in", "switched off"],
 )
 def test_an_overlay_is_rendered_once_on_its_own(
     plan: Plan, owner: dict[str, str], namespace: str, reason: str
@@ -129,6 +129,47 @@ def test_an_overlay_is_rendered_once_on_its_own(
     assert assumption.startswith("apps/web/prod was rendered on its own")
     assert reason in assumption
     assert (code, target["hasChanges"], file["coverage"]) == (0, True, "planned")
+
+
+@pytest.mark.parametrize(
+    ("ref", "line"),
+    [({"branch": "release"}, "when this reaches `release`"), ({"tag": "v1.0.0"}, "to `v1.0.0`")],
+)
+def test_an_owner_at_another_revision_is_followed(plan: Plan, ref: Any, line: str) -> None:
+    source = {"kind": "GitRepository", "name": "own"}
+    spec = {"interval": "1h", "prune": True, "sourceRef": source, "targetNamespace": "shop"}
+    variables = {"substitute": {"TAG": "7"}}
+    owners = manifest("GitRepository", "own", url=URL, interval="1h", ref=ref)
+    owners += manifest("Kustomization", "web", path="apps/web/prod", postBuild=variables, **spec)
+    edit = {OVERLAY: APP[OVERLAY].replace("'1'", "'v${TAG}'")}
+    code, (target,), _ = plan({"flux/web.yaml": owners}, edit)
+    assert (code, target["resourceName"]) == (0, "web")
+    assert "web:v7" in json.dumps(target["diff"])
+    assert line in target["assumptions"][0]
+
+
+def test_each_branch_gets_the_change(plan: Plan) -> None:
+    later = manifest("Application", "later", **make_spec(targetRevision="release"))
+    later = later.replace("shop", "other")
+    _, targets, _ = plan(application() | {"argo/later.yaml": later}, BUMP)
+    rows = {x["resourceName"]: (x["hasChanges"], bool(x["assumptions"])) for x in targets}
+    assert rows == {"web": (True, False), "later": (True, True)}
+
+
+def test_a_change_of_the_branch_stays_unknown(plan: Plan) -> None:
+    edits = BUMP | application(targetRevision="next")
+    _, targets, _ = plan(application(targetRevision="release"), edits)
+    assert any("unknown" in str(x["message"]) and not x["assumptions"] for x in targets)
+
+
+def test_an_owner_that_nothing_deploys_is_followed(plan: Plan) -> None:
+    owner = application(kustomize={"namePrefix": "eu-"})
+    other = {"argo/other.yaml": manifest("Application", "other", **make_spec(path="apps/other"))}
+    other |= {"apps/other/job.yaml": JOB, "argo/kustomization.yaml": "resources: [other.yaml]"}
+    _, (target,), _ = plan(owner | other, BUMP)
+    (change,) = target["diff"]["resources"]
+    assert (change["namespace"], change["name"]) == ("shop", "eu-web")
+    assert target["assumptions"][0].startswith("argo/web.yaml was rendered on its own")
 
 
 def test_an_assumption_is_not_asked_again(plan: Plan) -> None:
@@ -182,14 +223,36 @@ def test_a_folder_that_no_owner_names_is_an_assumption(
 @pytest.mark.parametrize(
     ("edits", "reason"),
     [
-        ({OVERLAY: "resources: [missing.yaml]"}, "missing.yaml doesn't exist"),
+        ({"setup/job.yaml": f"# a comment\n{JOB}"}, "On its own, no object changes"),
         ({"apps/web/prod/new.yaml": DEPLOYMENT}, "no kustomization lists it"),
     ],
 )
 def test_what_is_still_not_covered_says_why(plan: Plan, edits: dict[str, str], reason: str) -> None:
-    code, targets, (file,) = plan(SWITCHED_OFF, edits)
+    code, targets, (file,) = plan(application() | {"setup/job.yaml": JOB}, edits)
     assert (code, targets, file["coverage"]) == (0, [], "not-covered")
     assert reason in file["note"]
+
+
+def test_files_that_nothing_would_deploy_need_no_cover(plan: Plan) -> None:
+    catalog = "apiVersion: backstage.io/v1alpha1\nkind: Group\nmetadata: {name: a}"
+    edits = {"apps/web/prod/tests/pod.yaml": DEPLOYMENT, "catalog/group.yaml": catalog}
+    _, _, files = plan(application(), edits)
+    assert {file["coverage"] for file in files} == {"no-input"}
+
+
+@pytest.mark.parametrize(
+    ("files", "path"),
+    [
+        (SWITCHED_OFF, OVERLAY),
+        (application(plugin={}), OVERLAY),
+        (application() | {"setup/kustomization.yaml": "resources: []"}, "setup/kustomization.yaml"),
+    ],
+    ids=["unread", "plug-in", "ownerless"],
+)
+def test_an_error_is_shown_and_does_not_block(plan: Plan, files: dict[str, str], path: str) -> None:
+    code, (target,), _ = plan(files, {path: "resources: [missing.yaml]"})
+    assert (code, target["hasChanges"], bool(target["assumptions"])) == (0, None, True)
+    assert "missing.yaml doesn't exist" in target["message"]
 
 
 def test_too_many_sources_leave_the_owner_unknown(
@@ -208,8 +271,8 @@ def test_a_source_that_renders_does_not_hide_one_that_fails(plan: Plan) -> None:
     files["apps/web/edge/kustomization.yaml"] = f"resources: [../base]\n{patch}"
     renamed = DEPLOYMENT.replace("name: web", "name: shop", 1)
     _, targets, _ = plan(files, {"apps/web/base/web.yaml": renamed})
-    assert [target["hasChanges"] for target in targets if target["assumptions"]] == [True]
-    assert [target["hasChanges"] for target in targets if not target["assumptions"]] == [None]
+    rows = {target["resourceName"]: target["hasChanges"] for target in targets}
+    assert rows == {"apps/web/prod": True, "apps/web/edge": None}
 
 
 @pytest.mark.parametrize("owner", [SWITCHED_OFF, application(plugin={})], ids=["unread", "plug-in"])

@@ -430,8 +430,8 @@ async def test_an_unreadable_file_hides_no_other_manifest(
     files, unreadable = {"base/web.yaml": DEPLOYMENT}, {"base/other.yaml": content}
     done = await planner.commit(files | unreadable, SCALED, path="base")
     assert (list_changes(done), done.failure) == (["modify Deployment/default/web"], "")
-    assert ("base/other.yaml" in done.message, done.is_complete) == (True, False)
-    assert not done.results[1].diff
+    assert ("base/other.yaml" in done.message, done.is_complete) == (is_wrong, not is_wrong)
+    assert not any(result.diff for result in done.results[1:])
     done = await planner.commit(files, unreadable, path="base")
     assert (done.results[0].has_changes, bool(done.failure)) == (None, is_wrong)
 
@@ -525,3 +525,27 @@ async def test_chart_that_drops_a_value_in_use(planner: Planner) -> None:
     done = await planner.commit(CHART, edits, HelmAgent, chart="charts/web", values=values)
     messages = [item.message for item in done.results[0].findings if item.check == "unknown-values"]
     assert messages == ["The chart web 1.0.0 no longer has the value `b`"]
+
+
+async def test_an_object_with_two_equal_definitions_is_no_change(planner: Planner) -> None:
+    source = manifest("GitRepository", "other", url=UNREACHABLE)
+    reference = {"kind": "GitRepository", "name": "other"}
+    files = {
+        ROOT: flux("a") + flux("b") + flux("base"),
+        "a/source.yaml": source,
+        "b/source.yaml": source,
+        "b/stack.yaml": "apiVersion: infra.contrib.fluxcd.io/v1alpha2\nkind: Terraform\n"
+        f"metadata: {{name: stack}}\nspec: {{path: stack, sourceRef: {reference}}}",
+        "base/web.yaml": DEPLOYMENT,
+    }
+    done = await planner.commit(files, SCALED)
+    assert (list_changes(done), done.message) == (["modify Deployment/default/web"], "")
+
+
+@pytest.mark.parametrize(("name", "may_be_this"), [("acme/other", False), ("fork/fleet", True)])
+async def test_a_remote_base_in_a_sibling_repository_reads_no_local_file(
+    planner: Planner, name: str, may_be_this: bool
+) -> None:
+    remote = URL.replace("acme/fleet", name)
+    files = {"cluster/kustomization.yaml": f"resources: ['{remote}//base']", **OVERLAY}
+    assert (await planner.commit(files, SCALED)).is_affected == may_be_this

@@ -207,3 +207,32 @@ async def test_a_secret_of_an_application_is_masked_in_the_root(planner: Planner
     done = await planner.manifests({ROOT: ""}, edits, parts=("apps",))
     assert list_changes(done) == ["add ConfigMap/default/notes"]
     assert_absent(CANARY, repr(done))
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "is_read"),
+    [
+        ("", "", True),
+        ("kind: Secret", "kind: ConfigMap", False),
+        ("{name: db}", "{name: db, annotations: {kustomize.config.k8s.io/needs-hash: ''}}", False),
+        ("{name: db}", "{name: 'ENC[AES256_GCM,data:n]'}", False),
+        ("path: ksops", "path: ./script", False),
+    ],
+)
+async def test_ksops_is_read_if_it_only_decrypts_secrets(
+    planner: Planner, old: str, new: str, is_read: bool
+) -> None:
+    function = 'config.kubernetes.io/function: "exec:\\n  path: ksops"'
+    encrypted = {"word": f"ENC[AES256_GCM,data:{CANARY}]"}
+    secret = manifest("Secret", "db", stringData=encrypted, sops={"mac": CANARY})
+    files = {
+        "base/kustomization.yaml": "resources: [web.yaml]\ngenerators: [ksops.yaml]",
+        "base/ksops.yaml": "apiVersion: viaduct.ai/v1\nkind: ksops\nfiles: [db.yaml]\n"
+        f"metadata: {{name: a, annotations: {{{function}}}}}".replace(old, new),
+        "base/db.yaml": secret.replace(old, new),
+    }
+    edit = {"base/db.yaml": files["base/db.yaml"].replace(CANARY, f"{CANARY}-2")}
+    done = await planner.kustomize(OVERLAY | files, edit)
+    assert list_changes(done) == (["modify Secret/shop/db"] if is_read else [])
+    assert done.is_complete == is_read
+    assert_absent(CANARY, f"{done.results[0].diff} {done.message}")

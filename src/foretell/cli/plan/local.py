@@ -22,12 +22,7 @@ from foretell.engine.in_memory import FinishedPlan, PlanRunner, PreparedPlan
 from foretell.engine.local import find_installed_agents, open_runner
 from foretell.engine.store.rows import PlanInputs
 from foretell.errors import InvalidRequest
-from foretell.gate.assumptions import (
-    add_assumed_targets,
-    find_unrendered_files,
-    mark_ownerless,
-    plan_on_assumption,
-)
+from foretell.gate.assumptions import Assumer, mark_ownerless
 from foretell.gate.change import PlannedChange
 from foretell.model.commit import CommitReport
 from foretell.model.context import Source
@@ -146,15 +141,19 @@ async def plan_change(
         await runner.introduce_peers(prepared, unselected)
         plans = await run_plans(runner, prepared, policies, progress)
         reports = [mark_ownerless(x, change.assumptions, policies) for x in make_reports(plans)]
-        files = await runner.isolation.run(change.account_for_files, reports)
+
+        async def plan_again(inputs: Sequence[PlanInputs], ignores: bool) -> list[PlanReport]:
+            again = replace(request, plans_all=False, ignores_revisions=ignores)
+            prepare = partial(runner.prepare, change.workspace, again)
+            prepared = await asyncio.gather(*map(prepare, inputs))
+            return make_reports(await run_plans(runner, prepared, policies, progress))
+
         # Only a plan of all deployments knows which files nothing renders.
-        is_whole = not (unselected or options.only_agent)
-        if is_whole and (uses := find_unrendered_files(change, reports, files)):
-            second = await runner.isolation.run(plan_on_assumption, change, sources, uses)
-            prepare = partial(runner.prepare, change.workspace, replace(request, plans_all=False))
-            prepared = await asyncio.gather(*map(prepare, second.all_inputs))
-            assumed = make_reports(await run_plans(runner, prepared, policies, progress))
-            reports, files = add_assumed_targets(reports, files, second, assumed, policies)
+        if unselected or options.only_agent:
+            files = await runner.isolation.run(change.account_for_files, reports)
+        else:
+            assumer = Assumer(change, sources, policies, runner.isolation, plan_again, reports)
+            reports, files = await assumer.run()
         if runner.validator:
             await _print_rule_warnings(runner.validator, policies)
     if options.policy_input_folder:

@@ -105,6 +105,8 @@ _SOURCE_CODE = re.compile(r".*\.(?:c|cc|cpp|cs|go|h|java|jsx?|kt|php|py|rb|rs|sc
 _ENV_FILE = re.compile(r".*\.env|\.env\..*|\.sourceignore")
 _VALUES_FILE = re.compile(r"(?=(?:.*[._-])?values[._-]).*\.(?:ya?ml|json)")
 _API_VERSION = re.compile(r"""(?<!\w)apiVersion["']? ?:|\bAWSTemplateFormatVersion\b""")
+_API_VERSION_VALUE = re.compile(r"""apiVersion["']? ?: *["']?(\S*)""")
+_OTHER_API = re.compile(r"(?:backstage\.io|cli\.kyverno\.io|k3d\.io|kind\.x-k8s\.io|skaffold)/")
 
 
 def may_have_objects(input_type: str) -> bool:
@@ -149,6 +151,12 @@ def classify_file(path: str, files: ComparedFiles) -> str | None:
     return neighbor_type or _classify_content(path, files)
 
 
+def _is_for_other_api(path: str, files: ComparedFiles) -> bool:
+    """Return whether each `apiVersion` in a file belongs to a tool that deploys nothing."""
+    versions = [x for text in files.read(path) for x in _API_VERSION_VALUE.findall(text)]
+    return bool(versions) and all(map(_OTHER_API.match, versions))
+
+
 def _is_chart_test(path: str, files: ComparedFiles) -> bool:
     """Return whether a file is in a chart's folder for helm-unittest or chart-testing."""
     return any(
@@ -181,7 +189,7 @@ def _classify_content(path: str, files: ComparedFiles) -> InputType | None:
     if files.is_submodule(path):
         return InputType.SUBMODULE
     if any(map(_API_VERSION.search, files.read(path))):
-        return InputType.MANIFEST
+        return None if _is_for_other_api(path, files) else InputType.MANIFEST
     is_yaml = {"yaml", "yml"}.intersection(posixpath.basename(path).split(".")[1:])
     if is_yaml and "src" not in path.split("/"):
         return InputType.YAML

@@ -207,9 +207,15 @@ class ManifestsAgent(ManifestAgent[FolderConfig]):
     def _make_render_context(
         self, side: ConfiguredSide[FolderConfig], checkout: SourceTree
     ) -> RenderContext:
-        plan_id, compare = side.context.plan_id, side.context.compare
         return RenderContext(
-            self.tools, self.sources, self._shared, side.config, checkout.root, plan_id, compare
+            self.tools,
+            self.sources,
+            self._shared,
+            side.config,
+            checkout.root,
+            side.context.plan_id,
+            side.context.compare,
+            ignores_revisions=side.context.ignores_revisions,
         )
 
     async def _make_render(

@@ -45,7 +45,7 @@ from foretell.kubernetes.gitops.gaps import (
     make_comparison_gap,
 )
 from foretell.kubernetes.gitops.shared_secrets import find_shared_secrets
-from foretell.kubernetes.gitops.uses import has_other_gaps, list_uses
+from foretell.kubernetes.gitops.uses import lacks_only_owners, list_other_revisions, list_uses
 from foretell.kubernetes.sources.config import ROOT_KEYS, FolderConfig
 from foretell.kubernetes.sources.objects import RenderedObject, join_documents
 from foretell.kubernetes.sources.rendering import RenderContext
@@ -141,6 +141,20 @@ class _Trees:
         is_rendered = gaps.isdisjoint(self.proposed.tree.gaps)
         return bool(errors) and is_rendered and gaps <= errors | added
 
+    def leave_unchanged(self, gap: RenderGap) -> bool:
+        """Return whether a gap's objects are the same on both sides, whatever they are."""
+        if not (gap.depends_only_on_file and self.current and self.proposed):
+            return False
+        before, after = (
+            [node.spec for node in side.tree.nodes.values() if node.title == gap.owner]
+            for side in self.sides
+        )
+        changes = self.proposed.changes
+        is_on_both_sides = all(gap in side.tree.gaps for side in self.sides)
+        return bool(
+            changes and gap.file not in changes.paths and is_on_both_sides and before == after
+        )
+
     def list_changed_files(self, row: Row) -> tuple[str, ...] | None:
         """Return the changed files that the row's sources read, or None if that isn't tracked."""
         files = self.sides[-1].tree.changed_files
@@ -166,13 +180,13 @@ class RowComparer:
         """Return the target's diff, with a part for each application that has a row."""
         mask = Secrets(get_name_patterns(self.context.compare), placeholders).mask_text
         trees = _Trees.pair(current, proposed)
-        rows = _make_rows(trees, self.context, mask)
+        latest, rows = trees.sides[-1], _make_rows(trees, self.context, mask)
         affected = [row for row in rows.values() if trees.affect(row)]
         shared_secrets = await self._find_shared_secrets(trees, affected)
         diffs = dict.fromkeys(rows, UNAFFECTED)
         compared = ComparedClusters(
             self.context.compare,
-            trees.sides[-1].config.kube_version or "",
+            latest.config.kube_version or "",
             proposed.tree if proposed else ObjectTree(),
             placeholders=placeholders,
             api_servers=self.api_servers,
@@ -187,17 +201,19 @@ class RowComparer:
                     raise
                 diff = TargetDiff((KindResult(UNRENDERED, "", "", None),), failure=error.message)
             mask_row = Secrets(get_name_patterns(self.context.compare), secrets).mask_text
-            uses = list(list_uses(trees.sides[-1].tree, row, mask_row))
+            uses = list(list_uses(latest.tree, latest.config, row, mask_row))
             diffs[row.name] = replace(
                 diff,
                 changed_files=trees.list_changed_files(row),
                 uses=tuple(uses),
-                lacks_only_owners=bool(row.gaps)
-                and not (diff.failure or has_other_gaps(row, uses)),
+                lacks_only_owners=not diff.failure
+                and lacks_only_owners([side.tree for side in trees.sides], row, uses),
             )
         diffs = await compared.add_findings(diffs, list(rows.values()), self.isolation)
         parts = {name: diff for name, diff in diffs.items() if name != CLUSTER_ROW}
-        return replace(diffs[self.context.part], parts=parts)
+        own = diffs[self.context.part]
+        revisions = list_other_revisions(latest.tree, latest.config, mask)
+        return replace(own, parts=parts, uses=(*own.uses, *revisions))
 
     async def _find_shared_secrets(
         self, trees: _Trees, rows: Sequence[Row]
@@ -253,6 +269,10 @@ class RowComparer:
         diff = TargetDiff((_merge_cluster_results(results),), tuple(dict.fromkeys(warnings)))
         if not row.gaps:
             return diff
+        if not self.context.has_mandatory_rules:
+            row = replace(row, gaps=[gap for gap in row.gaps if not trees.leave_unchanged(gap)])
+        if not row.gaps:
+            return replace(diff, results=(_remove_hash(diff.results[0]),))
         unrendered = await self._diff_unrendered_inputs(trees, row, diff, secrets)
         return _report_gaps(diff, unrendered, row, trees, mask)
 
@@ -417,12 +437,14 @@ def _report_gaps(
     ]
     notes = describe_gaps(unknown, "changes are unknown for")
     (result,) = diff.results
-    result = replace(
-        result, has_changes=result.has_changes or None, content_hash="", plan_key_id=""
-    )
+    result = replace(_remove_hash(result), has_changes=result.has_changes or None)
     failure = mask("; ".join(describe_gaps(errors, "cannot render")))
     warnings = (*map(mask, notes), *diff.warnings)
     return TargetDiff((result, unrendered), warnings, failure, is_input_complete=trees.repair(row))
+
+
+def _remove_hash(result: KindResult) -> KindResult:
+    return replace(result, content_hash="", plan_key_id="")
 
 
 def _attach_source_files(

@@ -1,19 +1,23 @@
 """Say which sources of a row read changed files, and which owners Foretell can't follow."""
 
 import posixpath
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 
 from foretell.kubernetes.argocd.source import list_named_paths
 from foretell.kubernetes.argocd.translate import list_paths
 from foretell.kubernetes.gitops.applications import Row
 from foretell.kubernetes.gitops.follow import Node, ObjectTree
+from foretell.kubernetes.sources.config import FolderConfig
+from foretell.kubernetes.sources.remotes import is_other_revision
 from foretell.kubernetes.sources.specs import ArgoSource, DeploySpec, GitPath, Release
 from foretell.model.result import SourceUse
 from foretell.text.nested import get_field
 
 
-def list_uses(tree: ObjectTree, row: Row, mask: Callable[[str], str]) -> Iterator[SourceUse]:
+def list_uses(
+    tree: ObjectTree, config: FolderConfig, row: Row, mask: Callable[[str], str]
+) -> Iterator[SourceUse]:
     """Yield what each owner in the row does with the changed files that it may read."""
     deployers = {item.owners[-1] for side in row.sides for item in side.objects}
     errors = {gap.owner for gap in row.gaps if gap.is_error}
@@ -21,7 +25,7 @@ def list_uses(tree: ObjectTree, row: Row, mask: Callable[[str], str]) -> Iterato
     for node in tree.nodes.values():
         files = (tree.changed_files or {}).get(node.title)
         if files and node.title in row.titles:
-            use = _describe(node, SourceUse(tuple(sorted(files)), mask(node.title)))
+            use = _describe(node, config, SourceUse(tuple(sorted(files)), mask(node.title)))
             is_generator = bool(node.owner and node.owner.kind.endswith("Set"))
             is_followed = node.title in errors or (node.title in deployers and not is_generator)
             if node.owner and node.title in reasons and not is_followed:
@@ -29,12 +33,24 @@ def list_uses(tree: ObjectTree, row: Row, mask: Callable[[str], str]) -> Iterato
             yield use
 
 
-def has_other_gaps(row: Row, uses: list[SourceUse]) -> bool:
-    """Return whether the row lacks more than the sources of the owners that can't be followed."""
-    return not {gap.owner for gap in row.gaps} <= {use.owner for use in uses if use.obstacle}
+def list_other_revisions(
+    tree: ObjectTree, config: FolderConfig, mask: Callable[[str], str]
+) -> list[SourceUse]:
+    """Return a use without files for each other branch or tag that an owner tracks."""
+    uses = (_describe(node, config, SourceUse((), "")) for node in tree.nodes.values())
+    revisions = sorted({use.revision for use in uses} - {""})
+    return [SourceUse((), "", revision=mask(revision)) for revision in revisions]
 
 
-def _describe(node: Node, use: SourceUse) -> SourceUse:
+def lacks_only_owners(trees: Sequence[ObjectTree], row: Row, uses: Sequence[SourceUse]) -> bool:
+    """Return whether all gaps of a row are owners that can't be followed on either side."""
+    blocked = {use.owner for use in uses if use.obstacle}
+    return bool(row.gaps) and all(
+        gap.owner in blocked and all(gap in tree.gaps for tree in trees) for gap in row.gaps
+    )
+
+
+def _describe(node: Node, config: FolderConfig, use: SourceUse) -> SourceUse:
     if node.owner and node.owner.kind == "ApplicationSet":
         locations = list_paths(node.owner)
         namespace = get_field(
@@ -48,7 +64,7 @@ def _describe(node: Node, use: SourceUse) -> SourceUse:
         use,
         paths=tuple(posixpath.normpath(location.path) for location in locations),
         namespace=str(namespace or ""),
-        revision=next((location.revision for location in locations), ""),
+        revision=next((x.revision for x in locations if is_other_revision(x, config)), ""),
     )
 
 

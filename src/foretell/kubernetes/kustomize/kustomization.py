@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from foretell.errors import AgentRejected, NotRenderable
+from foretell.kubernetes.kustomize import ksops
 from foretell.kubernetes.kustomize.helm_charts import ChartNamespaces, read_helm_chart
 from foretell.kubernetes.kustomize.overrides import apply_overrides
 from foretell.kubernetes.sources.artifacts import ArtifactFiles
@@ -220,6 +221,7 @@ class _KustomizationCopier:
         # Each kustomization is copied into its own folder: k0, k1 and so on.
         self._destination = f"k{len(build.folders)}"
         self._namespaces = ChartNamespaces("", "")
+        self._decrypted: list[str] = []
 
     def copy(self, kustomization: Fields, inherited_namespace: str = "") -> str:
         """Copy the kustomization and everything that it refers to. Return the copy's path."""
@@ -241,6 +243,8 @@ class _KustomizationCopier:
         content.pop("helmGlobals", None)
         if content.pop("helmCharts", None):
             content.setdefault("resources", []).extend(self._add_charts(kustomization))
+        if self._decrypted:
+            content.setdefault("resources", []).extend(self._decrypted)
         unknown_fields = [key for key in content if not _SUPPORTED_FIELDS.fullmatch(key)]
         kustomization.reject_unsupported(*unknown_fields)
         original = self._reader.find_kustomization(self._folder)
@@ -340,7 +344,7 @@ class _KustomizationCopier:
     def copy_generator(self, entry: str) -> str:
         """Copy a generator plug-in. If it isn't built in, record a gap and return ""."""
         try:
-            return self.copy_plugin(entry)
+            return "" if self._add_ksops_secrets(entry) else self.copy_plugin(entry)
         except NotRenderable as error:
             config: str | bytes = entry
             is_local_path = not (_is_inline(entry) or parse_remote(entry))
@@ -351,14 +355,39 @@ class _KustomizationCopier:
             self._reader.record_possible_inputs(self._folder)
             return ""
 
+    def _add_ksops_secrets(self, entry: str) -> bool:
+        """Add the Secrets of a generator as resources, if it's ksops and has nothing else."""
+        configs = [ksops.list_files(config) for config in self._load_plugins(entry)]
+        if self._reader.artifact or not configs or None in configs:
+            return False
+        secrets: dict[str, list[list[dict[str, Any]] | None]] = {}
+        for name in (name for names in configs for name in names or ()):
+            if not self._reader.exists(self._folder, name):
+                return False
+            path = self._resolve_local(name)
+            file = self._reader.relative_path(path)
+            documents = load_plain_documents(self._reader.read(path), source=file)
+            secrets[file] = [ksops.read_secrets(document.value) for document in documents]
+        if any(None in values for values in secrets.values()):
+            return False
+        for file, values in secrets.items():
+            name = f"{'remote' if self._is_remote else 'files'}/{file}"
+            text = "---\n".join(dump(item) for items in values for item in items or ()).encode()
+            self._decrypted.append(self._add_file(name, text, self._reader.root / file))
+        return True
+
+    def _load_plugins(self, entry: str) -> list[Any]:
+        texts = [entry] if _is_inline(entry) else self._read_plugins(self._resolve_local(entry))
+        source = f"a plug-in of {self._path}"
+        return [x.value for text in texts for x in load_plain_documents(text, source=source)]
+
     def copy_plugin(self, entry: str) -> str:
         """Copy the config of built-in plug-ins. Raises NotRenderable for any other plug-in."""
-        texts = [entry] if _is_inline(entry) else self._read_plugins(self._resolve_local(entry))
-        source, plugins = f"a plug-in of {self._path}", []
-        for document in (x for text in texts for x in load_plain_documents(text, source=source)):
-            match document.value:
+        plugins = []
+        for config in self._load_plugins(entry):
+            match config:
                 case {"apiVersion": "builtin", "kind": str(kind)} if _BUILTIN_KIND.fullmatch(kind):
-                    plugins.append(dump(self._rewrite(Fields(document.value, f"{kind}: "))))
+                    plugins.append(dump(self._rewrite(Fields(config, f"{kind}: "))))
                 case {"apiVersion": version} if version != "builtin" and self._reader.artifact:
                     raise AgentRejected(f"{self._path} needs a plug-in: external plugins disabled")
                 case _:

@@ -10,7 +10,7 @@ from foretell.kubernetes.inputs import Inputs
 from foretell.kubernetes.kustomize.cli import get_kustomize_version, run_kustomize
 from foretell.kubernetes.kustomize.kustomization import KustomizeBuild, prepare_folder
 from foretell.kubernetes.sources.objects import RenderResult, YamlDocument, join_documents
-from foretell.kubernetes.sources.remotes import Remote
+from foretell.kubernetes.sources.remotes import Remote, is_sibling_repository
 from foretell.kubernetes.sources.rendering import (
     MAX_REMOTES,
     RenderContext,
@@ -42,7 +42,10 @@ class FolderRenderer(Renderer[Folder]):
             remotes.append((result, inspector.is_local(result)))
         missing = [remote for remote, is_local in remotes if not is_local]
         inputs |= Inputs(has_remote_files=bool(missing))
-        inputs |= await inspector.find_possible_inputs(missing)
+        config = inspector.context.config
+        inputs |= await inspector.find_possible_inputs(
+            remote for remote in missing if not is_sibling_repository(remote, config)
+        )
         for release in result or ():
             inputs |= await inspector.find_inputs(release)
         return inputs

@@ -153,7 +153,11 @@ class RepositoryReader:
                 self.resolve(path.parent, path.name)
             if path.is_dir():
                 yield from self._list_subfolder(base, folder, name)
-            elif self._is_applied_by_flux(path) if self.artifact else self._has_manifests(path):
+            elif (
+                self._is_applied_by_flux(path)
+                if self.artifact
+                else self._has_manifests(path, folder)
+            ):
                 yield path
 
     def _list_subfolder(self, base: Path, folder: Folder, name: Path) -> Iterator[Path]:
@@ -166,7 +170,7 @@ class RepositoryReader:
         else:
             yield from self.list_resources(base, folder, name)
 
-    def _has_manifests(self, path: Path) -> bool:
+    def _has_manifests(self, path: Path, folder: Folder) -> bool:
         """Return whether the file has Kubernetes objects to deploy.
 
         Records a gap for Jsonnet and for an unreadable file, because kubectl applies the others.
@@ -185,7 +189,8 @@ class RepositoryReader:
             gap = RenderGap(error.message, is_ambiguous=True)
         except InvalidRequest as error:
             gap = RenderGap(error.message, is_error=True)
-        self.gaps.append(replace(gap, file=name))
+        is_alone = not (gap.is_error or folder.overrides or path.is_symlink())
+        self.gaps.append(replace(gap, file=name, depends_only_on_file=is_alone))
         self.record_possible_inputs(path)
         return False
 

@@ -1,5 +1,6 @@
 """Decide which of the URLs in a repository's files may be opened."""
 
+import posixpath
 import re
 from contextlib import suppress
 from dataclasses import replace
@@ -64,10 +65,15 @@ def _find_folder_in_url(path: str) -> str:
     return "/".join(path.split("/")[2:])
 
 
+def is_pinned(revision: str) -> bool:
+    """Guess from its name whether a revision is a commit or a tag."""
+    return bool(_PINNED.fullmatch(revision))
+
+
 def _looks_pinned(source: Remote) -> bool:
     """Guess from the revision or URL whether the source is pinned to a commit or a tag."""
     if isinstance(source, GitPath):
-        return bool(_PINNED.fullmatch(source.revision))
+        return is_pinned(source.revision)
     segments = _require_url(source.url).path.split("/")[:-1]
     return _BRANCH_SEGMENTS.isdisjoint(segments) and any(map(_PINNED.fullmatch, segments))
 
@@ -89,10 +95,9 @@ def choose_repository(location: GitPath, config: FolderConfig, *, unlisted: bool
     if not location.url:
         return None
     url = _require_url(location.url)
-    planned_repo_urls = list(filter(None, (config.repo_url, *config.repo_aliases)))
+    planned_repo_urls = _list_planned_urls(config)
     if any(is_same_repository(url, candidate) for candidate in planned_repo_urls):
-        branches = (config.branch,) if config.branch else ("main", "master")
-        if location.revision.removeprefix("refs/heads/") in ("", "HEAD", *branches):
+        if not is_other_revision(location, config):
             return None
         if _looks_pinned(location):
             return to_git_syntax(planned_repo_urls[0])
@@ -109,6 +114,32 @@ def choose_repository(location: GitPath, config: FolderConfig, *, unlisted: bool
         f"its files are in {url}. If that is the repository being planned, add the URL to "
         "repoAliases. Otherwise, add it to allowedSources"
     )
+
+
+def is_other_revision(location: GitPath, config: FolderConfig) -> bool:
+    """Return whether a path is in the planned repository, but at another branch, tag or commit."""
+    branches = (config.branch,) if config.branch else ("main", "master")
+    if location.revision.removeprefix("refs/heads/") in ("", "HEAD", *branches):
+        return False
+    url = parse_source_url(location.url)
+    return bool(url and any(is_same_repository(url, x) for x in _list_planned_urls(config)))
+
+
+def is_sibling_repository(location: Remote, config: FolderConfig) -> bool:
+    """Return whether a path is on the planned repository's host, in one with another name.
+
+    Other unlisted URLs may be mirrors or forks of the planned repository.
+    """
+    url = parse_source_url(location.url)
+    planned = list(filter(None, map(parse_source_url, _list_planned_urls(config))))
+    if url is None or url.host not in {other.host for other in planned}:
+        return False
+    names = {posixpath.basename(other.repository) for other in planned}
+    return posixpath.basename(url.repository) not in names
+
+
+def _list_planned_urls(config: FolderConfig) -> list[str]:
+    return list(filter(None, (config.repo_url, *config.repo_aliases)))
 
 
 def is_same_repository(url: Url, other_url: str) -> bool:

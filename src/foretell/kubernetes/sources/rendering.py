@@ -28,6 +28,7 @@ from foretell.kubernetes.sources.remotes import (
     authorize_chart,
     authorize_file,
     choose_repository,
+    is_other_revision,
     to_chart_reference,
 )
 from foretell.kubernetes.sources.specs import (
@@ -152,6 +153,8 @@ class RenderContext:
     compare: CompareSettings = COMPARE_ALL
     unresolved_variables: Mapping[str, Sequence[str]] = field(default_factory=dict)
     clusters: Sequence[ArgoCluster] | None = None
+    ignores_revisions: bool = False
+    """Whether other branches and tags of the planned repository are read from `root` too."""
     _source_count: int = 0
 
     @property
@@ -212,6 +215,8 @@ class RenderContext:
         return isinstance(origin, GitPath) and self._choose_repository(origin) is None
 
     def _choose_repository(self, location: GitPath) -> str | None:
+        if self.ignores_revisions and is_other_revision(location, self.config):
+            return None
         return choose_repository(
             location, self.config, unlisted=self.tools.settings.allows_unlisted_sources
         )

@@ -48,6 +48,8 @@ class RenderGap:
     """Whether the cause is YAML that isn't plain. Like an error, a change can repair that."""
     file: str = ""
     """The file that can't be read, if the source's other files are rendered."""
+    depends_only_on_file: bool = False
+    """Whether the missing objects are those in `file`, and no other file changes them."""
     lacks_program: bool = False
     """Whether a program such as helm isn't installed. That is an error even if it isn't new."""
 
