@@ -139,8 +139,23 @@ def describe_assumption(path: str, owners: Sequence[SourceUse]) -> str:
     return f"{path or '.'} was rendered on its own{_explain(owners)}"
 
 
-def describe_revisions(owners: Sequence[SourceUse]) -> str:
-    """Say when the owners on other branches or tags deploy a change, and which setting applies."""
+def describe_sources(owners: Sequence[SourceUse]) -> str:
+    """Say that owners were followed into the planned revision, and what would confirm that."""
+    if names := sorted({f"`{use.missing_source}`" for use in owners if use.missing_source}):
+        return (
+            f"it is planned as if the GitRepository {join_names(names)} were this repository. To "
+            "confirm that, commit the GitRepository beside the object that uses it"
+        )
+    if not any(use.files or not use.owner for use in owners):
+        revisions = join_names(sorted({f"`{use.revision}`" for use in owners}))
+        return (
+            f"it is planned with the files of this revision, but deploys those of {revisions}. "
+            "If you merge into that branch, set `discovery.branch`"
+        )
+    return f"it {_describe_revisions(owners)}"
+
+
+def _describe_revisions(owners: Sequence[SourceUse]) -> str:
     revisions = sorted({use.revision.removeprefix("refs/heads/") for use in owners})
     names = join_names([f"`{revision.removeprefix('refs/tags/')}`" for revision in revisions])
     if all(map(is_pinned, revisions)):
@@ -158,7 +173,7 @@ def _explain(owners: Sequence[SourceUse]) -> str:
     if not owners:
         return ", because nothing is known to deploy it. If you do, add it to `discovery.include`"
     if all(use.revision and "*" not in simplify(use.revision) for use in owners):
-        return f", and {describe_revisions(owners)}"
+        return f", and {_describe_revisions(owners)}"
     titles = sorted({use.owner for use in owners})
     obstacle = next(use.obstacle for use in owners if use.owner == titles[0])
     return f", in place of {join_names(titles, limit=1)}: {obstacle}"

@@ -259,7 +259,7 @@ class TargetBuilder:
                 compare=(self._base or self._head).side_builder.deployment.plan.compare,
                 revisions=(base_source, source) if base_source and source else None,
                 plans_all=self._plan.request.plans_all,
-                ignores_revisions=self._plan.request.ignores_revisions,
+                assumes_sources=self._plan.request.assumes_sources,
             )
         except ForetellError as error:
             status, message = Status.ERRORED, error.message

@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Se
 from dataclasses import dataclass, replace
 from itertools import filterfalse
 
-from foretell.discovery.alone import LoneSources, describe_revisions, find_lone_sources
+from foretell.discovery.alone import LoneSources, describe_sources, find_lone_sources
 from foretell.discovery.layout import is_skipped
 from foretell.discovery.revisions import RevisionInventories
 from foretell.engine.store.rows import PlanInputs
@@ -26,9 +26,11 @@ from foretell.system.sandbox import Isolation
 from foretell.text.paths import matches_any
 
 _NAME = "assumed"
+_UNLISTED = "no kustomization lists it: add it to one, if it should be deployed"
+_UNKNOWN_TOOL = "no tool that Foretell knows reads it: review it yourself"
 
 RunPlans = Callable[[Sequence[PlanInputs], bool], Awaitable[list[PlanReport]]]
-"""Plans what a change affects in these deployments. The flag is `ignores_revisions`."""
+"""Plans what a change affects in these deployments. The flag is `assumes_sources`."""
 Uses = Mapping[str, Sequence[SourceUse]]
 """What the owners of each file, if any, do with it."""
 
@@ -53,9 +55,9 @@ class Assumer:
         empty = {report.deployment_slug for report in self.reports if not report.targets}
         self.reports = list(map(self._remove_unproven, self.reports))
         self.files = await self.isolation.run(self.change.account_for_files, self.reports)
-        for means in (self._follow_other_revisions, self._render_owners, self._render_sources):
-            if uses := self._find_unrendered_files():
-                await means(uses)
+        await self._follow_other_sources()
+        await self._render_owners()
+        await self._render_sources()
         reports = [item for item in self.reports if item.targets or item.deployment_slug in empty]
         return reports, tuple(self.files)
 
@@ -64,7 +66,8 @@ class Assumer:
 
         def is_unproven(rollup: TargetRollup) -> bool:
             is_ownerless = rollup.target.resource_identifier in self.change.assumptions
-            return is_ownerless and bool(_list_files(rollup)) and _can_be_replaced(rollup)
+            is_quiet = rollup.has_changes is False and not _blocks(rollup)
+            return is_ownerless and is_quiet and bool(_list_files(rollup))
 
         return _with_targets(report, list(filterfalse(is_unproven, report.targets)))
 
@@ -83,11 +86,13 @@ class Assumer:
                 unrendered[file].append(use)
         return unrendered
 
-    async def _follow_other_revisions(self, uses: Uses) -> None:
-        """Plan again, as if the owners on other branches and tags tracked the planned revision."""
+    async def _follow_other_sources(self) -> None:
+        """Plan again, with this revision in place of other branches, tags and missing sources."""
+        uses = self._find_unrendered_files()
+        has_unread_files = not all(uses.values())
         for report in self.reports:
-            others = [use for use in _list_uses(report.targets) if use.revision]
-            if not (any(use.files for use in others) or (others and not all(uses.values()))):
+            others = [use for use in _list_uses(report.targets) if use.has_other_source]
+            if not any(use.obstacle or has_unread_files for use in others):
                 continue
             slug = report.deployment_slug
             inputs = [item for item in self.change.all_inputs if item.deployment.slug == slug]
@@ -95,27 +100,26 @@ class Assumer:
             known = {rollup.target.ref: rollup for rollup in report.targets}
             shown = []
             for rollup in second.targets:
-                own = [use for use in _list_uses([rollup]) if use.revision and use.files]
-                first = known.get(rollup.target.ref)
-                is_new = first is None or (own and _can_be_replaced(first))
-                if is_new and rollup.has_changes is not False and uses.keys() & _list_files(rollup):
-                    line = f"it {describe_revisions(own or others)}"
+                own = [use for use in _list_uses([rollup]) if use.has_other_source and use.owner]
+                if _adds_to(known.get(rollup.target.ref), rollup, uses):
                     rollup = replace(rollup, target=replace(rollup.target, parent_id=None))
+                    line = describe_sources(own or others)
                     shown.append(_mark_as_assumed(rollup, line, self.policies))
-            if shown:
-                self._add(report, shown)
+            self._add(report, shown)
 
-    async def _render_owners(self, uses: Uses) -> None:
+    async def _render_owners(self) -> None:
         """Follow the Flux and Argo CD objects that name a file, but that nothing deploys."""
 
         def is_shown(rollup: TargetRollup) -> bool:
             return bool(rollup.resources) or _lacks_only_owners(rollup)
 
-        if unread := {path: own for path, own in uses.items() if not own}:
+        if unread := {path: own for path, own in self._find_unrendered_files().items() if not own}:
             await self._render_alone(unread, is_shown, starts_at_owners=True)
 
-    async def _render_sources(self, uses: Uses) -> None:
+    async def _render_sources(self) -> None:
         """Render the outermost overlays, charts and manifests that read a file."""
+        if not (uses := self._find_unrendered_files()):
+            return
 
         def is_shown(rollup: TargetRollup) -> bool:
             owners = (use for path in _list_files(rollup) for use in uses.get(path, ()))
@@ -207,11 +211,19 @@ def _mark_as_assumed(rollup: TargetRollup, line: str, policies: Sequence[Policy]
     return aggregate_target(replace(rollup.target, invocations=invocations, assumptions=(line,)))
 
 
-def _can_be_replaced(rollup: TargetRollup) -> bool:
-    """Return whether a target has no change or verdict of its own, and no doubt but its owners."""
-    is_blocked = any(item.blocks for item in rollup.verdicts)
-    is_plain = rollup.has_changes is False or _lacks_only_owners(rollup)
-    return is_plain and not (rollup.resources or is_blocked)
+def _adds_to(first: TargetRollup | None, second: TargetRollup, uses: Uses) -> bool:
+    """Return whether a target's plan with assumed sources is to be shown in place of its first."""
+    if second.has_changes is False or (first and _blocks(first)):
+        return False
+    if first and _lacks_only_owners(first):
+        is_helped = any(use.obstacle and use.has_other_source for use in _list_uses([first]))
+        return is_helped and bool(second.resources or not first.resources)
+    is_quiet = first is None or first.has_changes is False
+    return is_quiet and not _list_files(second).isdisjoint(uses)
+
+
+def _blocks(rollup: TargetRollup) -> bool:
+    return any(verdict.blocks for verdict in rollup.verdicts)
 
 
 def _lacks_only_owners(rollup: TargetRollup) -> bool:
@@ -224,8 +236,9 @@ def _remove_replaced(
     """Remove the targets in `refs`, and each whose only doubt is about these files."""
 
     def is_replaced(rollup: TargetRollup) -> bool:
-        is_shown = _lacks_only_owners(rollup) and paths >= _list_files(rollup)
-        return _can_be_replaced(rollup) and (is_shown or rollup.target.ref in refs)
+        files = _list_files(rollup)
+        is_shown = _lacks_only_owners(rollup) and bool(files) and paths >= files
+        return rollup.target.ref in refs or (is_shown and not (rollup.resources or _blocks(rollup)))
 
     removed = {rollup.target.id for rollup in targets if is_replaced(rollup)}
     return [
@@ -253,10 +266,13 @@ def _explain_unread(
         return file
     if file.path in unlisted and is_skipped(file.path) and not file.blocks:
         return ChangedFile(file.path, Coverage.NO_INPUT)
-    reason = "no kustomization lists it" if file.path in unlisted else ""
+    reason = _UNLISTED if file.path in unlisted else _UNKNOWN_TOOL
     if name := next((x.target.resource_name for x in tried if file.path in _list_files(x)), ""):
-        reason = f"nothing is known to deploy {name}. On its own, no object changes"
-    return replace(file, note="; ".join(filter(None, (file.note, reason))))
+        reason = (
+            f"nothing is known to deploy {name}. On its own, no object changes. "
+            "If it's deployed, add it to `discovery.include`"
+        )
+    return replace(file, note=f"{file.note}; {reason}")
 
 
 def _with_targets(report: PlanReport, targets: Sequence[TargetRollup]) -> PlanReport:

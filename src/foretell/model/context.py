@@ -173,7 +173,7 @@ class DispatchContext:
     agent may then skip the sources that are the same in both, unless `plans_all` is set. With
     `needs_all_objects`, an affected target or part has to include their objects, for the rules.
     If it `has_mandatory_rules`, an agent reports each new value that they can't see as unknown.
-    `ignores_revisions` is that of `PlanRequest`.
+    `assumes_sources` is that of `PlanRequest`.
 
     `parts` are the Argo CD Applications and Flux Kustomizations of a cluster that the inventory
     lists as resources. The agent returns their outcomes in `Done.parts`. If the request selects
@@ -194,7 +194,7 @@ class DispatchContext:
     compare: CompareSettings = COMPARE_ALL
     revisions: tuple[Source, Source] | None = None
     plans_all: bool = False
-    ignores_revisions: bool = False
+    assumes_sources: bool = False
     needs_all_objects: bool = False
     has_mandatory_rules: bool = False
     part: str = ""

@@ -84,7 +84,8 @@ class PlanRequest:
     `retry_target` is set too, only the targets with the same error as that target are retried.
 
     With `plans_all`, a plan of two revisions also renders what the change can't affect. With
-    `ignores_revisions`, it follows each owner as if that tracked the planned revision.
+    `assumes_sources`, an owner reads the planned revision if its source is another revision of
+    this repository, or if no file defines its source.
     """
 
     tag: str
@@ -99,7 +100,7 @@ class PlanRequest:
     retry_of: PlanId | None = None
     retry_target: TargetId | None = None
     plans_all: bool = False
-    ignores_revisions: bool = False
+    assumes_sources: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -319,7 +319,8 @@ class SourceUse:
 
     `paths` are the folders, charts and values files that it names, and `namespace` is where it
     deploys them. Each may be a template. `revision` is set if it tracks another branch or a tag of
-    this repository. If Foretell can't follow it, `obstacle` says why and what to do.
+    this repository, and `missing_source` if no file defines its GitRepository. If Foretell can't
+    follow it, `obstacle` says why and what to do.
     """
 
     files: tuple[str, ...]
@@ -328,6 +329,12 @@ class SourceUse:
     revision: str = ""
     namespace: str = ""
     obstacle: str = ""
+    missing_source: str = ""
+
+    @property
+    def has_other_source(self) -> bool:
+        """Whether the planned revision can stand in for its source."""
+        return bool(self.revision or self.missing_source)
 
 
 @dataclass(frozen=True, slots=True)

@@ -89,7 +89,7 @@ def test_a_submodule_counts_only_if_it_changes(capsys: pytest.CaptureFixture[str
     for digit in "12":
         point_to(digit)
         assert plan() == 2
-        assert "vendor (submodule)" in capsys.readouterr().out
+        assert "vendor (submodule;" in capsys.readouterr().out
         run_git(Path(), "commit", "-m", "Update the submodule")
         assert plan() == 0
         assert "changed file" not in capsys.readouterr().out

@@ -133,13 +133,17 @@ def test_an_overlay_is_rendered_once_on_its_own(
 
 @pytest.mark.parametrize(
     ("ref", "line"),
-    [({"branch": "release"}, "when this reaches `release`"), ({"tag": "v1.0.0"}, "to `v1.0.0`")],
+    [
+        ({"branch": "release"}, "when this reaches `release`"),
+        ({"tag": "v1.0.0"}, "to `v1.0.0`"),
+        (None, "as if the GitRepository `own` were this repository"),
+    ],
 )
-def test_an_owner_at_another_revision_is_followed(plan: Plan, ref: Any, line: str) -> None:
+def test_an_owner_with_another_source_is_followed(plan: Plan, ref: Any, line: str) -> None:
     source = {"kind": "GitRepository", "name": "own"}
     spec = {"interval": "1h", "prune": True, "sourceRef": source, "targetNamespace": "shop"}
     variables = {"substitute": {"TAG": "7"}}
-    owners = manifest("GitRepository", "own", url=URL, interval="1h", ref=ref)
+    owners = manifest("GitRepository", "own", url=URL, interval="1h", ref=ref) if ref else ""
     owners += manifest("Kustomization", "web", path="apps/web/prod", postBuild=variables, **spec)
     edit = {OVERLAY: APP[OVERLAY].replace("'1'", "'v${TAG}'")}
     code, (target,), _ = plan({"flux/web.yaml": owners}, edit)
@@ -154,6 +158,14 @@ def test_each_branch_gets_the_change(plan: Plan) -> None:
     _, targets, _ = plan(application() | {"argo/later.yaml": later}, BUMP)
     rows = {x["resourceName"]: (x["hasChanges"], bool(x["assumptions"])) for x in targets}
     assert rows == {"web": (True, False), "later": (True, True)}
+
+
+def test_an_edit_of_such_an_owner_shows_its_objects(plan: Plan) -> None:
+    edit = application(targetRevision="release", kustomize={"images": ["web:2"]})
+    _, targets, _ = plan(application(targetRevision="release"), edit)
+    (target,) = (item for item in targets if item["hasChanges"] is not False)
+    assert {x["kind"] for x in target["diff"]["resources"]} == {"Application", "Deployment"}
+    assert "deploys those of `release`" in target["assumptions"][0]
 
 
 def test_a_change_of_the_branch_stays_unknown(plan: Plan) -> None:

@@ -143,7 +143,7 @@ async def plan_change(
         reports = [mark_ownerless(x, change.assumptions, policies) for x in make_reports(plans)]
 
         async def plan_again(inputs: Sequence[PlanInputs], ignores: bool) -> list[PlanReport]:
-            again = replace(request, plans_all=False, ignores_revisions=ignores)
+            again = replace(request, plans_all=False, assumes_sources=ignores)
             prepare = partial(runner.prepare, change.workspace, again)
             prepared = await asyncio.gather(*map(prepare, inputs))
             return make_reports(await run_plans(runner, prepared, policies, progress))

@@ -45,6 +45,14 @@ class FluxReference:
         return cls(item.cluster, kind, item.namespace, item.name)
 
 
+def make_own_source(reference: FluxReference) -> RenderedObject:
+    """Return a GitRepository without a URL, which means the planned repository."""
+    namespace, name, group = reference.namespace, reference.name, "source.toolkit.fluxcd.io"
+    value = {"apiVersion": f"{group}/v1", "kind": "GitRepository", "spec": {}}
+    source = RenderedObject(group, "GitRepository", namespace, name, f"{namespace}/{name}", value)
+    return replace(source, cluster=reference.cluster, owners=("",))
+
+
 def list_references(
     owner: RenderedObject, objects: Sequence[RenderedObject]
 ) -> list[FluxReference]:

@@ -215,7 +215,7 @@ class ManifestsAgent(ManifestAgent[FolderConfig]):
             checkout.root,
             side.context.plan_id,
             side.context.compare,
-            ignores_revisions=side.context.ignores_revisions,
+            assumes_sources=side.context.assumes_sources,
         )
 
     async def _make_render(

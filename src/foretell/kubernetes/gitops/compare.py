@@ -181,6 +181,7 @@ class RowComparer:
         mask = Secrets(get_name_patterns(self.context.compare), placeholders).mask_text
         trees = _Trees.pair(current, proposed)
         latest, rows = trees.sides[-1], _make_rows(trees, self.context, mask)
+        sides = [side.tree for side in trees.sides]
         affected = [row for row in rows.values() if trees.affect(row)]
         shared_secrets = await self._find_shared_secrets(trees, affected)
         diffs = dict.fromkeys(rows, UNAFFECTED)
@@ -201,13 +202,12 @@ class RowComparer:
                     raise
                 diff = TargetDiff((KindResult(UNRENDERED, "", "", None),), failure=error.message)
             mask_row = Secrets(get_name_patterns(self.context.compare), secrets).mask_text
-            uses = list(list_uses(latest.tree, latest.config, row, mask_row))
+            uses = list(list_uses(sides, latest.config, row, mask_row))
             diffs[row.name] = replace(
                 diff,
                 changed_files=trees.list_changed_files(row),
                 uses=tuple(uses),
-                lacks_only_owners=not diff.failure
-                and lacks_only_owners([side.tree for side in trees.sides], row, uses),
+                lacks_only_owners=not diff.failure and lacks_only_owners(sides, row, uses),
             )
         diffs = await compared.add_findings(diffs, list(rows.values()), self.isolation)
         parts = {name: diff for name, diff in diffs.items() if name != CLUSTER_ROW}

@@ -6,6 +6,7 @@ from dataclasses import replace
 
 from foretell.kubernetes.argocd.source import list_named_paths
 from foretell.kubernetes.argocd.translate import list_paths
+from foretell.kubernetes.flux.references import FluxReference, list_references
 from foretell.kubernetes.gitops.applications import Row
 from foretell.kubernetes.gitops.follow import Node, ObjectTree
 from foretell.kubernetes.sources.config import FolderConfig
@@ -16,16 +17,18 @@ from foretell.text.nested import get_field
 
 
 def list_uses(
-    tree: ObjectTree, config: FolderConfig, row: Row, mask: Callable[[str], str]
+    trees: Sequence[ObjectTree], config: FolderConfig, row: Row, mask: Callable[[str], str]
 ) -> Iterator[SourceUse]:
-    """Yield what each owner in the row does with the changed files that it may read."""
+    """Yield what each affected owner in the row does with the changed files that it may read."""
     deployers = {item.owners[-1] for side in row.sides for item in side.objects}
     errors = {gap.owner for gap in row.gaps if gap.is_error}
     reasons = {gap.owner: gap.reason for gap in row.gaps if gap.lacks_objects}
-    for node in tree.nodes.values():
+    nodes = {key: (tree, node) for tree in trees for key, node in tree.nodes.items()}
+    for tree, node in nodes.values():
         files = (tree.changed_files or {}).get(node.title)
-        if files and node.title in row.titles:
+        if files is not None and node.title in row.titles:
             use = _describe(node, config, SourceUse(tuple(sorted(files)), mask(node.title)))
+            use = replace(use, missing_source=mask(_find_missing_source(tree, node)))
             is_generator = bool(node.owner and node.owner.kind.endswith("Set"))
             is_followed = node.title in errors or (node.title in deployers and not is_generator)
             if node.owner and node.title in reasons and not is_followed:
@@ -43,11 +46,21 @@ def list_other_revisions(
 
 
 def lacks_only_owners(trees: Sequence[ObjectTree], row: Row, uses: Sequence[SourceUse]) -> bool:
-    """Return whether all gaps of a row are owners that can't be followed on either side."""
+    """Return whether all gaps of a row are owners that can't be followed, for the same reason."""
     blocked = {use.owner for use in uses if use.obstacle}
+    sides = [({title for _, title in tree.nodes}, tree.gaps) for tree in trees]
     return bool(row.gaps) and all(
-        gap.owner in blocked and all(gap in tree.gaps for tree in trees) for gap in row.gaps
+        gap.owner in blocked and all(gap in gaps for owners, gaps in sides if gap.owner in owners)
+        for gap in row.gaps
     )
+
+
+def _find_missing_source(tree: ObjectTree, node: Node) -> str:
+    """Return the name of an owner's GitRepository, if no object defines it."""
+    references = list_references(node.owner, ()) if node.owner else ()
+    missing = {item for item in references if item.kind == "GitRepository"}
+    missing -= {FluxReference.to(item) for item in tree.objects if missing}
+    return min((item.name for item in missing), default="")
 
 
 def _describe(node: Node, config: FolderConfig, use: SourceUse) -> SourceUse:

@@ -10,7 +10,7 @@ from functools import partial
 from foretell.errors import NotRenderable
 from foretell.kubernetes.argocd.clusters import add_clusters
 from foretell.kubernetes.diff.releases import APPLY, ReleaseObjects
-from foretell.kubernetes.flux.references import FluxReference, can_be_referenced
+from foretell.kubernetes.flux.references import FluxReference, can_be_referenced, make_own_source
 from foretell.kubernetes.gitops.follow import (
     Node,
     ObjectTree,
@@ -145,6 +145,8 @@ class TreeWalk:
 
     async def visit(self, max_rank: int) -> list[Node]:
         """Move the waiting nodes up to this rank to `nodes`, and return them."""
+        if max_rank == 2 and self.render_context.assumes_sources:
+            self._assume_sources(await self.list_waiting())
         waiting = await self.list_waiting()
         ready = [node for node in waiting if node.rank <= max_rank]
         self._waiting = [node for node in waiting if node.rank > max_rank]
@@ -155,6 +157,14 @@ class TreeWalk:
             for reference in set(node.references) - self.defined:
                 self._lacking[reference].append(node)
         return ready
+
+    def _assume_sources(self, nodes: Sequence[Node]) -> None:
+        """Let each GitRepository that is still missing be the planned repository."""
+        references = {item for node in nodes for item in node.references} - self.defined
+        for reference in (item for item in references if item.kind == "GitRepository"):
+            self.candidates.append(make_own_source(reference))
+            self.defined.add(reference)
+            self._waiting = None
 
     def list_objects(self) -> list[RenderedObject]:
         """Return the objects that are rendered so far."""

@@ -3,13 +3,11 @@
 Source: the README of viaduct-ai/kustomize-sops.
 """
 
-import re
 from typing import Any
 
 from foretell.text.nested import find_strings, get_map
 
 _CONFIG_KEYS = frozenset({"apiVersion", "kind", "metadata", "files"})
-_FUNCTION = re.compile(r"\s*exec:\s*(?:#.*\s*)*path: (?:\S*/)?ksops\s*(?:#.*\s*)*")
 
 
 def list_files(config: Any) -> list[str] | None:
@@ -17,12 +15,16 @@ def list_files(config: Any) -> list[str] | None:
     match config:
         case {"apiVersion": "viaduct.ai/v1", "kind": "ksops", "files": list(files)}:
             scripts = get_map(config, "metadata", "annotations").values()
-            is_plain = config.keys() <= _CONFIG_KEYS and all(
-                _FUNCTION.fullmatch(str(script)) for script in scripts
-            )
+            is_plain = config.keys() <= _CONFIG_KEYS and all(map(_runs_ksops, scripts))
             return list(map(str, files)) if is_plain else None
         case _:
             return None
+
+
+def _runs_ksops(script: Any) -> bool:
+    """Return whether the annotation `config.kubernetes.io/function` names only that program."""
+    words = [word for line in str(script).splitlines() for word in line.partition("#")[0].split()]
+    return words[:-1] == ["exec:", "path:"] and words[-1].rpartition("/")[2] == "ksops"
 
 
 def read_secrets(document: Any) -> list[dict[str, Any]] | None:

@@ -153,7 +153,7 @@ class RenderContext:
     compare: CompareSettings = COMPARE_ALL
     unresolved_variables: Mapping[str, Sequence[str]] = field(default_factory=dict)
     clusters: Sequence[ArgoCluster] | None = None
-    ignores_revisions: bool = False
+    assumes_sources: bool = False
     """Whether other branches and tags of the planned repository are read from `root` too."""
     _source_count: int = 0
 
@@ -215,7 +215,7 @@ class RenderContext:
         return isinstance(origin, GitPath) and self._choose_repository(origin) is None
 
     def _choose_repository(self, location: GitPath) -> str | None:
-        if self.ignores_revisions and is_other_revision(location, self.config):
+        if self.assumes_sources and is_other_revision(location, self.config):
             return None
         return choose_repository(
             location, self.config, unlisted=self.tools.settings.allows_unlisted_sources
