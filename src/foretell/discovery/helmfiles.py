@@ -98,7 +98,7 @@ def _find_root(file: str) -> str:
 
 def _list_sections(keys: str, text: str) -> list[str]:
     """Return what follows each of these top-level keys, up to the next key or document."""
-    return re.findall(rf"(?m)^(?:{keys}):(.*+(?:\n(?!\w|---).*+)*+)", text)
+    return re.findall(rf"(?m)^(?:{keys}):(.*+(?>\n(?!\w|---).*+)*+)", text)
 
 
 def _read_environments(content: bytes) -> Iterator[str]:

@@ -20,8 +20,8 @@ from foretell.text.nested import find_strings, get_field
 from foretell.text.wording import join_names
 
 ANY_VERSION = Version("")
-_VARIABLE = re.compile(r"(?:deployment|environment|resource|variables|release)(?:\.\w+)*+")
-_SIMPLE_TEMPLATE = re.compile(r"(?:[^{]|\{\{ *+[.a-zA-Z0-9_]++ *+\}\})*+")
+_VARIABLE = re.compile(r"(?:deployment|environment|resource|variables|release)(?>\.\w+)*+")
+_SIMPLE_TEMPLATE = re.compile(r"(?>[^{]|\{\{ *+[.a-zA-Z0-9_]++ *+\}\})*+")
 """Such a template has no filter or statement, so it can only copy values."""
 
 

@@ -29,7 +29,7 @@ VARIABLES: Final = frozenset(
     ("deployment", "environment", "resource", "version", "release", "variables")
 )
 """The variables of every template."""
-_PLAIN_VARIABLE: Final = re.compile(r"\{\{ *+\.?([a-z]++(?:\.[a-zA-Z]\w*+)++) *+\}\}", re.ASCII)
+_PLAIN_VARIABLE: Final = re.compile(r"\{\{ *+\.?([a-z]++(?>\.[a-zA-Z]\w*+)++) *+\}\}", re.ASCII)
 _MAX_PLAIN_LENGTH: Final = 1000
 LIMITS: Final = Limits(
     timeout=timedelta(seconds=5),

@@ -19,7 +19,7 @@ PART_OF = "foretell/part-of"
 MAX_TARGET_LIST_BYTES = 128 * 1024
 _TARGET_LIST = re.compile(
     r"""(?:[ ]?(?: environment\.name | resource\.identifier | == | in | && | \|\| | [()\[\],]
-                 | "(?:[^"\\]|\\.)*+"(?!") )){1,4096}""",
+                 | "(?>[^"\\]|\\.)*+"(?!") )){1,4096}""",
     re.VERBOSE,
 )
 

@@ -26,7 +26,7 @@ FORBIDDEN_FUNCTIONS: Final = {
 
 _DENY: Final = re.compile(r"(deny|violation)(_[a-zA-Z0-9]+)*")
 _WARN: Final = re.compile(r"warn(_[a-zA-Z0-9]+)*")
-_PACKAGE: Final = re.compile(r"\A(?:\s|#[^\n]*\n)*+package\s+")
+_PACKAGE: Final = re.compile(r"\A(?>\s|#[^\n]*\n)*+package\s+")
 
 
 @dataclass(frozen=True, slots=True)

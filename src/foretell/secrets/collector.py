@@ -22,7 +22,7 @@ _MAX_NAME_SPLITS: Final = 8
 _PREFIX_SEPARATOR: Final = re.compile(r"[\s:]")
 _USER_AND_PASSWORD: Final = re.compile(r"[\w.@+-]+:(?!//)(\S+)")
 _PREFIXED_SECRET: Final = re.compile(
-    r"^(?:Bearer |[A-Z][A-Z\d_]*+=|(?:[\w.@*+-]++:)++(?!//))(\S++)$", re.MULTILINE
+    r"^(?:Bearer |[A-Z][A-Z\d_]*+=|(?>[\w.@*+-]++:)++(?!//))(\S++)$", re.MULTILINE
 )
 """A line such as `Bearer TOKEN`, `NAME=TOKEN`, `user:PASSWORD`, or a `.pgpass` entry."""
 _TRAILING_COMMENT: Final = re.compile(r" [#;] ")

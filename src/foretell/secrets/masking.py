@@ -36,7 +36,7 @@ MASKED_VALUE: Final = "(sensitive value)"
 """Replaces a whole value."""
 MASKED_VALUE_PATTERN: Final = re.compile(r"\(sensitive value(?:[,:]? [a-z0-9 ]+)?\)")
 """Matches the mask of a whole value, including variants such as `(sensitive value, changed)`."""
-_INSTANCE_KEY: Final = re.compile(r'(\["(?:[^"\\]|\\.)*+"\])')
+_INSTANCE_KEY: Final = re.compile(r'(\["(?>[^"\\]|\\.)*+"\])')
 
 
 class Secrets:

@@ -18,13 +18,13 @@ _ARGUMENTS: Final = r"[^\n|;]{0,300}?"
 
 _ASSIGNED_NAME = re.compile(r"(?<![\w.-])-{0,2}([A-Za-z_][\w.-]*+)[\"']?=(?!=)")
 _ASSIGNED_VALUE = re.compile(
-    rf"{_QUOTED}|\$\([^)\n]{{0,1000}}+\)|(?:[^\s;,&\"']|,(?=\w)(?![\w.-]{{1,99}}=))++"
+    rf"{_QUOTED}|\$\([^)\n]{{0,1000}}+\)|(?>[^\s;,&\"']|,(?=\w)(?![\w.-]{{1,99}}=))++"
 )
 _NAME_AND_VALUE: Final = (
     re.compile(rf"(?<![\w-])--?([A-Za-z][\w-]++)[ \t]+(?!-)({_WORD})"),  # --name value
     re.compile(  # the whole line after `name:`, `name =` or `$name =`
         r"^[ \t]*(?:-[ \t]+)*(?:export[ \t]+)?[\"']?(?:\$(?:env:)?)?([A-Za-z_][\w./-]*+)[\"']?"
-        r"[ \t]*(?:=(?!=)|:(?=[ \t]))[ \t]*([^\s;][^\n;]*+(?:;(?![\w .-]{1,99}=)[^\n;]*+)*+)",
+        r"[ \t]*(?:=(?!=)|:(?=[ \t]))[ \t]*([^\s;][^\n;]*+(?>;(?![\w .-]{1,99}=)[^\n;]*+)*+)",
         re.MULTILINE,
     ),
     re.compile(  # {name: value}

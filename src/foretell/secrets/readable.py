@@ -53,10 +53,10 @@ def is_account_or_host_field(key: str, value: str) -> bool:
 
 # Names of objects
 
-_WORD: Final = r"(?:[a-z]++|[A-Z]++|(?:[A-Z][a-z]++|[a-z]{2,}+|[A-Z]{2,}+)++)"
+_WORD: Final = r"(?:[a-z]++|[A-Z]++|(?>[A-Z][a-z]++|[a-z]{2,}+|[A-Z]{2,}+)++)"
 _NUMERONYM: Final = r"[a-z]{1,8}+\d\d?[a-z]{1,5}+"  # k8s, oauth2proxy
 _NAME_PART: Final = rf"(?:{_NUMERONYM}|{_WORD}\d{{0,6}})"
-_NAME: Final = re.compile(rf"{_NAME_PART}(?:[-_.](?:{_NAME_PART}|\d{{1,6}}))*+")
+_NAME: Final = re.compile(rf"{_NAME_PART}(?>[-_.](?:{_NAME_PART}|\d{{1,6}}))*+")
 _ACRONYM_WITH_NUMBER: Final = re.compile(
     r"(?<=[a-z]{2})(?:[A-Z]{0,3}\d\d?s?(?=[A-Z][a-z]{3})|V\d\Z)"  # S3 and V2 in ShopS3BucketV2
 )
@@ -90,7 +90,7 @@ def is_name_fragment(text: str) -> bool:
 # Types of objects, and field names
 
 _API_VERSION: Final = re.compile(r"/v\d(?:(?:alpha|beta)\d)?\Z")
-_FIELD_NAME: Final = re.compile(r"[a-z]++(?:_[a-z]++|[A-Z][a-z]++)*+[A-Z]{0,4}")
+_FIELD_NAME: Final = re.compile(r"[a-z]++(?>_[a-z]++|[A-Z][a-z]++)*+[A-Z]{0,4}")
 
 
 def is_object_type_field(key: str, value: object) -> bool:
@@ -180,7 +180,7 @@ _PLAIN_IDENTIFIER: Final = _compile_any(
 )
 """A secret could match these formats too, so a match is public only if it has no random part."""
 _HOST_WITH_COMMON_TLD: Final = re.compile(
-    r"(?:\*\.)?(?:[a-z\d-]{1,63}+\.)++(?:[a-z]{2}|com|net|org|edu|gov|info|dev"
+    r"(?:\*\.)?(?>[a-z\d-]{1,63}+\.)++(?:[a-z]{2}|com|net|org|edu|gov|info|dev"
     r"|app|cloud|tech|aws|goog|internal|local|lan|corp|svc|default|consul|test|example)(?::\d{1,5})?"
 )
 

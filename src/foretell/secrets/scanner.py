@@ -19,7 +19,7 @@ from foretell.text.yaml import ParseError, parse_yaml
 _SECRET_KIND = re.compile(
     r"""(?:^|[{,])[ \t-]*["']?kind["']?\s*:\s*["']?Secret["']?\s*(?:$|[,}#])""", re.MULTILINE
 )
-_BLOCK_HEADER = re.compile(r"(?:[&!]\S*+ +)*+[|>].*\n")
+_BLOCK_HEADER = re.compile(r"(?>[&!]\S*+ +)*+[|>].*\n")
 _DATA_KEY = re.compile(r"""(?:^|[{,])[ \t-]*["']?(?:data|stringData)["']?\s*:""", re.MULTILINE)
 _ASSIGNMENT_IN_COMMENT = re.compile(r"#[ \t]*+([\w.-]++)[:=][ \t]*+([^\s#]++)$", re.MULTILINE)
 

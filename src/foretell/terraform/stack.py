@@ -29,7 +29,7 @@ _GENERATED: Final = re.compile(
 _HCL_SUFFIXES: Final = (*CONFIGURATION_SUFFIXES, ".hcl", ".hcl.json", ".tfvars", ".tfvars.json")
 _MAX_SEARCHED_BYTES: Final = 16 * 1024**2
 _PATH: Final = re.compile(
-    rb'(\bsource"?[ \t]*+[=:][ \t]*+"|path\.module\})?+([\w.@+/\x80-\xff-]++)([ $%*?{\[])?+'
+    rb'(?>(\bsource"?[ \t]*+[=:][ \t]*+"|path\.module\}))?+([\w.@+/\x80-\xff-]++)(?>([ $%*?{\[]))?+'
 )
 """A word that may be a path. Before it: what makes it relative to the file. After it: a sign that
 the path goes on."""

@@ -31,7 +31,7 @@ _JWT_LIFETIME = timedelta(minutes=9)  # GitHub accepts up to ten
 _MIN_TIME = datetime.min.replace(tzinfo=UTC)
 _RENEWAL_MARGIN = timedelta(minutes=5)
 _PEM_PRIVATE_KEY = re.compile(
-    r"-----BEGIN [A-Z ]*PRIVATE KEY-----(?:(?!-----).)*+-----END [A-Z ]*PRIVATE KEY-----", re.S
+    r"-----BEGIN [A-Z ]*PRIVATE KEY-----(?>(?!-----).)*+-----END [A-Z ]*PRIVATE KEY-----", re.S
 )
 
 

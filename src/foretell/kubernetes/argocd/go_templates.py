@@ -20,10 +20,10 @@ _COMMENT = re.compile(r"(?s)\{\{(?:-\s)?/\*.*?\*/(?:\s-)?\}\}")
 _START = re.compile(r"\{\{(?:-\s)?")
 _TOKEN = re.compile(
     r"""\s*+( (?<=\s)-\}\} | \}\} | := | [(|,=] | \)[\w.]*+
-            | "(?:[^"\\\n]|\\.)*+" | '(?:[^'\\\n]|\\.)*+' | `[^`]*+` | [^\s"'`()|,=:}]++ )""",
+            | "(?>[^"\\\n]|\\.)*+" | '(?>[^'\\\n]|\\.)*+' | `[^`]*+` | [^\s"'`()|,=:}]++ )""",
     re.VERBOSE,
 )
-_FIELDS = re.compile(r"(\$\w*+|[^\W\d]\w*+)?((?:\.[^\W\d]\w*+)++)")
+_FIELDS = re.compile(r"(\$\w*+|[^\W\d]\w*+)?((?>\.[^\W\d]\w*+)++)")
 _KEYWORDS = frozenset({"if", "else", "range", "with", "template"})
 _HELM_FUNCTION = re.compile(
     r"include|tpl|required|lookup|getHostByName|(?:to|from|mustTo)Toml|fromJsonArray|toYamlPretty"

@@ -17,7 +17,7 @@ JqFilters = Mapping[str, Callable[[KubeObject], KubeObject]]
 _HELM_HOOK = "helm.sh/hook"
 _RESOURCE_POLICY = "helm.sh/resource-policy"
 _KEEP = "resource-policy: keep"
-_SELECTOR_TERM = re.compile(r"(?:[^,(]|\([^()]*+\))++")
+_SELECTOR_TERM = re.compile(r"(?>[^,(]|\([^()]*+\))++")
 _REQUIREMENT = re.compile(r"(!?)\s*+([\w./-]++)\s*+(?:(==?|!=|in\b|notin\b)(.*))?", re.DOTALL)
 
 

@@ -29,7 +29,7 @@ Objects = dict[Identity, dict[str, Any]]
 UNSTABLE_NOTE = "non-deterministic"
 _RANDOM_PLACEHOLDER = "<differs on each render>"
 _WORD = re.compile(r"[^\s,;&\"']+")
-_COMMA_LIST = re.compile(rf"{_WORD.pattern}(?:, ?{_WORD.pattern})*+")
+_COMMA_LIST = re.compile(rf"{_WORD.pattern}(?>, ?{_WORD.pattern})*+")
 _DAY_OR_MONTH = (
     r"(?:Mon|Tue|Wed|Thu|Fri|Sat|Sun|Jan|Feb|Mar|Apr|May|Jun|Jul|Aug|Sep|Oct|Nov|Dec)[a-z]*"
 )

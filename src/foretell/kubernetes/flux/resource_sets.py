@@ -30,9 +30,9 @@ TEMPLATE_CHART = Path(__file__).with_name("template_chart")
 _GROUP = "fluxcd.controlplane.io"
 _CLUSTER_DATA_ANNOTATIONS = ("checksumFrom", "convertKubeConfigFrom", "copyFrom")
 _MAX_RENDERS = 5000
-_STRING = r'"(?:\\.|[^"\\\n])*+"?|`[^`]*+`?'
-_BRACE_OR_ACTION = re.compile(rf"\{{|<<((?:{_STRING}|(?!>>).)*+)(>>)?", re.DOTALL)
-_STRING_OR_NAME = re.compile(rf"{_STRING}|(?<![\w$.)])(?P<name>\$?\w*+)(?P<keys>(?:\.\w++)*+)")
+_STRING = r'"(?>\\.|[^"\\\n])*+"?|`[^`]*+`?'
+_BRACE_OR_ACTION = re.compile(rf"\{{|<<((?>{_STRING}|(?!>>).)*+)(>>)?", re.DOTALL)
+_STRING_OR_NAME = re.compile(rf"{_STRING}|(?<![\w$.)])(?P<name>\$?\w*+)(?P<keys>(?>\.\w++)*+)")
 _NAMES = {
     "inputs": "$inputs",
     "slugify": 'include "slugify"',

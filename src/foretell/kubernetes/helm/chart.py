@@ -76,7 +76,7 @@ _TEMPLATE_PATTERNS = frozenset(
     {RANDOM_FUNCTION, LOW_ENTROPY_FUNCTION, CLOCK_FUNCTION, _CAPABILITIES, _LOOKUP_FUNCTION}
     | {RELEASE_REVISION, _RELEASE_ACTION}
 )
-_TEMPLATE_COMMENT = re.compile(rb"\{\{(?:- )?/\*(?:[^*{]|\*(?!/)|\{(?!\{))*+\*/(?: -)?\}\}")
+_TEMPLATE_COMMENT = re.compile(rb"\{\{(?:- )?/\*(?>[^*{]|\*(?!/)|\{(?!\{))*+\*/(?: -)?\}\}")
 """A comment may have words such as `now` and `values`, which would look like functions."""
 _SOURCE_COMMENT = re.compile(rb"# Source: ")
 _SCHEMA_FILE = "values.schema.json"

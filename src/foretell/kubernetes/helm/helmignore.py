@@ -11,7 +11,7 @@ from foretell.text.patterns import make_matcher
 
 HELMIGNORE = ".helmignore"
 _DEFAULT_PATTERN = "templates/.?*"
-_GLOB_TOKEN = re.compile(r"\\.|\[(?:\\.|[^\]\\])*+\]?|\*\*|.")
+_GLOB_TOKEN = re.compile(r"\\.|\[(?>\\.|[^\]\\])*+\]?|\*\*|.")
 _CLASS_MEMBER = re.compile(r"\\(.)|([^-^])")
 """In Go's patterns, `[\\w]` has only the letter w."""
 _SPACES = "".join(x for x in map(chr, range(0x3001)) if x.isspace() and x not in "\x1c\x1d\x1e\x1f")

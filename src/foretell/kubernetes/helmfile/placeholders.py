@@ -15,10 +15,10 @@ EXEC, ENCRYPTED = "exec", "encrypted values"
 
 _STATE_KEY = re.compile(r"(?m)^(?:releases|templates|environments|hooks):")
 _LITERAL = (
-    r"""(?:"(?:[^"\\\n]|\\.)*+"?|`[^`]*+`?|'(?:[^'\\\n]|\\.)*+'?|/\*(?:[^*]|\*(?!/))*+(?:\*/)?)"""
+    r"""(?:"(?>[^"\\\n]|\\.)*+"?|`[^`]*+`?|'(?>[^'\\\n]|\\.)*+'?|/\*(?>[^*]|\*(?!/))*+(?:\*/)?)"""
 )
 """A string, character or comment, as in Go's text/template. Its text may be `}}`."""
-_ACTION = re.compile(rf"\{{\{{(?:{_LITERAL}|\\.|[^}}]|\}}(?!\}}))*+")
+_ACTION = re.compile(rf"\{{\{{(?>{_LITERAL}|\\.|[^}}]|\}}(?!\}}))*+")
 """Outside of a literal, Go refuses a backslash. It escapes the quotes of a template in YAML."""
 _FUNCTIONS = (
     r"requiredEnv|env|expandenv|exec|envExec|rand(?:AlphaNum|Alpha|Numeric|Ascii)|uuidv4|now"
@@ -33,18 +33,18 @@ _INCLUDED_FILE = re.compile(r'tpl\s++\(\s*+readFile\s++"[^"\\]++"\s*+\)')
 """The uses of a file that is included this way are found in that file."""
 _READERS = ("requiredEnv", "env", "expandenv", "exec", "envExec")
 _MAX_NESTING = 3
-_ONLY_PRINTS = re.compile(r"\{\{-?\s*+env\s++\S++\s*+(?:\|\s*+(?:s?quote|b64enc)\s*+)*+-?")
+_ONLY_PRINTS = re.compile(r"\{\{-?\s*+env\s++\S++\s*+(?>\|\s*+(?:s?quote|b64enc)\s*+)*+-?")
 _OVERRIDDEN = re.compile(r"""\bchartPath["']?\s*+:|(?<![\w)])\.Chart\b(?!\.)""")
 """A plan's option `--chart` overwrites a release's `chartPath`, and sets `.Chart` in templates."""
 _REFERENCE = re.compile(r"(?:secret)?ref\+(?=[\w%]{1,40}://)")
 _REFERENCED_FILE = re.compile(r"ref\+(?:file|sops|tfstate)://([^\s#?+\"']++)")
 _ENCRYPTED = re.compile(r"ENC\[AES256_GCM,[^\[\]\s]*+\]")
-_EVENTS = re.compile(r"events\"?:(?:[\s\[\],\"'-]++|(?:pre|post)\w++(?!:)|cleanup)++")
+_EVENTS = re.compile(r"events\"?:(?>[\s\[\],\"'-]++|(?:pre|post)\w++(?!:)|cleanup)++")
 _PLAN_EVENT = re.compile(r"prepare|cleanup")
-_ENVIRONMENTS = re.compile(r"(?m)^environments:.*+(?:\n(?![\w-]).*+)*+")
-_FLOW_LIST = re.compile(r"(?m)^( ++)(values|secrets): *+\[((?:[^\[\]{}\n]|\{\{|\}\})*+)\] *+$")
-_LIST = r"(values|secrets): *+$((?:\n(?:\1[ -].*+| *+(?:#.*+)?$))*+)"
-_LISTS = re.compile(rf"(?m)^( ++){_LIST}(?:((?:\n\1\w++: \w.*+)*+)\n\1{_LIST})?")
+_ENVIRONMENTS = re.compile(r"(?m)^environments:.*+(?>\n(?![\w-]).*+)*+")
+_FLOW_LIST = re.compile(r"(?m)^( ++)(values|secrets): *+\[((?>[^\[\]{}\n]|\{\{|\}\})*+)\] *+$")
+_LIST = r"(values|secrets): *+$((?>\n(?:\1[ -].*+| *+(?:#.*+)?$))*+)"
+_LISTS = re.compile(rf"(?m)^( ++){_LIST}(?:((?>\n\1\w++: \w.*+)*+)\n\1{_LIST})?")
 """Matches the `values` and `secrets` of an environment, and the fields between them."""
 _ITEM = re.compile(r"\n *+- ")
 

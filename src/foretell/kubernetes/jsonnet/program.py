@@ -22,7 +22,7 @@ from foretell.text.paths import list_parents
 
 _IMPORT = re.compile(
     r"""\bimport(?=(str|bin)?
-        (?: \s | (?:\#|//)[^\n]{0,500}\n | /\*[^*]{0,500}\*/ ){0,200}+
+        (?> \s | (?:\#|//)[^\n]{0,500}\n | /\*[^*]{0,500}\*/ ){0,200}+
         (@?) (?: "([^"\n]{1,1000})" | '([^'\n]{1,1000})' ))""",
     re.VERBOSE,
 )

@@ -12,10 +12,10 @@ from foretell.errors import AgentRejected
 _MAX_SKIPPED_ITEMS = 100
 """Helm allows more, but then a short text could fill the memory with nulls."""
 _MAX_DEPTH = 30
-_KEY = re.compile(r"(?:\\.|[^\\=\[,.])*+", re.DOTALL)
+_KEY = re.compile(r"(?>\\.|[^\\=\[,.])*+", re.DOTALL)
 _INDEX = re.compile(r"\[([0-9]{1,9})\]")
-_SCALAR = re.compile(r"(?:\\.?|[^\\,])*+", re.DOTALL)
-_LIST_ITEM = re.compile(r"((?:\\.|[^\\,}])*+)([,}])", re.DOTALL)
+_SCALAR = re.compile(r"(?>\\.?|[^\\,])*+", re.DOTALL)
+_LIST_ITEM = re.compile(r"((?>\\.|[^\\,}])*+)([,}])", re.DOTALL)
 _ESCAPE = re.compile(r"\\(.?)", re.DOTALL)
 _INTEGER = re.compile(r"0|[-+][0-9]{1,18}|[1-9][0-9]{0,17}")
 _KEYWORDS = {"true": True, "false": False, "null": None}

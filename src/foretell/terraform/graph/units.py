@@ -43,7 +43,7 @@ _PATH_IN_TEXT: Final = re.compile(rf"(?:{TREE}|(?<![\w.@+/\0-])[./]*?\.\.(?=/))[
 _DECLARED_PATH: Final = re.compile(r"# reads (\S+)")
 _SECRET_SOURCES: Final = ("sops_decrypt_file", "--terragrunt-quiet")
 _DEPENDENCY: Final = re.compile(
-    r"\bdependency\b(?![ \t]++[\w\"])(?:\.([\w-]++)(?:\.outputs\.([\w-]++))?+)?+"
+    r"\bdependency\b(?![ \t]++[\w\"])(?>\.([\w-]++)(?>\.outputs\.([\w-]++))?+)?+"
 )
 _COMMENT_LINE: Final = re.compile(r"(?m)^[ \t]*+(?:#|//)(?!.*\$\{).*")
 _MAX_CONFIGS: Final = 200

@@ -22,7 +22,7 @@ _NAME_KEYS = ("name", "id", "key", "sid", "Sid")
 _PLAIN_KEY = re.compile(r"[\w$@-]+")
 _PLAIN_NAME = re.compile(r"(?!\d+\Z)[\w$@./:*-]+")
 _MAX_PARENT_PATH_LENGTH = 600
-_SEGMENT = re.compile(r'\["(?:[^"\\]|\\.)*+"\]|\[[^\[\]]*+\]|\.?[^.\[]+')
+_SEGMENT = re.compile(r'\["(?>[^"\\]|\\.)*+"\]|\[[^\[\]]*+\]|\.?[^.\[]+')
 
 
 class FieldAction(StrEnum):

@@ -41,8 +41,8 @@ _MAX_RECENT_CHARACTERS = 4 * 1024**2
 _SEPARATOR = re.compile(r"\n---(?=[ \t\n]|\Z)")
 # Possessive quantifiers, because otherwise the match takes 300 bytes of memory for each line.
 _ONLY_COMMENTS_OR_BLANK = re.compile(
-    r"(?:[ \t\ufeff]*+(?:#[^\n\x85\u2028\u2029]*+)?+\n)*+"
-    r"[ \t\ufeff]*+(?:#[^\n\x85\u2028\u2029]*+)?+\Z"
+    r"(?>[ \t\ufeff]*+(?>#[^\n\x85\u2028\u2029]*+)?+\n)*+"
+    r"[ \t\ufeff]*+(?>#[^\n\x85\u2028\u2029]*+)?+\Z"
 )
 _JSON_START = re.compile(r"(?:---(?=[ \t\n{]))?[ \t\n]*(?=\{)")
 

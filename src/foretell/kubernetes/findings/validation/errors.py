@@ -23,7 +23,7 @@ _NO_VALUES = {
     for text in ("object", "array", "string", "integer", "number", "<secret contents redacted>")
 }
 """What the server prints in place of a value."""
-_QUOTED = r'"(?:[^"\\]|\\.)*+"'
+_QUOTED = r'"(?>[^"\\]|\\.)*+"'
 _ECHO = re.compile(r"(Invalid value|Unsupported value|Duplicate value|Not found): (.*)", re.DOTALL)
 _SCALAR = re.compile(rf"({_QUOTED}|[\w.+-]++)(?:: |$)")
 _UNKNOWN_FIELD_WARNING = re.compile(r'unknown field \\"([^"\\]++)\\"')
@@ -33,7 +33,7 @@ _PREFIX = re.compile(
 )
 _PATTERN_HINT = re.compile(r" \(e\.g\. '| \(regex used for validation is ")
 """Starts the examples and the regular expression that follow a rule for names."""
-_SEGMENT = re.compile(rf"\[(?:[^\]\"]|{_QUOTED})*+\]?|[^.\[]++")
+_SEGMENT = re.compile(rf"\[(?>[^\]\"]|{_QUOTED})*+\]?|[^.\[]++")
 _LIST_KEY = re.compile(rf"\b(\w++)=({_QUOTED}|[^,\]]*+)")
 _VARIABLE_PARTS = re.compile(rf"{_QUOTED}|\d++")
 
