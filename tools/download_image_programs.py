@@ -21,7 +21,8 @@ from foretell.system.programs import (
 async def main(channel: str, folder: str) -> None:
     pins = read_pins()
     for name in (HELM.name, KUSTOMIZE.name, OPA.name, KUBE_APISERVER.name, ETCD.name):
-        await download_executable(channel, pins[name].get_archive(), Path(folder, name))
+        archive = await pins[name].find_archive(channel)
+        await download_executable(channel, archive, Path(folder, name))
 
 
 if __name__ == "__main__":

@@ -40,3 +40,17 @@ jobs:
             ~/.cache/foretell/real/kustomize-controller-*
           key: programs-${{ hashFiles('tests/real/programs/build.py', 'tests/real/programs/*/go.sum') }}
       - run: .ci/run
+
+  demo:
+    strategy:
+      fail-fast: false
+      matrix:
+        os: [macos-latest, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.os }}
+    timeout-minutes: 20
+    steps:
+      - uses: actions/checkout@d23441a48e516b6c34aea4fa41551a30e30af803 # v6.1.0
+        with:
+          persist-credentials: false
+      - run: make demo
+      - run: .venv/bin/foretell plan --base HEAD --all

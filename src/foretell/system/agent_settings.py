@@ -31,6 +31,7 @@ class AgentSettings:
     private_paths: tuple[Path, ...] = ()
     declared: Mapping[type[Any], Any] = field(default_factory=dict)
     in_pipeline: bool = False
+    runs_unconfined_helmfile: bool = False
     unlisted_sources: bool | None = None
 
     @property

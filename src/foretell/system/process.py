@@ -3,6 +3,7 @@
 Each child runs in its own session (setsid). If it exceeds a limit, or the call is canceled or
 fails, we can therefore kill it together with all processes that it started. Where /proc exists, we
 poll the memory usage instead of setting RLIMIT_AS, because that limit crashes Go programs at start.
+macOS has neither, so memory isn't limited there.
 """
 
 import asyncio
@@ -56,7 +57,11 @@ for limit in sys.argv[1].split(','):
             call(446, ruleset, 0)
             os.close(ruleset)
     else:
-        resource.setrlimit(getattr(resource, 'RLIMIT_' + name), (int(value),) * 2)
+        try:
+            resource.setrlimit(getattr(resource, 'RLIMIT_' + name), (int(value),) * 2)
+        except (OSError, ValueError):
+            if name != 'AS':  # macOS refuses that one
+                raise
 os.execv(sys.argv[2], sys.argv[2:])
 """
 
@@ -200,7 +205,7 @@ def _add_limits(argv: list[str], limits: Limits) -> list[str]:
     """Wrap `argv` in the commands that set its resource limits and restrict its network."""
     argv = limits.confinement.wrap(argv) if limits.confinement else argv
     limit_args = []
-    if not process_tree.can_measure_memory():
+    if not process_tree.can_measure_memory() and sys.platform != "darwin":
         limit_args.append(f"AS={max(limits.memory_bytes, _MIN_ADDRESS_SPACE_BYTES)}")
     if limits.file_bytes is not None:
         limit_args.append(f"FSIZE={limits.file_bytes}")

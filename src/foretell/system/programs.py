@@ -1,7 +1,8 @@
 """Find a third-party program: the setting, then PATH, then a pinned download.
 
-Downloads come from the channel conda-forge. `programs.json` pins each package by version and
-SHA-256, so neither the channel nor a mirror has to be trusted. See ADR 22.
+Downloads come from the channel conda-forge, and some API servers from the releases of
+controller-tools. `programs.json` pins each version. Where it has a checksum, neither the channel
+nor a mirror has to be trusted. See ADR 22.
 """
 
 import asyncio
@@ -9,8 +10,14 @@ import hashlib
 import os
 import platform
 import re
+import shutil
 import sys
+import tarfile
+import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
+from datetime import timedelta
 from pathlib import Path
 from time import monotonic
 from typing import TYPE_CHECKING, Final
@@ -18,7 +25,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from foretell.errors import ProgramUnusable, Unavailable
-from foretell.system.process import search_path
+from foretell.system.process import Limits, ProcessError, run, search_path
 from foretell.system.scratch import make_staging_dir
 
 if TYPE_CHECKING:
@@ -35,6 +42,12 @@ PLATFORMS: Final = {
 _DOWNLOAD_TIMEOUT_SECONDS: Final = 300
 _RETRY_SECONDS: Final = 60.0
 """How long a failed download isn't repeated. Otherwise, each target of a plan would wait for it."""
+_NO_DEPENDENCIES: Final = {
+    *("__glibc", "__osx", "libgcc", "libgcc-ng"),
+    *("git", "kubernetes-helm", "kubernetes-node", "terraform"),
+}
+"""Only one executable is unpacked. It may need what every system has, and other executables."""
+_SHIM_LIMITS: Final = Limits(timedelta(seconds=30), 1024**3, 65_536, network=True)
 _URL: Final = re.compile(r"\b\w++://[^\s)]+")
 
 
@@ -69,11 +82,20 @@ KUBE_APISERVER, ETCD = (
 
 @dataclass(frozen=True, slots=True)
 class PackageFile:
-    """The file of a package for one platform, such as `osx-arm64`."""
+    """The file of a package for one platform, such as `osx-arm64`.
+
+    `file` is a name in the channel, or the URL of an archive of envtest. `checksum` is a SHA-256 or
+    a SHA-512 in hexadecimal.
+    """
 
     platform: str
     file: str
-    sha256: str
+    checksum: str
+
+    @property
+    def is_in_channel(self) -> bool:
+        """Whether it's a conda package."""
+        return "://" not in self.file
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,13 +106,29 @@ class Pin:
     version: str
     archives: tuple[PackageFile, ...]
 
-    def get_archive(self) -> PackageFile:
-        """Return the archive for this machine. Raises Unavailable if there is none."""
+    async def find_archive(self, channel: str) -> PackageFile:
+        """Return this machine's pinned archive, or else the channel's. Raises Unavailable."""
         machine = f"{platform.system()} {platform.machine()}"
-        for archive in self.archives:
-            if archive.platform == PLATFORMS.get(machine):
+        if name := PLATFORMS.get(machine):
+            pinned = (archive for archive in self.archives if archive.platform == name)
+            if archive := next(pinned, None) or await self.search_index(channel, name):
                 return archive
-        raise Unavailable(f"no package of {self.package} is pinned for {machine}")
+        raise Unavailable(f"no package of {self.package} {self.version} exists for {machine}")
+
+    async def search_index(self, channel: str, platform_name: str) -> PackageFile | None:
+        """Return the channel's latest build that needs no other package. Raises Unavailable."""
+        with _report_failure(self.package), tempfile.TemporaryDirectory() as cache_dir:
+            from rattler import Gateway
+
+            spec = f"{self.package} =={self.version}"
+            query = Gateway(Path(cache_dir)).query([channel], [platform_name], [spec], False)
+            builds = [
+                (record.build_number, record.file_name, record.sha256.hex())
+                for records in await query
+                for record in records
+                if record.sha256 and {x.split()[0] for x in record.depends} <= _NO_DEPENDENCIES
+            ]
+        return PackageFile(platform_name, *max(builds)[1:]) if builds else None
 
 
 def read_pins(file: Path = PINS_FILE) -> dict[str, Pin]:
@@ -115,6 +153,7 @@ class Programs:
             OPA: settings.opa,
         }
         self._lock = asyncio.Lock()
+        self._shims: dict[Path, Path] = {}
         self._failures: dict[Program, tuple[float, str]] = {}
 
     async def find(self, program: Program, variant: str = "") -> Path:
@@ -129,8 +168,25 @@ class Programs:
             return installed
         for name in (program.name, *program.alternatives):
             if installed := search_path(name):
-                return installed
+                return await self._follow_shim(installed)
         return await self.find_pinned(program, variant)
+
+    async def _follow_shim(self, path: Path) -> Path:
+        """Return the program behind a shim of mise or asdf, which needs the user's environment.
+
+        It's asked in the home folder, because a checkout could name any file as a version.
+        """
+        if path.parent.name == "shims" and path not in self._shims:
+            found = path
+            for manager in filter(search_path, ("mise", "asdf")):
+                with suppress(ProcessError):
+                    argv = [manager, "which", path.name]
+                    answer = await run(argv, limits=_SHIM_LIMITS, cwd=Path.home(), env=os.environ)
+                    if program := search_path(os.fsdecode(answer.stdout).strip()):
+                        found = program
+                        break
+            self._shims[path] = found
+        return self._shims.get(path, path)
 
     async def find_pinned(self, program: Program, variant: str = "") -> Path:
         """Return the pinned version from the cache, or download it. Raises InvalidRequest."""
@@ -152,8 +208,9 @@ class Programs:
         if monotonic() < retry_at:
             raise _make_missing_error(program, reason)
         try:
-            archive = pin.get_archive()
-            self._announce_download(program.name, pin.version, path)
+            archive = await pin.find_archive(self._settings.program_channel)
+            version = pin.version if archive.is_in_channel else f"from {Path(archive.file).name}"
+            self._announce_download(program.name, version, path)
             await download_executable(self._settings.program_channel, archive, path)
         except Unavailable as error:
             self._failures[program] = (monotonic() + _RETRY_SECONDS, error.message)
@@ -179,31 +236,49 @@ async def download_executable(channel: str, archive: PackageFile, destination: P
 
     `channel` is a name or a URL. No conda configuration is read. Raises Unavailable.
     """
-    try:
-        # Slow to import, and missing from the container image.
+    name = Path(archive.file).name
+    with _report_failure(name), make_staging_dir(destination.parent) as folder:
         from rattler import Channel, Client
-        from rattler.exceptions import ExtractError, InvalidChannelError
         from rattler.package_streaming import download_to_path, extract
+
+        prefix = f"{Channel(channel).base_url}{archive.platform}/" if archive.is_in_channel else ""
+        file, executable = folder / name, folder / "package" / "bin" / destination.name
+        client = Client(timeout=_DOWNLOAD_TIMEOUT_SECONDS)
+        await download_to_path(client, prefix + archive.file, file)
+        await asyncio.to_thread(_verify_checksum, file, archive.checksum)
+        if archive.is_in_channel:
+            await asyncio.to_thread(extract, file, folder / "package")
+        else:
+            await asyncio.to_thread(_unpack_envtest, file, executable)
+        executable.chmod(0o755)
+        executable.replace(destination)
+
+
+@contextmanager
+def _report_failure(name: str) -> Iterator[None]:
+    """Turn the errors of a download into Unavailable."""
+    try:
+        from rattler import exceptions  # slow to import, and missing from the container image
     except ImportError as error:
         raise Unavailable("the package py-rattler isn't installed") from error
-
+    errors = (exceptions.ExtractError, exceptions.GatewayError, exceptions.InvalidChannelError)
     try:
-        url = f"{Channel(channel).base_url}{archive.platform}/{archive.file}"
-        with make_staging_dir(destination.parent) as folder:
-            file = folder / archive.file
-            await download_to_path(Client(timeout=_DOWNLOAD_TIMEOUT_SECONDS), url, file)
-            await asyncio.to_thread(_verify_checksum, file, archive.sha256)
-            await asyncio.to_thread(extract, file, folder / "package")
-            executable = folder / "package" / "bin" / destination.name
-            executable.chmod(0o755)
-            executable.replace(destination)
-    except (ExtractError, InvalidChannelError, OSError, RuntimeError) as error:
+        yield
+    except (*errors, KeyError, OSError, RuntimeError, tarfile.TarError) as error:
         # The URL of a mirror can have a token in its path.
-        raise Unavailable(_URL.sub(archive.file, str(error))) from None
+        raise Unavailable(_URL.sub(name, str(error))) from None
+
+
+def _unpack_envtest(file: Path, executable: Path) -> None:
+    executable.parent.mkdir(parents=True)
+    with tarfile.open(file) as archive, executable.open("wb") as output:
+        if content := archive.extractfile(f"controller-tools/envtest/{executable.name}"):
+            shutil.copyfileobj(content, output)
 
 
 def _verify_checksum(path: Path, expected: str) -> None:
+    bits = len(expected) * 4
     with path.open("rb") as file:
-        actual = hashlib.file_digest(file, "sha256").hexdigest()
+        actual = hashlib.file_digest(file, f"sha{bits}").hexdigest()
     if actual != expected:
-        raise Unavailable(f"{path.name} has the SHA-256 {actual}, expected {expected}")
+        raise Unavailable(f"{path.name} has the SHA-{bits} {actual}, expected {expected}")

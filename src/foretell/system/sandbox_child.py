@@ -6,12 +6,15 @@ stdout. Each message starts with its length (4 bytes, big-endian), followed by U
 """
 
 import importlib
+import io
 import json
 import os
 import pickle
 import resource
 import sys
 from collections.abc import Callable
+from contextlib import suppress
+from enum import Enum
 from functools import partial
 from typing import Any, BinaryIO
 
@@ -31,8 +34,9 @@ def main() -> None:
     memory_bytes, cpu_seconds, max_response_bytes, max_file_bytes = map(int, sys.argv[2:6])
     requests, responses = os.fdopen(os.dup(0), "rb"), os.fdopen(os.dup(1), "wb")
     _silence_standard_streams()
+    with suppress(OSError, ValueError):  # macOS refuses it
+        resource.setrlimit(resource.RLIMIT_AS, (memory_bytes, memory_bytes))
     for limit, value in (
-        (resource.RLIMIT_AS, memory_bytes),
         (resource.RLIMIT_FSIZE, max_file_bytes),
         (resource.RLIMIT_NOFILE, _MAX_OPEN_FILES),
         (resource.RLIMIT_CORE, 0),
@@ -87,11 +91,23 @@ def _handle_pickled_call(request: bytes) -> bytes:
     Any other exception is returned as a failure in JSON.
     """
     try:
-        return pickle.dumps(pickle.loads(request)())
+        return _pickle(pickle.loads(request)())
     except ForetellError as error:
-        return pickle.dumps(error)
+        return _pickle(error)
     except BaseException as error:
         return _encode_failure(type(error).__name__, str(error)[:_MAX_ERROR_CHARS])
+
+
+class _DataPickler(pickle.Pickler):
+    def reducer_override(self, value: Any) -> Any:
+        """Python 3.11.2 pickles an enum as a call of `getattr`, which the parent refuses."""
+        return (type(value), (value.value,)) if isinstance(value, Enum) else NotImplemented
+
+
+def _pickle(value: object) -> bytes:
+    output = io.BytesIO()
+    _DataPickler(output).dump(value)
+    return output.getvalue()
 
 
 def _encode_failure(error_type: str, message: str) -> bytes:

@@ -47,7 +47,7 @@ def get_scratch_folder() -> Path:
     if inherited := os.environ.get(OWNER_ENV_VAR):
         return Path(inherited)
     remove_leftovers()
-    folder = Path(tempfile.mkdtemp(prefix=_PREFIX))
+    folder = Path(tempfile.mkdtemp(prefix=_PREFIX)).resolve()  # on macOS, /tmp is a link
     lock_fd = _lock_folder(folder)
     read_end, write_end = os.pipe()
     _open_files.extend((lock_fd, write_end))

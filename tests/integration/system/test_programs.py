@@ -36,13 +36,16 @@ CANARY = "c4n4ry-t0ken"
 FILE = "kustomize-1.2.3-0.tar.bz2"
 
 
-def make_package(content: bytes) -> bytes:
+def make_package(content: bytes, folder: str = "bin") -> bytes:
     package = io.BytesIO()
     with tarfile.open(fileobj=package, mode="w:bz2") as archive:
-        member = tarfile.TarInfo("bin/kustomize")
+        member = tarfile.TarInfo(f"{folder}/kustomize")
         member.size = len(content)
         archive.addfile(member, io.BytesIO(content))
     return package.getvalue()
+
+
+SHA256 = hashlib.sha256(make_package(b"pinned")).hexdigest()
 
 
 def write_executable(path: Path) -> Path:
@@ -53,23 +56,26 @@ def write_executable(path: Path) -> Path:
 
 @dataclass
 class Mirror:
-    """A channel that answers every request with `package`, or with 404 if that's empty."""
+    """A channel that answers a request for an archive with `package`, or 404 if that's empty."""
 
     folder: Path
     package: bytes = field(default=make_package(b"pinned"))
     url: str = ""
     requests: list[str] = field(default_factory=list)
+    index: bytes = b""
 
     async def respond(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self.requests.append((await reader.readuntil(b"\r\n\r\n")).decode().split()[1])
-        status = 200 if self.package else 404
-        head = f"HTTP/1.1 {status} X\r\nContent-Length: {len(self.package)}\r\n\r\n"
-        writer.write(head.encode() + self.package)
+        name = self.requests[-1].rpartition("/")[2]
+        body = {FILE: self.package, "repodata.json": self.index}.get(name, b"")
+        head = f"HTTP/1.1 {200 if body else 404} X\r\nConnection: close\r\n"
+        writer.write(f"{head}Content-Length: {len(body)}\r\n\r\n".encode() + body)
         writer.close()
 
-    def make_programs(self, *, on_server: bool = False, **values: Any) -> Programs:
-        sha256 = hashlib.sha256(make_package(b"pinned")).hexdigest()
-        archives = tuple(PackageFile(name, FILE, sha256) for name in PLATFORMS.values())
+    def make_programs(
+        self, *, on_server: bool = False, pin: tuple[str, ...] = (FILE, SHA256), **values: Any
+    ) -> Programs:
+        archives = tuple(PackageFile(name, *pin) for name in PLATFORMS.values() if pin)
         pins_file = self.folder / "pins.json"
         pins_file.write_bytes(
             msgspec.json.encode({"kustomize": Pin("kustomize", "1.2.3", archives)})
@@ -149,6 +155,38 @@ async def test_a_failed_download_leaves_nothing_and_is_not_repeated(
     assert mirror.list_cached_files() == []
 
 
+@pytest.mark.parametrize("content", [b"pinned", b"forged"])
+async def test_without_a_checksum_the_index_provides_one(mirror: Mirror, content: bytes) -> None:
+    record = {"name": "kustomize", "version": "1.2.3", "build": "0", "build_number": 0}
+    record |= {"sha256": SHA256, "depends": ["__osx >=11"]}
+    other = {**record, "build": "1", "build_number": 1, "depends": ["openssl"]}
+    mirror.index = msgspec.json.encode({"packages": {FILE: record, f"other-{FILE}": other}})
+    mirror.package, programs = make_package(content), mirror.make_programs(pin=())
+    if content == b"pinned":
+        assert (await programs.find(KUSTOMIZE)).read_bytes() == content
+    else:
+        with pytest.raises(InvalidRequest, match="has the SHA-256"):
+            await programs.find(KUSTOMIZE)
+
+
+async def test_an_archive_of_envtest_is_unpacked(mirror: Mirror) -> None:
+    mirror.package = make_package(b"pinned", "controller-tools/envtest")
+    pin = f"{mirror.url}/{FILE}", hashlib.sha512(mirror.package).hexdigest()
+    assert (await mirror.make_programs(pin=pin).find(KUSTOMIZE)).read_bytes() == b"pinned"
+
+
+async def test_a_shim_is_followed(
+    mirror: Mirror, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    write_executable(tmp_path / "shims" / "kustomize")
+    program = write_executable(tmp_path / "installs" / "kustomize")
+    script = '#!/bin/sh\n[ "$1" = which ] && echo "$VERSIONS/$2"'
+    write_executable(tmp_path / "bin" / "asdf").write_text(script)
+    monkeypatch.setenv("PATH", f"{tmp_path}/shims:{tmp_path}/bin")
+    monkeypatch.setenv("VERSIONS", str(program.parent))
+    assert await mirror.make_programs().find(KUSTOMIZE) == program
+
+
 async def test_downloads_can_be_forbidden(mirror: Mirror) -> None:
     with pytest.raises(InvalidRequest, match=r"FORETELL_DOWNLOAD_PROGRAMS.*Install kustomize"):
         await mirror.make_programs(download_programs=False).find(KUSTOMIZE)
@@ -159,7 +197,7 @@ async def test_nothing_is_downloaded_for_a_platform_without_a_pin(
     mirror: Mirror, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(platform, "machine", lambda: "riscv64")
-    with pytest.raises(InvalidRequest, match=r"pinned for \w+ riscv64. Install kustomize"):
+    with pytest.raises(InvalidRequest, match=r"exists for \w+ riscv64. Install kustomize"):
         await mirror.make_programs().find(KUSTOMIZE)
     assert mirror.requests == []
 
@@ -170,7 +208,10 @@ def test_the_pinned_archives_have_the_pinned_versions() -> None:
     assert {name.partition("-1.")[0] for name in pins} == {program.name for program in programs}
     for pin in pins.values():
         assert pin.archives
-        assert all(a.file.startswith(f"{pin.package}-{pin.version}-") for a in pin.archives)
+        files = (archive.file for archive in pin.archives if archive.is_in_channel)
+        assert all(file.startswith(f"{pin.package}-{pin.version}-") for file in files)
+        if pin.package in ("etcd", "kubernetes-server"):
+            assert [archive.platform for archive in pin.archives] == list(PLATFORMS.values())
 
 
 @pytest.mark.parametrize(("variant", "version"), [("1.32", "1.32.3"), ("1.20", "1.34.3")])

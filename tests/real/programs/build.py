@@ -319,7 +319,8 @@ def _copy_from_module(path: Path, recipe: FromGoModule) -> None:
 def _download(path: Path, recipe: FromChannel) -> None:
     try:
         channel = read_settings().program_channel
-        asyncio.run(download_executable(channel, recipe.pin.get_archive(), path))
+        archive = asyncio.run(recipe.pin.find_archive(channel))
+        asyncio.run(download_executable(channel, archive, path))
     except Unavailable as error:
         raise MissingProgram(error.message) from error
 

@@ -20,6 +20,7 @@ from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentRejected, InvalidRequest, NotRenderable, Unavailable
 from foretell.kubernetes.diff import collect_secrets
 from foretell.kubernetes.helm.client import GO_MEMORY_ENV, MAX_MEMORY_BYTES, MAX_OUTPUT_BYTES
+from foretell.kubernetes.helmfile.inputs import add_possible_inputs
 from foretell.kubernetes.helmfile.placeholders import ENCRYPTED, EXEC, EditedFile, edit_file
 from foretell.kubernetes.helmfile.values_files import (
     ORIGINAL_SUFFIX,
@@ -32,11 +33,16 @@ from foretell.kubernetes.sources.fields import Fields
 from foretell.secrets.masking import Secrets
 from foretell.system.landlock import ELF_MAGIC, OpenedFiles, can_confine, confine
 from foretell.system.process import CompletedProcess, Limits, ProcessError, TimedOut, run
-from foretell.system.programs import HELM, HELMFILE
+from foretell.system.programs import HELM, HELMFILE, Program
+from foretell.system.reads import Reads
 from foretell.system.scratch import get_scratch_folder
 from foretell.system.tree import safe_join
 from foretell.text.wording import shorten
 
+_CANNOT_CONFINE = (
+    "Foretell can confine helmfile only on Linux 5.13 or newer with Landlock. If you trust both "
+    "revisions, plan locally with FORETELL_UNCONFINED_HELMFILE=true"
+)
 _MAX_EDITED_BYTES = 1024**2
 _NO_RELEASES = 3
 """The exit code if the environment isn't defined, or has no release."""
@@ -108,9 +114,10 @@ class _Command:
             **GO_MEMORY_ENV,
         }
         argv = [*self.argv, "build", *arguments]
-        confined = confine(argv, read=[self.copy], scratch=[self.folder], execute=[self.helm])
+        if can_confine():
+            argv = confine(argv, read=[self.copy], scratch=[self.folder], execute=[self.helm])
         try:
-            return await run(confined, limits=limits, cwd=self.copy, env=env)
+            return await run(argv, limits=limits, cwd=self.copy, env=env)
         except ProcessError as error:
             reason = "timeout" if isinstance(error, TimedOut) else "rejected"
             raise AgentRejected(f"helmfile was stopped: {error.message}", reason=reason) from error
@@ -147,10 +154,10 @@ async def build_helmfile(
     """
     if not safe_join(root, path).exists():
         raise AgentRejected(f"{path} doesn't exist: check the path")
-    if not can_confine():
-        return Build(failure="Foretell runs helmfile only on Linux 5.13 or newer with Landlock")
+    if not (can_confine() or tools.settings.runs_unconfined_helmfile):
+        return Build(failure=_CANNOT_CONFINE)
     try:
-        helmfile, helm = [(await tools.programs.find(name)).resolve() for name in (HELMFILE, HELM)]
+        helmfile, helm = [await _find_binary(tools, name) for name in (HELMFILE, HELM)]
     except InvalidRequest as error:  # an error would also fail plans that don't need helmfile
         return Build(failure=error.message)
     with tempfile.TemporaryDirectory(dir=get_scratch_folder()) as name:
@@ -165,9 +172,13 @@ async def build_helmfile(
         argv.append(f"--environment={environment}")
         command = _Command(argv, helm, programs, copy, folder, timeout)
         try:
-            with closing(OpenedFiles(copy, folders)) as watch:
+            if can_confine():
+                with closing(OpenedFiles(copy, folders)) as watch:
+                    outputs = await _run_twice(tools, command)
+                    opened = frozenset(x.removesuffix(ORIGINAL_SUFFIX) for x in watch.list_paths())
+            else:
+                opened = await tools.isolation.run(_estimate_opened_files, root, path)
                 outputs = await _run_twice(tools, command)
-                opened = frozenset(x.removesuffix(ORIGINAL_SUFFIX) for x in watch.list_paths())
         except Unavailable as error:
             return Build(failure=error.message)
         build = Build((), opened, {file: edited[file] for file in opened & edited.keys()})
@@ -178,6 +189,21 @@ async def build_helmfile(
             lines = [sorted(item.stdout.splitlines()) for item in (outputs[-1], other)]
             return replace(build, has_hidden_variable=lines[0] != lines[1])
         return build
+
+
+async def _find_binary(tools: AgentTools, program: Program) -> Path:
+    """Return the program itself. A script that starts it couldn't run confined, or without PATH."""
+    path = (await tools.programs.find(program)).resolve()
+    with suppress(OSError), path.open("rb") as file:
+        if file.read(2) == b"#!":
+            return await tools.programs.find_pinned(program)
+    return path
+
+
+def _estimate_opened_files(root: Path, path: str) -> frozenset[str]:
+    reads = Reads(root.resolve())
+    add_possible_inputs(reads, path)
+    return frozenset(name for name in reads.paths if (root / name).is_file())
 
 
 async def _run_twice(tools: AgentTools, command: _Command) -> list[CompletedProcess]:

@@ -73,6 +73,7 @@ def make_agent_settings(
         private_hosts=settings.private_hosts,
         private_paths=(settings.data_dir, settings.cache_dir, *files),
         in_pipeline=in_pipeline,
+        runs_unconfined_helmfile=trusted and settings.unconfined_helmfile,
         unlisted_sources=settings.unlisted_sources,
         declared={
             model: model(**{name: values[name] for name in model.model_fields if name in values})

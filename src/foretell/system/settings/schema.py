@@ -214,6 +214,8 @@ class ProgramSettings(_SettingsGroup):
     """The path of `helm`."""
     helmfile: Path | None = None
     """The path of `helmfile`."""
+    unconfined_helmfile: bool = False
+    """Whether a local plan runs helmfile where it can't be confined, as on macOS."""
     kustomize: Path | None = None
     """The path of `kustomize` or `kubectl`."""
     opa: Path | None = None

@@ -1,0 +1,56 @@
+"""The command works without /proc, memory limits and confinement, and with a linked /tmp."""
+
+import os
+import subprocess
+import sys
+from collections.abc import Callable
+from pathlib import Path
+
+import pytest
+
+from tests.real import like_macos
+from tests.real.gitops import CHART, OVERLAY, SCALED, commit_files, write_files
+
+Run = Callable[..., str]
+
+
+@pytest.fixture
+def run(real_program: Callable[[str], Path], tmp_path: Path) -> Run:
+    for name in ("private", "shop"):
+        (tmp_path / name).mkdir()
+    (tmp_path / "tmp").symlink_to("private")
+    programs = ("helm4", "helmfile", "kustomize", "opa", "git")
+    folders = [str(real_program(name).parent) for name in programs]
+
+    def run_foretell(*arguments: str, **variables: str) -> str:
+        command = ["unshare", "-Urm", sys.executable, like_macos.__file__]
+        env = dict.fromkeys(("HOME", "TMPDIR"), str(tmp_path / "tmp"))
+        env |= {"PATH": os.pathsep.join([*folders, os.defpath]), "COLUMNS": "300", **variables}
+        process = subprocess.run(
+            [*command, Path(sys.executable).with_name("foretell"), *arguments],
+            cwd=tmp_path / "shop",
+            env=env,
+            capture_output=True,
+            text=True,
+        )
+        assert process.returncode == 0, process.stdout + process.stderr
+        return process.stdout
+
+    return run_foretell
+
+
+def test_the_demo_works(run: Run) -> None:
+    assert "Deployment/" in run("demo")
+
+
+def test_a_plan_renders_and_runs_helmfile_only_on_request(run: Run, tmp_path: Path) -> None:
+    helmfile = "releases: [{name: web, chart: charts/web, values: [web.yaml]}]"
+    files = {**OVERLAY, **CHART, "helmfile.yaml": helmfile, "web.yaml": "a: small"}
+    commit_files(tmp_path / "shop", files, "v1")
+    write_files(tmp_path / "shop", {**SCALED, "web.yaml": "a: large"})
+    plan = ("plan", "--base", "HEAD", "--no-validate")
+    output = run(*plan)
+    assert "Deployment/shop/web modified" in output
+    assert "FORETELL_UNCONFINED_HELMFILE=true" in output
+    assert "ConfigMap/default/web modified" not in output
+    assert "ConfigMap/default/web modified" in run(*plan, FORETELL_UNCONFINED_HELMFILE="true")
