@@ -12,7 +12,7 @@ DIST := dist
 IMAGE ?= foretell
 BUILDER ?= $(firstword $(shell command -v docker || command -v podman) buildah)
 .DEFAULT_GOAL := help
-.PHONY: help setup demo test test-e2e check format lint types imports docs docs-site reference real-programs test-real bench chaos fuzz version dist image lock pin-programs clean
+.PHONY: help setup demo test test-python test-e2e check format lint types imports docs docs-site reference real-programs test-real bench chaos fuzz version dist image lock pin-programs clean
 
 help: ## list the commands
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  make %-14s %s\n", $$1, $$2}'
@@ -37,6 +37,14 @@ demo: setup ## plan a real chart for several targets
 # Three workers keep two cores busy, because some tests wait.
 test: setup ## run the unit, contract and integration tests
 	$(BIN)/pytest -q -n 3 tests/unit tests/contract tests/integration
+
+# Regular expressions, pickles and asyncio differ between versions of Python.
+test-python: setup ## run a short selection of tests with another Python: PYTHON=/usr/bin/python3
+	$(UV) venv --quiet --clear --python $(PYTHON) .venv/other
+	$(UV) pip sync --quiet --require-hashes --python .venv/other/bin/python requirements.lock
+	$(UV) pip install --quiet --no-deps --python .venv/other/bin/python --editable .
+	.venv/other/bin/pytest -q -n 2 tests/unit/secrets tests/unit/kubernetes/test_variables.py \
+		tests/unit/forges/test_github_auth.py tests/integration/system/test_sandbox.py
 
 test-e2e: setup ## run the installed program: signals, crashes, invalid requests
 	$(BIN)/pytest -q -n 2 tests/e2e
