@@ -4,7 +4,7 @@ pydantic finds the problems. This module describes them for people who write YAM
 """
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import timedelta
 from typing import Annotated, Any, Final
@@ -136,6 +136,18 @@ def suggest(word: str, choices: Sequence[str]) -> str:
     if best:
         return f"did you mean {best[0]!r}?"
     return f"expected one of {', '.join(sorted(choices))}"
+
+
+def find_places(model: type[BaseModel], key: str) -> Iterator[str]:
+    """Yield the path of each map that can have this key, the outermost first."""
+    pending = [("", model)]
+    for path, inner in pending:
+        keys = _list_keys(inner, ())
+        if key in keys:
+            yield path
+        for name in keys:
+            if nested := _find_nested_model(inner, name):
+                pending.append((f"{path}.{name}".removeprefix("."), nested))
 
 
 def _list_keys(model: type[BaseModel], path: Sequence[str | int]) -> list[str]:

@@ -307,8 +307,10 @@ def test_input_of_kustomize_is_left_out_and_a_chart_is_an_error(
     write("a/kustomization.yaml", "resources: [c.yaml]\n")
     document = command.json("a", "a/c.yaml")
     assert document["changes"] == []
-    warning = "a/kustomization.yaml is skipped: it is input for kustomize, not a manifest"
-    assert document["warnings"] == [warning]
+    (warning,) = document["warnings"]
+    assert warning.startswith("a/kustomization.yaml is skipped: it is input for kustomize")
+    write("b/kustomization.yaml", "resources: [../a]\n")
+    assert "foretell diff <(kustomize build A)" in command.expect_error("b", "b")
     write("a/chart/Chart.yaml", "apiVersion: v2\nname: web\n")
     assert "a/chart/Chart.yaml belongs to a Helm chart" in command.expect_error("a", "a/c.yaml")
 

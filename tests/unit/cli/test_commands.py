@@ -80,7 +80,7 @@ def test_the_help_has_the_summary_of_each_command() -> None:
             [],
             ["Start:", " init ", "See what changes:", " plan ", "a server:", " serve ", "Options:"],
         ),
-        (["plan"], ["without a server:", "--base REVISION", "exit code:", "--output", "--tag TAG"]),
+        (["plan"], ["--base REVISION", "--output", "without a server:", "exit code:", "--tag TAG"]),
     ],
 )
 def test_the_help_is_grouped_by_task(

@@ -38,8 +38,14 @@ def test_a_local_plan_ignores_the_server_in_the_environment(
 
 def test_the_help_groups_options_by_mode(capsys: pytest.CaptureFixture[str]) -> None:
     assert run(["plan", "--help"]) == 0
-    *_, local, output, server, argo, _ = capsys.readouterr().out.split(":\n  -")
-    assert "--head" in local
+    *_, everyday, local, output, server, argo, _ = capsys.readouterr().out.split(":\n  -")
+    assert "--head" in everyday
+    assert "--all" in local
     assert "--token" in server
     assert "--ca-file" in argo
-    assert "--output" in output
+    assert "--context-lines" in output
+
+
+def test_a_path_gets_advice(capsys: pytest.CaptureFixture[str]) -> None:
+    assert run(["plan", "apps/web"]) == 1
+    assert "--deployment NAME" in capsys.readouterr().err

@@ -120,6 +120,18 @@ def test_a_problem_with_a_repeated_key_has_the_line_of_the_value_that_counts() -
     assert str(find_problem("workspace: shop\nworkspace: NOT_A_SLUG\n")).startswith("shop.yaml:2:")
 
 
+@pytest.mark.parametrize(
+    ("text", "place"),
+    [
+        ("repoAliases: []", "under `discovery`"),
+        ("discovery: {policies: []}", "at the top of the file"),
+        ("kubeVersion: '1.33'", "`discovery.overrides.DEPLOYMENT.jobAgentConfig`"),
+    ],
+)
+def test_a_misplaced_key_is_told_where_it_belongs(text: str, place: str) -> None:
+    assert find_problem(text).message.endswith(place)
+
+
 def test_an_unknown_key_without_a_suggestion_lists_all_keys() -> None:
     assert find_problem("environments: [{name: a, zzz: 1}]").message == (
         "unknown key; expected one of metadata, name, resourceSelector"

@@ -115,13 +115,15 @@ def _list_manifests(folder: Path, name: str) -> tuple[list[str], list[str]]:
             warnings.append(f"{name}/{relative} is skipped: it is a link to a folder")
         elif path.name in _KUSTOMIZATIONS:
             warnings.append(
-                f"{name}/{relative} is skipped: it is input for kustomize, not a manifest"
+                f"{name}/{relative} is skipped: it is input for kustomize, not a manifest. To "
+                "compare overlays, run: foretell diff <(kustomize build A) <(kustomize build B)"
             )
         elif path.suffix in EXTENSIONS:
             files.append(relative)
             _reject_chart_or_special_file(path, f"{name}/{relative}")
     if not files:
-        raise InvalidRequest(f"{name} contains no manifests: no file ends in .yaml, .yml or .json")
+        empty = f"{name} contains no manifests: no file ends in .yaml, .yml or .json"
+        raise InvalidRequest(warnings[0] if warnings else empty)
     if len(files) > MAX_FILES:
         raise InvalidRequest(
             f"{name} contains {len(files):,} manifests, the limit is {MAX_FILES:,}. Compare its "
@@ -133,7 +135,8 @@ def _list_manifests(folder: Path, name: str) -> tuple[list[str], list[str]]:
 def _reject_chart_or_special_file(path: Path, name: str) -> None:
     if path.name == "Chart.yaml":
         raise InvalidRequest(
-            f"{name} belongs to a Helm chart. Compare the output of `helm template` instead"
+            f"{name} belongs to a Helm chart. To compare charts, run: "
+            "foretell diff <(helm template A) <(helm template B)"
         )
     if not path.is_symlink() and not path.is_file():
         raise InvalidRequest(f"{name} is neither a file nor a folder")

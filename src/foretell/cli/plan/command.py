@@ -77,8 +77,10 @@ _MODES_BY_OPTION: Final = {
 
 The help lists each option under the heading of its first mode.
 """
-_OUTPUT_HEADING: Final = "Choose the output and the exit code"
-_OUTPUT_OPTIONS: Final = ("output", "context_lines", "detailed_exitcode", "allow_empty")
+_EVERYDAY_HEADING: Final = "Everyday options"
+_EVERYDAY_OPTIONS: Final = ("base", "head", "deployment", "output")
+_OUTPUT_HEADING: Final = "Choose the details and the exit code"
+_OUTPUT_OPTIONS: Final = ("context_lines", "detailed_exitcode", "allow_empty")
 
 
 def select_mode(context: typer.Context, *, local: bool, argocd: str) -> PlanMode:
@@ -107,19 +109,32 @@ def select_mode(context: typer.Context, *, local: bool, argocd: str) -> PlanMode
 
 
 class PlanCommand(TyperCommand):
-    """Shows the options of each mode under its own heading."""
+    """Shows the options of each mode under its own heading, and explains that it takes no path."""
+
+    allow_extra_args = True
+
+    def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
+        """Raise InvalidRequest for an argument that isn't an option."""
+        if extra := super().parse_args(ctx, args):
+            raise InvalidRequest(
+                f"plan takes no path such as {extra[0]}: it finds what your changes affect. To "
+                "limit it, pass --deployment NAME. `foretell plan --all` shows the names"
+            )
+        return extra
 
     def format_options(self, ctx: Any, formatter: Any) -> None:
         """Write the help for the options, grouped by task, the most common first."""
         local, *others = (mode.heading for mode in PlanMode)
         sections: dict[str, list[tuple[str, str]]] = {
-            heading: [] for heading in (local, _OUTPUT_HEADING, *others)
+            heading: [] for heading in (_EVERYDAY_HEADING, local, _OUTPUT_HEADING, *others)
         }
         for option in self.get_params(ctx):
             modes = _MODES_BY_OPTION.get(option.name or "")
             heading = modes[0].heading if modes else "In every mode"
             if option.name in _OUTPUT_OPTIONS:
                 heading = _OUTPUT_HEADING
+            if option.name in _EVERYDAY_OPTIONS:
+                heading = _EVERYDAY_HEADING
             if record := option.get_help_record(ctx):
                 sections.setdefault(heading, []).append(record)
         for heading, records in sections.items():

@@ -9,6 +9,7 @@ from typing import Protocol
 from foretell.inventory.secrets import SecretResolver
 from foretell.inventory.template import Templates
 from foretell.model.context import DispatchContext
+from foretell.model.inventory import TYPES_WITHOUT_PLAN
 from foretell.model.plan import (
     InvocationId,
     JsonObject,
@@ -118,6 +119,8 @@ class Agents(Protocol):
 
 def describe_missing_agent(type: str, agents: Agents) -> str:
     """Return the message for a job agent whose type isn't installed."""
+    if type in TYPES_WITHOUT_PLAN:
+        return f"{type} agents can't plan"
     installed = ", ".join(agents.list_types()) or "none"
     return (
         f"no agent of type {type!r} is installed. Change the job agent's `type`, or install its "

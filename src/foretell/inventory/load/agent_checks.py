@@ -13,11 +13,8 @@ from foretell.inventory.load.build import KeyPath, ParsedInventory, SourceFile, 
 from foretell.inventory.load.check import TargetsBySlug
 from foretell.inventory.validation import FieldError, suggest
 from foretell.model.context import merge_config
-from foretell.model.inventory import AgentSpec, Inventory
+from foretell.model.inventory import TYPES_WITHOUT_PLAN, AgentSpec, Inventory
 from foretell.model.plan import JsonObject
-
-TYPES_WITHOUT_PLAN = frozenset({"github-actions"})
-"""Types of job agents that can deploy, but not plan. An inventory may contain them."""
 
 
 class InstalledAgent(Protocol):

@@ -29,13 +29,20 @@ from foretell.inventory.load.check import (
     find_warnings,
 )
 from foretell.inventory.load.schema import DiscoveryModel, InventoryModel
-from foretell.inventory.validation import FieldError, describe_field_errors
+from foretell.inventory.validation import FieldError, describe_field_errors, find_places
 from foretell.model.inventory import COMPARE_ALL, CompareSettings, Inventory
 from foretell.system.sandbox import Isolation, reject_expensive_input
 from foretell.system.tree import is_inside_any
 
 DEFAULT_WORKSPACE = "default"
 _EXTENSIONS = (".yaml", ".yml")
+_AGENT_KEYS = frozenset(
+    {
+        *("apiVersions", "backendConfig", "images", "kubeVersion", "namespace", "releaseName"),
+        *("substitute", "valuesFiles", "varFiles"),
+    }
+)
+"""The keys of agents' configs that people tend to write elsewhere."""
 _MAX_PROBLEMS = 1_000
 _MAX_FILE_BYTES = 16 * 1024 * 1024
 
@@ -219,7 +226,7 @@ def _validate_schema(sources: Sequence[SourceFile]) -> tuple[ParsedInventory, st
                 )
                 problems.append(source.make_problem((), message))
             else:
-                problems += [source.make_problem(error.path, error.message) for error in errors]
+                problems += [source.make_problem(error.path, _advise(error)) for error in errors]
             continue
         parsed.add(source, model)
         if model.workspace is not None:
@@ -233,6 +240,23 @@ def _validate_schema(sources: Sequence[SourceFile]) -> tuple[ParsedInventory, st
                 problems.append(source.make_problem(("workspace",), message))
     _raise_for_problems(problems)
     return parsed, next(iter(file_by_workspace), DEFAULT_WORKSPACE)
+
+
+def _advise(error: FieldError) -> str:
+    """Return the error's message, or where its key belongs if only one place has such a key."""
+    key = str(error.path[-1]) if error.is_unknown_key else ""
+    match list(find_places(InventoryModel, key)):
+        case [""]:
+            return "unknown key here; it belongs at the top of the file"
+        case [place]:
+            return f"unknown key here; it belongs under `{place}`"
+        case [] if key in _AGENT_KEYS:
+            return (
+                "unknown key here; it belongs in the `config` of a job agent, or under "
+                "`discovery.overrides.DEPLOYMENT.jobAgentConfig`"
+            )
+        case _:
+            return error.message
 
 
 def _has_only_unknown_keys(source: SourceFile, errors: Sequence[FieldError]) -> bool:
