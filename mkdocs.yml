@@ -44,6 +44,7 @@ nav:
           - guides/helmfile.md
           - guides/kustomize.md
           - guides/jsonnet.md
+          - guides/registries.md
           - guides/terraform.md
           - guides/terraform-cloud.md
       - Tasks:

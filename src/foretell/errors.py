@@ -128,6 +128,10 @@ class AgentRejected(AgentError):
     """A retry would fail in the same way."""
 
 
+class VersionNotFound(AgentRejected):
+    """A chart or an artifact has no such version, so the deployer fails too."""
+
+
 class NotRenderable(AgentRejected):
     """A source may be valid, but can't be rendered here. Its changes are unknown."""
 

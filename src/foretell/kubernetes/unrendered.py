@@ -7,7 +7,13 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from foretell.errors import AgentError, AgentRejected, AgentUnavailable, InvalidRequest
+from foretell.errors import (
+    AgentError,
+    AgentRejected,
+    AgentUnavailable,
+    InvalidRequest,
+    VersionNotFound,
+)
 from foretell.kubernetes.diff import collect_secrets
 from foretell.model.result import UNRENDERED, KindResult
 from foretell.secrets.change_notes import annotate_changes
@@ -45,8 +51,11 @@ def strip_positions(message: str) -> str:
 
 
 def describe_fetch_error(error: AgentError, name: str, *, is_local: bool) -> str:
-    """Return why the source `name` is missing. A server reraises a temporary error, to retry."""
-    if isinstance(error, AgentUnavailable) and not is_local:
+    """Return why the source `name` is missing. A server reraises a temporary error, to retry.
+
+    A missing version is reraised too: it's an error, and not unknown.
+    """
+    if isinstance(error, VersionNotFound) or (isinstance(error, AgentUnavailable) and not is_local):
         raise error
     message = error.message.partition("\n")[0]
     if isinstance(error, AgentUnavailable):

@@ -202,6 +202,11 @@ class DispatchContext:
     base_identities: tuple[TargetIdentity, ...] = ()
 
     @property
+    def base(self) -> Source | None:
+        """Return the base, if the plan compares two revisions."""
+        return self.revisions[0] if self.revisions else None
+
+    @property
     def side(self) -> Side:
         """Return the proposed side, or the current side if the target is being removed."""
         side = self.proposed or self.current

@@ -337,6 +337,18 @@ class SourceUse:
         return bool(self.revision or self.missing_source)
 
 
+@dataclass(frozen=True, slots=True, order=True)
+class RemoteVersion:
+    """The version of a chart, a repository or a file that a render has fetched. Never show `url`.
+
+    `follows` is the range, tag or branch that has resolved to it, if that can move.
+    """
+
+    url: str = field(repr=False)
+    version: str
+    follows: str = ""
+
+
 @dataclass(frozen=True, slots=True)
 class Done:
     """A finished agent's results, one for each kind.

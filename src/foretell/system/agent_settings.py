@@ -33,6 +33,7 @@ class AgentSettings:
     in_pipeline: bool = False
     runs_unconfined_helmfile: bool = False
     unlisted_sources: bool | None = None
+    use_proxy: bool = False
 
     @property
     def is_local(self) -> bool:

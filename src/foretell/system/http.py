@@ -37,6 +37,7 @@ class RetryPolicy:
     attempts: int = 4
     initial_delay: timedelta = timedelta(milliseconds=250)
     max_delay: timedelta = timedelta(seconds=30)
+    statuses: frozenset[int] = UNAVAILABLE_STATUSES
 
     def compute_delay(self, attempt: int, retry_after: str | None = None) -> float:
         """Return the delay in seconds: `Retry-After`, or else exponential backoff with jitter."""
@@ -90,6 +91,8 @@ class HttpOptions:
     """The servers that the client may connect to."""
     uses_proxy: bool = True
     """Whether variables such as HTTPS_PROXY apply."""
+    proxy: str = field(default="", repr=False)
+    """The URL of a proxy for all requests."""
     transport: Any = None
     """For tests: an httpx transport instead of the network."""
 
@@ -123,6 +126,7 @@ class HttpClient:
             ),
             verify=verify,
             transport=transport,
+            proxy=self._options.proxy or None,
             trust_env=self._options.uses_proxy,
         )
 
@@ -203,7 +207,7 @@ class HttpClient:
                     raise self._convert_error(request.method, request.url.path, error) from error
                 retry_after = None
             else:
-                if not idempotent or response.status not in UNAVAILABLE_STATUSES:
+                if not idempotent or response.status not in retry_policy.statuses:
                     return response
                 retry_after = response.headers.get("retry-after")
             await self._sleep(retry_policy.compute_delay(attempt, retry_after))
@@ -302,6 +306,11 @@ def _explain_tls_error(error: BaseException | None) -> str:
             return "the server doesn't use TLS on this port. Try http://"
         error = error.__cause__ or error.__context__
     return ""
+
+
+def make_default_tls_context() -> ssl.SSLContext:
+    """Return a context with the CAs of SSL_CERT_FILE or SSL_CERT_DIR, or else Mozilla's."""
+    return httpx.create_ssl_context()
 
 
 def _make_verify_option(ca_file: str) -> Any:

@@ -17,6 +17,7 @@ from typing import Final
 from foretell.errors import InvalidRequest, Unavailable
 from foretell.system.agent_settings import AgentSettings
 from foretell.system.process import CompletedProcess, Limits, run
+from foretell.text.urls import Url, parse_url
 
 _IpAddress = ipaddress.IPv4Address | ipaddress.IPv6Address
 _GLOBAL_UNICAST: Final = ipaddress.IPv6Network("2000::/3")
@@ -40,14 +41,38 @@ class Network:
 
     Public servers are always allowed. `private_hosts` lists the host names, IP addresses and
     networks that are allowed too. If it's None, as in a local plan, every server is allowed.
+    With `uses_proxy`, variables such as HTTPS_PROXY apply.
     """
 
     private_hosts: tuple[str, ...] | None = None
+    uses_proxy: bool = False
 
     @classmethod
     def from_settings(cls, settings: AgentSettings, *hosts: str) -> "Network":
         """Return the network restrictions from the settings, with `hosts` also allowed."""
-        return cls(None if settings.trusted else (*settings.private_hosts, *hosts))
+        private_hosts = None if settings.trusted else (*settings.private_hosts, *hosts)
+        return cls(private_hosts, settings.trusted or settings.use_proxy)
+
+    async def choose_proxy(self, url: Url) -> str:
+        """Return the proxy for an http(s) URL, or "". Raises as `resolve` does.
+
+        A proxy resolves the name again, so it has to prevent DNS rebinding itself.
+        """
+        if not self.uses_proxy or url.is_loopback:
+            return ""
+        from urllib import request  # slow to import
+
+        proxy = request.getproxies_environment().get(url.scheme)
+        if not proxy or request.proxy_bypass(url.server):
+            return ""
+        proxy = proxy if "://" in proxy else f"http://{proxy}"
+        try:
+            parse_url(proxy)
+        except InvalidRequest:
+            raise InvalidRequest(f"{url.scheme.upper()}_PROXY: expected an http(s) URL") from None
+        if not self.allows_by_name(url.host):
+            await self.resolve(url.host)
+        return proxy
 
     async def resolve(self, host: str) -> str:
         """Return an allowed IP address of `host`.
@@ -68,11 +93,6 @@ class Network:
             f"{host} is not a public server: add it to FORETELL_PRIVATE_HOSTS to allow "
             "connections to it"
         )
-
-    async def check_host(self, host: str) -> None:
-        """If the network is restricted, raise an error unless `host` has an allowed address."""
-        if self.private_hosts is not None:
-            await self.resolve(host)
 
     def allows_by_name(self, host: str) -> bool:
         """Return whether `host` is allowed by name, even if its IP addresses are private."""

@@ -63,6 +63,16 @@ class Url:
         return host if has_default_port else f"{host}:{self.port}"
 
     @property
+    def origin(self) -> str:
+        """Return the scheme and the server."""
+        return f"{self.scheme}://{self.server}"
+
+    @property
+    def is_loopback(self) -> bool:
+        """Return whether the host is one of the usual names of this machine."""
+        return self.host in ("localhost", "127.0.0.1")
+
+    @property
     def repository(self) -> str:
         """Return the path for comparisons: lowercase, without outer slashes or `.git`."""
         return self.path.lower().strip("/").removesuffix(".git")
@@ -114,7 +124,7 @@ def is_secure_url(text: str) -> bool:
     """Return whether the text is an https URL, or an http URL of this machine."""
     with suppress(InvalidRequest):
         url = parse_url(text)
-        return url.scheme == "https" or url.host in ("localhost", "127.0.0.1")
+        return url.scheme == "https" or url.is_loopback
     return False
 
 

@@ -13,6 +13,7 @@ import pytest
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentRejected
 from foretell.kubernetes.helm.agent import HelmAgent
+from foretell.model.result import Done
 from foretell.system.memory_cache import MemoryCache
 from foretell.testing.agents import plan_until_done
 from tests.real.git_server import serve_git
@@ -33,6 +34,7 @@ from tests.real.kubernetes.test_helm_remotes import (
     CANARY,
     FakeRemote,
     archive,
+    publish_chart,
     push_chart,
     remote,
     tools,
@@ -225,3 +227,25 @@ async def test_a_redirect_is_checked(
     remote.redirects["/web.yaml"], url = location, f"{remote.url}/web.yaml"
     done = await planner.kustomize({KUSTOMIZATION: f"resources: [{url}]"}, {}, allowedSources=[url])
     assert reason in done.message
+
+
+async def test_a_missing_version_fails_and_an_unreachable_one_is_unknown(
+    planner: Planner, remote: FakeRemote, archive: Path
+) -> None:
+    publish_chart(remote, archive)
+
+    def release(version: str, url: str = remote.url) -> Files:
+        source = {"kind": "HelmRepository", "name": "charts"}
+        chart = {"spec": {"chart": "web", "version": version, "sourceRef": source}}
+        values = [{"kind": "Secret", "name": "db", "valuesKey": "a", "targetPath": "a"}]
+        text = manifest("HelmRelease", "web", chart=chart, valuesFrom=values)
+        return {"cluster/web.yaml": text + manifest("HelmRepository", "charts", url=url)}
+
+    async def plan(*edit: str) -> Done:
+        return await trust(planner).commit(release("1.2.3"), release(*edit))
+
+    missing = await plan("1.10.0")
+    assert "no such version. The newest is 1.2.3" in missing.failure
+    assert "may be deleted" not in missing.message
+    down = await plan("1.10.0", "http://127.0.0.1:9")
+    assert (down.failure, down.is_complete) == ("", False)

@@ -14,6 +14,7 @@ from hashlib import sha256
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Any
+from uuid import uuid4
 
 import pytest
 
@@ -114,16 +115,8 @@ async def tools(
     tmp_path: Path,
     remote: FakeRemote,
 ) -> AsyncIterator[AgentTools]:
-    # The test registry has no trusted certificate.
-    helm = tmp_path / "helm"
-    program = real_program(request.param)
-    helm.write_text(
-        f'#!/bin/sh\ncase "$*" in *oci://localhost*) set -- "$@" --plain-http;; esac\n'
-        f'exec "{program}" "$@"\n'
-    )
-    helm.chmod(0o755)
     settings = make_settings(
-        helm=helm,
+        helm=real_program(request.param),
         cache_dir=tmp_path / "cache",
         chart_roots=(tmp_path,),
         private_hosts=("127.0.0.1", "localhost"),
@@ -150,7 +143,7 @@ def kubeconfig(url: str) -> str:
 
 
 async def run_plan(tools: AgentTools, config: JsonObject) -> Done:
-    context = make_context("helm", current=None, proposed=make_side(config))
+    context = make_context("helm", current=None, proposed=make_side(config), plan=str(uuid4()))
     outcome = await HelmAgent(tools).plan(context, None)
     assert isinstance(outcome, Done)
     return outcome
@@ -234,9 +227,7 @@ async def test_credentials_are_sent_to_the_repository_only(
     assert CANARY not in repr(outcome)
     remote.pages.clear()
     with pytest.raises(AgentRejected) as caught:
-        await HelmAgent(tools).plan(
-            make_context("helm", current=None, proposed=make_side(config), plan="p-2"), None
-        )
+        await run_plan(tools, {**config, "revision": "1.2.4"})
     assert CANARY not in caught.value.message
 
 
@@ -279,7 +270,7 @@ async def test_a_missing_version_in_a_repository_is_named(
     ],
 )
 async def test_an_unreachable_server_is_retryable(tools: AgentTools, config: JsonObject) -> None:
-    with pytest.raises(AgentUnavailable, match="helm could not pull chart"):
+    with pytest.raises(AgentUnavailable, match="cannot pull chart"):
         await run_plan(tools, config)
 
 
@@ -502,7 +493,7 @@ async def test_a_version_range_is_resolved_once_for_both_sides(
         folder.mkdir()
         (folder / "Chart.yaml").write_text(json.dumps(chart))
         sides.append(make_side(config, source=Source(str(folder), "")))
-    agent = HelmAgent(replace(tools, settings=replace(tools.settings, trusted=True)))
+    agent = HelmAgent(replace(tools, settings=replace(tools.settings, unlisted_sources=True)))
     for plan_count, plan in enumerate(("p-1", "p-2"), start=1):
         await agent.plan(make_context("helm", current=sides[0], proposed=sides[1], plan=plan), None)
         assert remote.paths.count("/index.yaml") == plan_count

@@ -11,6 +11,8 @@ Config values that the request sets directly are neither rendered nor resolved.
 
 import re
 from collections.abc import Callable, Collection, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
 from secrets import token_hex
 from typing import Annotated, Any, Generic, TypeVar
 
@@ -107,6 +109,8 @@ class ConfigReader(Generic[M]):
             return dict((await self._render(baseline_side, tools, workspace_id)).value)
 
         self.reject_plaintext_secrets(side.agent_config)
+        if tools.settings.is_local:
+            side = _drop_unset_sources(side, tools)
         resolved = await self._render(side, tools, workspace_id)
         if not tools.settings.is_local:  # on a server, requests must not choose URLs or credentials
             keys = self.connection_keys.difference(self._version_keys)
@@ -151,6 +155,18 @@ class ConfigReader(Generic[M]):
     def _make_config_error(self, errors: Sequence[FieldError]) -> AgentRejected:
         details = "; ".join(f"{error.field}: {error.message}" for error in errors)
         return AgentRejected(f"the config of the {self._agent} agent is invalid: {details}")
+
+
+def _drop_unset_sources(side: Side, tools: AgentTools) -> Side:
+    """Leave out `allowedSources` whose secret is missing, as for a fork. Most plans need none."""
+    if not isinstance(entries := side.agent_config.get("allowedSources"), list):
+        return side
+    available = []
+    for entry in entries:
+        with suppress(AgentRejected):
+            tools.secrets.resolve(entry)
+            available.append(entry)
+    return replace(side, agent_config={**side.agent_config, "allowedSources": available})
 
 
 def is_template_or_reference(value: Any) -> bool:

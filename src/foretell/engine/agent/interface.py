@@ -133,7 +133,8 @@ class AgentTools:
     """The tools that every agent gets.
 
     `secret_key` is the installation's secret key of at least 32 bytes, to derive keys from
-    (`model.digest`). `api_servers` is None if validation is turned off.
+    (`model.digest`). `api_servers` is None if validation is turned off. `downloads` is a
+    separate cache, so that renders can't evict what a version range has resolved to.
     """
 
     clock: Clock
@@ -146,6 +147,7 @@ class AgentTools:
     secret_key: bytes = field(repr=False)
     settings: AgentSettings
     api_servers: ApiServers | None = None
+    downloads: MemoryCache = field(default_factory=lambda: MemoryCache(10_000, 256 * 1024**2))
 
     async def aclose(self) -> None:
         """Stop the programs that the tools have started."""

@@ -66,6 +66,8 @@ def _read_chart(
         names = []  # Flux takes this for the chart's own file, wherever the chart is
     if source.get_str("kind") == "HelmRepository":
         url = resolver.read_source(source).get_str("url")
+        if "@" in chart.get_str("version"):
+            raise AgentRejected(f"{chart.prefix}version: Flux expects a version or a range")
         return RemoteChart(url, chart.get_str("chart"), chart.get_str("version")), chart, (*names,)
     paths = (chart.get_str("chart"), *names)
     reject_unknown_paths(owner, *paths)

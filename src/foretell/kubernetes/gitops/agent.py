@@ -216,6 +216,7 @@ class ManifestsAgent(ManifestAgent[FolderConfig]):
             side.context.plan_id,
             side.context.compare,
             assumes_sources=side.context.assumes_sources,
+            base=side.context.base,
         )
 
     async def _make_render(

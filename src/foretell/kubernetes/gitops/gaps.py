@@ -125,11 +125,13 @@ def _is_original_name(name: str, item: RenderedObject) -> bool:
 
 
 def list_comparison_gaps(current: ObjectTree, proposed: ObjectTree) -> Iterator[RenderGap]:
-    """Yield a gap for each object that is left out of the comparison."""
+    """Yield a gap for each object that is left out, unless an error of the change explains it."""
+    failing = {gap.owner for gap in proposed.gaps if gap.is_error and not gap.check}
     for tree, other, action in ((proposed, current, "added"), (current, proposed, "deleted")):
         keys = {item.key for item in other.objects}
         for item in find_incomparable_objects(tree, other):
-            yield make_comparison_gap(item, "modified" if item.key in keys else action)
+            if tree is proposed or failing.isdisjoint(item.owners):
+                yield make_comparison_gap(item, "modified" if item.key in keys else action)
 
 
 def make_comparison_gap(item: RenderedObject, change: str) -> RenderGap:

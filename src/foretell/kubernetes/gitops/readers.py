@@ -9,6 +9,7 @@ from foretell.errors import (
     ForetellError,
     NotRenderable,
     ProgramUnusable,
+    VersionNotFound,
 )
 from foretell.kubernetes.argocd import owner as argo_rules
 from foretell.kubernetes.argocd import translate as argo
@@ -127,6 +128,8 @@ def make_gap(owner: RenderedObject | None, error: ForetellError, *, may_fail: bo
     title = owner.title if owner else ""
     if isinstance(error, UndeclaredField):
         return RenderGap(str(error), title, is_error=True, check=FluxCheck.SCHEMA)
+    if isinstance(error, VersionNotFound):
+        return RenderGap(str(error), title, is_error=True)
     # A Kustomization outside of git may apply the configured path, and substitute its variables.
     may_have_variables = owner is not None and owner.owners == ("",) and "${" in owner.text
     is_unknown = isinstance(error, NotRenderable) or may_fail or may_have_variables

@@ -29,7 +29,7 @@ from foretell.kubernetes.diff.comparison import SCHEME
 from foretell.kubernetes.diff.manifests import RawRender, parse_renders
 from foretell.kubernetes.diff.releases import HELM, Deployer, ReleaseObjects, split_crds_folder
 from foretell.kubernetes.helm.chart import ChartLoader
-from foretell.kubernetes.helm.client import get_helm, pull_chart
+from foretell.kubernetes.helm.client import get_helm
 from foretell.kubernetes.helm.config import CONFIG, ChartReference, HelmConfig, make_chart_reference
 from foretell.kubernetes.helm.inputs import find_chart_inputs
 from foretell.kubernetes.helm.live_secrets import (
@@ -67,14 +67,13 @@ from foretell.model.result import UNRENDERED, VALUES, Done, KindResult, Unmasked
 from foretell.secrets.change_notes import annotate_changes
 from foretell.secrets.masking import MASK, Secrets
 from foretell.secrets.names import SecretNames, get_name_patterns
-from foretell.system.memory_cache import MemoryCache, await_both_sides
+from foretell.system.memory_cache import await_both_sides
 from foretell.system.network import Network
 from foretell.system.reads import Changes
 from foretell.text.diff.fields import find_field_changes
 from foretell.text.diff.unified import diff_texts
 from foretell.text.yaml import Writer, dump
 
-_MAX_CACHED_PULLS = 10_000
 _NOT_PULLED = "not-pulled"
 """The reason of an error that makes the result unknown: the cluster may be able to pull."""
 _PLACEHOLDER_HINT = (
@@ -142,8 +141,6 @@ class HelmAgent(ManifestAgent[HelmConfig]):
         self._cache_dir = tools.settings.cache_dir
         self._network = Network.from_settings(tools.settings)
         self.helm_renderer = HelmRenderer()
-        # A separate cache: in `tools.cache`, renders could evict a pulled chart during its plan.
-        self._pulls = MemoryCache(_MAX_CACHED_PULLS)
 
     async def render_sides(
         self,
@@ -249,7 +246,7 @@ class HelmAgent(ManifestAgent[HelmConfig]):
         loader = ChartLoader(
             sources=self.sources,
             cache=self._cache_dir / "charts",
-            pull=partial(self._pull_chart, side.context),
+            pull=partial(self._pull_chart, side),
             isolation=self.tools.isolation,
             pulls_dependencies=self.tools.settings.allows_unlisted_sources,
         )
@@ -477,16 +474,22 @@ class HelmAgent(ManifestAgent[HelmConfig]):
         )
         return attach_template_files(results, files)
 
-    async def _pull_chart(self, context: DispatchContext, reference: ChartReference) -> Path:
-        """Pull a chart once per plan, so that a version range resolves the same on both sides."""
-        binary, cache = await get_helm(self.tools), self._cache_dir / "charts"
-        url = reference.url
+    async def _pull_chart(
+        self, side: ConfiguredSide[HelmConfig], reference: ChartReference
+    ) -> Path:
+        from foretell.kubernetes.helm.pull.puller import pull_chart  # slow to import
+
+        context, url = side.context, reference.url
+        # A pull request can change the name of the chart, so the base decides if there is one.
+        is_listed = not context.base and reference == make_chart_reference(side.config)
         try:
-            return await self._pulls.get_or_create(
-                digest("helm-pull", context.plan_id, reference.name, url.user, url.password),
-                lambda: pull_chart(
-                    binary, reference, cache, self._network, self.sources.cache_limit
-                ),
+            pulled = await pull_chart(
+                self.tools,
+                self.sources,
+                reference,
+                context.plan_id,
+                context.base,
+                is_listed=is_listed,
             )
         except AgentError as error:
             if context.revisions is None:
@@ -494,6 +497,7 @@ class HelmAgent(ManifestAgent[HelmConfig]):
             name, is_local = f"a chart from {url.server}", self.tools.settings.is_local
             message = describe_fetch_error(error, name, is_local=is_local)
             raise AgentRejected(message, reason=_NOT_PULLED) from None
+        return pulled.path
 
 
 def _have_same_error(sides: Sequence[_SideOfRevision]) -> bool:

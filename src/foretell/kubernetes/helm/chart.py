@@ -21,7 +21,7 @@ from typing import Any
 from foretell.errors import AgentRejected, InvalidRequest
 from foretell.kubernetes.helm.config import ChartReference, HelmConfig, make_chart_reference
 from foretell.kubernetes.helm.helmignore import HELMIGNORE, list_chart_files
-from foretell.kubernetes.helm.version_ranges import is_in_range
+from foretell.kubernetes.helm.version_ranges import EXACT_VERSION, is_in_range
 from foretell.model.context import Source
 from foretell.system.sandbox import Isolation
 from foretell.system.scratch import make_staging_dir
@@ -38,7 +38,7 @@ MAX_VALUES_BYTES = 5 * 1024 * 1024
 """Size limit for a values file. Helm has the same limit for each file of a chart."""
 _MAX_VALUES = 20_000
 _MAX_FILES = 20_000
-_CACHE_TTL = timedelta(days=7)
+CACHE_TTL = timedelta(days=7)
 _ARCHIVE_SUFFIXES = (".tgz", ".tar.gz")
 _DOCUMENTATION_SUFFIXES = (".md", "NOTES.txt")
 """All files except these are searched for template functions, even outside of `templates/`,
@@ -94,7 +94,6 @@ METADATA_FILES = (
     "requirements.lock",
 )
 _DEPENDENCY_FIELDS = ("dependencies", "name", "repository", "version")
-_EXACT_VERSION = re.compile(r"v?\d+\.\d+\.\d+(?:[-+]\S+)?")
 _DEPENDENCY_VALUES = re.compile(r"(?:charts/[^/]+/)+values\.yaml")
 _CHANGED_BY_PACKING = re.compile(r"(?:Chart|requirements)\.(?:yaml|lock)|charts/.*")
 _PACKED_DEPENDENCY = re.compile(r"(?:^|/)charts/[^/]+\.tgz\Z")
@@ -163,7 +162,7 @@ class ChartInfo:
         """
         name, version = dependency.name, dependency.version
         versions = {other.version for other in self.dependencies if other.name == name}
-        if len(versions) > 1 and _EXACT_VERSION.fullmatch(version):
+        if len(versions) > 1 and EXACT_VERSION.fullmatch(version):
             return f"{name}-{version.removeprefix('v')}" in self.vendored_names
         return name in self.vendored_names
 
@@ -668,7 +667,7 @@ def prune_charts(cache: Path) -> None:
     """Delete the cached charts that were unused for a week."""
     for path in cache.iterdir():
         with suppress(OSError):  # another process deleted it first
-            if time.time() - path.stat().st_mtime > _CACHE_TTL.total_seconds():
+            if time.time() - path.stat().st_mtime > CACHE_TTL.total_seconds():
                 remove_read_only(path)
 
 

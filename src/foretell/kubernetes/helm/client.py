@@ -1,14 +1,8 @@
 """Run helm with limits, and without the server's environment."""
 
-import asyncio
-import json
-import os
 import re
-import shutil
 import signal
 import sys
-import tempfile
-from base64 import b64encode
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import timedelta
@@ -22,10 +16,6 @@ from foretell.errors import (
     ProgramUnusable,
     Unavailable,
 )
-from foretell.kubernetes.helm.chart import prune_charts
-from foretell.kubernetes.helm.config import ChartReference
-from foretell.model.digest import digest
-from foretell.system.cache import NO_CACHE_LIMIT, CacheLimit
 from foretell.system.network import Network
 from foretell.system.output import tail
 from foretell.system.process import (
@@ -37,15 +27,13 @@ from foretell.system.process import (
     run,
 )
 from foretell.system.programs import HELM
-from foretell.system.scratch import get_scratch_folder, make_staging_dir
-from foretell.text.urls import Url
 
 MAX_OUTPUT_BYTES = 20 * 1024 * 1024
 MAX_MEMORY_BYTES = 1024**3
 GO_MEMORY_ENV = {"GOMEMLIMIT": str(MAX_MEMORY_BYTES * 9 // 10), "GOGC": "400"}
 """Fewer garbage collections, because helm and kustomize are short-lived processes."""
 RENDER_TIMEOUT = timedelta(seconds=60)
-_PULL_TIMEOUT = timedelta(minutes=2)
+_NETWORK_TIMEOUT = timedelta(minutes=2)
 _MINIMUM_VERSION = (3, 17)
 _DEBUG_HINT = "Use --debug flag to render out invalid YAML"
 """Removed from helm's errors, because users of Foretell can't pass that option."""
@@ -53,17 +41,6 @@ _UNKNOWN_ANCHOR = re.compile(r"unknown anchor '[\w-]*' referenced")
 """For the unquoted password `*abc`, helm reports "unknown anchor 'abc' referenced". Masking looks
 for `*abc` and would miss `abc`, so this error text is replaced."""
 _VERSION = re.compile(r"v?(\d+)\.(\d+)\.(\d+\S*)")
-_REPOSITORY_ALIAS = "r"
-"""The name under which the chart repository is configured in helm for a pull."""
-_ALIAS_PREFIX = re.compile(rf"(?<![\w./-]){_REPOSITORY_ALIAS}/")
-"""Matches the `r/` of `r/web` in helm's errors. Users don't know the alias, so it's removed."""
-_PROGRESS = re.compile(r"(?:Hang tight while we grab|\.\.\.Unable to get an update from ).*\s*")
-_PERMANENT_ERROR = re.compile(
-    r"\s40[134]\b|not found|unauthorized|denied|no chart|invalid|not a valid|improper constraint"
-    r"|unsupported protocol",
-    re.IGNORECASE,
-)
-"""Matches helm's messages for errors that a retry doesn't fix, such as HTTP 401, 403 and 404."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -158,7 +135,7 @@ class HelmClient:
 
     def with_network(self, network: Network) -> "HelmClient":
         """Return a copy with network access and a longer timeout."""
-        return replace(self, timeout=max(self.timeout, _PULL_TIMEOUT), network=network)
+        return replace(self, timeout=max(self.timeout, _NETWORK_TIMEOUT), network=network)
 
 
 def _make_environment(folder: Path) -> Mapping[str, str]:
@@ -190,88 +167,3 @@ def format_helm_error(
     for path, name in sorted(names.items(), key=lambda item: -len(str(item[0]))):
         text = text.replace(f"{path}/", f"{name}/" if name else "").replace(str(path), name or ".")
     return tail(text, 1500)
-
-
-async def pull_chart(
-    binary: HelmBinary,
-    reference: ChartReference,
-    cache: Path,
-    network: Network,
-    limit: CacheLimit = NO_CACHE_LIMIT,
-) -> Path:
-    """Pull a chart into `cache` and return the packed file, which is named after its digest.
-
-    Also deletes the cached charts that were unused for a week. Raises AgentUnavailable if a retry
-    may help, else AgentRejected.
-    """
-    with tempfile.TemporaryDirectory(dir=get_scratch_folder()) as name:
-        folder = Path(name)
-        try:
-            await network.check_host(reference.url.host)
-        except InvalidRequest as error:
-            raise AgentRejected(error.message) from error
-        except Unavailable as error:
-            raise AgentUnavailable(error.message) from error
-        await _pull(HelmClient(binary, folder).with_network(network), reference)
-        archive = next(folder.glob("*.tgz"), None)
-        if archive is None:
-            raise AgentRejected(f"helm pulled no chart for {reference.name}")
-        await limit.evict_if_full()
-        cached = cache / f"{digest('c1', archive.read_bytes()).partition(':')[2]}.tgz"
-        # Copy, then rename: the cache may be on another file system, and has concurrent readers.
-        with make_staging_dir(cache) as staging_dir:
-            os.replace(shutil.copyfile(archive, staging_dir / cached.name), cached)
-    await asyncio.to_thread(prune_charts, cache)
-    return cached
-
-
-async def _pull(helm: HelmClient, reference: ChartReference) -> None:
-    """Download the packed chart into `helm.folder`."""
-    chart = str(reference.url)
-    if reference.chart:
-        helm = _add_repository(helm, reference.url)
-        # Without this option, Helm 3 ignores a failed update.
-        options = ("--fail-on-repo-update-fail",) if helm.binary.is_version_3 else ()
-        completed = await helm.run("repo", "update", _REPOSITORY_ALIAS, *options)
-        _raise_if_pull_failed(helm, reference, completed)
-        chart = f"{_REPOSITORY_ALIAS}/{reference.chart}"
-    elif reference.url.user:
-        helm = _add_registry_login(helm, reference.url)
-    version = (f"--version={reference.version}",) if reference.version else ()
-    if not reference.chart and reference.version.startswith("sha256:"):
-        chart, version = f"{chart}@{reference.version}", ()
-    _raise_if_pull_failed(helm, reference, await helm.run("pull", chart, *version))
-
-
-def _raise_if_pull_failed(
-    helm: HelmClient, reference: ChartReference, completed: CompletedProcess
-) -> None:
-    if completed.returncode == 0:
-        return
-    # `repo update` prints the reason on standard output.
-    output = replace(completed, stderr=completed.stdout + b"\n" + completed.stderr)
-    text = format_helm_error(output, [helm.folder])
-    text = _ALIAS_PREFIX.sub("", _PROGRESS.sub("", text))
-    message = f"helm could not pull chart {reference.name}: {text or 'no reason given'}"
-    if _PERMANENT_ERROR.search(text):
-        raise AgentRejected(f"{message}; check name, version and credentials")
-    raise AgentUnavailable(message)
-
-
-def _add_repository(helm: HelmClient, url: Url) -> HelmClient:
-    """Configure the repository in a file, which keeps its credentials out of the arguments."""
-    entry = {
-        "name": _REPOSITORY_ALIAS,
-        "url": str(url),
-        "username": url.user,
-        "password": url.password,
-    }
-    content = json.dumps({"apiVersion": "v1", "repositories": [entry]})
-    return helm.with_credentials(helm.folder / "home" / "config" / "repositories.yaml", content)
-
-
-def _add_registry_login(helm: HelmClient, url: Url) -> HelmClient:
-    """Return a client with the file that `helm registry login` would write."""
-    login = b64encode(f"{url.user}:{url.password}".encode()).decode()
-    content = json.dumps({"auths": {url.server: {"auth": login}}})
-    return helm.with_credentials(helm.folder / "home/config/registry/config.json", content)

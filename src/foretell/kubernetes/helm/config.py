@@ -1,7 +1,9 @@
 """The `config` of a job agent of type `helm`, with templates and references resolved."""
 
-from dataclasses import dataclass
+import re
+from dataclasses import dataclass, replace
 from datetime import timedelta
+from pathlib import Path
 from typing import Annotated, Any, Final
 
 from pydantic import BaseModel, Field
@@ -13,6 +15,7 @@ from foretell.engine.agent.config import (
     make_pattern_validator,
 )
 from foretell.inventory.validation import STRICT, Duration
+from foretell.model.result import RemoteVersion
 from foretell.text.urls import HTTP_SCHEMES, Url, UrlOrPath, parse_url_or_path
 
 _LABEL = r"[a-z0-9]([-a-z0-9.]*[a-z0-9])?"
@@ -82,6 +85,19 @@ CONFIG: Final = ConfigReader(
 
 
 @dataclass(frozen=True, slots=True)
+class OciChoice:
+    """How to choose in an OCI repository. The defaults are Helm's.
+
+    With `is_tag`, a version such as `1.2` isn't a range. `tag_filter` is a regular expression for
+    the tags of a range. Without `media_type`, the first layer counts.
+    """
+
+    is_tag: bool = False
+    tag_filter: str = ""
+    media_type: str = "application/vnd.cncf.helm.chart.content.v1.tar+gzip"
+
+
+@dataclass(frozen=True, slots=True)
 class ChartReference:
     """A chart to pull.
 
@@ -92,12 +108,26 @@ class ChartReference:
     url: Url
     chart: str
     version: str
+    choice: OciChoice = OciChoice()
 
     @property
     def name(self) -> str:
         """Return the name for messages, without credentials."""
         version = self.version or "(latest)"
         return f"{self.chart} {version} of {self.url}" if self.chart else f"{self.url} {version}"
+
+    def describe(self, version: str, follows: str = "") -> RemoteVersion:
+        """Return the chart at the version that was pulled."""
+        url = self.url.add_path(self.chart) if self.chart else self.url
+        return RemoteVersion(str(url), version, follows)
+
+
+@dataclass(frozen=True, slots=True)
+class PulledChart:
+    """An archive in the cache."""
+
+    path: Path
+    version: RemoteVersion
 
 
 def make_chart_reference(config: HelmConfig) -> ChartReference | None:
@@ -109,7 +139,8 @@ def make_chart_reference(config: HelmConfig) -> ChartReference | None:
     version, chart, url = config.revision or "", config.chart, config.repository
     registry = parse_url_or_path(chart) if "://" in chart else None
     if isinstance(registry, Url) and registry.scheme == "oci":
-        return ChartReference(registry, "", version)
+        path, *tag = re.split("[:@]", registry.path, maxsplit=1)
+        return ChartReference(replace(registry, path=path), "", "".join(tag) or version)
     if not isinstance(url, Url):
         return None
     if url.scheme == "oci":

@@ -1,7 +1,9 @@
 """Check whether a version is in a range, as Helm does: https://github.com/Masterminds/semver."""
 
 import re
+from collections.abc import Iterable
 
+EXACT_VERSION = re.compile(r"v?\d+\.\d+\.\d+(?:[-+][\w.+-]+)?", re.ASCII)
 _VERSION = re.compile(
     r"v?(?P<numbers>(?:\d{1,18}|[xX*])(?:\.(?:\d{1,18}|[xX*])){0,2})"
     r"(?:-(?P<prerelease>[0-9A-Za-z.-]{1,200}))?(?P<build>\+[0-9A-Za-z.-]+)?",
@@ -25,11 +27,28 @@ def is_in_range(version: str, version_range: str) -> bool:
     )
 
 
-def _meets_all_conditions(version: re.Match[str], text: str) -> bool:
+def is_range(text: str) -> bool:
+    """Return whether the text is a valid range. A version is one too."""
+    return all(map(_parse_conditions, text.split("||")))
+
+
+def find_newest(versions: Iterable[str], version_range: str) -> str | None:
+    """Return the highest version that the range allows."""
+    allowed = (_VERSION.fullmatch(item) for item in versions if is_in_range(item, version_range))
+    newest = max(filter(None, allowed), key=_make_sort_key, default=None)
+    return newest[0] if newest else None
+
+
+def _parse_conditions(text: str) -> list[re.Match[str]]:
+    """Return nothing if one of the conditions is invalid."""
     text = _HYPHEN_RANGE.sub(r">=\1 <=", " ".join(text.split()))
     words = _SPACE_AFTER_OPERATOR.sub("", text).replace(",", " ").split()
     conditions = [match for word in words if (match := _CONDITION.fullmatch(word))]
-    if not words or len(conditions) < len(words):
+    return conditions if len(conditions) == len(words) else []
+
+
+def _meets_all_conditions(version: re.Match[str], text: str) -> bool:
+    if not (conditions := _parse_conditions(text)):
         return False
     if version["prerelease"] and not any(condition["prerelease"] for condition in conditions):
         return False

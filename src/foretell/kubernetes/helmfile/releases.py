@@ -333,8 +333,8 @@ class _Translator:
             return GitPath(path)
         if chart.startswith("oci://"):
             url, _, name = chart.rpartition("/")
-            name, _, tag = name.replace("@", ":", 1).partition(":")
-            return RemoteChart(url, name, tag or version)
+            name, *tag = re.split("[:@]", name, maxsplit=1)
+            return RemoteChart(url, name, "".join(tag) or version)
         alias, _, name = chart.partition("/")
         for repository in (*self.state.fields.get_maps("repositories"), *self.repositories):
             if repository.get_str("name") == alias:

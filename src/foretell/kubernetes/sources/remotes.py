@@ -165,7 +165,7 @@ def _normalize_repository(url: Url) -> Url:
 
 
 def to_chart_reference(chart: RemoteChart) -> ChartReference:
-    """Return the chart in the form that `helm pull` takes."""
+    """Return the chart with a parsed URL."""
     url = _require_url(chart.url)
     if url.scheme == "oci":
         return ChartReference(url.add_path(chart.name), "", chart.version)
@@ -174,8 +174,8 @@ def to_chart_reference(chart: RemoteChart) -> ChartReference:
 
 def authorize_chart(
     chart: ChartReference, config: FolderConfig, *, unlisted: bool
-) -> ChartReference:
-    """Return the chart with the URL and credentials from `allowedSources`.
+) -> ChartReference | None:
+    """Return the chart with the URL and credentials from `allowedSources`, or None if unlisted.
 
     Raises NotRenderable if its repository isn't listed there, unless `unlisted` allows that.
     """
@@ -192,7 +192,7 @@ def authorize_chart(
         raise NotRenderable(
             f"a Foretell server pulls chart {name} only if you add {url} to allowedSources"
         )
-    return chart
+    return None
 
 
 def parse_source_url(text: str) -> Url | None:

@@ -9,14 +9,15 @@ from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence, Set
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
+from functools import partial
 from pathlib import Path
 from typing import Any, Generic, TypeVar
 
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentError, AgentRejected, ForetellError, NotRenderable
 from foretell.kubernetes.helm.chart import Chart, read_chart
-from foretell.kubernetes.helm.client import MAX_OUTPUT_BYTES, get_helm, pull_chart
-from foretell.kubernetes.helm.config import ChartReference
+from foretell.kubernetes.helm.client import MAX_OUTPUT_BYTES
+from foretell.kubernetes.helm.config import ChartReference, PulledChart
 from foretell.kubernetes.helm.render import HelmInputs, HelmOutput, HelmRenderer
 from foretell.kubernetes.inputs import InputFinder, Inputs, encode
 from foretell.kubernetes.sources.artifacts import IGNORE_FILE, copy_with_includes
@@ -43,6 +44,7 @@ from foretell.kubernetes.sources.specs import (
     find_includes,
 )
 from foretell.kubernetes.unrendered import describe_fetch_error
+from foretell.model.context import Source
 from foretell.model.digest import digest
 from foretell.model.inventory import COMPARE_ALL, CompareSettings
 from foretell.system.memory_cache import MemoryCache
@@ -56,7 +58,7 @@ MAX_REMOTES = 50
 _MAX_SOURCES = 4000
 _MAX_CACHED_FETCHES = 10_000
 _MAX_CACHED_RENDERS, _MAX_CACHED_RENDER_BYTES = 2000, 16 * 1024**2
-F = TypeVar("F", Path, bytes)
+F = TypeVar("F", Path, bytes, PulledChart)
 S = TypeVar("S", bound=SourceSpec)
 T = TypeVar("T")
 
@@ -141,7 +143,7 @@ class RenderContext:
 
     `unresolved_variables` maps the title of a Flux Kustomization to the variables that must stay
     `${NAME}` in its objects, because the other side can't resolve them. `clusters` are those of
-    Argo CD, or None if they're unknown.
+    Argo CD, or None if they're unknown. `base` is the revision that the plan compares with.
     """
 
     tools: AgentTools
@@ -155,6 +157,7 @@ class RenderContext:
     clusters: Sequence[ArgoCluster] | None = None
     assumes_sources: bool = False
     """Whether other branches and tags of the planned repository are read from `root` too."""
+    base: Source | None = None
     _source_count: int = 0
 
     @property
@@ -262,27 +265,32 @@ class RenderContext:
 
     async def pull(self, reference: ChartReference) -> Path:
         """Return a packed chart. Raises NotRenderable if it can't be fetched."""
-        settings = self.tools.settings
-        chart = authorize_chart(reference, self.config, unlisted=settings.allows_unlisted_sources)
-        binary = await get_helm(self.tools)
-        cache = settings.cache_dir / "charts"
-        return await self.fetch_once(
-            f"a chart from {chart.url.server}",
-            [chart.name, chart.url.user, chart.url.password],
-            lambda: pull_chart(
-                binary, chart, cache, Network.from_settings(settings), self.checkouts.cache_limit
-            ),
+        from foretell.kubernetes.helm.pull.puller import pull_chart  # slow to import
+
+        unlisted = self.tools.settings.allows_unlisted_sources
+        listed = authorize_chart(reference, self.config, unlisted=unlisted)
+        chart = listed or reference
+        pull = partial(
+            pull_chart,
+            self.tools,
+            self.checkouts,
+            chart,
+            self.plan_id,
+            self.base,
+            is_listed=bool(listed),
         )
+        key = [repr(chart), chart.url.user, chart.url.password]
+        return (await self.fetch_once(f"a chart from {chart.url.server}", key, pull)).path
 
     async def _download(self, file: RemoteFile) -> bytes:
-        from foretell.kubernetes.sources.download import download_file  # slow to import
+        from foretell.system.download import Downloader  # slow to import
 
         url = authorize_file(
             file, self.config, unlisted=self.tools.settings.allows_unlisted_sources
         )
-        network = Network.from_settings(self.tools.settings)
+        downloader = Downloader(Network.from_settings(self.tools.settings), MAX_OUTPUT_BYTES)
         name = f"files from {url.server}"
-        return await self.fetch_once(name, [file.url], lambda: download_file(url, network))
+        return await self.fetch_once(name, [file.url], lambda: downloader.read(url))
 
     async def fetch_once(
         self, name: str, key: Sequence[str], fetch: Callable[[], Awaitable[F]]
@@ -291,7 +299,8 @@ class RenderContext:
 
         A failure raises NotRenderable, which makes the result unknown instead of errored: the
         cluster may have access that Foretell lacks. On a Foretell server, a temporary failure
-        raises AgentUnavailable instead, so that the invocation is retried.
+        raises AgentUnavailable instead, so that the invocation is retried. A chart's missing
+        version raises VersionNotFound.
         """
 
         async def try_fetch() -> F | str:

@@ -75,6 +75,7 @@ def make_agent_settings(
         in_pipeline=in_pipeline,
         runs_unconfined_helmfile=trusted and settings.unconfined_helmfile,
         unlisted_sources=settings.unlisted_sources,
+        use_proxy=settings.use_proxy,
         declared={
             model: model(**{name: values[name] for name in model.model_fields if name in values})
             for model in load_agent_settings_models()

@@ -205,6 +205,9 @@ class AccessSettings(_SettingsGroup):
     unlisted_sources: bool | None = None
     """Whether to fetch charts and pinned bases that `allowedSources` doesn't list. Default: `false`
     on a server, otherwise `true`."""
+    use_proxy: bool = False
+    """Whether a server or `--comment` fetches charts and repositories through `HTTPS_PROXY`. Other
+    commands always do."""
 
 
 class ProgramSettings(_SettingsGroup):

@@ -14,8 +14,8 @@ import pytest
 from foretell.errors import AgentRejected, AgentUnavailable
 from foretell.kubernetes.helm.agent import HelmAgent
 from foretell.kubernetes.helm.chart import Chart, add_dependencies, read_chart
-from foretell.kubernetes.helm.client import HelmBinary, pull_chart
-from foretell.kubernetes.helm.config import ChartReference, HelmConfig
+from foretell.kubernetes.helm.client import HelmBinary
+from foretell.kubernetes.helm.config import HelmConfig
 from foretell.kubernetes.helm.render import (
     HelmInputs,
     HelmRenderer,
@@ -28,8 +28,9 @@ from foretell.system.network import UNRESTRICTED
 from foretell.system.settings import make_settings
 from foretell.system.sources import Sources
 from foretell.testing.agents import agent_tools, make_context, make_side
-from foretell.text.urls import parse_url
+from tests.integration.kubernetes.helm.test_pull import Server, server
 
+__all__ = ["server"]
 REPOSITORY = "https://charts.example.test"
 
 
@@ -137,46 +138,6 @@ async def test_values_are_passed_to_helm_without_a_file(tmp_path: Path) -> None:
     )
     rendered = await HelmRenderer().render(HelmBinary(helm, "v3"), inputs)
     assert json.loads(rendered.text) == values
-
-
-async def test_the_error_of_a_pull_has_only_the_reason(tmp_path: Path) -> None:
-    helm = tmp_path / "helm"
-    helm.write_text(
-        """#!/bin/sh
-echo 'Hang tight while we grab the latest from your chart repositories...'
-echo '...Unable to get an update from the "r" chart repository (https://charts.example.test):'
-echo '	the server sleeps: r/web at https://host/docker/web, https://host/r/web'
-exit 1
-"""
-    )
-    helm.chmod(0o755)
-    reference = ChartReference(parse_url("https://charts.example.test"), "web", "1.0.0")
-    with pytest.raises(AgentUnavailable) as caught:
-        await pull_chart(HelmBinary(helm, "3.18.6"), reference, tmp_path / "cache", UNRESTRICTED)
-    assert caught.value.message == (
-        "helm could not pull chart web 1.0.0 of https://charts.example.test: the server sleeps"
-        ": web at https://host/docker/web, https://host/r/web"
-    )
-
-
-@pytest.mark.parametrize(
-    ("reason", "error"),
-    [
-        ("dial tcp 10.0.0.5:40123: connection refused", AgentUnavailable),
-        ("failed to fetch https://host/web-1.404.0.tgz : 502 Bad Gateway", AgentUnavailable),
-        ("failed to fetch https://host/index.yaml : 403 Forbidden", AgentRejected),
-        ("response status code 401: log in", AgentRejected),
-    ],
-)
-async def test_only_the_http_status_makes_a_failed_pull_permanent(
-    tmp_path: Path, reason: str, error: type[Exception]
-) -> None:
-    helm = tmp_path / "helm"
-    helm.write_text(f"#!/bin/sh\necho '{reason}' >&2\nexit 1\n")
-    helm.chmod(0o755)
-    reference = ChartReference(parse_url("https://charts.example.test"), "web", "1.0.0")
-    with pytest.raises(error):
-        await pull_chart(HelmBinary(helm, "3.18.6"), reference, tmp_path / "cache", UNRESTRICTED)
 
 
 async def test_a_relative_repository_is_refused_with_a_hint(tmp_path: Path) -> None:
@@ -301,9 +262,6 @@ async def test_credentials_are_passed_to_helm_without_a_file_on_the_disk(tmp_pat
     )
     helm.chmod(0o755)
     program = HelmBinary(helm, "4.0.0")
-    reference = ChartReference(parse_url("https://me:canary@charts.example.test"), "web", "")
-    with pytest.raises(AgentUnavailable, match="in memory"):
-        await pull_chart(program, reference, tmp_path / "cache", UNRESTRICTED)
     config = HelmConfig(chart="web", kubeconfig="users: [{user: {token: canary}}]")
     with pytest.raises(AgentUnavailable, match="in memory"):
         await read_live_release(program, "web", config, UNRESTRICTED)
@@ -336,20 +294,18 @@ def test_local_dependencies_are_counted_before_they_are_copied(
     [(True, 2, AgentUnavailable), (True, 3, AgentRejected), (False, 3, AgentUnavailable)],
 )
 async def test_a_local_plan_gives_up_after_three_attempts(
-    tmp_path: Path, is_local: bool, attempt: int, error: type[Exception]
+    tmp_path: Path, server: Server, is_local: bool, attempt: int, error: type[Exception]
 ) -> None:
     helm = tmp_path / "helm"
-    helm.write_text(
-        '#!/bin/sh\n[ "$1" = version ] && exec echo v4.0.0\n'
-        "echo 'x509: certificate signed by unknown authority'\nexit 1\n"
-    )
+    helm.write_text("#!/bin/sh\necho v4.0.0")
+    server.pages["/index.yaml"] = 503, {"Retry-After": "0"}, b""
     helm.chmod(0o755)
-    side = make_side({"chart": "web", "repoURL": "https://127.0.0.1:1"})
+    side = make_side({"chart": "web", "repoURL": server.url})
     context = replace(make_context("helm", current=None, proposed=side), attempt=attempt)
     settings = make_settings(helm=helm, cache_dir=tmp_path / "cache", private_hosts=("127.0.0.1",))
     async with agent_tools(settings) as tools:
         agent = HelmAgent(replace(tools, settings=replace(tools.settings, trusted=is_local)))
-        with pytest.raises(error, match="unknown authority"):
+        with pytest.raises(error, match="status 503"):
             await agent.plan(context, None)
 
 

@@ -1,0 +1,1 @@
+"""Download charts and OCI artifacts (ADR 42). Start with `puller.py`."""

@@ -1,0 +1,145 @@
+"""Read from an OCI registry.
+
+Sources: the OCI Distribution Specification, and Distribution's "Token Authentication".
+"""
+
+import hashlib
+import re
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from dataclasses import replace
+from urllib.parse import urlencode
+
+from foretell.errors import AgentRejected, AgentUnavailable, InvalidRequest
+from foretell.kubernetes.helm.pull.logins import DOCKER_HUB, Login
+from foretell.system.download import Downloader
+from foretell.system.http import Response
+from foretell.text.nested import find_strings, get_field, get_maps
+from foretell.text.urls import Url, is_secure_url, parse_url
+
+TAG = re.compile(r"\w[\w.-]{0,127}", re.ASCII)
+DIGEST = re.compile(r"sha256:[0-9a-f]{64}")
+_NAME = re.compile(r"(?:/\w[\w.-]*+)++", re.ASCII)
+_MANIFEST_TYPES = (
+    "application/vnd.oci.image.manifest.v1+json, application/vnd.oci.image.index.v1+json, "
+    "application/vnd.docker.distribution.manifest.v2+json"
+)
+_MAX_TAG_PAGES = 100
+
+
+class AccessDenied(AgentRejected):
+    """A server wants a login, or refuses the one that it got."""
+
+
+class OciRepository:
+    """One repository of a registry. `find_login` is called only if the registry asks for one.
+
+    The methods raise AgentUnavailable if a retry may help, and else AgentRejected.
+    """
+
+    def __init__(
+        self, url: Url, downloader: Downloader, find_login: Callable[[], Awaitable[Login | None]]
+    ) -> None:
+        if not _NAME.fullmatch(url.path):
+            raise AgentRejected("expected a URL such as oci://HOST/PATH")
+        host = DOCKER_HUB[0] if url.host in DOCKER_HUB else url.host
+        self._url = Url("https", host, f"/v2{url.path}", url.port)
+        self._scope = f"repository:{url.path[1:]}:pull"
+        self._downloader, self._find_login = downloader, find_login
+
+    async def list_tags(self) -> list[str]:
+        """Return all tags."""
+        tags, query = list[str](), ""
+        for _ in range(_MAX_TAG_PAGES):
+            response = await self._get(f"tags/list{query}")
+            tags += find_strings(get_field(_parse(response), "tags"))
+            if not (link := re.search(r"(\?[^>]*)>", response.headers.get("link", ""))):
+                return tags
+            query = link[1]
+        raise AgentRejected("it has too many tags: name one version")
+
+    async def find_layer(self, reference: str, media_type: str) -> str | None:
+        """Return the digest of a layer, by default the first. None if the tag or digest is missing.
+
+        A registry may also answer with 404 to hide a private repository. That raises an error.
+        """
+        response = await self._get(f"manifests/{reference}", _MANIFEST_TYPES)
+        if response.status == 404:
+            if b"MANIFEST_UNKNOWN" not in response.body:
+                await self.list_tags()
+            return None
+        layers = get_maps(_parse(response), "layers")
+        if DIGEST.fullmatch(reference):
+            verify_digest(response.body, reference)
+        digests = [str(x.get("digest")) for x in layers if media_type in ("", x.get("mediaType"))]
+        if not (digests and DIGEST.fullmatch(digests[0])) or (media_type and len(digests) > 1):
+            raise AgentRejected(f"expected one layer of the type {media_type or 'tar+gzip'}")
+        return digests[0]
+
+    async def read_layer(self, digest: str) -> bytes:
+        """Return the verified content of a layer."""
+        return verify_digest(read_body(await self._get(f"blobs/{digest}")), digest)
+
+    async def _get(self, path: str, accept: str = "*/*") -> Response:
+        try:
+            response = await self._downloader.request(self._url.add_path(path), accept)
+        except (AgentRejected, AgentUnavailable) as error:
+            # As for Docker, a registry on this machine needs no TLS.
+            if not (self._url.is_loopback and "doesn't use TLS" in error.message):
+                raise
+            self._url = replace(self._url, scheme="http")
+            return await self._get(path, accept)
+        if response.status == 401 and (challenge := response.headers.get("www-authenticate")):
+            authorization = await self._authorize(challenge)
+            self._downloader = replace(self._downloader, authorization=authorization)
+            response = await self._downloader.request(self._url.add_path(path), accept)
+        return response
+
+    async def _authorize(self, challenge: str) -> str:
+        """Return the header that answers the registry's challenge."""
+        login = await self._find_login() or Login()
+        if not challenge.lower().startswith("bearer "):
+            return login.authorization
+        fields = dict(re.findall(r'(\w{1,20})="([^"]*+)"', challenge))
+        realm = fields.get("realm", "")
+        if not is_secure_url(realm):
+            raise AgentRejected("the registry's server for tokens has no https URL")
+        query = {"service": fields.get("service", ""), "scope": self._scope}
+        if token := login.identity_token:
+            query |= {
+                "grant_type": "refresh_token",
+                "refresh_token": token,
+                "client_id": "foretell",
+            }
+            downloader = replace(self._downloader, authorization="")
+            response = await downloader.request(parse_url(realm), form=query)
+        else:
+            url = parse_url(f"{realm}{'&' if '?' in realm else '?'}{urlencode(query)}")
+            response = await replace(self._downloader, authorization=login.authorization).request(
+                url
+            )
+        answer = _parse(response)
+        token = str(get_field(answer, "token") or get_field(answer, "access_token") or "")
+        return f"Bearer {token}" if re.fullmatch(r"[!-~]+", token) else ""
+
+
+def read_body(response: Response) -> bytes:
+    """Return the body of a successful response. An error never quotes it."""
+    if response.status != 200:
+        error_type = AccessDenied if response.status in (401, 403, 404) else AgentRejected
+        raise error_type(f"status {response.status}")
+    return response.body
+
+
+def verify_digest(content: bytes, digest: str) -> bytes:
+    """Return the content. Raises AgentRejected unless it has the digest `sha256:…`."""
+    if digest != f"sha256:{hashlib.sha256(content).hexdigest()}":
+        raise AgentRejected("the download doesn't have the digest that the server has published")
+    return content
+
+
+def _parse(response: Response) -> object:
+    read_body(response)
+    with suppress(InvalidRequest):
+        return response.json()
+    raise AgentRejected("the server doesn't answer as a registry does: check the URL")

@@ -1,0 +1,277 @@
+"""Resolve the version of a chart or an OCI artifact, and download it unless it's in the cache."""
+
+import asyncio
+import hashlib
+import os
+import re
+import time
+from collections.abc import Awaitable, Callable, Collection
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from functools import partial
+from pathlib import Path
+from typing import TypeVar
+from urllib.parse import urljoin
+
+from foretell.engine.agent.interface import AgentTools
+from foretell.errors import (
+    AgentError,
+    AgentRejected,
+    AgentUnavailable,
+    InvalidRequest,
+    VersionNotFound,
+)
+from foretell.kubernetes.findings.pods import is_unresolved
+from foretell.kubernetes.helm.chart import CACHE_TTL, MAX_CHART_BYTES, prune_charts
+from foretell.kubernetes.helm.config import ChartReference, PulledChart
+from foretell.kubernetes.helm.pull.index import IndexEntry, read_versions
+from foretell.kubernetes.helm.pull.logins import (
+    Login,
+    find_registry_login,
+    find_repository_login,
+    list_named_sources,
+)
+from foretell.kubernetes.helm.pull.oci import (
+    DIGEST,
+    TAG,
+    AccessDenied,
+    OciRepository,
+    read_body,
+    verify_digest,
+)
+from foretell.kubernetes.helm.version_ranges import EXACT_VERSION, find_newest, is_range
+from foretell.model.context import Source
+from foretell.model.digest import digest
+from foretell.system.cache import CacheLimit
+from foretell.system.download import Downloader
+from foretell.system.network import Network
+from foretell.system.scratch import make_staging_dir
+from foretell.system.sources import Sources
+from foretell.text.urls import parse_url
+
+T = TypeVar("T")
+
+
+async def pull_chart(
+    tools: AgentTools,
+    sources: Sources,
+    reference: ChartReference,
+    plan_id: str,
+    base: Source | None,
+    *,
+    is_listed: bool,
+) -> PulledChart:
+    """Return the archive in the cache. A range is resolved once in a run, or in a server's plan.
+
+    Unless the files are trusted, this machine's logins serve only a repository that `is_listed` in
+    the inventory, or that the revision `base` names.
+
+    Raises VersionNotFound if the server proves that there is no such version, AgentUnavailable if a
+    retry may help, and else AgentRejected.
+    """
+    uses_logins = tools.settings.trusted or is_listed
+    if base and not uses_logins:
+        root = await sources.check_out_source(base)
+        named = await tools.downloads.get_or_create(
+            f"sources {root}", partial(tools.isolation.run, list_named_sources, root)
+        )
+        url = str(reference.url).rstrip("/")
+        uses_logins = url in named or (not reference.chart and url.rpartition("/")[0] in named)
+    return await _Puller(tools, sources.cache_limit, reference, plan_id, uses_logins).pull()
+
+
+@dataclass(frozen=True, slots=True)
+class _Puller:
+    tools: AgentTools
+    cache_limit: CacheLimit
+    reference: ChartReference
+    plan_id: str
+    uses_logins: bool
+
+    async def pull(self) -> PulledChart:
+        prefix = f"cannot pull chart {self.reference.name}"
+        try:
+            return await self._run_once(self._make_key(self.reference.version), self._pull)
+        except AccessDenied as error:
+            raise AgentRejected(f"{prefix}: {error}. {self._advise_login()}") from None
+        except (AgentRejected, AgentUnavailable) as error:
+            raise type(error)(f"{prefix}: {error}") from error
+
+    async def _pull(self) -> PulledChart:
+        reference = self.reference
+        if is_unresolved([reference.url.path, reference.chart, reference.version]):
+            raise AgentRejected("it has a variable that only the cluster knows")
+        # Helm ignores the tag of `TAG@DIGEST`.
+        version = reference.version.rpartition("@")[2]
+        is_exact = bool(EXACT_VERSION.fullmatch(version) or DIGEST.fullmatch(version))
+        if is_exact and (path := await asyncio.to_thread(self._find_cached, version)):
+            return PulledChart(path, reference.describe(reference.version))
+        pull = self._pull_from_repository if reference.chart else self._pull_from_registry
+        path, resolved = await pull(version)
+        if is_exact:
+            await asyncio.to_thread(self._remember, version, path)
+            return PulledChart(path, reference.describe(reference.version))
+        return PulledChart(path, reference.describe(resolved, follows=version or "latest"))
+
+    async def _pull_from_repository(self, version: str) -> tuple[Path, str]:
+        url = self.reference.url
+        login = await self._find_login() or Login()
+        downloader = replace(self._downloader, authorization=login.authorization, tls=login.tls)
+
+        async def read_index() -> bytes:
+            return read_body(await downloader.request(url.add_path("index.yaml")))
+
+        async def read_entries() -> dict[str, IndexEntry]:
+            index = await self._run_once(digest("index", str(url), login.authorization), read_index)
+            return await self.tools.isolation.run(read_versions, index, self.reference.chart)
+
+        key = digest("entries", str(url), login.authorization, self.reference.chart)
+        entries = await self._run_once(key, read_entries)
+        resolved = _choose_version(entries, version)
+        entry = entries[resolved]
+
+        async def download() -> bytes:
+            try:
+                address = parse_url(urljoin(str(url.add_path("")), entry.url).replace(" ", "%20"))
+            except (InvalidRequest, ValueError):
+                raise AgentRejected("the index has no http or https URL for it") from None
+            is_own = address.origin == url.origin
+            client = downloader if is_own else replace(downloader, authorization="")
+            content = read_body(await client.request(address))
+            return verify_digest(content, f"sha256:{entry.sha256}") if entry.sha256 else content
+
+        return await self._download_once(resolved, download), resolved
+
+    async def _pull_from_registry(self, version: str) -> tuple[Path, str]:
+        url, choice = self.reference.url, self.reference.choice
+        repository = OciRepository(url, self._downloader, self._find_login)
+        is_literal = choice.is_tag or not is_range(version or "*")
+        tag = version if choice.is_tag else version.replace("+", "_")  # a tag can't have a `+`
+        if is_literal and not (TAG.fullmatch(tag) or DIGEST.fullmatch(tag)):
+            raise VersionNotFound("expected a version, a range, a tag or a digest")
+        layer = None
+        if is_literal or EXACT_VERSION.fullmatch(version):
+            layer = await repository.find_layer(tag, choice.media_type)
+        if layer is None and not is_literal:
+            tags = await self._run_once(self._make_key("?tags"), repository.list_tags)
+            versions = await self.tools.isolation.run(_map_versions, tags, choice.tag_filter)
+            tag = versions[_choose_version(versions, version)]
+            layer = await repository.find_layer(tag, choice.media_type)
+        if layer is None:
+            raise VersionNotFound("the registry has no such version")
+        path = await self._download_once(f"?{layer}", partial(repository.read_layer, layer))
+        return path, layer[:19] if is_literal else tag.replace("_", "+")
+
+    @property
+    def _downloader(self) -> Downloader:
+        return Downloader(Network.from_settings(self.tools.settings), MAX_CHART_BYTES)
+
+    async def _run_once(self, key: str, create: Callable[[], Awaitable[T]]) -> T:
+        """Share a result within a run, also an error. A server retries a temporary one."""
+        is_local = self.tools.settings.is_local
+
+        async def try_create() -> T | AgentError:
+            try:
+                return await create()
+            except AgentError as error:
+                if isinstance(error, AgentUnavailable) and not is_local:
+                    raise
+                return error
+
+        key = digest("pull", "" if is_local else self.plan_id, key)
+        result = await self.tools.downloads.get_or_create(key, try_create)
+        if isinstance(result, AgentError):
+            raise result
+        return result
+
+    # Logins
+
+    async def _find_login(self) -> Login | None:
+        url = self.reference.url
+        if url.user or url.password:
+            return Login(url.user, url.password)
+        if not self.uses_logins:
+            return None
+        if self.reference.chart:
+            return await asyncio.to_thread(find_repository_login, url)
+        return await self._run_once(f"login {url.server}", partial(find_registry_login, url.server))
+
+    def _advise_login(self) -> str:
+        url = self.reference.url
+        if not self.uses_logins:
+            return (
+                "If it's private, add its repository to allowedSources in the target branch: a "
+                "login serves only what that branch names"
+            )
+        command = f"repo add NAME {url}" if self.reference.chart else f"registry login {url.server}"
+        return f"Check the URL, or log in with `helm {command} --username USER`"
+
+    # The cache has each archive under its digest, and for each version a file with that digest.
+
+    @property
+    def _cache(self) -> Path:
+        return self.tools.settings.cache_dir / "charts"
+
+    def _make_key(self, version: str) -> str:
+        """Return a key that differs with the access, so that nobody gets what another may pull."""
+        url = self.reference.url
+        access = url.user, url.password, self.uses_logins
+        source = str(url), self.reference.chart, repr(self.reference.choice)
+        return digest("chart", source, version, access).partition(":")[2]
+
+    async def _download_once(self, version: str, download: Callable[[], Awaitable[bytes]]) -> Path:
+        if path := await asyncio.to_thread(self._find_cached, version):
+            return path
+        content = await download()
+        await self.cache_limit.evict_if_full()
+        return await asyncio.to_thread(self._store, version, content)
+
+    def _find_cached(self, version: str) -> Path | None:
+        """Return a version's archive if it's intact. After a week, the server is asked again."""
+        pointer = self._cache / self._make_key(version)
+        with suppress(OSError, ValueError):
+            if time.time() - pointer.stat().st_mtime < CACHE_TTL.total_seconds():
+                path = self._cache / pointer.read_text()
+                if path.name == _name_archive(path.read_bytes()):
+                    os.utime(path)
+                    return path
+        return None
+
+    def _store(self, version: str, content: bytes) -> Path:
+        path = self._cache / _name_archive(content)
+        _write_atomically(path, content)
+        self._remember(version, path)
+        prune_charts(self._cache)
+        return path
+
+    def _remember(self, version: str, path: Path) -> None:
+        _write_atomically(self._cache / self._make_key(version), path.name.encode())
+
+
+def _name_archive(content: bytes) -> str:
+    return f"{hashlib.sha256(content).hexdigest()}.tgz"
+
+
+def _write_atomically(path: Path, content: bytes) -> None:
+    with make_staging_dir(path.parent) as staging_dir:
+        (staging_dir / path.name).write_bytes(content)
+        os.replace(staging_dir / path.name, path)
+
+
+def _map_versions(tags: Collection[str], tag_filter: str) -> dict[str, str]:
+    """Return the tags that are versions, by version. A filter may take long: use the sandbox."""
+    try:
+        pattern = re.compile(tag_filter)
+    except re.error:
+        raise AgentRejected("Foretell can't read its semverFilter") from None
+    versions = {tag.replace("_", "+"): tag for tag in tags if pattern.search(tag)}
+    return {version: tag for version, tag in versions.items() if EXACT_VERSION.fullmatch(version)}
+
+
+def _choose_version(versions: Collection[str], wanted: str) -> str:
+    """Return the version that Helm chooses. Raises VersionNotFound."""
+    if version := wanted if wanted in versions else find_newest(versions, wanted or "*"):
+        return version
+    newest = find_newest(versions, "*")
+    hint = f". The newest is {newest}" if newest else ""
+    raise VersionNotFound(f"the repository has no such {'version' if versions else 'chart'}{hint}")

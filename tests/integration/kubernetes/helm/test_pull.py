@@ -1,0 +1,304 @@
+"""Downloading charts: versions, the cache, logins and proxies."""
+
+import json
+import ssl
+from base64 import b64encode
+from collections.abc import AsyncIterator, Iterator
+from contextlib import contextmanager
+from dataclasses import replace
+from datetime import timedelta
+from hashlib import sha256
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+from threading import Thread
+from typing import Any
+
+import pytest
+
+from foretell.engine.agent.interface import AgentTools
+from foretell.errors import AgentError, AgentRejected, AgentUnavailable, VersionNotFound
+from foretell.kubernetes.helm.config import ChartReference, OciChoice, PulledChart
+from foretell.kubernetes.helm.pull.index import IndexEntry, read_versions
+from foretell.kubernetes.helm.pull.puller import pull_chart
+from foretell.kubernetes.sources.config import make_config_reader
+from foretell.model.context import Source
+from foretell.model.plan import WorkspaceId
+from foretell.system import download
+from foretell.system.memory_cache import MemoryCache
+from foretell.system.settings import make_settings
+from foretell.system.sources import Sources
+from foretell.testing.agents import agent_tools, make_side
+from foretell.text.urls import Url, parse_url_or_path
+from tests.integration.kubernetes.argocd.test_tls import certificate
+
+__all__ = ["certificate"]
+CANARY = "canary-90d2-secret"
+BASIC = f"Basic {b64encode(f'me:{CANARY}'.encode()).decode()}"
+Answer = tuple[int, dict[str, str], bytes]
+
+
+class Server:
+    """Serves `pages` to those who send `login`. Each of the `faults` answers one request first."""
+
+    def __init__(self, url: str) -> None:
+        self.url, self.login, self.challenge = url, "", "Basic"
+        self.pages: dict[str, bytes | Answer] = {}
+        self.faults: list[int] = []
+        self.requests: list[tuple[str, str]] = []
+
+    def answer(self, path: str, authorization: str) -> Answer:
+        self.requests.append((path, authorization))
+        if self.faults:
+            return self.faults.pop(), {}, b""
+        if self.login not in authorization:
+            return 401, {"WWW-Authenticate": self.challenge}, authorization.encode()
+        page = self.pages.get(path) or self.pages.get(path.partition("?")[0], (404, {}, b""))
+        return (200, {}, page) if isinstance(page, bytes) else page
+
+    def publish(self, *versions: str, address: str = "") -> None:
+        """Add the chart `web` as a repository and as a registry do. An archive is its version."""
+        entries = []
+        for version in versions:
+            content = version.encode()
+            digest = sha256(content).hexdigest()
+            entries.append({"version": version, "urls": [address + version], "digest": digest})
+            layer = {"mediaType": OciChoice().media_type, "digest": f"sha256:{digest}"}
+            manifest = json.dumps({"layers": [layer]}).encode()
+            self.pages[f"/{version}"] = self.pages[f"/v2/team/web/blobs/sha256:{digest}"] = content
+            self.pages[f"/v2/team/web/manifests/{version.replace('+', '_')}"] = manifest
+        tags = [version.replace("+", "_") for version in versions]
+        self.pages["/v2/team/web/tags/list"] = json.dumps({"tags": tags}).encode()
+        self.pages["/index.yaml"] = json.dumps({"entries": {"web": entries}}).encode()
+
+    def name_chart(self, version: str, *, is_oci: bool = False) -> ChartReference:
+        text = f"oci://{self.url.partition('://')[2]}/team/web" if is_oci else self.url
+        url = parse_url_or_path(text)
+        assert isinstance(url, Url)
+        return ChartReference(url, "" if is_oci else "web", version)
+
+
+@contextmanager
+def serve(certificate: Path | None = None) -> Iterator[Server]:
+    class Handler(BaseHTTPRequestHandler):
+        def do_GET(self) -> None:
+            form = self.rfile.read(int(self.headers.get("Content-Length", 0))).decode()
+            status, headers, body = server.answer(
+                self.path, self.headers.get("Authorization", form)
+            )
+            self.send_response(status)
+            for name, value in {**headers, "Content-Length": str(len(body))}.items():
+                self.send_header(name, value)
+            self.end_headers()
+            self.wfile.write(body)
+
+        do_POST = do_GET
+
+        def log_message(self, format: str, *args: object) -> None:
+            """Print nothing."""
+
+    with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as http:
+        if certificate:
+            context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+            context.load_cert_chain(certificate)
+            http.socket = context.wrap_socket(http.socket, server_side=True)
+        server = Server(f"http{'s' if certificate else ''}://127.0.0.1:{http.server_port}")
+        server.publish("1.0.0", "1.2.0+build.7", "1.10.0-rc.1", "2.0.0")
+        thread = Thread(target=http.serve_forever, args=(0.01,))
+        thread.start()
+        try:
+            yield server
+        finally:
+            http.shutdown()
+            thread.join()
+
+
+@pytest.fixture
+def server() -> Iterator[Server]:
+    with serve() as server:
+        yield server
+
+
+@pytest.fixture
+def other() -> Iterator[Server]:
+    with serve() as server:
+        yield server
+
+
+@pytest.fixture
+async def tools(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[AgentTools]:
+    monkeypatch.setenv("HELM_CONFIG_HOME", str(tmp_path))
+    monkeypatch.setenv("DOCKER_CONFIG", str(tmp_path))
+    monkeypatch.setattr(download, "_RETRIES", replace(download._RETRIES, max_delay=timedelta(0)))
+    settings = make_settings(cache_dir=tmp_path / "cache", private_hosts=("127.0.0.1", "a.test"))
+    async with agent_tools(settings, trusted=True) as tools:
+        yield tools
+
+
+def start_run(tools: AgentTools, **settings: Any) -> AgentTools:
+    return replace(tools, downloads=MemoryCache(), settings=replace(tools.settings, **settings))
+
+
+async def pull(tools: AgentTools, chart: ChartReference, base: Path | None = None) -> PulledChart:
+    source = Source(str(base), "") if base else None
+    return await pull_chart(tools, Sources(tools.settings), chart, "plan", source, is_listed=False)
+
+
+def log_in(folder: Path, server: Server) -> None:
+    server.login = BASIC
+    entry = {"name": "team", "url": f"{server.url}/", "username": "me", "password": CANARY}
+    (folder / "repositories.yaml").write_text(f"repositories: [{json.dumps(entry)}]")
+    (folder / "registry").mkdir()
+    auths = {server.url.partition("://")[2]: {"auth": BASIC.split()[1]}}
+    (folder / "registry/config.json").write_text(json.dumps({"auths": auths}, indent="\t"))
+
+
+both_protocols = pytest.mark.parametrize("is_oci", [False, True])
+
+
+@both_protocols
+async def test_a_range_is_resolved_once_in_a_run(tools, server: Server, is_oci: bool) -> None:
+    chart = server.name_chart("^1", is_oci=is_oci)
+    first = await pull(tools, chart)
+    assert (first.version.version, first.version.follows) == ("1.2.0+build.7", "^1")
+    server.publish("1.3.0", "2.0.0")
+    assert await pull(tools, chart) == first
+    await pull(tools, replace(chart, version=">1"))
+    assert sum(path.endswith(("index.yaml", "list")) for path, _ in server.requests) == 1
+    assert (await pull(start_run(tools), chart)).path.read_text() == "1.3.0"
+
+
+@both_protocols
+async def test_a_version_is_downloaded_once_and_verified(tools, server: Server, is_oci) -> None:
+    chart = server.name_chart("1.2.0+build.7", is_oci=is_oci)
+    path = (await pull(tools, chart)).path
+    server.requests.clear()
+    assert (await pull(start_run(tools), chart)).path == path
+    assert server.requests == []
+    path.write_text("damaged")
+    assert (await pull(start_run(tools), chart)).path.read_text() == chart.version
+    server.pages = {key: b"x" if page == b"2.0.0" else page for key, page in server.pages.items()}
+    with pytest.raises(AgentRejected, match="doesn't have the digest"):
+        await pull(tools, replace(chart, version="2.0.0"))
+
+
+@both_protocols
+async def test_only_an_answer_proves_a_version_missing(tools, server: Server, is_oci) -> None:
+    chart = server.name_chart("1.10.0", is_oci=is_oci)
+    with pytest.raises(VersionNotFound, match=r"no such version\. The newest is 2\.0\.0"):
+        await pull(tools, chart)
+    for page in (b"<html>Sign in</html>", (404, {}, b""), (403, {}, b""), (503, {}, b"")):
+        server.pages = dict.fromkeys(server.pages, page)
+        with pytest.raises(AgentError) as caught:
+            await pull(start_run(tools), chart)
+        assert not isinstance(caught.value, VersionNotFound)
+
+
+async def test_temporary_errors_are_retried(tools, server: Server) -> None:
+    server.faults = [503, 429]
+    await pull(tools, server.name_chart("1.0.0"))
+    server.faults = [500] * 3
+    with pytest.raises(AgentUnavailable, match="status 500"):
+        await pull(start_run(tools), server.name_chart("2.0.0"))
+
+
+@both_protocols
+async def test_the_logins_and_the_ca_of_helm_apply(
+    tools, certificate: Path, tmp_path: Path, monkeypatch, is_oci: bool
+) -> None:
+    with serve(certificate) as server:
+        chart, server.login = server.name_chart("1.0.0", is_oci=is_oci), BASIC
+        with pytest.raises(AgentRejected, match="certificate is not trusted"):
+            await pull(tools, chart)
+        monkeypatch.setenv("SSL_CERT_FILE", str(certificate))
+        with pytest.raises(AgentRejected, match=r"status 401\. .* log in with `helm re"):
+            await pull(start_run(tools), chart)
+        log_in(tmp_path, server)
+        await pull(start_run(tools), chart)
+        server.login = "another"
+        with pytest.raises(AgentRejected) as caught:
+            await pull(start_run(tools), replace(chart, version="2.0.0"))
+    assert BASIC[6:] not in caught.value.message
+
+
+@pytest.mark.parametrize("user", ["me", "<token>"])
+async def test_a_credential_helper_gets_a_token(
+    tools, server: Server, other: Server, tmp_path: Path, monkeypatch, user: str
+) -> None:
+    helper = tmp_path / "docker-credential-test"
+    answer = json.dumps({"Username": user, "Secret": CANARY})
+    helper.write_text(f"#!/bin/sh\n/bin/cat > {tmp_path}/asked\necho '{answer}'")
+    helper.chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path))
+    (tmp_path / "config.json").write_text('{"credsStore": "test"}')
+    await pull(tools, server.name_chart("1.0.0", is_oci=True))
+    assert not (tmp_path / "asked").exists()
+    server.login, server.challenge = "Bearer short", f'Bearer realm="{other.url}/t",service="s"'
+    other.login = BASIC if user == "me" else f"refresh_token={CANARY}"
+    other.pages["/t"] = b'{"access_token": "short"}'
+    await pull(tools, server.name_chart("2.0.0", is_oci=True))
+    assert server.url.endswith((tmp_path / "asked").read_text())
+
+
+async def test_a_login_goes_only_to_its_own_server(
+    tools, server: Server, other: Server, tmp_path: Path
+) -> None:
+    log_in(tmp_path, server)
+    server.pages["/1.0.0"] = 302, {"Location": f"{other.url}/1.0.0"}, b""
+    await pull(tools, server.name_chart("1.0.0"))
+    server.publish("2.0.0", address=f"{other.url}/")
+    await pull(start_run(tools), server.name_chart("2.0.0"))
+    # The server behind a redirect asks for the registry's login.
+    server.pages["/v2/team/web/manifests/2.0.0"] = 302, {"Location": other.url}, b""
+    other.login, other.challenge = BASIC, f'Bearer realm="{other.url}/t"'
+    with pytest.raises(AgentRejected, match="401"):
+        await pull(tools, server.name_chart("2.0.0", is_oci=True))
+    assert other.requests == [("/1.0.0", ""), ("/2.0.0", ""), ("/", "")]
+
+
+@both_protocols
+async def test_in_a_pipeline_a_login_serves_only_what_the_base_names(
+    tools, server: Server, tmp_path: Path, is_oci: bool
+) -> None:
+    log_in(tmp_path, server)
+    chart, base = server.name_chart("1.0.0", is_oci=is_oci), tmp_path / "base"
+    base.mkdir()
+    await pull(tools, chart)  # not even from the cache
+    server.requests.clear()
+    (base / "README.md").write_text(str(chart.url))
+    (base / "a.yaml").write_text(f"[{chart.url}-2, {{image: {chart.url.server}/team/web}}]")
+    with pytest.raises(AgentRejected, match="a login serves only what that branch names"):
+        await pull(start_run(tools, trusted=False, in_pipeline=True), chart, base)
+    assert {login for _, login in server.requests} == {""}
+    (base / "a.yaml").write_text(f"repoURL: {f'{chart.url.server}/team' if is_oci else chart.url}")
+    await pull(start_run(tools, trusted=False, in_pipeline=True), replace(chart, version="2"), base)
+
+
+async def test_a_pipeline_uses_a_proxy_only_by_a_setting(tools, server: Server, monkeypatch):
+    monkeypatch.setenv("http_proxy", server.url)
+    server.pages |= {f"http://a.test{path}": page for path, page in server.pages.items()}
+    chart = Server("http://a.test").name_chart("1.0.0")
+    await pull(tools, chart)
+    with pytest.raises(AgentUnavailable, match=r"cannot find a\.test"):
+        await pull(start_run(tools, trusted=False), chart)
+    restricted = start_run(tools, trusted=False, use_proxy=True)
+    await pull(restricted, chart)
+    with pytest.raises(AgentRejected, match="not a public server"):
+        await pull(restricted, Server("http://10.0.0.1").name_chart("1.0.0"))
+
+
+async def test_a_listed_source_without_its_secret_is_left_out(tools) -> None:
+    side = make_side({"path": ".", "allowedSources": [{"env": "UNSET"}, "oci://a.test"]})
+    resolved = await make_config_reader("manifests").resolve(side, tools, WorkspaceId("w"))
+    assert resolved.value["allowedSources"] == ["oci://a.test"]
+
+
+@pytest.mark.parametrize(
+    "index",
+    [
+        "entries:\n  db:\n  - {broken\n  web:\n  - version: 1.0.0\n\n    urls: [a]\n  x:\n  - {",
+        "entries:\n    db:\n        - urls: &u [a]\n    web:\n        - {version: 1.0.0, urls: *u}",
+        'entries:\r\n  "web":\r\n  - {version: 1.0.0, urls: [a]}\r\n',
+    ],
+)
+def test_only_the_needed_part_of_an_index_is_parsed(index: str) -> None:
+    assert read_versions(index.encode(), "web") == {"1.0.0": IndexEntry("a", "")}
