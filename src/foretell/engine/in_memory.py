@@ -298,6 +298,7 @@ class _PlanRun:
             changed_files=done.changed_files,
             uses=done.uses,
             lacks_only_owners=done.lacks_only_owners,
+            remotes=done.remotes,
             verdicts=verdicts,
             results=self._record_results(invocation, done),
         )

@@ -40,7 +40,15 @@ from foretell.model.context import DispatchContext, Side
 from foretell.model.digest import Key, derive_key_with_id, digest
 from foretell.model.inventory import CompareSettings
 from foretell.model.plan import InvocationId, JsonObject
-from foretell.model.result import Done, Kind, KindResult, Outcome, SourceUse, join_notes
+from foretell.model.result import (
+    Done,
+    Kind,
+    KindResult,
+    Outcome,
+    RemoteChange,
+    SourceUse,
+    join_notes,
+)
 from foretell.secrets.masking import Secrets
 from foretell.secrets.names import get_name_patterns
 from foretell.system.clock import PhaseTimer
@@ -339,6 +347,7 @@ class TargetDiff:
     is_input_complete: bool | None = None
     uses: tuple[SourceUse, ...] = ()
     lacks_only_owners: bool = False
+    remotes: tuple[RemoteChange, ...] = ()
 
     def to_outcome(self) -> Done:
         """Return the diff as the outcome of an agent."""
@@ -352,6 +361,7 @@ class TargetDiff:
             is_input_complete=self.is_input_complete,
             uses=self.uses,
             lacks_only_owners=self.lacks_only_owners,
+            remotes=self.remotes,
         )
 
 

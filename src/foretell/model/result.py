@@ -4,7 +4,7 @@
 """
 
 import re
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence, Set
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from enum import StrEnum
@@ -348,6 +348,32 @@ class RemoteVersion:
     version: str
     follows: str = ""
 
+    def describe(self) -> str:
+        """Return the note for one that can move, such as `web ^1.0 resolves to 1.2.3`."""
+        return f"{self.url.rpartition('/')[2]} {self.follows} resolves to {self.version}"
+
+
+@dataclass(frozen=True, slots=True)
+class RemoteChange:
+    """A version that only the proposed side fetches. `before` has the same URL."""
+
+    before: RemoteVersion | None
+    after: RemoteVersion
+
+
+def compare_remotes(
+    current: Set[RemoteVersion], proposed: Set[RemoteVersion]
+) -> tuple[list[RemoteChange], list[str]]:
+    """Return what changes in the versions that one owner fetches, and notes on those that move."""
+    replaced = {item.url: item for item in sorted(current - proposed)}
+    changes = [RemoteChange(replaced.get(item.url), item) for item in sorted(proposed - current)]
+    notes = [
+        item.describe() + ("" if item in current else ", but can change after this plan")
+        for item in sorted(proposed)
+        if item.follows
+    ]
+    return changes, notes
+
 
 @dataclass(frozen=True, slots=True)
 class Done:
@@ -368,6 +394,8 @@ class Done:
 
     `uses` say what the owners do with the changed files. `lacks_only_owners` means that the result
     is unknown only because of those with an obstacle.
+
+    `remotes` are the charts and repositories that get another version.
     """
 
     results: tuple[KindResult, ...]
@@ -380,10 +408,13 @@ class Done:
     is_input_complete: bool | None = None
     uses: tuple[SourceUse, ...] = ()
     lacks_only_owners: bool = False
+    remotes: tuple[RemoteChange, ...] = ()
 
     @property
     def is_complete(self) -> bool:
         """Whether rules get all changes, apart from those of the parts."""
+        if any(change.after.follows for change in self.remotes):
+            return False  # the author may publish something else later
         if self.is_input_complete is not None:
             return self.is_input_complete
         return all(result.has_changes is not None for result in self.results)

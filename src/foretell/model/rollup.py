@@ -23,6 +23,7 @@ from foretell.model.result import (
     KindChanges,
     KindResult,
     Phase,
+    RemoteChange,
     ResourceChange,
     SourceUse,
     Status,
@@ -91,7 +92,7 @@ class InvocationState:
 
     `seconds` is the time from its first attempt until the agent finished. It's set only if the
     invocation was loaded from the database. The fields after it are those of `Done`. A server
-    doesn't store the last two.
+    doesn't store the last three.
     """
 
     id: InvocationId
@@ -107,6 +108,7 @@ class InvocationState:
     changed_files: tuple[str, ...] | None = None
     uses: tuple[SourceUse, ...] = field(default=(), compare=False)
     lacks_only_owners: bool = field(default=False, compare=False)
+    remotes: tuple[RemoteChange, ...] = field(default=(), compare=False)
 
     @property
     def deciding_results(self) -> tuple[ResultState, ...]:

@@ -229,23 +229,43 @@ async def test_a_redirect_is_checked(
     assert reason in done.message
 
 
+def release(url: str, version: str, **spec: object) -> Files:
+    source = {"kind": "HelmRepository", "name": "charts"}
+    chart = {"spec": {"chart": "web", "version": version, "sourceRef": source}}
+    text = manifest("HelmRelease", "web", chart=chart, **spec)
+    return {"cluster/web.yaml": text + manifest("HelmRepository", "charts", url=url)}
+
+
 async def test_a_missing_version_fails_and_an_unreachable_one_is_unknown(
     planner: Planner, remote: FakeRemote, archive: Path
 ) -> None:
     publish_chart(remote, archive)
+    placeholder = [{"kind": "Secret", "name": "db", "valuesKey": "a", "targetPath": "a"}]
 
-    def release(version: str, url: str = remote.url) -> Files:
-        source = {"kind": "HelmRepository", "name": "charts"}
-        chart = {"spec": {"chart": "web", "version": version, "sourceRef": source}}
-        values = [{"kind": "Secret", "name": "db", "valuesKey": "a", "targetPath": "a"}]
-        text = manifest("HelmRelease", "web", chart=chart, valuesFrom=values)
-        return {"cluster/web.yaml": text + manifest("HelmRepository", "charts", url=url)}
-
-    async def plan(*edit: str) -> Done:
-        return await trust(planner).commit(release("1.2.3"), release(*edit))
+    async def plan(version: str, url: str = remote.url) -> Done:
+        edits = release(url, version, valuesFrom=placeholder)
+        return await trust(planner).commit(release(remote.url, "1.2.3"), edits)
 
     missing = await plan("1.10.0")
     assert "no such version. The newest is 1.2.3" in missing.failure
     assert "may be deleted" not in missing.message
     down = await plan("1.10.0", "http://127.0.0.1:9")
     assert (down.failure, down.is_complete) == ("", False)
+
+
+async def test_a_range_is_shown_and_a_new_one_is_incomplete_input(
+    planner: Planner, remote: FakeRemote, archive: Path
+) -> None:
+    publish_chart(remote, archive)
+    ranged = release(remote.url, "^1")
+    kept = await trust(planner).commit(ranged, release(remote.url, "^1", values={"a": "b"}))
+    assert (kept.message, kept.is_complete) == ("web ^1 resolves to 1.2.3", True)
+    dependency = f"\ndependencies: [{{name: web, repository: '{remote.url}', version: %s}}]"
+    chart = "apiVersion: v2\nname: shop\nversion: 1.0.0" + dependency
+    wrappers = [{"shop/Chart.yaml": chart % version} for version in ("1.2.3", "^1")]
+    for new in (
+        await trust(planner).commit(release(remote.url, "1.2.3"), ranged),
+        await trust(planner).commit(wrappers[0], wrappers[1], HelmAgent, chart="shop"),
+    ):
+        assert "web ^1 resolves to 1.2.3, but can change" in new.message
+        assert not new.is_complete

@@ -55,7 +55,7 @@ from foretell.kubernetes.sources.specs import (
 from foretell.kubernetes.unrendered import ChangedInputs, diff_inputs
 from foretell.model.context import DispatchContext
 from foretell.model.digest import digest
-from foretell.model.result import UNRENDERED, KindResult, Unmasked
+from foretell.model.result import UNRENDERED, KindResult, RemoteChange, Unmasked, compare_remotes
 from foretell.secrets.masking import Secrets
 from foretell.secrets.names import get_name_patterns
 from foretell.system.api_server import ApiServers
@@ -155,6 +155,18 @@ class _Trees:
             changes and gap.file not in changes.paths and is_on_both_sides and before == after
         )
 
+    def compare_remotes(self, row: Row) -> tuple[tuple[RemoteChange, ...], Iterable[str]]:
+        """Return what changes in the versions that the row's sources fetch, and the notes."""
+        before, after = (
+            side.tree.remotes if side else {} for side in (self.current, self.proposed)
+        )
+        pairs = [
+            compare_remotes(before.get(title, frozenset()), after[title])
+            for title in sorted(after.keys() & row.titles)
+        ]
+        changes = tuple(change for changes, _ in pairs for change in changes)
+        return changes, dict.fromkeys(note for _, notes in pairs for note in notes)
+
     def list_changed_files(self, row: Row) -> tuple[str, ...] | None:
         """Return the changed files that the row's sources read, or None if that isn't tracked."""
         files = self.sides[-1].tree.changed_files
@@ -203,8 +215,11 @@ class RowComparer:
                 diff = TargetDiff((KindResult(UNRENDERED, "", "", None),), failure=error.message)
             mask_row = Secrets(get_name_patterns(self.context.compare), secrets).mask_text
             uses = list(list_uses(sides, latest.config, row, mask_row))
+            remotes, notes = trees.compare_remotes(row)
             diffs[row.name] = replace(
                 diff,
+                warnings=(*diff.warnings, *map(mask_row, notes)),
+                remotes=remotes,
                 changed_files=trees.list_changed_files(row),
                 uses=tuple(uses),
                 lacks_only_owners=not diff.failure and lacks_only_owners(sides, row, uses),

@@ -32,6 +32,7 @@ from foretell.kubernetes.sources.specs import (
     SourceSpec,
 )
 from foretell.model.digest import digest
+from foretell.model.result import RemoteVersion
 
 _BATCH_SIZE = 8
 """How many Flux or Argo CD objects have their sources rendered at the same time."""
@@ -79,6 +80,8 @@ class ObjectTree:
     """The chart of one node's Helm release."""
     deleted_scopes: Mapping[str, tuple[DeletedScope, ...]] = field(default_factory=dict)
     notes: set[str] = field(default_factory=set)
+    remotes: dict[str, frozenset[RemoteVersion]] = field(default_factory=dict)
+    """What the sources of each owner have fetched."""
     unchanged_owners: frozenset[str] = frozenset()
     unaffected_owners: Set[str] = frozenset()
     """Like `unchanged_owners`, but also with `--all`."""
@@ -95,6 +98,8 @@ class ObjectTree:
         self.variable_sources |= other.variable_sources
         self.placeholder_charts |= other.placeholder_charts
         self.notes |= other.notes
+        for title, remotes in other.remotes.items():
+            self.remotes[title] = remotes.union(self.remotes.get(title, ()))
 
     def remove_objects(self, keys: Collection[tuple[str, ...]]) -> None:
         """Remove the objects with these keys from both renders."""
@@ -245,7 +250,8 @@ async def render_spec(
         generators = [(title, name) for name in output.generators]
         notes = set(output.notes)
         tree.remove_objects({item.key for item in objects})  # in Argo CD, the last source wins
-        tree.extend(ObjectTree(objects, second_render, gaps, values, generators, notes=notes))
+        part = ObjectTree(objects, second_render, gaps, values, generators, notes=notes)
+        tree.extend(replace(part, remotes={title: output.remotes}))
         tree.chart = output.chart
         if output.chart and (placeholders := deploy_spec.placeholders):
             inputs = digest("chart", output.chart.templates_digest, output.values)

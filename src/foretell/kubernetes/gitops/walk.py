@@ -179,7 +179,9 @@ class TreeWalk:
             tree.nodes[node.cluster, node.title] = node.without_tree()
             part = None if node.replaced_by else node.tree
             if part and node in silent:
-                tree.extend(replace(part, second_render=part.objects, gaps=[], notes=set()))
+                tree.extend(
+                    replace(part, second_render=part.objects, gaps=[], notes=set(), remotes={})
+                )
             elif part:
                 tree.extend(part)
         return tree

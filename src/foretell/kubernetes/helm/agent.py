@@ -28,9 +28,15 @@ from foretell.kubernetes.diff import collect_secrets
 from foretell.kubernetes.diff.comparison import SCHEME
 from foretell.kubernetes.diff.manifests import RawRender, parse_renders
 from foretell.kubernetes.diff.releases import HELM, Deployer, ReleaseObjects, split_crds_folder
-from foretell.kubernetes.helm.chart import ChartLoader
+from foretell.kubernetes.helm.chart import Chart, ChartLoader
 from foretell.kubernetes.helm.client import get_helm
-from foretell.kubernetes.helm.config import CONFIG, ChartReference, HelmConfig, make_chart_reference
+from foretell.kubernetes.helm.config import (
+    CONFIG,
+    ChartReference,
+    HelmConfig,
+    PulledChart,
+    make_chart_reference,
+)
 from foretell.kubernetes.helm.inputs import find_chart_inputs
 from foretell.kubernetes.helm.live_secrets import (
     has_same_secrets,
@@ -63,7 +69,15 @@ from foretell.kubernetes.unrendered import (
 from foretell.model.context import DispatchContext
 from foretell.model.digest import Key, derive_key_with_id, digest, digest_with_key
 from foretell.model.plan import JsonObject
-from foretell.model.result import UNRENDERED, VALUES, Done, KindResult, Unmasked
+from foretell.model.result import (
+    UNRENDERED,
+    VALUES,
+    Done,
+    KindResult,
+    RemoteVersion,
+    Unmasked,
+    compare_remotes,
+)
 from foretell.secrets.change_notes import annotate_changes
 from foretell.secrets.masking import MASK, Secrets
 from foretell.secrets.names import SecretNames, get_name_patterns
@@ -99,6 +113,7 @@ class ChartRender(Manifests):
     placeholders: Mapping[str, MaskedSecret] = field(default_factory=dict, repr=False)
     """The secret for each placeholder in the render."""
     deployer: Deployer = HELM
+    remotes: frozenset[RemoteVersion] = frozenset()
 
 
 @dataclass(frozen=True, slots=True)
@@ -243,15 +258,8 @@ class HelmAgent(ManifestAgent[HelmConfig]):
         chart_key = digest(
             "helm-chart", plan_id, config.chart, config.repo_url, config.revision, planned_commit
         )
-        loader = ChartLoader(
-            sources=self.sources,
-            cache=self._cache_dir / "charts",
-            pull=partial(self._pull_chart, side),
-            isolation=self.tools.isolation,
-            pulls_dependencies=self.tools.settings.allows_unlisted_sources,
-        )
-        chart, binary = await asyncio.gather(
-            self.tools.cache.get_or_create(chart_key, lambda: loader.find(config, source, plan_id)),
+        (chart, remotes), binary = await asyncio.gather(
+            self.tools.cache.get_or_create(chart_key, partial(self._load_chart, side)),
             get_helm(self.tools),
         )
         values_files = [
@@ -285,7 +293,29 @@ class HelmAgent(ManifestAgent[HelmConfig]):
             placeholders=side.placeholders,
             values=inputs.computed_values,
             deployer=replace(HELM, is_server_side=not binary.is_version_3),
+            remotes=remotes,
         )
+
+    async def _load_chart(
+        self, side: ConfiguredSide[HelmConfig]
+    ) -> tuple[Chart, frozenset[RemoteVersion]]:
+        """Return the chart, and the versions that were pulled for it."""
+        versions = set()
+
+        async def pull(reference: ChartReference) -> Path:
+            pulled = await self._pull_chart(side, reference)
+            versions.add(pulled.version)
+            return pulled.path
+
+        loader = ChartLoader(
+            sources=self.sources,
+            cache=self._cache_dir / "charts",
+            pull=pull,
+            isolation=self.tools.isolation,
+            pulls_dependencies=self.tools.settings.allows_unlisted_sources,
+        )
+        chart = await loader.find(side.config, side.raw.source, side.context.plan_id)
+        return chart, frozenset(versions)
 
     def reads_live_state(self, config: JsonObject) -> bool:
         """Return whether the config has a kubeconfig."""
@@ -412,9 +442,14 @@ class HelmAgent(ManifestAgent[HelmConfig]):
         notes = dict.fromkeys(note for side in (current, proposed) if side for note in side.notes)
         warnings += map(Secrets(values=placeholders).mask_text, notes)
         warnings += _list_chart_warnings(current, proposed, context)
+        versions = (side.remotes if side else frozenset() for side in (current, proposed))
+        remotes, remote_notes = compare_remotes(*versions)
         is_partial = changes_an_owner(results[0]) or _starts_to_read_cluster(current, proposed)
         return TargetDiff(
-            results, tuple(warnings), is_input_complete=is_complete and not is_partial
+            results,
+            (*warnings, *remote_notes),
+            is_input_complete=is_complete and not is_partial,
+            remotes=tuple(remotes),
         )
 
     async def _render_with_alternate_placeholders(
@@ -476,14 +511,14 @@ class HelmAgent(ManifestAgent[HelmConfig]):
 
     async def _pull_chart(
         self, side: ConfiguredSide[HelmConfig], reference: ChartReference
-    ) -> Path:
+    ) -> PulledChart:
         from foretell.kubernetes.helm.pull.puller import pull_chart  # slow to import
 
         context, url = side.context, reference.url
         # A pull request can change the name of the chart, so the base decides if there is one.
         is_listed = not context.base and reference == make_chart_reference(side.config)
         try:
-            pulled = await pull_chart(
+            return await pull_chart(
                 self.tools,
                 self.sources,
                 reference,
@@ -497,7 +532,6 @@ class HelmAgent(ManifestAgent[HelmConfig]):
             name, is_local = f"a chart from {url.server}", self.tools.settings.is_local
             message = describe_fetch_error(error, name, is_local=is_local)
             raise AgentRejected(message, reason=_NOT_PULLED) from None
-        return pulled.path
 
 
 def _have_same_error(sides: Sequence[_SideOfRevision]) -> bool:

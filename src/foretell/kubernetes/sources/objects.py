@@ -9,6 +9,7 @@ from foretell.kubernetes.diff.manifests import RawRender, parse_renders
 from foretell.kubernetes.diff.releases import ChartVersion
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.specs import Placeholder, RenderGap
+from foretell.model.result import RemoteVersion
 from foretell.text.yaml import dump
 
 
@@ -51,6 +52,7 @@ class RenderResult:
     name_affixes: tuple[str, ...] = ()
     notes: tuple[str, ...] = ()
     chart: ChartVersion | None = None
+    remotes: frozenset[RemoteVersion] = frozenset()
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,9 +10,12 @@ from foretell.errors import InvalidRequest, NotRenderable
 from foretell.kubernetes.helm.config import ChartReference
 from foretell.kubernetes.sources.config import FolderConfig
 from foretell.kubernetes.sources.specs import GitPath, RemoteChart, RemoteFile
+from foretell.model.result import RemoteVersion
 from foretell.text.urls import HTTP_SCHEMES, Url, parse_url_or_path, to_git_syntax
 
-_PINNED = re.compile(r"[0-9a-f]{7,64}|v?\d+\.\d+\.\d[\w.+-]*|refs/tags/[\w./+-]+")
+_PINNED = re.compile(
+    r"[0-9a-f]{7,64}|(?:[\w./-]{1,100}[-/]v|v)?\d+\.\d+\.\d[\w.+-]*|refs/tags/[\w./+-]+"
+)
 _NAME = r"\w[\w.-]*"
 _REMOTE = re.compile(r"(?i)[\w+:]+://|git::|[\w-]+@[^/]+:|github\.com[:/]")
 _INVALID_IN_QUERY = re.compile(r";|%(?![0-9a-fA-F]{2})")
@@ -70,17 +73,27 @@ def is_pinned(revision: str) -> bool:
     return bool(_PINNED.fullmatch(revision))
 
 
-def _looks_pinned(source: Remote) -> bool:
-    """Guess from the revision or URL whether the source is pinned to a commit or a tag."""
+def _find_pin(source: Remote) -> str:
+    """Return the commit or tag that the source is pinned to, or "". This is a guess."""
     if isinstance(source, GitPath):
-        return is_pinned(source.revision)
+        return source.revision if is_pinned(source.revision) else ""
     segments = _require_url(source.url).path.split("/")[:-1]
-    return _BRANCH_SEGMENTS.isdisjoint(segments) and any(map(_PINNED.fullmatch, segments))
+    pins = filter(_PINNED.fullmatch, segments if _BRANCH_SEGMENTS.isdisjoint(segments) else ())
+    return next(pins, "")
+
+
+def describe_remote(source: Remote, resolved: str) -> RemoteVersion:
+    """Return the version of a fetched source. `resolved` counts if it isn't pinned."""
+    url = str(_require_url(source.url))
+    if pin := _find_pin(source):
+        return RemoteVersion(url.replace(pin, "") if isinstance(source, RemoteFile) else url, pin)
+    revision = source.revision if isinstance(source, GitPath) else ""
+    return RemoteVersion(url, resolved, follows=revision or "(latest)")
 
 
 def authorize_file(file: RemoteFile, config: FolderConfig, *, unlisted: bool) -> Url:
     """Return the URL to download. Raises NotRenderable if the config doesn't allow it."""
-    if file.url not in config.allowed_sources and not (unlisted and _looks_pinned(file)):
+    if file.url not in config.allowed_sources and not (unlisted and _find_pin(file)):
         raise NotRenderable(f"it uses {file.url}. To download that, add it to allowedSources")
     return _require_url(file.url)
 
@@ -99,7 +112,7 @@ def choose_repository(location: GitPath, config: FolderConfig, *, unlisted: bool
     if any(is_same_repository(url, candidate) for candidate in planned_repo_urls):
         if not is_other_revision(location, config):
             return None
-        if _looks_pinned(location):
+        if _find_pin(location):
             return to_git_syntax(planned_repo_urls[0])
         raise NotRenderable(
             f"it tracks {location.revision}. If you merge into that branch, set `branch` in the "
@@ -108,7 +121,7 @@ def choose_repository(location: GitPath, config: FolderConfig, *, unlisted: bool
     for candidate in config.allowed_sources:
         if is_same_repository(url, candidate):
             return to_git_syntax(candidate)
-    if unlisted and _looks_pinned(location):
+    if unlisted and _find_pin(location):
         return to_git_syntax(location.url)
     raise NotRenderable(
         f"its files are in {url}. If that is the repository being planned, add the URL to "

@@ -6,10 +6,12 @@ import posixpath
 import re
 import tempfile
 from abc import ABC, abstractmethod
-from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence, Set
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence, Set
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
+from hashlib import sha256
+from itertools import count
 from pathlib import Path
 from typing import Any, Generic, TypeVar
 
@@ -29,6 +31,7 @@ from foretell.kubernetes.sources.remotes import (
     authorize_chart,
     authorize_file,
     choose_repository,
+    describe_remote,
     is_other_revision,
     to_chart_reference,
 )
@@ -47,6 +50,7 @@ from foretell.kubernetes.unrendered import describe_fetch_error
 from foretell.model.context import Source
 from foretell.model.digest import digest
 from foretell.model.inventory import COMPARE_ALL, CompareSettings
+from foretell.model.result import RemoteVersion
 from foretell.system.memory_cache import MemoryCache
 from foretell.system.network import Network
 from foretell.system.reads import Reads
@@ -158,7 +162,8 @@ class RenderContext:
     assumes_sources: bool = False
     """Whether other branches and tags of the planned repository are read from `root` too."""
     base: Source | None = None
-    _source_count: int = 0
+    _fetched: set[RemoteVersion] = field(default_factory=set)
+    _source_numbers: Iterator[int] = field(default_factory=count)
 
     @property
     def settings_key(self) -> str:
@@ -170,16 +175,22 @@ class RenderContext:
 
         Raises NotRenderable if it's unsupported, or another ForetellError if it's invalid.
         """
-        self._source_count += 1
-        if self._source_count > _MAX_SOURCES:
+        if next(self._source_numbers) >= _MAX_SOURCES:
             raise AgentRejected(
                 f"cannot render more than {_MAX_SOURCES:,} folders and charts: "
                 "plan a smaller folder"
             )
         inputs = self.plan_id, self.settings_key, encode((str(self.root), self.compare, source))
-        return await self.shared_state.renders.get_or_create(
-            digest("source", *inputs), lambda: self._render(source)
-        )
+
+        async def render_and_record() -> RenderResult:
+            own = replace(self, _fetched=set())
+            output = await own._render(source)
+            return replace(output, remotes=frozenset(own._fetched))
+
+        renders = self.shared_state.renders
+        output = await renders.get_or_create(digest("source", *inputs), render_and_record)
+        self._fetched.update(output.remotes)  # for the source that contains this one
+        return output
 
     async def _render(self, source: SourceSpec) -> RenderResult:
         if isinstance(source, Folder | Release) and (location := find_includes(source)):
@@ -261,7 +272,9 @@ class RenderContext:
             )
             return tree.root
 
-        return await self.fetch_once(str(parse_url_or_path(url)), [url, revision], fetch)
+        root = await self.fetch_once(str(parse_url_or_path(url)), [url, revision], fetch)
+        self._fetched.add(describe_remote(location, root.name[:7]))
+        return root
 
     async def pull(self, reference: ChartReference) -> Path:
         """Return a packed chart. Raises NotRenderable if it can't be fetched."""
@@ -280,7 +293,9 @@ class RenderContext:
             is_listed=bool(listed),
         )
         key = [repr(chart), chart.url.user, chart.url.password]
-        return (await self.fetch_once(f"a chart from {chart.url.server}", key, pull)).path
+        pulled = await self.fetch_once(f"a chart from {chart.url.server}", key, pull)
+        self._fetched.add(pulled.version)
+        return pulled.path
 
     async def _download(self, file: RemoteFile) -> bytes:
         from foretell.system.download import Downloader  # slow to import
@@ -290,7 +305,9 @@ class RenderContext:
         )
         downloader = Downloader(Network.from_settings(self.tools.settings), MAX_OUTPUT_BYTES)
         name = f"files from {url.server}"
-        return await self.fetch_once(name, [file.url], lambda: downloader.read(url))
+        content = await self.fetch_once(name, [file.url], lambda: downloader.read(url))
+        self._fetched.add(describe_remote(file, f"sha256:{sha256(content).hexdigest()[:12]}"))
+        return content
 
     async def fetch_once(
         self, name: str, key: Sequence[str], fetch: Callable[[], Awaitable[F]]

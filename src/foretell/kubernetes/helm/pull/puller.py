@@ -111,7 +111,7 @@ class _Puller:
         if is_exact:
             await asyncio.to_thread(self._remember, version, path)
             return PulledChart(path, reference.describe(reference.version))
-        return PulledChart(path, reference.describe(resolved, follows=version or "latest"))
+        return PulledChart(path, reference.describe(resolved, follows=version or "(latest)"))
 
     async def _pull_from_repository(self, version: str) -> tuple[Path, str]:
         url = self.reference.url
