@@ -29,6 +29,14 @@ inputs:
     description: A folder with the plans of an earlier job. Terraform doesn't run in this one.
     default: ""
 
+outputs:
+  risk:
+    description: After a plan, blocked, unknown, review, routine or none.
+    value: ${{ steps.foretell.outputs.risk }}
+  commit:
+    description: The head of the pull request that was planned.
+    value: ${{ steps.foretell.outputs.commit }}
+
 runs:
   using: composite
   steps:
@@ -141,7 +149,8 @@ runs:
           exit 1
         }
 
-    - name: Run Foretell
+    - id: foretell
+      name: Run Foretell
       shell: bash
       working-directory: .
       env:

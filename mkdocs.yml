@@ -49,6 +49,7 @@ nav:
           - guides/terraform-cloud.md
       - Tasks:
           - guides/ci.md
+          - guides/updates.md
           - guides/policies.md
           - guides/apply.md
           - guides/diff.md

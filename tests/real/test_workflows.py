@@ -25,6 +25,8 @@ def test_actionlint_accepts_all_workflows(
     for heading in ("GitHub Actions", "Gitea and Forgejo", "Terraform"):
         text = re.sub(r"\S*OWNER/foretell@COMMIT", "./", read_documented_workflow(heading))
         (folder / f"{heading}.yml").write_text(text)
+    merge = (PROJECT / "docs/guides/updates.md").read_text().split("```")[1].removeprefix("yaml")
+    (folder / "merge.yml").write_text(merge.replace("OWNER/foretell@COMMIT", "./"))
     for workflow in PROJECT.glob(".github/workflows/*.yml"):
         (folder / workflow.name).write_text(workflow.read_text())
     process = subprocess.run([real_program("actionlint")], cwd=tmp_path, capture_output=True)

@@ -35,6 +35,16 @@ class Coverage(StrEnum):
     """The file is documentation, source code or CI configuration."""
 
 
+class Risk(StrEnum):
+    """What merging a commit takes, the worst first. docs/guides/updates.md defines each."""
+
+    BLOCKED = "blocked"
+    UNKNOWN = "unknown"
+    REVIEW = "review"
+    ROUTINE = "routine"
+    NONE = "none"
+
+
 @dataclass(frozen=True, slots=True)
 class ChangedFile:
     """A file that differs between the revisions. `path` is relative to the repository's root.
@@ -51,6 +61,8 @@ class ChangedFile:
     charts: tuple[str, ...] = ()
     is_unread: bool = False
     """Whether it isn't covered because no target reads it, not even one that is turned off."""
+    is_only_input: bool = False
+    """Whether it's planned, and isn't also the inventory or the settings of another tool."""
     may_have_objects: bool = False
     """Whether it can hold Kubernetes objects that no rule sees."""
     blocks: bool = False
@@ -75,6 +87,8 @@ class CommitReport:
     inventory_changes: tuple[str, ...] = ()
     base: str = field(default="", compare=False)
     """The commit that a CI job has compared its pull request with."""
+    risk: Risk | None = None
+    """None unless the changed files are known."""
 
     @classmethod
     def from_plan(cls, plan: PlanReport) -> "CommitReport":

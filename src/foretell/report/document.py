@@ -12,7 +12,7 @@ from typing import Annotated, Any, Literal, TypeVar, dataclass_transform
 import msgspec
 
 from foretell.errors import InvalidRequest
-from foretell.model.commit import CommitReport, Coverage
+from foretell.model.commit import CommitReport, Coverage, Risk
 from foretell.model.context import AgentRef
 from foretell.model.finding import Finding
 from foretell.model.impact import describe_change, get_impact
@@ -324,8 +324,8 @@ class PlanDocument(Document, kw_only=True):
     `terraformPlans` lists the unfinished TerraformPlans whose hash matches a result. It's null if
     the server can't read the cluster.
 
-    Only `foretell plan --local` sets `changedFiles` and `questions`. With `--comment`, it sets
-    `inventoryChanges` if there are any.
+    Only `foretell plan --local` sets `changedFiles`, `questions`, and the `risk` of the whole
+    commit. With `--comment`, it sets `inventoryChanges` if there are any.
     """
 
     id: Id
@@ -350,6 +350,7 @@ class PlanDocument(Document, kw_only=True):
     changed_files: tuple[ChangedFileDocument, ...] | msgspec.UnsetType = msgspec.UNSET
     questions: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET
     inventory_changes: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET
+    risk: Risk | msgspec.UnsetType = msgspec.UNSET
 
 
 class PlanEndDocument(Document, kw_only=True):
@@ -467,6 +468,7 @@ def make_commit_documents(report: CommitReport) -> list[PlanDocument]:
                 changed_files=files,
                 questions=report.questions,
                 inventory_changes=report.inventory_changes or msgspec.UNSET,
+                risk=report.risk or msgspec.UNSET,
             )
         )
     return documents

@@ -320,3 +320,11 @@ async def test_a_file_that_is_not_covered_gets_a_comment_and_no_success(github, 
     assert "> - `main.jsonnet` (Jsonnet)" in comment
     [check] = github.list_checks("acme/shop", branches.head)
     assert check.conclusion == "neutral"
+
+
+async def test_the_step_has_the_risk_and_the_commit(github, branches, tmp_path, monkeypatch):
+    monkeypatch.setenv("GITHUB_OUTPUT", str(tmp_path / "outputs"))
+    await run_plan()
+    await run_plan("-d", "web")
+    lines = [f"risk={risk}\ncommit={branches.head}\n" for risk in ("blocked", "unknown")]
+    assert (tmp_path / "outputs").read_text() == "".join(lines)

@@ -1,5 +1,6 @@
 """Remote bases, remote files and OCI charts, and what a plan says if it can't fetch them."""
 
+import json
 import os
 from base64 import b64encode
 from collections.abc import Iterator
@@ -10,11 +11,14 @@ from threading import Lock
 
 import pytest
 
+from foretell.cli.plan.local import LocalPlanOptions, plan_locally
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentRejected
 from foretell.kubernetes.helm.agent import HelmAgent
 from foretell.model.result import Done
 from foretell.system.memory_cache import MemoryCache
+from foretell.system.settings import make_settings
+from foretell.system.tree import WORKTREE
 from foretell.testing.agents import plan_until_done
 from tests.real.git_server import serve_git
 from tests.real.gitops import (
@@ -269,3 +273,26 @@ async def test_a_range_is_shown_and_a_new_one_is_incomplete_input(
     ):
         assert "web ^1 resolves to 1.2.3, but can change" in new.message
         assert not new.is_complete
+
+
+async def test_the_risk_has_the_versions_of_charts_that_no_object_shows(
+    planner: Planner, remote: FakeRemote, archive: Path, real_program, monkeypatch
+) -> None:
+    publish_chart(remote, archive)
+    entries = [{"version": text, "urls": [archive.name]} for text in ("1.2.3", "1.2.4", "2.0.0")]
+    remote.pages["/index.yaml"] = json.dumps({"entries": {"web": entries}}).encode()
+    charts = "helmCharts: [{name: web, repo: '%s', version: '%s'}]"
+    folder = planner.folder / "shop"
+    commit_files(folder, {KUSTOMIZATION: charts % (remote.url, "1.2.3")}, "base")
+    monkeypatch.chdir(folder)
+    programs = {"helm": real_program("helm4"), "kustomize": real_program("kustomize")}
+    settings = make_settings(cache_dir=planner.folder / "c", data_dir=planner.folder, **programs)
+    for url, version, risk in (
+        (remote.url, "1.2.4", "none"),
+        (remote.url, "2.0.0", "review"),
+        (remote.url, "~1.2", "review"),
+        (remote.url.replace("127.0.0.1", "localhost"), "1.2.3", "review"),
+    ):
+        (folder / KUSTOMIZATION).write_text(charts % (url, version))
+        options = LocalPlanOptions(None, "HEAD", WORKTREE, validates=False)
+        assert (await plan_locally(options, lambda *_: None, settings)).risk == risk, version

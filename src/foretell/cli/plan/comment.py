@@ -163,7 +163,7 @@ async def _choose_newest(root: Path, commits: list[str]) -> str:
 async def comment_on_pull_request(
     report: CommitReport, options: LocalPlanOptions, *, passed: bool
 ) -> None:
-    """Write the comment and the check. Raises ForetellError if that fails.
+    """Write the comment, the check and the step's outputs. Raises ForetellError if that fails.
 
     For a pull request from a fork, whose token is read-only, it prints a warning instead.
     """
@@ -180,6 +180,9 @@ async def comment_on_pull_request(
                 raise
             message = f"warning: cannot {write}, because jobs for forks have a read-only token"
     typer.echo(message, err=True)
+    if outputs := os.environ.get("GITHUB_OUTPUT"):
+        with open(outputs, "a") as file:
+            file.write(f"risk={report.risk}\ncommit={client.job.ref.sha}\n")
 
 
 def _prepare_record(

@@ -24,6 +24,7 @@ from foretell.engine.store.rows import PlanInputs
 from foretell.errors import InvalidRequest
 from foretell.gate.assumptions import Assumer, mark_ownerless
 from foretell.gate.change import PlannedChange
+from foretell.gate.risk import assess_risk
 from foretell.model.commit import CommitReport
 from foretell.model.context import Source
 from foretell.model.inventory import Policy
@@ -160,13 +161,14 @@ async def plan_change(
         from foretell.cli.policy.inputs import write_policy_inputs  # slow to import
 
         await write_policy_inputs(plans, options.policy_input_folder)
-    return CommitReport(
+    report = CommitReport(
         display_tag,
         tuple(reports),
         files,
         change.list_open_questions(reports),
         inventory_changes=change.inventory_changes,
     )
+    return replace(report, risk=assess_risk(report, is_whole=not unselected))
 
 
 async def run_plans(

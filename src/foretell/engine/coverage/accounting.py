@@ -149,7 +149,10 @@ class FileAccounting:
             readers += (reader for reader in self._untracked if reader.may_read(path))
         charts = tuple(self._list_new_charts(path))
         if targets := _list_planned_targets(readers):
-            return ChangedFile(path, Coverage.PLANNED, targets, charts=charts)
+            is_only = _fits_readers(input_type, readers) and not self._is_configuration(path)
+            return ChangedFile(
+                path, Coverage.PLANNED, targets, charts=charts, is_only_input=is_only
+            )
         if input_type is None:
             return ChangedFile(path, Coverage.NO_INPUT)
         if not readers and self._belongs_to_skipped_deployment(path, input_type):
@@ -206,6 +209,13 @@ def _list_definitions(inputs: PlanInputs, files: ComparedFiles) -> list[_Definit
         for deployment in inventory.deployments
         if deployment.slug == inputs.deployment.slug
     ]
+
+
+def _fits_readers(input_type: str | None, readers: Sequence[_Reader]) -> bool:
+    """Return whether a file is written for one of its readers. A chart can link to any file."""
+    if input_type in (InputType.TERRAFORM, InputType.TERRAGRUNT):
+        return any(item.agent.invocation.agent.type.startswith("terraform") for item in readers)
+    return input_type not in (None, InputType.COMPOSE, InputType.CUE, InputType.OTHER_TOOL)
 
 
 def _list_planned_targets(readers: Sequence[_Reader]) -> tuple[TargetId, ...]:

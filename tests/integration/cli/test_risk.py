@@ -1,0 +1,106 @@
+"""The risk of a commit, from the command line."""
+
+import json
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+import pytest
+import structlog
+
+from foretell.cli.app import run
+from foretell.gate.risk import _is_image_update
+from tests.ci_jobs import Branches, Edits
+from tests.real.gitops import write_files
+
+DIGEST, OTHER_DIGEST = (f"@sha256:{digit * 64}" for digit in "12")
+INVENTORY = """\
+jobAgents: [{name: manifests, type: manifests}]
+environments: [{name: production}]
+resources: [{identifier: eu-1}]
+deployments: [{name: Web, jobAgentConfig: {path: cluster}}]
+"""
+WEB = f"""\
+apiVersion: apps/v1
+kind: Deployment
+metadata: {{name: web, labels: {{app.kubernetes.io/version: 1.2.3}}}}
+spec:
+  template:
+    metadata: {{annotations: {{checksum/config: {"a" * 64}}}}}
+    spec:
+      nodeSelector: {{agent: 3.0.0}}
+      containers:
+        - {{name: web, image: "web:1.2.3", args: [--agent=web/1.2.3, --peer=10.1.2.3, --min=4.0.0]}}
+        - {{name: log, image: "log:1.5", resources: {{limits: {{cpu: "1.5"}}}}}}
+        - {{name: agent, image: "agent:v3.0.0"}}
+"""
+Assess = Callable[[Edits], str]
+
+
+def edit(*replacements: tuple[str, str]) -> Edits:
+    text = WEB.replace(": 1.2.3", ": 1.2.4").replace(":1.2.3", ":1.2.4")
+    for old, new in replacements:
+        assert old in text
+        text = text.replace(old, new)
+    return {"cluster/web.yaml": text}
+
+
+@pytest.fixture
+def assess(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys) -> Iterator[Assess]:
+    files = {"inventory.yaml": INVENTORY, "cluster/web.yaml": WEB}
+    branches = Branches(tmp_path / "shop", files, {}, {"a": ""})
+    monkeypatch.chdir(branches.folder)
+    monkeypatch.setenv("FORETELL_DATA_DIR", str(tmp_path / "data"))
+    monkeypatch.setenv("FORETELL_CACHE_DIR", str(tmp_path / "cache"))
+
+    def assess(edits: Edits) -> str:
+        write_files(branches.folder, edits)
+        run(["plan", "--local", "--no-validate", "-o", "json"])
+        branches.git("stash", "--include-untracked")
+        return str(json.loads(capsys.readouterr().out)["risk"])
+
+    yield assess
+    structlog.reset_defaults()
+
+
+def test_only_versions_and_their_copies_are_routine(assess: Assess) -> None:
+    assert assess(edit(("web/1.2.3", "web/1.2.4"), ("a" * 64, "b" * 64))) == "routine"
+    for replacement in (
+        ("10.1.2.3", "10.1.2.4"),
+        ("4.0.0", "4.0.1"),
+        ("1.5", "1.9"),
+        ("3.0.0", "3.0.1"),
+        ("version: 1.2.4", "version: 2.0.0"),
+        ("name: log,", "name: log, tty: true,"),
+    ):
+        assert assess(edit(replacement)) == "review", replacement
+    assert assess({"cluster/web.yaml": WEB.replace("a" * 64, "b" * 64)}) == "review"
+
+
+def test_each_changed_file_counts(assess: Assess) -> None:
+    assert assess({"docs/a.md": "a", "cluster/web.yaml": f"# web\n{WEB}"}) == "none"
+    for path in ("main.go", "CODEOWNERS", ".github/workflows/a.md", "cluster/Taskfile.yml"):
+        assert assess({**edit(), path: "# a"}) == "review", path
+    assert assess({"inventory.yaml": f"{INVENTORY}# a"}) == "review"
+    assert assess({**edit(), "compose.yaml": "services: {}"}) == "unknown"
+    assert assess({"cluster/web.yaml": "{"}) == "blocked"
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "is_routine"),
+    [
+        ("a:5000/web:1.9", "a:5000/web:1.10", True),
+        ("web:v1.2.3-alpine3.19", "web:v1.3.0-alpine3.18", True),
+        (f"web:1.2.3{DIGEST}", f"web:1.2.3{OTHER_DIGEST}", True),
+        (f"web:1.2.3{DIGEST}", "web:1.2.4", False),
+        (f"web:latest{DIGEST}", f"web:latest{OTHER_DIGEST}", False),
+        ("web:1.10.0", "web:1.9.0", False),
+        ("web:1.2.3", "web:2.0.0", False),
+        ("web:1.2.3", "web:1.3", False),
+        ("web:1.2.3", "web:1.2.4-rc.1", False),
+        ("web:pg15-1.2.3", "web:pg16-1.2.3", False),
+        ("web:7", "web:8", False),
+        ("a.io/web:1.2.3", "b.io/web:1.2.4", False),
+    ],
+)
+def test_a_routine_image_keeps_its_name_and_major_version(old: str, new: str, is_routine) -> None:
+    assert _is_image_update(old, new) is is_routine
