@@ -5,8 +5,10 @@ import os
 from base64 import b64encode
 from collections.abc import Iterator
 from dataclasses import replace
+from hashlib import sha256
 from itertools import count
 from pathlib import Path
+from shutil import make_archive
 from threading import Lock
 
 import pytest
@@ -32,6 +34,7 @@ from tests.real.gitops import (
     commit_files,
     list_changes,
     manifest,
+    write_files,
 )
 from tests.real.kubernetes.test_flux_and_argo_files import ROOT, application
 from tests.real.kubernetes.test_helm_remotes import (
@@ -296,3 +299,37 @@ async def test_the_risk_has_the_versions_of_charts_that_no_object_shows(
         (folder / KUSTOMIZATION).write_text(charts % (url, version))
         options = LocalPlanOptions(None, "HEAD", WORKTREE, validates=False)
         assert (await plan_locally(options, lambda *_: None, settings)).risk == risk, version
+
+
+async def test_a_kustomization_reads_an_oci_artifact(planner: Planner, remote: FakeRemote) -> None:
+    tags = {"1.0.0": OVERLAY, "1.1.0_build.7": OVERLAY | SCALED, "1.2.0": {"a": ""}}
+    remote.pages["/v2/web/tags/list"] = json.dumps({"tags": [*tags]}).encode()
+    for tag, files in tags.items():
+        write_files(planner.folder / tag, files)
+        content = Path(
+            make_archive(f"{planner.folder}/a", "gztar", planner.folder / tag)
+        ).read_bytes()
+        digest = f"sha256:{sha256(content).hexdigest()}"
+        remote.pages[f"/v2/web/blobs/{digest}"] = content
+        remote.pages[f"/v2/web/manifests/{tag}"] = json.dumps(
+            {"layers": [{"digest": digest}]}
+        ).encode()
+
+    def deploy(**ref: str) -> Files:
+        url, source = remote.url.replace("http", "oci"), {"kind": "OCIRepository", "name": "web"}
+        text = manifest("Kustomization", "web", path="overlays/production", sourceRef=source)
+        return {
+            "cluster/web.yaml": text + manifest("OCIRepository", "web", url=f"{url}/web", ref=ref)
+        }
+
+    async def plan(**ref: str) -> Done:
+        return await trust(planner).commit(deploy(tag="1.0.0"), deploy(**ref))
+
+    for done in (await plan(tag="1.1.0_build.7"), await plan(semver="1.x", semverFilter="build")):
+        assert list_changes(done) == [
+            "modify Deployment/shop/web",
+            "modify OCIRepository/default/web",
+        ]
+    assert "web 1.x resolves to 1.1.0+build.7" in done.message
+    assert "no such version" in (await plan(tag="1.1")).failure
+    assert "Flux refuses `@`" in (await plan(tag=f"1.2.0@{digest}")).failure

@@ -78,10 +78,10 @@ _HELM_REPOSITORY = AllowList(
 )
 _OCI_REPOSITORY = AllowList(
     "suspend url",
-    irrelevant=f"{_CONNECTION} certSecretRef insecure layerSelector proxySecretRef "
-    "serviceAccountName verify",
+    irrelevant=f"{_CONNECTION} certSecretRef insecure proxySecretRef serviceAccountName verify",
     unsupported="ignore",
-    ref=AllowList("digest semver tag", unsupported="semverFilter"),
+    layerSelector=AllowList("mediaType", irrelevant="operation"),
+    ref=AllowList("digest semver semverFilter tag"),
 )
 _ARTIFACT_GENERATOR = AllowList(
     irrelevant="commonMetadata",

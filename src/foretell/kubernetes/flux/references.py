@@ -9,9 +9,10 @@ from typing import Self
 
 from foretell.errors import AgentRejected, ForetellError, NotRenderable
 from foretell.kubernetes.flux.fields import read_spec
+from foretell.kubernetes.helm.config import OciChoice
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.objects import RenderedObject
-from foretell.kubernetes.sources.specs import Artifact, GitPath
+from foretell.kubernetes.sources.specs import Artifact, GitPath, RemoteChart
 from foretell.text.nested import find_maps, find_strings, get_field, get_map
 
 SECRET_KINDS = ("Secret", "SealedSecret", "ExternalSecret")
@@ -154,6 +155,9 @@ class ReferenceResolver:
             raise AgentRejected(f"{reference.prefix.rstrip('.')}: expected a kind and a name")
         if kind == "ExternalArtifact":
             return self.enter(reference)._resolve_artifact_path(reference, _normalize(path))
+        if kind == "OCIRepository":
+            archive = read_oci_repository(self.read_source(reference))
+            return GitPath(_normalize(path), archive.url, archive.version, Artifact(), archive)
         if kind != "GitRepository":
             raise NotRenderable(f"its files come from a source of kind {kind}, not from git")
         spec = self.read_source(reference)
@@ -186,6 +190,20 @@ class ReferenceResolver:
                 if artifact.get_str("name") == name and source.get_str("kind") == "GitRepository":
                     return self.resolve_path(source, folder + path)
         raise NotRenderable(f"ExternalArtifact {name} isn't a plain copy of folders in git")
+
+
+def read_oci_repository(spec: Fields) -> RemoteChart:
+    """Return what an OCIRepository selects. Source: Flux's docs, "OCI Repositories"."""
+    if not spec.get_str("url").startswith("oci://"):
+        raise AgentRejected(f"{spec.prefix}url: expected oci://HOST/PATH")
+    url, _, name = spec.get_str("url").rpartition("/")
+    ref = spec.get_map("ref")
+    key = next(filter(ref.get_str, ("digest", "semver")), "tag")
+    if "@" in ref.get_str(key):
+        raise AgentRejected(f"{ref.prefix}{key}: Flux refuses `@`. Set the digest in its own field")
+    media_type = spec.get_map("layerSelector").get_str("mediaType")
+    choice = OciChoice(key != "semver", ref.get_str("semverFilter"), media_type)
+    return RemoteChart(url, name, ref.get_str(key) or "latest", choice)
 
 
 def _read_location(spec: Fields, path: str) -> GitPath:

@@ -7,7 +7,7 @@ from foretell.errors import AgentRejected
 from foretell.kubernetes.diff.releases import CrdPolicy
 from foretell.kubernetes.flux.fields import read_spec
 from foretell.kubernetes.flux.owner import read_crd_policies, read_release_name
-from foretell.kubernetes.flux.references import ReferenceResolver
+from foretell.kubernetes.flux.references import ReferenceResolver, read_oci_repository
 from foretell.kubernetes.flux.translate import make_deploy_spec, reject_unknown_paths
 from foretell.kubernetes.flux.values import ReleaseValues
 from foretell.kubernetes.sources.fields import Fields
@@ -60,7 +60,7 @@ def _read_chart(
             return resolver.resolve_path(reference, "."), chart, ()
         chart, resolver = resolver.read_source(reference), resolver.enter(reference)
         if kind == "OCIRepository":
-            return _read_oci_chart(chart), chart, ()
+            return read_oci_repository(chart), chart, ()
     source, names = chart.get_map("sourceRef"), chart.get_strs("valuesFiles")
     if names in (["values.yaml"], ["./values.yaml"]):
         names = []  # Flux takes this for the chart's own file, wherever the chart is
@@ -73,10 +73,3 @@ def _read_chart(
     reject_unknown_paths(owner, *paths)
     location, *files = (resolver.resolve_path(source, path) for path in paths)
     return location, chart, tuple(file.path for file in files)
-
-
-def _read_oci_chart(repository: Fields) -> RemoteChart:
-    url, _, name = repository.get_str("url").rpartition("/")
-    ref = repository.get_map("ref")
-    version = ref.get_str("digest") or ref.get_str("semver") or ref.get_str("tag") or "latest"
-    return RemoteChart(url, name, version)

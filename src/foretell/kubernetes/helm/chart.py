@@ -345,7 +345,8 @@ def _read_dependency_values(metadata: dict[str, bytes]) -> Iterator[dict[str, An
 class _ChartReader:
     """Reads the files of a chart. The limits also cover its packed dependencies."""
 
-    def __init__(self) -> None:
+    def __init__(self, *, has_top_folder: bool = True) -> None:
+        self._skipped_levels = int(has_top_folder)
         self._bytes_left, self._files_left = MAX_CHART_BYTES, _MAX_FILES
 
     def read_files(self, path: Path) -> Iterator[tuple[str, bytes]]:
@@ -389,13 +390,18 @@ class _ChartReader:
                     is_link = member.issym() or member.islnk()
                     unpacked = None if is_link else archive.extractfile(member)
                     if unpacked is not None:
-                        yield _normalize_archive_path(member), unpacked.read()
+                        yield self._read_path(member), unpacked.read()
                 # Reject archives that Helm would read differently: `tarfile` silently stops at an
                 # invalid header, and applies global PAX headers, which Helm ignores.
                 if content[archive.offset :].strip(b"\0") or {*archive.pax_headers} - {"comment"}:
                     raise AgentRejected(f"chart {name} has unusual headers: pack it again")
         except (tarfile.TarError, EOFError, OSError, ValueError, zlib.error) as error:
             raise AgentRejected(f"{name} is not a packed chart: {error}") from error
+
+    def _read_path(self, member: tarfile.TarInfo) -> str:
+        """Return the path in the chart as Helm reads it, also from an archive made on Windows."""
+        separator = "\\" if "\\" in member.name and self._skipped_levels else "/"
+        return os.path.normpath("/".join(member.name.split(separator)[self._skipped_levels :]))
 
     def _consume_quota(self, size: int, name: str) -> None:
         """Count one file of `size` bytes. Raises AgentRejected if the chart exceeds a limit."""
@@ -407,12 +413,6 @@ class _ChartReader:
             )
         if self._files_left < 0:
             raise AgentRejected(f"chart {name} has more than {_MAX_FILES:,} files")
-
-
-def _normalize_archive_path(member: tarfile.TarInfo) -> str:
-    """Return the path in the chart as Helm reads it, also from an archive made on Windows."""
-    separator = "\\" if "\\" in member.name else "/"
-    return os.path.normpath("/".join(member.name.split(separator)[1:]))
 
 
 def _parse_yaml_map(data: bytes, name: str) -> dict[str, Any]:
@@ -642,15 +642,31 @@ def store_chart(files: Mapping[str, bytes], cache: Path) -> tuple[Path, ChartInf
     """Return a chart in `cache` that has these files. Raises AgentRejected if it's invalid."""
     with make_staging_dir(cache) as staging_dir:
         copy = staging_dir / "chart"
-        copy.mkdir(mode=0o700)
-        for name, content in files.items():
-            path = safe_join(copy, name)
-            try:
-                path.parent.mkdir(parents=True, exist_ok=True)
-                path.write_bytes(content)
-            except (FileExistsError, IsADirectoryError, NotADirectoryError):
-                raise AgentRejected(f"{name} of a chart is both a file and a folder") from None
+        _write_files(files.items(), copy)
         return _add_to_cache(copy, cache)
+
+
+def unpack_artifact(archive: Path) -> Path:
+    """Return a folder with the files of an archive in the cache. Like Flux, it skips links."""
+    folder = archive.with_suffix(".files")
+    if not folder.is_dir():
+        with make_staging_dir(archive.parent) as staging_dir:
+            copy = staging_dir / "files"
+            _write_files(_ChartReader(has_top_folder=False).read_files(archive), copy)
+            _move_into_cache(copy, folder)
+    os.utime(folder)
+    return folder
+
+
+def _write_files(files: Iterable[tuple[str, bytes]], folder: Path) -> None:
+    folder.mkdir(mode=0o700)
+    for name, content in files:
+        path = safe_join(folder, name)
+        try:
+            path.parent.mkdir(parents=True, exist_ok=True)
+            path.write_bytes(content)
+        except (FileExistsError, IsADirectoryError, NotADirectoryError):
+            raise AgentRejected(f"{name} of a chart is both a file and a folder") from None
 
 
 def _add_to_cache(copy: Path, cache: Path) -> tuple[Path, ChartInfo]:

@@ -105,8 +105,8 @@ def choose_repository(location: GitPath, config: FolderConfig, *, unlisted: bool
     can use an unlisted repository, but only at a commit or tag: the URL could be an alias of the
     planned repository, and a checkout of its branch would miss the planned changes.
     """
-    if not location.url:
-        return None
+    if not location.url or location.archive:
+        return location.url or None
     url = _require_url(location.url)
     planned_repo_urls = _list_planned_urls(config)
     if any(is_same_repository(url, candidate) for candidate in planned_repo_urls):
@@ -181,7 +181,7 @@ def to_chart_reference(chart: RemoteChart) -> ChartReference:
     """Return the chart with a parsed URL."""
     url = _require_url(chart.url)
     if url.scheme == "oci":
-        return ChartReference(url.add_path(chart.name), "", chart.version)
+        return ChartReference(url.add_path(chart.name), "", chart.version, chart.choice)
     return ChartReference(url, chart.name, chart.version)
 
 

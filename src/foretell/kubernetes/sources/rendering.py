@@ -17,7 +17,7 @@ from typing import Any, Generic, TypeVar
 
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentError, AgentRejected, ForetellError, NotRenderable
-from foretell.kubernetes.helm.chart import Chart, read_chart
+from foretell.kubernetes.helm.chart import Chart, read_chart, unpack_artifact
 from foretell.kubernetes.helm.client import MAX_OUTPUT_BYTES
 from foretell.kubernetes.helm.config import ChartReference, PulledChart
 from foretell.kubernetes.helm.render import HelmInputs, HelmOutput, HelmRenderer
@@ -265,6 +265,8 @@ class RenderContext:
         revision = location.revision or "HEAD"
         if url is None:  # `location` is in the revision being planned
             return self.root
+        if location.archive:
+            return await self._unpack(location.archive, location.path)
 
         async def fetch() -> Path:
             tree = await self.checkouts.find(
@@ -274,6 +276,13 @@ class RenderContext:
 
         root = await self.fetch_once(str(parse_url_or_path(url)), [url, revision], fetch)
         self._fetched.add(describe_remote(location, root.name[:7]))
+        return root
+
+    async def _unpack(self, artifact: RemoteChart, path: str) -> Path:
+        archive = await self.pull(to_chart_reference(artifact))
+        root = await self.tools.isolation.run(unpack_artifact, archive)
+        if not (root / path).exists() and (self.root / path).exists():
+            raise NotRenderable(f"its artifact lacks {path}, unless it's built from this change")
         return root
 
     async def pull(self, reference: ChartReference) -> Path:

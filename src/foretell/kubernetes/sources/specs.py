@@ -7,6 +7,7 @@ from typing import Any, Protocol
 
 from foretell.errors import AgentRejected
 from foretell.kubernetes.diff.releases import APPLY, Deployer
+from foretell.kubernetes.helm.config import OciChoice
 
 
 class UndeclaredField(AgentRejected):
@@ -94,25 +95,27 @@ class Artifact:
 
 
 @dataclass(frozen=True, slots=True)
+class RemoteChart:
+    """A chart in a chart repository, or a chart or other artifact in an OCI registry."""
+
+    url: str = field(repr=False)
+    name: str
+    version: str
+    choice: OciChoice = field(default_factory=OciChoice)
+
+
+@dataclass(frozen=True, slots=True)
 class GitPath:
     """A path in a git repository. Without `url`, it's in the planned repository.
 
-    It has an `artifact` if Flux reads it.
+    It has an `artifact` if Flux reads it. With `archive`, the files come from a registry instead.
     """
 
     path: str
     url: str = field(default="", repr=False)
     revision: str = ""
     artifact: Artifact | None = None
-
-
-@dataclass(frozen=True, slots=True)
-class RemoteChart:
-    """A chart in a chart repository or an OCI registry."""
-
-    url: str = field(repr=False)
-    name: str
-    version: str
+    archive: RemoteChart | None = None
 
 
 class SourceSpec(Protocol):
