@@ -387,3 +387,35 @@ async def test_an_object_that_deploys_with_another_tool_is_unknown(planner: Plan
     assert not (await planner.commit({ROOT: chart % 1}, {"README.md": ""})).is_affected
     done = await planner.commit({ROOT: chart % 1}, {ROOT: chart % 2})
     assert "HelmChart/default/a: Foretell can't see what it deploys" in done.message
+
+
+async def test_a_chart_sees_the_apis_of_its_cluster(planner: Planner) -> None:
+    template = """
+        {{- if not (.Capabilities.APIVersions.Has "acme.test/v1") }}{{ fail "no CRD" }}{{ end -}}
+        {{- $kinds := list "acme.test/v1/Probe" "acme.test/v2" "batch/v1/CronJob" -}}
+        {apiVersion: v1, kind: ConfigMap, metadata: {name: web}, data: {a: {{ .Values.a }}
+        {{- range append $kinds "resource.k8s.io/v1/DeviceClass" -}}
+        -{{ $.Capabilities.APIVersions.Has . }}{{ end }} } }"""
+    crd = """{apiVersion: apiextensions.k8s.io/v1, kind: CustomResourceDefinition,
+        metadata: {name: probes.acme.test}, spec: {group: acme.test, names: {kind: Probe},
+        versions: [{name: v1, served: true, schema: {openAPIV3Schema: {}}}, {name: v2}]}}"""
+    source = {"kind": "GitRepository", "name": "flux-system"}
+    chart = {"spec": {"chart": "charts/web", "sourceRef": source}}
+    crds = manifest("Kustomization", "crds", path="crds", sourceRef=source)
+    before, after = (
+        {"cluster/web.yaml": manifest("HelmRelease", "web", chart=chart, values={"a": value})}
+        for value in ("old", "new")
+    )
+    files = {
+        **CHART,
+        "charts/web/templates/values.yaml": template,
+        "crds/probe.yaml": crd,
+        **before,
+    }
+    done = await planner.commit({**files, "cluster/crds.yaml": crds}, after, kubeVersion="1.33")
+    assert "a: new-true-false-true-false" in done.results[0].proposed
+    installed = await planner.commit(
+        {**files, "cluster/web.yaml": None, "cluster/c.yaml": crds}, after
+    )
+    assert "a: new-true-false-true-true" in installed.results[0].proposed
+    assert "list your APIs in apiVersions" in (await planner.commit(files, after)).message

@@ -14,6 +14,7 @@ from foretell.errors import AgentRejected
 from foretell.kubernetes.argocd.clusters import may_use_clusters
 from foretell.kubernetes.findings.topics import Topic, list_topics
 from foretell.kubernetes.flux.references import FluxReference
+from foretell.kubernetes.gitops.apis import CRD_TOPIC, asks_for_apis
 from foretell.kubernetes.gitops.applications import is_application_title
 from foretell.kubernetes.gitops.cascade import follow_cascade
 from foretell.kubernetes.gitops.follow import Node, ObjectTree, render_node, run_batches
@@ -218,6 +219,8 @@ class _JointWalk:
         for cluster, scopes in cascade.deleted_scopes.items():
             topics[cluster].update(scope.kind or (scope.namespace,) for scope in scopes)
         await self._search_clusters(has_any_topic, topics)
+        if any(map(asks_for_apis, trees)):
+            await self._search(partial(has_any_topic, [CRD_TOPIC]), self._entries)
         if self._context.needs_all_objects:
             rows = {_find_row(entry) for entry in self._entries if entry.key in self._affected}
             self._mark_needed(entry.key for entry in self._entries if _find_row(entry) in rows)

@@ -14,6 +14,7 @@ from foretell.kubernetes.argocd.clusters import (
     may_use_clusters,
     read_clusters,
 )
+from foretell.kubernetes.gitops.apis import render_with_apis
 from foretell.kubernetes.gitops.follow import ObjectTree
 from foretell.kubernetes.gitops.gaps import find_incomparable_objects
 from foretell.kubernetes.sources.reading import read_objects
@@ -34,8 +35,8 @@ async def render_with_clusters(
     clusters = _combine([_list_configured(render_context) for render_context in render_contexts])
     for _ in range(_MAX_ROUNDS):
         pairs = zip(render_contexts, clusters, strict=True)
-        trees = await render(
-            [replace(render_context, clusters=known) for render_context, known in pairs]
+        trees = await render_with_apis(
+            [replace(render_context, clusters=known) for render_context, known in pairs], render
         )
         if not any(may_use_clusters(item) for tree in trees for item in tree.objects):
             return trees

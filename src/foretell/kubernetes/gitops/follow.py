@@ -25,6 +25,7 @@ from foretell.kubernetes.sources.reading import read_objects
 from foretell.kubernetes.sources.rendering import RenderContext, check_render_size
 from foretell.kubernetes.sources.specs import (
     DeploySpec,
+    Folder,
     Placeholder,
     Release,
     RemoteChart,
@@ -87,6 +88,8 @@ class ObjectTree:
     """Like `unchanged_owners`, but also with `--all`."""
     changed_files: Mapping[str, frozenset[str]] | None = None
     generates_secrets: bool = False
+    crd_apis: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    """As in the `RenderContext` that has rendered it."""
 
     def extend(self, other: "ObjectTree") -> None:
         """Add what another tree has rendered."""
@@ -241,7 +244,9 @@ async def render_spec(
     if deploy_spec.variables:
         tree.values.append((title, deploy_spec.variables.values))
     for source in deploy_spec.sources:
-        output = await _render_source(render_context, source)
+        # Unless Argo CD runs it, kustomize doesn't know the cluster.
+        apis = None if isinstance(source, Folder) else render_context.crd_apis.get(cluster, ())
+        output = await _render_source(replace(render_context, cluster_apis=apis), source)
         objects = second_render = await read_owned_objects(output.documents, output.name_affixes)
         if output.second_render is not None:
             second_render = await read_owned_objects(output.second_render, output.name_affixes)

@@ -21,7 +21,7 @@ async def render_installs(
     nodes = list(filter(None, (_make_install(tree.nodes[key]) for key in sorted(installs))))
     origins = {(node.cluster, node.owners) for node in nodes}
     titles = {node.title for node in nodes}
-    added = ObjectTree()
+    added, render_context = ObjectTree(), replace(render_context, crd_apis=tree.crd_apis)
     async for _, part in run_batches(partial(render_node, render_context), nodes):
         added.extend(part)
 

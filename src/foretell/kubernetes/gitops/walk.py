@@ -42,7 +42,7 @@ class TreeWalk:
     """
 
     def __init__(self, render_context: RenderContext, start: Start) -> None:
-        self.render_context = render_context
+        self.render_context = render_context.reset_limit()
         if isinstance(start, DeploySpec):
             start = [Node(None, start, _make_root_release(start))]
         self.nodes = [replace(node) for node in start]
@@ -174,6 +174,7 @@ class TreeWalk:
     def build_tree(self, silent: Collection[Node] = ()) -> ObjectTree:
         """Return the rendered nodes as one tree. The `silent` ones cause no gap or note."""
         tree = ObjectTree(synced_by=self.nodes[0].replaced_by if self.nodes else "")
+        tree.crd_apis = self.render_context.crd_apis
         # The last definition of an object wins, so the order must not depend on the walk.
         for node in sorted(self.nodes, key=lambda node: (len(node.owners), node.owners)):
             tree.nodes[node.cluster, node.title] = node.without_tree()
@@ -200,6 +201,7 @@ async def render_tree(render_context: RenderContext, start: Start) -> ObjectTree
     sources of the configured path. Also raises AgentRejected if the tree is too large.
     """
     walk = TreeWalk(render_context, start)
+    render_context = walk.render_context
     if isinstance(start, DeploySpec):
         (root,) = walk.nodes
         try:

@@ -16,6 +16,7 @@ from foretell.engine.agent.errors import RendererError, mask_quoted_secrets
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentRejected, AgentUnavailable, InvalidRequest
 from foretell.kubernetes.diff.releases import ChartVersion, correct_source_comments
+from foretell.kubernetes.helm.apis import APIS_NOTE, list_built_in_apis
 from foretell.kubernetes.helm.chart import (
     CLOCK_FUNCTION,
     LOW_ENTROPY_FUNCTION,
@@ -75,6 +76,8 @@ class HelmInputs:
     timeout: timedelta = RENDER_TIMEOUT
     skips_schema_validation: bool = False
     is_upgrade: bool = False
+    known_apis: tuple[str, ...] = ()
+    """The APIs that Foretell has found itself. The cluster may have more."""
 
     @property
     def computed_values(self) -> dict[str, Any]:
@@ -116,6 +119,7 @@ class HelmInputs:
             self.namespace,
             self.kube_version,
             self.api_versions,
+            self.known_apis,
             self.values,
             self.is_upgrade,
             self.skips_schema_validation,
@@ -159,6 +163,7 @@ def make_helm_inputs(
         api_versions=tuple(sorted(set(config.api_versions))),
         values=merge_values(values, config.values),
         timeout=config.timeout,
+        known_apis=list_built_in_apis(config.kube_version),
     )
 
 
@@ -219,6 +224,8 @@ class HelmRenderer:
                 get_name_patterns(compare),
                 [inputs.release_name, inputs.namespace, *re.split("[/ ]", inputs.chart.name)],
             )
+            if inputs.chart.info.uses_capabilities and not inputs.api_versions:
+                message += f" ({APIS_NOTE})"
             raise RendererError(message, reason=error.reason) from None
 
     async def render(self, binary: HelmBinary, inputs: HelmInputs) -> HelmOutput:
@@ -302,7 +309,7 @@ async def _run_template(
         *(["--is-upgrade"] if inputs.is_upgrade else []),
         *(["--skip-schema-validation"] if skips_schema else []),
         *([f"--kube-version={inputs.kube_version}"] if inputs.kube_version else []),
-        *(f"--api-versions={version}" for version in inputs.api_versions),
+        *(f"--api-versions={version}" for version in (*inputs.api_versions, *inputs.known_apis)),
         stdin=json.dumps(inputs.values).encode(),
     )
 

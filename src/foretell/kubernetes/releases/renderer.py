@@ -3,6 +3,7 @@
 from dataclasses import replace
 
 from foretell.errors import NotRenderable
+from foretell.kubernetes.helm.apis import APIS_NOTE
 from foretell.kubernetes.helm.chart import Chart, ChartLoader
 from foretell.kubernetes.helm.config import CONFIG, HelmConfig
 from foretell.kubernetes.helm.inputs import find_chart_inputs
@@ -54,7 +55,8 @@ class ReleaseRenderer(Renderer[Release]):
         checkouts = {file: await context.check_out(file) for file in files}
         inputs = await run_isolated(read_inputs, source, config, chart, checkouts)
         runs_helm = source.deployer.runs_helm
-        inputs = replace(inputs, is_upgrade=runs_helm and not source.is_install)
+        apis = () if context.cluster_apis is None else (*inputs.known_apis, *context.cluster_apis)
+        inputs = replace(inputs, is_upgrade=runs_helm and not source.is_install, known_apis=apis)
         rendered = await context.run_helm(inputs)
         notes = [*chart.warnings, *rendered.notes]
         if source.is_install:
@@ -62,7 +64,7 @@ class ReleaseRenderer(Renderer[Release]):
         if chart.info.uses_lookup:
             notes.append("a chart calls `lookup`, which returns nothing in a plan")
         if chart.info.uses_capabilities and not inputs.api_versions:
-            notes.append("a chart reads .Capabilities.APIVersions: list your APIs in apiVersions")
+            notes.append(APIS_NOTE)
         documents = await run_isolated(read_release_output, rendered.text, source, chart)
         second_render = None
         if rendered.second_render not in (None, rendered.text):

@@ -148,6 +148,8 @@ class RenderContext:
     `unresolved_variables` maps the title of a Flux Kustomization to the variables that must stay
     `${NAME}` in its objects, because the other side can't resolve them. `clusters` are those of
     Argo CD, or None if they're unknown. `base` is the revision that the plan compares with.
+    `crd_apis` has the APIs of each cluster's CRDs. `cluster_apis` are those for the source being
+    rendered, or None if its deployer tells charts nothing about the cluster.
     """
 
     tools: AgentTools
@@ -162,6 +164,8 @@ class RenderContext:
     assumes_sources: bool = False
     """Whether other branches and tags of the planned repository are read from `root` too."""
     base: Source | None = None
+    crd_apis: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    cluster_apis: tuple[str, ...] | None = ()
     _fetched: set[RemoteVersion] = field(default_factory=set)
     _source_numbers: Iterator[int] = field(default_factory=count)
 
@@ -169,6 +173,10 @@ class RenderContext:
     def settings_key(self) -> str:
         """A text that is equal for two sides if equal sources and files give equal objects."""
         return encode(self.config.model_dump(exclude=ROOT_KEYS))
+
+    def reset_limit(self) -> "RenderContext":
+        """Return a copy that counts sources from 0. Other copies share the count."""
+        return replace(self, _source_numbers=count())
 
     async def render(self, source: SourceSpec) -> RenderResult:
         """Render a source, once for all targets. If it can't be fetched, return only a gap.
@@ -180,7 +188,11 @@ class RenderContext:
                 f"cannot render more than {_MAX_SOURCES:,} folders and charts: "
                 "plan a smaller folder"
             )
-        inputs = self.plan_id, self.settings_key, encode((str(self.root), self.compare, source))
+        inputs = (
+            self.plan_id,
+            self.settings_key,
+            encode((str(self.root), self.compare, source, self.cluster_apis)),
+        )
 
         async def render_and_record() -> RenderResult:
             own = replace(self, _fetched=set())

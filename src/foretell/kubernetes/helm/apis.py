@@ -1,0 +1,41 @@
+"""The entries of `.Capabilities.APIVersions` that a cluster has, and `helm template` lacks."""
+
+from foretell.text.versions import read_minor_version
+
+APIS_NOTE = "a chart reads .Capabilities.APIVersions: list your APIs in apiVersions"
+_BUILT_IN = (
+    (0, "v1", "ConfigMap Endpoints LimitRange Namespace PersistentVolume PersistentVolumeClaim"),
+    (0, "v1", "Pod ResourceQuota Secret Service ServiceAccount"),
+    (0, "apps/v1", "DaemonSet Deployment ReplicaSet StatefulSet"),
+    (0, "autoscaling/v1", "HorizontalPodAutoscaler"),
+    (0, "batch/v1", "Job"),
+    (0, "coordination.k8s.io/v1", "Lease"),
+    (0, "networking.k8s.io/v1", "NetworkPolicy"),
+    (0, "rbac.authorization.k8s.io/v1", "ClusterRole ClusterRoleBinding Role RoleBinding"),
+    (0, "scheduling.k8s.io/v1", "PriorityClass"),
+    (0, "apiregistration.k8s.io/v1", "APIService"),
+    (16, "admissionregistration.k8s.io/v1", "MutatingWebhookConfiguration"),
+    (16, "admissionregistration.k8s.io/v1", "ValidatingWebhookConfiguration"),
+    (16, "apiextensions.k8s.io/v1", "CustomResourceDefinition"),
+    (18, "storage.k8s.io/v1", "CSIDriver StorageClass"),
+    (19, "networking.k8s.io/v1", "Ingress IngressClass"),
+    (20, "node.k8s.io/v1", "RuntimeClass"),
+    (21, "batch/v1", "CronJob"),
+    (21, "discovery.k8s.io/v1", "EndpointSlice"),
+    (21, "policy/v1", "PodDisruptionBudget"),
+    (23, "autoscaling/v2", "HorizontalPodAutoscaler"),
+    (29, "flowcontrol.apiserver.k8s.io/v1", "FlowSchema PriorityLevelConfiguration"),
+    (30, "admissionregistration.k8s.io/v1", "ValidatingAdmissionPolicy"),
+    (30, "admissionregistration.k8s.io/v1", "ValidatingAdmissionPolicyBinding"),
+    (34, "resource.k8s.io/v1", "DeviceClass ResourceClaim ResourceClaimTemplate"),
+    (34, "storage.k8s.io/v1", "VolumeAttributesClass"),
+)
+"""The stable kinds that charts deploy, and the first minor version of Kubernetes that has each."""
+
+
+def list_built_in_apis(kube_version: str | None) -> tuple[str, ...]:
+    """Return entries such as `policy/v1` and `policy/v1/PodDisruptionBudget`."""
+    minor = read_minor_version(kube_version or "")
+    served = [(api, kinds) for first, api, kinds in _BUILT_IN if minor is None or first <= minor]
+    names = (f"{api}/{kind}" for api, kinds in served for kind in kinds.split())
+    return (*dict(served), *names)
