@@ -55,6 +55,10 @@ class Check(StrEnum):
     """A ServiceAccount is renamed, but a binding still names the old one. Or a workload loses all
     its bindings. Update their `subjects`. Or a role allows less, while the workload keeps its
     images."""
+    MORE_PRIVILEGES = "more-privileges"
+    """A role allows more, or a binding grants a role that has wildcards, reads Secrets or can raise
+    its own rights. Or a pod gets privileges, capabilities or access to its host, or there is a new
+    admission webhook. Check that the application needs it."""
     DEPENDENCY_CYCLE = "dependency-cycle"
     """Flux objects wait for each other, so none is deployed. Remove one entry of `dependsOn`."""
     DELETED_SCOPE = "deleted-scope"

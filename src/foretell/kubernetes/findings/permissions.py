@@ -78,23 +78,30 @@ def check_lost_verbs(cluster: Transition) -> Iterator[RawFinding]:
             continue
         links = (link for one in bindings.get(_find_account(item), ()) for link in list_links(one))
         held = list(filter(None, (cluster.after.find(link.target) for link in links)))
-        granted = {grant for role in held for grant in _list_grants(role)}
+        granted = {grant[:3] for role in held for grant in list_grants(role)}
         for old_role, role in (pair for pair in roles if pair[1] in held):
             lost = [
                 f"`{verb} {resource}`"
-                for group, resource, verb in _list_grants(old_role)
-                if granted.isdisjoint(product((group, "*"), (resource, "*"), (verb, "*")))
+                for verb, resource, group, _ in list_grants(old_role)
+                if granted.isdisjoint(product((verb, "*"), (resource, "*"), (group, "*")))
+                and not resource.startswith("/")
             ]
             if lost and "aggregationRule" not in role.value:
                 message = f"{role} no longer allows {item} to {join_names(lost)}"
                 yield role.report(Severity.NOTE, Check.LOST_PERMISSIONS, ("rules",), message)
 
 
-def _list_grants(role: ClusterObject) -> Iterator[tuple[str, ...]]:
-    """Yield each API group, resource and verb that a role allows."""
+def list_grants(role: ClusterObject) -> Iterator[tuple[str, ...]]:
+    """Yield each verb, resource or URL, API group and name that a role allows."""
     for rule in get_maps(role.value, "rules"):
-        lists = (find_strings(rule.get(key)) for key in ("apiGroups", "resources", "verbs"))
-        yield from islice(product(*lists), _MAX_GRANTS_PER_RULE)
+        resources = [rule.get("resources"), rule.get("nonResourceURLs")]
+        parts = (
+            rule.get("verbs"),
+            resources,
+            rule.get("apiGroups") or "",
+            rule.get("resourceNames") or "*",
+        )
+        yield from islice(product(*map(find_strings, parts)), _MAX_GRANTS_PER_RULE)
 
 
 def _misnames(

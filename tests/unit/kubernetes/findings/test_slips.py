@@ -119,7 +119,7 @@ CASES: dict[str, tuple[list[KubeObject], list[KubeObject], str]] = {
     ),
     "no declared ports": ([], [workload(container={"ports": []}), service(target=9090)], ""),
     "fewer verbs": ([*BOT, role("get", "list")], [*BOT, role("get")], "note lost-permissions"),
-    "all verbs": ([*BOT, role("get")], [*BOT, role("*")], ""),
+    "all verbs": ([*BOT, role("get")], [*BOT, role("*")], "note more-privileges"),
     "unused role": ([API, role("get", "list")], [API, role("get")], ""),
     "a new version needs less": (
         [*BOT, role("get", "list")],
