@@ -53,6 +53,7 @@ nav:
           - guides/policies.md
           - guides/apply.md
           - guides/diff.md
+          - guides/render.md
           - guides/image.md
           - guides/write-an-agent.md
       - Server:

@@ -27,6 +27,7 @@ _COMMANDS_BY_TASK: Final = {
     "See what changes": {
         "plan": ("plan.command", "Show what a version would change on every target."),
         "diff": ("diff.command", "Compare Kubernetes manifests and show what changes."),
+        "render": ("render", "Print the Kubernetes objects of a cluster or an application."),
         "tfplan": ("tfplan", "Show, hash and compare Terraform and OpenTofu plans."),
         "drift": ("drift", "Find the Terraform stacks that no longer match their files."),
     },

@@ -1,0 +1,58 @@
+"""`foretell render`."""
+
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+import structlog
+import yaml
+
+from foretell.cli.app import run
+from tests.canary import assert_absent
+from tests.ci_jobs import Branches
+from tests.integration.cli.test_findings import INVENTORY, application
+from tests.real.gitops import CANARY, manifest
+
+FILES = {
+    "inventory.yaml": f"{INVENTORY}ignore: [{{pointers: [/data/mode]}}]",
+    "cluster/apps.yaml": application("shop") + application("spare"),
+    "shop/secret.yaml": manifest("Secret", "db", stringData={"password": CANARY}),
+    "shop/config.yaml": manifest("ConfigMap", "../shop", data={"copy": CANARY, "mode": "old"}),
+    "spare/config.yaml": manifest("ConfigMap", "spare"),
+}
+
+
+@pytest.fixture(autouse=True)
+def repository(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
+    monkeypatch.chdir(Branches(tmp_path / "fleet", FILES, {}, {"a": ""}).folder)
+    monkeypatch.setenv("FORETELL_DATA_DIR", str(tmp_path / "data"))
+    monkeypatch.setenv("FORETELL_CACHE_DIR", str(tmp_path / "cache"))
+    yield
+    structlog.reset_defaults()
+
+
+def test_secrets_are_masked_unless_asked_for(capsys: pytest.CaptureFixture[str]) -> None:
+    Path("shop/config.yaml").unlink()
+    assert run(["render", "shop", "--revision", "HEAD"]) == 0
+    output = capsys.readouterr().out
+    kinds = {item["kind"] for item in yaml.safe_load_all(output)}
+    assert (kinds, "mode: old" in output) == ({"Application", "ConfigMap", "Secret"}, True)
+    assert_absent(CANARY, output)
+    assert run(["render", "eu-1/shop", "--revision", "HEAD", "--show-secrets"]) == 0
+    assert CANARY in capsys.readouterr().out
+
+
+def test_a_folder_gets_what_can_be_rendered(tmp_path: Path, capsys) -> None:
+    Path("spare/config.yaml").write_text("apiVersion: v1\nkind: ConfigMap\nmetadata: {")
+    arguments = ["render", "eu-1", "--output-dir", str(tmp_path / "out")]
+    assert run(arguments) == 1
+    assert "error: fleet/production/eu-1/spare: cannot render" in capsys.readouterr().err
+    assert sorted(path.name for path in tmp_path.glob("out/fleet/production/eu-1/shop/*")) == [
+        "Application_default_shop.yaml",
+        "ConfigMap_store_..%2Fshop.yaml",
+        "Secret_store_db.yaml",
+    ]
+    assert run(arguments) == 1
+    assert "cannot create" in capsys.readouterr().err
+    assert run(["render", "shoq"]) == 1
+    assert "fleet/production/eu-1/shop" in capsys.readouterr().err
