@@ -3,11 +3,10 @@
 import asyncio
 import os
 import ssl
-from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from datetime import timedelta
 from functools import lru_cache
-from urllib.parse import urlencode, urljoin
+from urllib.parse import urljoin
 
 from foretell.errors import AgentRejected, AgentUnavailable, InvalidRequest, Unavailable
 from foretell.system.http import (
@@ -57,14 +56,12 @@ class Downloader:
             raise AgentRejected(f"cannot download {url}: status {response.status}")
         return response.body
 
-    async def request(
-        self, url: Url, accept: str = "*/*", form: Mapping[str, str] | None = None
-    ) -> Response:
-        """GET the URL, or POST a `form`. Raises as `read` does, except for a status below 500."""
+    async def request(self, url: Url, accept: str = "*/*") -> Response:
+        """Return the response. Raises as `read` does, except for a status below 500."""
         name = str(url).partition("?")[0]  # the query may have a signature
         try:
             async with asyncio.timeout(_TIMEOUT.total_seconds()):
-                response = await self._follow_redirects(url, accept, form)
+                response = await self._follow_redirects(url, accept)
         except TimeoutError:
             raise AgentUnavailable(f"cannot download {name}: timed out") from None
         except Unavailable as error:
@@ -75,17 +72,15 @@ class Downloader:
             raise AgentUnavailable(f"cannot download {name}: status {response.status}")
         return response
 
-    async def _follow_redirects(
-        self, first: Url, accept: str, form: Mapping[str, str] | None
-    ) -> Response:
+    async def _follow_redirects(self, first: Url, accept: str) -> Response:
         url = first
         for _ in range(_MAX_REDIRECTS + 1):
             is_own = url.origin == first.origin
             headers = {"Accept": accept}
             if is_own and self.authorization:
                 headers["Authorization"] = self.authorization
-            response = await self._send(url, headers, form)
-            if form or response.status // 100 != 3 or "location" not in response.headers:
+            response = await self._send(url, headers)
+            if response.status // 100 != 3 or "location" not in response.headers:
                 # Another server must not ask for a login in the name of the first one.
                 return response if is_own else replace(response, headers={})
             try:
@@ -94,9 +89,7 @@ class Downloader:
                 raise InvalidRequest("it redirects to an invalid URL") from None
         raise InvalidRequest(f"more than {_MAX_REDIRECTS} redirects")
 
-    async def _send(
-        self, url: Url, headers: dict[str, str], form: Mapping[str, str] | None
-    ) -> Response:
+    async def _send(self, url: Url, headers: dict[str, str]) -> Response:
         proxy = await self.network.choose_proxy(url)
         options = HttpOptions(
             tls=_make_tls_context(self.tls, os.getenv("SSL_CERT_FILE"), os.getenv("SSL_CERT_DIR")),
@@ -107,11 +100,7 @@ class Downloader:
             proxy=proxy,
         )
         async with HttpClient(url.origin, options) as http:
-            if form is None:
-                return await http.request("GET", url.path, headers=headers)
-            headers["Content-Type"] = "application/x-www-form-urlencoded"
-            body = urlencode(form).encode()
-            return await http.request("POST", url.path, body=body, headers=headers, idempotent=True)
+            return await http.request("GET", url.path, headers=headers)
 
 
 @lru_cache(maxsize=16)

@@ -96,9 +96,9 @@ class Remote:
             env = {**env, "GIT_SSL_CAINFO": ca_file}
         if url.scheme in HTTP_SCHEMES and (proxy := await network.choose_proxy(url)):
             # Nothing could check the address that a redirect leads to.
-            options = () if network.private_hosts is None else ("-c", "http.followRedirects=false")
+            flags = () if network.private_hosts is None else ("-c", "http.followRedirects=false")
             env = {**env, f"{url.scheme}_proxy": proxy}
-            return await run([argv[0], *options, *argv[1:]], limits=limits, env=env, stdin=stdin)
+            return await run([argv[0], *flags, *argv[1:]], limits=limits, env=env, stdin=stdin)
         if url.scheme in HTTP_SCHEMES or network.private_hosts is None:
             return await network.run(argv, limits=limits, env=env, stdin=stdin)
         if url.scheme != "ssh":

@@ -12,6 +12,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from threading import Thread
 from typing import Any
+from uuid import UUID
 
 import pytest
 
@@ -81,17 +82,12 @@ class Server:
 def serve(certificate: Path | None = None) -> Iterator[Server]:
     class Handler(BaseHTTPRequestHandler):
         def do_GET(self) -> None:
-            form = self.rfile.read(int(self.headers.get("Content-Length", 0))).decode()
-            status, headers, body = server.answer(
-                self.path, self.headers.get("Authorization", form)
-            )
+            status, headers, body = site.answer(self.path, self.headers.get("Authorization", ""))
             self.send_response(status)
             for name, value in {**headers, "Content-Length": str(len(body))}.items():
                 self.send_header(name, value)
             self.end_headers()
             self.wfile.write(body)
-
-        do_POST = do_GET
 
         def log_message(self, format: str, *args: object) -> None:
             """Print nothing."""
@@ -101,12 +97,12 @@ def serve(certificate: Path | None = None) -> Iterator[Server]:
             context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
             context.load_cert_chain(certificate)
             http.socket = context.wrap_socket(http.socket, server_side=True)
-        server = Server(f"http{'s' if certificate else ''}://127.0.0.1:{http.server_port}")
-        server.publish("1.0.0", "1.2.0+build.7", "1.10.0-rc.1", "2.0.0")
+        site = Server(f"http{'s' if certificate else ''}://127.0.0.1:{http.server_port}")
+        site.publish("1.0.0", "1.2.0+build.7", "1.10.0-rc.1", "2.0.0")
         thread = Thread(target=http.serve_forever, args=(0.01,))
         thread.start()
         try:
-            yield server
+            yield site
         finally:
             http.shutdown()
             thread.join()
@@ -233,7 +229,8 @@ async def test_a_credential_helper_gets_a_token(
     await pull(tools, server.name_chart("1.0.0", is_oci=True))
     assert not (tmp_path / "asked").exists()
     server.login, server.challenge = "Bearer short", f'Bearer realm="{other.url}/t",service="s"'
-    other.login = BASIC if user == "me" else f"refresh_token={CANARY}"
+    login = user.replace("<token>", str(UUID(int=0)))
+    other.login = b64encode(f"{login}:{CANARY}".encode()).decode()
     other.pages["/t"] = b'{"access_token": "short"}'
     await pull(tools, server.name_chart("2.0.0", is_oci=True))
     assert server.url.endswith((tmp_path / "asked").read_text())

@@ -26,6 +26,8 @@ from foretell.text.yaml import load_documents
 DOCKER_HUB = ("registry-1.docker.io", "docker.io", "index.docker.io")
 """The names of one registry. Only the first one serves its API."""
 _DOCKER_HUB_KEY = "https://index.docker.io/v1/"
+_TOKEN_USER = "00000000-0000-0000-0000-000000000000"
+"""With this user, Azure's registries take an identity token as the password."""
 _HELPER_LIMITS = Limits(timedelta(seconds=30), 1024**3, 1024**2, network=True)
 _SOURCE_FILE = re.compile(r".*\.(?:ya?ml|json|gotmpl|jsonnet|libsonnet)")
 _SOURCE_URL = re.compile(
@@ -35,11 +37,10 @@ _SOURCE_URL = re.compile(
 
 @dataclass(frozen=True, slots=True)
 class Login:
-    """A user and a password, or an `identity_token` for which a registry issues tokens."""
+    """What a server needs to let Foretell in."""
 
     user: str = field(default="", repr=False)
     password: str = field(default="", repr=False)
-    identity_token: str = field(default="", repr=False)
     tls: TlsFiles = field(default_factory=TlsFiles)
 
     @property
@@ -117,11 +118,8 @@ def _read_entry(entry: dict[str, Any], path: Path) -> Login:
         user, _, password = base64.b64decode(str(entry.get("auth", ""))).decode().partition(":")
     except ValueError:
         raise AgentRejected(f"a login in {path} isn't base64: log in again") from None
-    return Login(
-        user or str(entry.get("username", "")),
-        password or str(entry.get("password", "")),
-        str(entry.get("identitytoken", "")),
-    )
+    password = password or str(entry.get("password") or entry.get("identitytoken") or "")
+    return Login(user or str(entry.get("username", "")), password)
 
 
 async def _ask_helper(helper: str, server: str) -> Login | None:
@@ -132,5 +130,5 @@ async def _ask_helper(helper: str, server: str) -> Login | None:
         answer = json.loads(completed.stdout)
         user, secret = str(answer["Username"]), str(answer["Secret"])
         if secret:
-            return Login(identity_token=secret) if user == "<token>" else Login(user, secret)
+            return Login(_TOKEN_USER if user == "<token>" else user, secret)
     return None

@@ -105,20 +105,9 @@ class OciRepository:
         if not is_secure_url(realm):
             raise AgentRejected("the registry's server for tokens has no https URL")
         query = {"service": fields.get("service", ""), "scope": self._scope}
-        if token := login.identity_token:
-            query |= {
-                "grant_type": "refresh_token",
-                "refresh_token": token,
-                "client_id": "foretell",
-            }
-            downloader = replace(self._downloader, authorization="")
-            response = await downloader.request(parse_url(realm), form=query)
-        else:
-            url = parse_url(f"{realm}{'&' if '?' in realm else '?'}{urlencode(query)}")
-            response = await replace(self._downloader, authorization=login.authorization).request(
-                url
-            )
-        answer = _parse(response)
+        url = parse_url(f"{realm}{'&' if '?' in realm else '?'}{urlencode(query)}")
+        downloader = replace(self._downloader, authorization=login.authorization)
+        answer = _parse(await downloader.request(url))
         token = str(get_field(answer, "token") or get_field(answer, "access_token") or "")
         return f"Bearer {token}" if re.fullmatch(r"[!-~]+", token) else ""
 

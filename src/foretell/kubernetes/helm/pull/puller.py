@@ -10,7 +10,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
-from typing import TypeVar
+from typing import NamedTuple, TypeVar
 from urllib.parse import urljoin
 
 from foretell.engine.agent.interface import AgentTools
@@ -50,6 +50,11 @@ from foretell.system.sources import Sources
 from foretell.text.urls import parse_url
 
 T = TypeVar("T")
+
+
+class _Found(NamedTuple):
+    version: str
+    download: Callable[[], Awaitable[bytes]]
 
 
 async def pull_chart(
@@ -103,17 +108,19 @@ class _Puller:
             raise AgentRejected("it has a variable that only the cluster knows")
         # Helm ignores the tag of `TAG@DIGEST`.
         version = reference.version.rpartition("@")[2]
-        is_exact = bool(EXACT_VERSION.fullmatch(version) or DIGEST.fullmatch(version))
-        if is_exact and (path := await asyncio.to_thread(self._find_cached, version)):
-            return PulledChart(path, reference.describe(reference.version))
-        pull = self._pull_from_repository if reference.chart else self._pull_from_registry
-        path, resolved = await pull(version)
-        if is_exact:
-            await asyncio.to_thread(self._remember, version, path)
-            return PulledChart(path, reference.describe(reference.version))
-        return PulledChart(path, reference.describe(resolved, follows=version or "(latest)"))
+        find = self._find_in_repository if reference.chart else self._find_in_registry
 
-    async def _pull_from_repository(self, version: str) -> tuple[Path, str]:
+        async def download_exact() -> bytes:
+            return await (await find(version)).download()
+
+        if EXACT_VERSION.fullmatch(version) or DIGEST.fullmatch(version):
+            path = await self._download_once(version, download_exact)
+            return PulledChart(path, reference.describe(reference.version))
+        found = await find(version)
+        path = await self._download_once(found.version, found.download)
+        return PulledChart(path, reference.describe(found.version, follows=version or "(latest)"))
+
+    async def _find_in_repository(self, version: str) -> _Found:
         url = self.reference.url
         login = await self._find_login() or Login()
         downloader = replace(self._downloader, authorization=login.authorization, tls=login.tls)
@@ -140,9 +147,9 @@ class _Puller:
             content = read_body(await client.request(address))
             return verify_digest(content, f"sha256:{entry.sha256}") if entry.sha256 else content
 
-        return await self._download_once(resolved, download), resolved
+        return _Found(resolved, download)
 
-    async def _pull_from_registry(self, version: str) -> tuple[Path, str]:
+    async def _find_in_registry(self, version: str) -> _Found:
         url, choice = self.reference.url, self.reference.choice
         repository = OciRepository(url, self._downloader, self._find_login)
         is_literal = choice.is_tag or not is_range(version or "*")
@@ -159,8 +166,9 @@ class _Puller:
             layer = await repository.find_layer(tag, choice.media_type)
         if layer is None:
             raise VersionNotFound("the registry has no such version")
-        path = await self._download_once(f"?{layer}", partial(repository.read_layer, layer))
-        return path, layer[:19] if is_literal else tag.replace("_", "+")
+        return _Found(
+            layer if is_literal else tag.replace("_", "+"), partial(repository.read_layer, layer)
+        )
 
     @property
     def _downloader(self) -> Downloader:
@@ -240,12 +248,9 @@ class _Puller:
     def _store(self, version: str, content: bytes) -> Path:
         path = self._cache / _name_archive(content)
         _write_atomically(path, content)
-        self._remember(version, path)
+        _write_atomically(self._cache / self._make_key(version), path.name.encode())
         prune_charts(self._cache)
         return path
-
-    def _remember(self, version: str, path: Path) -> None:
-        _write_atomically(self._cache / self._make_key(version), path.name.encode())
 
 
 def _name_archive(content: bytes) -> str:
