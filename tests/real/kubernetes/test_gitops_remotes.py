@@ -333,3 +333,25 @@ async def test_a_kustomization_reads_an_oci_artifact(planner: Planner, remote: F
     assert "web 1.x resolves to 1.1.0+build.7" in done.message
     assert "no such version" in (await plan(tag="1.1")).failure
     assert "Flux refuses `@`" in (await plan(tag=f"1.2.0@{digest}")).failure
+
+
+async def test_a_branch_of_another_repository_needs_no_entry(planner: Planner) -> None:
+    commit_files(planner.folder / "acme/charts", {**CHART, "a.yaml": DEPLOYMENT}, "v1")
+    with serve_git(planner.folder) as url:
+
+        async def plan(files: Files, path: str, **config: object) -> Done:
+            source = {"repoURL": f"{url}/acme/charts", "path": path, "targetRevision": "main"}
+            web = manifest("Application", "web", source=source, destination={"name": "in-cluster"})
+            return await trust(planner).manifests(
+                {"cluster/a.yaml": "", **files}, {"cluster/a.yaml": web}, **config
+            )
+
+        done = await plan({}, "charts/web", repoAliases=[])
+        assert "add ConfigMap/default/web" in list_changes(done)
+        assert "charts main resolves to " in done.message
+        assert "add Deployment/default/web" in list_changes(
+            await plan({}, ".", repoAliases=[f"{url}/acme/fleet"])
+        )
+        # Each of these may be the planned repository.
+        assert "repoAliases" in (await plan(CHART, "charts/web")).message
+        assert "repoAliases" in (await plan({}, ".", repoAliases=["git@a.test:b/charts"])).message

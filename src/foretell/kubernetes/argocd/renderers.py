@@ -157,7 +157,7 @@ class _Steps:
         if isinstance(source, ArgoSource):  # the step would ask for this first
             location = source.location
             first = replace(location, path="") if isinstance(location, GitPath) else location
-            answers = await self._answer([first])
+            answers = ((first, await self._fetch(location)),)
         for _ in range(MAX_REMOTES):
             result: U | OpenRequests = await self._call(try_step, step, source, answers)
             if not isinstance(result, OpenRequests):

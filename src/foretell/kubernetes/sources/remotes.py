@@ -4,6 +4,7 @@ import posixpath
 import re
 from contextlib import suppress
 from dataclasses import replace
+from pathlib import Path
 from urllib.parse import parse_qsl
 
 from foretell.errors import InvalidRequest, NotRenderable
@@ -11,6 +12,7 @@ from foretell.kubernetes.helm.config import ChartReference
 from foretell.kubernetes.sources.config import FolderConfig
 from foretell.kubernetes.sources.specs import GitPath, RemoteChart, RemoteFile
 from foretell.model.result import RemoteVersion
+from foretell.system.tree import join_without_links
 from foretell.text.urls import HTTP_SCHEMES, Url, parse_url_or_path, to_git_syntax
 
 _PINNED = re.compile(
@@ -98,12 +100,14 @@ def authorize_file(file: RemoteFile, config: FolderConfig, *, unlisted: bool) ->
     return _require_url(file.url)
 
 
-def choose_repository(location: GitPath, config: FolderConfig, *, unlisted: bool) -> str | None:
+def choose_repository(
+    location: GitPath, config: FolderConfig, *, unlisted: bool, root: Path
+) -> str | None:
     """Return the URL to check out, or None if `location` is in the revision being planned.
 
     Raises NotRenderable for a repository that the config doesn't list. With `unlisted`, it
-    can use an unlisted repository, but only at a commit or tag: the URL could be an alias of the
-    planned repository, and a checkout of its branch would miss the planned changes.
+    can use an unlisted repository. But if that could be the planned one, whose checkout is `root`,
+    it needs a commit or tag: a checkout of its branch would miss the planned changes.
     """
     if not location.url or location.archive:
         return location.url or None
@@ -121,7 +125,8 @@ def choose_repository(location: GitPath, config: FolderConfig, *, unlisted: bool
     for candidate in config.allowed_sources:
         if is_same_repository(url, candidate):
             return to_git_syntax(candidate)
-    if unlisted and _find_pin(location):
+    is_other = url.scheme in HTTP_SCHEMES and _is_other_repository(location, config, root)
+    if unlisted and (_find_pin(location) or is_other):
         return to_git_syntax(location.url)
     raise NotRenderable(
         f"its files are in {url}. If that is the repository being planned, add the URL to "
@@ -153,6 +158,14 @@ def is_sibling_repository(location: Remote, config: FolderConfig) -> bool:
 
 def _list_planned_urls(config: FolderConfig) -> list[str]:
     return list(filter(None, (config.repo_url, *config.repo_aliases)))
+
+
+def _is_other_repository(location: GitPath, config: FolderConfig, root: Path) -> bool:
+    """Return whether the planned repository lacks the path. Every one has the top folder."""
+    if not location.path.strip("./"):
+        return is_sibling_repository(location, config)
+    path = join_without_links(root, location.path)
+    return bool(path and re.fullmatch(r"[\w./-]+", location.path) and not path.exists())
 
 
 def is_same_repository(url: Url, other_url: str) -> bool:

@@ -243,9 +243,8 @@ class RenderContext:
     def _choose_repository(self, location: GitPath) -> str | None:
         if self.assumes_sources and is_other_revision(location, self.config):
             return None
-        return choose_repository(
-            location, self.config, unlisted=self.tools.settings.allows_unlisted_sources
-        )
+        unlisted = self.tools.settings.allows_unlisted_sources
+        return choose_repository(location, self.config, unlisted=unlisted, root=self.root)
 
     async def fetch_source(self, source: Remote | RemoteChart) -> Path | bytes | RenderGap:
         """Return a checkout, a packed chart or a file's content, or a gap if the fetch fails."""
