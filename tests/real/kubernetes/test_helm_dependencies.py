@@ -14,7 +14,7 @@ from foretell.system.sources import SourceTree
 from foretell.testing.agents import plan_until_done
 from tests.canary import assert_absent
 from tests.real.api_server import FindProgram
-from tests.real.gitops import CANARY, Files, Planner, write_files
+from tests.real.gitops import CANARY, CHART, Files, Planner, write_files
 from tests.real.kubernetes.test_flux_and_argo_files import ROOT, application
 
 WEB = (
@@ -223,3 +223,17 @@ def test_a_helmignore_can_have_thousands_of_patterns(tmp_path: Path) -> None:
     patterns = "".join(f"{number}*a*b\n" for number in range(5_000))
     write_files(tmp_path, {".helmignore": patterns, "4999-a-b": "", "kept.txt": ""})
     assert set(list_chart_files(tmp_path)) == {".helmignore", "kept.txt"}
+
+
+async def test_a_value_that_a_dependency_drops_is_reported(planner: Planner) -> None:
+    dependency = "dependencies: [{name: web, alias: site, repository: 'file://../web'}]"
+    files = {
+        **CHART,
+        "charts/shop/Chart.yaml": f"apiVersion: v2\nname: shop\nversion: 1.0.0\n{dependency}",
+        "charts/shop/values.yaml": "site: {a: given, b: given, own: given}",
+        "charts/web/templates/values.yaml": None,
+    }
+    edits = {"charts/web/values.yaml": "b: chart"}
+    done = await planner.commit(files, edits, HelmAgent, chart="charts/shop")
+    (finding,) = done.results[0].findings
+    assert finding.message.endswith("no longer has the value `site.a`")

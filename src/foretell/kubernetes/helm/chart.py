@@ -13,7 +13,7 @@ import time
 import zlib
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import timedelta
 from pathlib import Path, PurePosixPath
 from typing import Any
@@ -94,7 +94,7 @@ METADATA_FILES = (
     "requirements.lock",
 )
 _DEPENDENCY_FIELDS = ("dependencies", "name", "repository", "version")
-_DEPENDENCY_VALUES = re.compile(r"(?:charts/[^/]+/)+values\.yaml")
+_DEPENDENCY_FILE = re.compile(r"(?:charts/[^/]+/)+(?:values|Chart)\.yaml")
 _CHANGED_BY_PACKING = re.compile(r"(?:Chart|requirements)\.(?:yaml|lock)|charts/.*")
 _PACKED_DEPENDENCY = re.compile(r"(?:^|/)charts/[^/]+\.tgz\Z")
 
@@ -148,6 +148,8 @@ class ChartInfo:
     has_source_comment_in_crds: bool = False
     templates_digest: str = ""
     """Covers all files but values.yaml."""
+    values_by_dependency: Mapping[str, dict[str, Any]] = field(default_factory=dict)
+    """The defaults of each direct dependency, under its name or alias."""
 
     @property
     def missing_dependencies(self) -> tuple[Dependency, ...]:
@@ -279,7 +281,7 @@ def read_chart(path: Path, reader: "_ChartReader | None" = None) -> ChartInfo:
     for name, data in reader.read_files(path):
         _hash_unless_values(digest, name, data)
         for inner_name, content in reader.unpack_nested(name, data):
-            if inner_name in METADATA_FILES or _DEPENDENCY_VALUES.fullmatch(inner_name):
+            if inner_name in METADATA_FILES or _DEPENDENCY_FILE.fullmatch(inner_name):
                 metadata[inner_name] = content
             matched |= _search_file(inner_name, content, _TEMPLATE_PATTERNS - matched)
         if name.startswith("charts/"):
@@ -287,7 +289,7 @@ def read_chart(path: Path, reader: "_ChartReader | None" = None) -> ChartInfo:
     if "Chart.yaml" not in metadata:
         raise AgentRejected(f"there is no chart at {path.name}: it has no Chart.yaml")
     definition = _parse_yaml_map(metadata["Chart.yaml"], "Chart.yaml")
-    templates_digest = digest.hexdigest()
+    templates_digest, defaults = digest.hexdigest(), dict(_read_dependency_values(metadata))
     digest.update(b"values:" + metadata.get("values.yaml", b""))
     return ChartInfo(
         content_digest=digest.hexdigest(),
@@ -301,7 +303,8 @@ def read_chart(path: Path, reader: "_ChartReader | None" = None) -> ChartInfo:
         reads_clock=CLOCK_FUNCTION in matched,
         may_repeat_random_values=LOW_ENTROPY_FUNCTION in matched,
         has_external_schema=_EXTERNAL_REFERENCE in matched,
-        dependency_values=tuple(_read_dependency_values(metadata)),
+        dependency_values=tuple(defaults.values()),
+        values_by_dependency=_name_defaults(defaults, metadata),
         name=str(definition.get("name") or ""),
         version=str(definition.get("version") or ""),
         reads_revision=RELEASE_REVISION in matched,
@@ -336,10 +339,23 @@ def read_chart_files(path: Path) -> dict[str, bytes]:
     return dict(_ChartReader().read_files(path))
 
 
-def _read_dependency_values(metadata: dict[str, bytes]) -> Iterator[dict[str, Any]]:
-    for name in filter(_DEPENDENCY_VALUES.fullmatch, metadata):
+def _read_dependency_values(metadata: dict[str, bytes]) -> Iterator[tuple[str, dict[str, Any]]]:
+    for name in (name for name in metadata if name.endswith("/values.yaml")):
         with suppress(AgentRejected):  # helm reports an invalid file when it renders the chart
-            yield _parse_yaml_map(metadata[name], name)
+            yield name.removesuffix("/values.yaml"), _parse_yaml_map(metadata[name], name)
+
+
+def _name_defaults(by_folder: Mapping[str, Any], metadata: dict[str, bytes]) -> dict[str, Any]:
+    by_name = {}
+    for folder in (folder for folder in by_folder if folder.count("/") == 1):
+        with suppress(AgentRejected):
+            chart = _parse_yaml_map(metadata.get(f"{folder}/Chart.yaml", b""), "Chart.yaml")
+            by_name[str(chart.get("name"))] = by_folder[folder]
+    entries = _parse_dependency_entries(metadata, "Chart.yaml")
+    aliases = {
+        str(x["alias"]): by_name.get(str(x.get("name")), {}) for x in entries if "alias" in x
+    }
+    return by_name | aliases
 
 
 class _ChartReader:

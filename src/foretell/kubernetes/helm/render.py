@@ -93,6 +93,8 @@ class HelmInputs:
         """Return the chart's version, and which of the given values it has defaults for."""
         info = self.chart.info
         paths = dict(_match_defaults(self.values, info.values, ()))
+        for name, defaults in info.values_by_dependency.items():
+            paths.update(_match_defaults(self.computed_values.get(name), defaults, (name,)))
         known = tuple(path for path, has_default in paths.items() if has_default)
         unknown = tuple(path for path, has_default in paths.items() if not has_default)
         reads = {
