@@ -159,7 +159,7 @@ async def test_a_range_is_resolved_once_in_a_run(tools, server: Server, is_oci: 
     server.publish("1.3.0", "2.0.0")
     assert await pull(tools, chart) == first
     await pull(tools, replace(chart, version=">1"))
-    assert sum(path.endswith(("index.yaml", "list")) for path, _ in server.requests) == 1
+    assert sum("index.yaml" in path or "list" in path for path, _ in server.requests) == 1
     assert (await pull(start_run(tools), chart)).path.read_text() == "1.3.0"
 
 

@@ -24,7 +24,8 @@ _MANIFEST_TYPES = (
     "application/vnd.oci.image.manifest.v1+json, application/vnd.oci.image.index.v1+json, "
     "application/vnd.docker.distribution.manifest.v2+json"
 )
-_MAX_TAG_PAGES = 100
+_MAX_TAG_PAGES = 20
+_MAX_JSON_BYTES = 4 * 1024**2
 
 
 class AccessDenied(AgentRejected):
@@ -45,11 +46,12 @@ class OciRepository:
         host = DOCKER_HUB[0] if url.host in DOCKER_HUB else url.host
         self._url = Url("https", host, f"/v2{url.path}", url.port)
         self._scope = f"repository:{url.path[1:]}:pull"
-        self._downloader, self._find_login = downloader, find_login
+        self._max_layer_bytes, self._find_login = downloader.max_bytes, find_login
+        self._downloader = replace(downloader, max_bytes=_MAX_JSON_BYTES)
 
     async def list_tags(self) -> list[str]:
         """Return all tags."""
-        tags, query = list[str](), ""
+        tags, query = list[str](), "?n=1000"
         for _ in range(_MAX_TAG_PAGES):
             response = await self._get(f"tags/list{query}")
             tags += find_strings(get_field(_parse(response), "tags"))
@@ -78,6 +80,7 @@ class OciRepository:
 
     async def read_layer(self, digest: str) -> bytes:
         """Return the verified content of a layer."""
+        self._downloader = replace(self._downloader, max_bytes=self._max_layer_bytes)
         return verify_digest(read_body(await self._get(f"blobs/{digest}")), digest)
 
     async def _get(self, path: str, accept: str = "*/*") -> Response:

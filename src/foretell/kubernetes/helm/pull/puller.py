@@ -134,7 +134,7 @@ class _Puller:
 
         key = digest("entries", str(url), login.authorization, self.reference.chart)
         entries = await self._run_once(key, read_entries)
-        resolved = _choose_version(entries, version)
+        resolved = await self.tools.isolation.run(_choose_version, list(entries), version)
         entry = entries[resolved]
 
         async def download() -> bytes:
@@ -161,8 +161,7 @@ class _Puller:
             layer = await repository.find_layer(tag, choice.media_type)
         if layer is None and not is_literal:
             tags = await self._run_once(self._make_key("?tags"), repository.list_tags)
-            versions = await self.tools.isolation.run(_map_versions, tags, choice.tag_filter)
-            tag = versions[_choose_version(versions, version)]
+            tag = await self.tools.isolation.run(_choose_tag, tags, version, choice.tag_filter)
             layer = await repository.find_layer(tag, choice.media_type)
         if layer is None:
             raise VersionNotFound("the registry has no such version")
@@ -263,14 +262,13 @@ def _write_atomically(path: Path, content: bytes) -> None:
         os.replace(staging_dir / path.name, path)
 
 
-def _map_versions(tags: Collection[str], tag_filter: str) -> dict[str, str]:
-    """Return the tags that are versions, by version. A filter may take long: use the sandbox."""
+def _choose_tag(tags: Collection[str], wanted: str, tag_filter: str) -> str:
     try:
         pattern = re.compile(tag_filter)
     except re.error:
         raise AgentRejected("Foretell can't read its semverFilter") from None
-    versions = {tag.replace("_", "+"): tag for tag in tags if pattern.search(tag)}
-    return {version: tag for version, tag in versions.items() if EXACT_VERSION.fullmatch(version)}
+    versions = (tag.replace("_", "+") for tag in tags if pattern.search(tag))
+    return _choose_version([*filter(EXACT_VERSION.fullmatch, versions)], wanted).replace("+", "_")
 
 
 def _choose_version(versions: Collection[str], wanted: str) -> str:
