@@ -11,7 +11,7 @@ from foretell.model.commit import ChangedFile, CommitReport, Coverage, Risk
 from foretell.model.finding import Check
 from foretell.model.impact import changes_image
 from foretell.model.result import PLAN_KIND, Action, Effect, Impact, ResourceChange
-from foretell.model.rollup import ResultState, TargetRollup, select_affected
+from foretell.model.rollup import TargetRollup, select_affected
 from foretell.model.verdict import VerdictStatus
 from foretell.text.diff.fields import FieldChange
 
@@ -77,10 +77,14 @@ def _assess_target(rollup: TargetRollup) -> Risk:
         or not all(starmap(_is_minor_update, charts))
     ):
         return Risk.REVIEW
-    if not rollup.has_changes:
+    # What an owner doesn't apply now, it may apply later.
+    changes = [change for change in rollup.resources if change.action is not Action.NO_OP]
+    if not (changes or rollup.has_changes):
         return Risk.NONE
-    results = [result for result in rollup.results if result.has_changes]
-    return Risk.ROUTINE if _change_only_versions(results, charts) else Risk.REVIEW
+    if not changes or not all(map(_is_plain_update, changes)):
+        return Risk.REVIEW
+    fields = chain(*(x.fields for x in rollup.deciding_results), *(x.fields for x in changes))
+    return Risk.ROUTINE if _change_only_versions(list(fields), charts) else Risk.REVIEW
 
 
 def _may_appear(change: ResourceChange) -> bool:
@@ -88,13 +92,7 @@ def _may_appear(change: ResourceChange) -> bool:
     return change.action is Action.NO_OP and bool(change.diff) and not change.fields
 
 
-def _change_only_versions(results: Sequence[ResultState], charts: Iterable[_Pair]) -> bool:
-    changes = [x for result in results for x in result.resources if x.action is not Action.NO_OP]
-    if any(result.kind == PLAN_KIND for result in results):
-        return False
-    if not (changes and all(map(_is_plain_update, changes))):
-        return False
-    fields = [*chain(*(x.fields for x in results), *(x.fields for x in changes))]
+def _change_only_versions(fields: Sequence[FieldChange], charts: Iterable[_Pair]) -> bool:
     images = [(field.old, field.new) for field in fields if changes_image(field)]
     labels = [(str(x.old), str(x.new)) for x in fields if _VERSION_LABEL.search(x.path)]
     if not (all(starmap(_is_image_update, images)) and all(starmap(_is_minor_update, labels))):
@@ -107,6 +105,7 @@ def _is_plain_update(change: ResourceChange) -> bool:
     is_recreated = change.effect is Effect.RECREATED or bool(change.immutable_fields)
     return (
         change.action is Action.MODIFY
+        and change.result_kind != PLAN_KIND
         and bool(change.fields)
         and change.impact is not Impact.ACCESS
         and (bool(change.hook_phases) or not is_recreated)

@@ -126,6 +126,9 @@ class Check(StrEnum):
     UNKNOWN_VALUES = "unknown-values"
     """You set a Helm value that the old chart's `values.yaml` has, and the new one's doesn't. It
     probably has no effect any more: read the chart's upgrade notes."""
+    ASKS_CLUSTER = "asks-cluster"
+    """A chart has a new use of `lookup` or `.Capabilities.APIVersions`, so it may deploy other
+    objects than the plan shows. Read its templates."""
     NOT_CHECKED = "not-checked"
     """Foretell couldn't check something, and says why. Review it yourself. Often, the object's CRD
     isn't in the rendered manifests, the object is encrypted or has a placeholder, or kube-apiserver

@@ -10,7 +10,8 @@ import structlog
 from foretell.cli.app import run
 from foretell.gate.risk import _is_image_update
 from tests.ci_jobs import Branches, Edits
-from tests.real.gitops import write_files
+from tests.integration.system.test_git_changes import run_git
+from tests.real.gitops import manifest, write_files
 
 DIGEST, OTHER_DIGEST = (f"@sha256:{digit * 64}" for digit in "12")
 INVENTORY = """\
@@ -83,6 +84,15 @@ def test_each_changed_file_counts(assess: Assess) -> None:
     assert assess({"inventory.yaml": f"{INVENTORY}# a"}) == "review"
     assert assess({**edit(), "compose.yaml": "services: {}"}) == "unknown"
     assert assess({"cluster/web.yaml": "{"}) == "blocked"
+
+
+def test_a_change_that_is_not_applied_yet_counts(assess: Assess) -> None:
+    source = {"kind": "GitRepository", "name": "flux-system"}
+    owner = manifest("Kustomization", "paused", path="paused", suspend=True, sourceRef=source)
+    write_files(Path(), {"cluster/paused.yaml": owner, "paused/a.yaml": manifest("ConfigMap", "a")})
+    run_git(Path(), "add", ".")
+    run_git(Path(), "commit", "-m", "pause")
+    assert assess({"paused/b.yaml": manifest("ConfigMap", "b")}) == "review"
 
 
 @pytest.mark.parametrize(

@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 
 from foretell.kubernetes.gitops.agent import ManifestsAgent
+from foretell.kubernetes.helm.agent import HelmAgent
 from foretell.model.result import Done
 from foretell.system.sandbox import FunctionSandbox
 from foretell.testing.agents import plan_until_done
@@ -419,3 +420,9 @@ async def test_a_chart_sees_the_apis_of_its_cluster(planner: Planner) -> None:
     )
     assert "a: new-true-false-true-true" in installed.results[0].proposed
     assert "list your APIs in apiVersions" in (await planner.commit(files, after)).message
+
+
+async def test_a_new_lookup_is_a_finding(planner: Planner) -> None:
+    edits = {"charts/web/templates/a.yaml": '{{ if lookup "v1" "Node" "" "" }}{{ end }}'}
+    done = await planner.commit(CHART, edits, HelmAgent, chart="charts/web")
+    assert [finding.check for finding in done.results[0].findings] == ["asks-cluster"]

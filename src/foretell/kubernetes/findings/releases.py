@@ -35,19 +35,21 @@ def check_several_owners(cluster: Transition) -> Iterator[RawFinding]:
                 yield item.report(Severity.NOTE, Check.SEVERAL_OWNERS, (), message)
 
 
-def check_unknown_values(cluster: Transition) -> Iterator[RawFinding]:
-    """Find Helm values that had a default in the old chart, and have none in the new one."""
+def check_new_charts(cluster: Transition) -> Iterator[RawFinding]:
+    """Find Helm values that lose their default, and charts that start to read the cluster."""
     for row in cluster.input.rows:
         charts = {release.owner: release.chart for release in row.current_releases}
-        for release in row.releases:
-            chart, old = release.chart, charts.get(release.owner)
-            lost = [path for path in chart.unknown_values if old and path in old.known_values]
-            if lost:
-                names = join_names([f"`{path}`" for path in lost])
-                message = f"The chart {chart.name} {chart.version} no longer has the value {names}"
+        for release in (release for release in row.releases if release.owner in charts):
+            chart, old = release.chart, charts[release.owner]
+            name = f"The chart {chart.name} {chart.version}"
+            if lost := [f"`{path}`" for path in chart.unknown_values if path in old.known_values]:
+                message = f"{name} no longer has the value {join_names(lost)}"
                 yield RawFinding(
                     Severity.NOTE, Check.UNKNOWN_VALUES, None, "", message, row=row.name
                 )
+            if old.version and chart.reads_more_than(old):
+                message = f"{name} starts to ask the cluster what to render"
+                yield RawFinding(Severity.NOTE, Check.ASKS_CLUSTER, None, "", message, row=row.name)
 
 
 def _map_owners(releases: Sequence[ReleaseObjects]) -> Mapping[Identity, set[str]]:

@@ -97,7 +97,7 @@ CHECKS: Sequence[CheckFunction] = (
     rollouts.check_lost_claims,
     releases.check_recreated_data,
     releases.check_several_owners,
-    releases.check_unknown_values,
+    releases.check_new_charts,
     rollouts.check_restarts,
     rollouts.check_stale_config,
 )
