@@ -12,6 +12,7 @@ ForetellError
 └── AgentError            one target can't be planned
     ├── AgentUnavailable  timeout, 5xx, lock: retried until the deadline
     └── AgentRejected     wrong config, 4xx: errored at once
+        ├── VersionNotFound  errored even if a failed download would be unknown
         └── NotRenderable may be valid: unknown instead of errored
 
 Modules turn the errors of their libraries into these, with the original as cause. Messages are

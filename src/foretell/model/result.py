@@ -348,10 +348,6 @@ class RemoteVersion:
     version: str
     follows: str = ""
 
-    def describe(self) -> str:
-        """Return the note for one that can move, such as `web ^1.0 resolves to 1.2.3`."""
-        return f"{self.url.rpartition('/')[2]} {self.follows} resolves to {self.version}"
-
 
 @dataclass(frozen=True, slots=True)
 class RemoteChange:
@@ -368,7 +364,8 @@ def compare_remotes(
     replaced = {item.url: item for item in sorted(current - proposed)}
     changes = [RemoteChange(replaced.get(item.url), item) for item in sorted(proposed - current)]
     notes = [
-        item.describe() + ("" if item in current else ", but can change after this plan")
+        f"{item.url.rpartition('/')[2]} {item.follows} resolves to {item.version}"
+        + ("" if item in current else ", but can change after this plan")
         for item in sorted(proposed)
         if item.follows
     ]

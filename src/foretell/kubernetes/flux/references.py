@@ -195,7 +195,7 @@ class ReferenceResolver:
 def read_oci_repository(spec: Fields) -> RemoteChart:
     """Return what an OCIRepository selects. Source: Flux's docs, "OCI Repositories"."""
     if not spec.get_str("url").startswith("oci://"):
-        raise AgentRejected(f"{spec.prefix}url: expected oci://HOST/PATH")
+        raise NotRenderable(f"{spec.prefix}url isn't supported: expected oci://HOST/PATH")
     url, _, name = spec.get_str("url").rpartition("/")
     ref = spec.get_map("ref")
     key = next(filter(ref.get_str, ("digest", "semver")), "tag")

@@ -157,9 +157,8 @@ class _Trees:
 
     def compare_remotes(self, row: Row) -> tuple[tuple[RemoteChange, ...], Iterable[str]]:
         """Return what changes in the versions that the row's sources fetch, and the notes."""
-        before, after = (
-            side.tree.remotes if side else {} for side in (self.current, self.proposed)
-        )
+        before = self.current.tree.remotes if self.current else {}
+        after = self.proposed.tree.remotes if self.proposed else {}
         pairs = [
             compare_remotes(before.get(title, frozenset()), after[title])
             for title in sorted(after.keys() & row.titles)

@@ -4,8 +4,7 @@ from foretell.text.versions import read_minor_version
 
 APIS_NOTE = "a chart reads .Capabilities.APIVersions: list your APIs in apiVersions"
 _BUILT_IN = (
-    (0, "v1", "ConfigMap Endpoints LimitRange Namespace PersistentVolume PersistentVolumeClaim"),
-    (0, "v1", "Pod ResourceQuota Secret Service ServiceAccount"),
+    (0, "v1", "ConfigMap Namespace PersistentVolumeClaim Pod Secret Service ServiceAccount"),
     (0, "apps/v1", "DaemonSet Deployment ReplicaSet StatefulSet"),
     (0, "autoscaling/v1", "HorizontalPodAutoscaler"),
     (0, "batch/v1", "Job"),

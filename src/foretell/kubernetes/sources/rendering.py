@@ -303,17 +303,10 @@ class RenderContext:
         unlisted = self.tools.settings.allows_unlisted_sources
         listed = authorize_chart(reference, self.config, unlisted=unlisted)
         chart = listed or reference
-        pull = partial(
-            pull_chart,
-            self.tools,
-            self.checkouts,
-            chart,
-            self.plan_id,
-            self.base,
-            is_listed=bool(listed),
-        )
+        pull = partial(pull_chart, self.tools, self.checkouts, chart, self.plan_id, self.base)
         key = [repr(chart), chart.url.user, chart.url.password]
-        pulled = await self.fetch_once(f"a chart from {chart.url.server}", key, pull)
+        name = f"a chart from {chart.url.server}"
+        pulled = await self.fetch_once(name, key, partial(pull, is_listed=bool(listed)))
         self._fetched.add(pulled.version)
         return pulled.path
 

@@ -82,13 +82,14 @@ async def pull_chart(
         )
         url = str(reference.url).rstrip("/")
         uses_logins = url in named or (not reference.chart and url.rpartition("/")[0] in named)
-    return await _Puller(tools, sources.cache_limit, reference, plan_id, uses_logins).pull()
+    downloader = Downloader(Network.from_settings(tools.settings), MAX_CHART_BYTES)
+    return await _Puller(tools, downloader, reference, plan_id, uses_logins).pull()
 
 
 @dataclass(frozen=True, slots=True)
 class _Puller:
     tools: AgentTools
-    cache_limit: CacheLimit
+    downloader: Downloader
     reference: ChartReference
     plan_id: str
     uses_logins: bool
@@ -123,7 +124,7 @@ class _Puller:
     async def _find_in_repository(self, version: str) -> _Found:
         url = self.reference.url
         login = await self._find_login() or Login()
-        downloader = replace(self._downloader, authorization=login.authorization, tls=login.tls)
+        downloader = replace(self.downloader, authorization=login.authorization, tls=login.tls)
 
         async def read_index() -> bytes:
             return read_body(await downloader.request(url.add_path("index.yaml")))
@@ -151,7 +152,7 @@ class _Puller:
 
     async def _find_in_registry(self, version: str) -> _Found:
         url, choice = self.reference.url, self.reference.choice
-        repository = OciRepository(url, self._downloader, self._find_login)
+        repository = OciRepository(url, self.downloader, self._find_login)
         is_literal = choice.is_tag or not is_range(version or "*")
         tag = version if choice.is_tag else version.replace("+", "_")  # a tag can't have a `+`
         if is_literal and not (TAG.fullmatch(tag) or DIGEST.fullmatch(tag)):
@@ -165,13 +166,8 @@ class _Puller:
             layer = await repository.find_layer(tag, choice.media_type)
         if layer is None:
             raise VersionNotFound("the registry has no such version")
-        return _Found(
-            layer if is_literal else tag.replace("_", "+"), partial(repository.read_layer, layer)
-        )
-
-    @property
-    def _downloader(self) -> Downloader:
-        return Downloader(Network.from_settings(self.tools.settings), MAX_CHART_BYTES)
+        resolved = layer if is_literal else tag.replace("_", "+")
+        return _Found(resolved, partial(repository.read_layer, layer))
 
     async def _run_once(self, key: str, create: Callable[[], Awaitable[T]]) -> T:
         """Share a result within a run, also an error. A server retries a temporary one."""
@@ -230,7 +226,7 @@ class _Puller:
         if path := await asyncio.to_thread(self._find_cached, version):
             return path
         content = await download()
-        await self.cache_limit.evict_if_full()
+        await CacheLimit.from_settings(self.tools.settings).evict_if_full()
         return await asyncio.to_thread(self._store, version, content)
 
     def _find_cached(self, version: str) -> Path | None:
@@ -246,20 +242,16 @@ class _Puller:
 
     def _store(self, version: str, content: bytes) -> Path:
         path = self._cache / _name_archive(content)
-        _write_atomically(path, content)
-        _write_atomically(self._cache / self._make_key(version), path.name.encode())
+        with make_staging_dir(self._cache) as staging_dir:
+            for name, data in ((path.name, content), (self._make_key(version), path.name.encode())):
+                (staging_dir / name).write_bytes(data)
+                os.replace(staging_dir / name, self._cache / name)
         prune_charts(self._cache)
         return path
 
 
 def _name_archive(content: bytes) -> str:
     return f"{hashlib.sha256(content).hexdigest()}.tgz"
-
-
-def _write_atomically(path: Path, content: bytes) -> None:
-    with make_staging_dir(path.parent) as staging_dir:
-        (staging_dir / path.name).write_bytes(content)
-        os.replace(staging_dir / path.name, path)
 
 
 def _choose_tag(tags: Collection[str], wanted: str, tag_filter: str) -> str:
