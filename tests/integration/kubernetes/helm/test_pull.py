@@ -283,6 +283,15 @@ async def test_a_pipeline_uses_a_proxy_only_by_a_setting(tools, server: Server, 
         await pull(restricted, Server("http://10.0.0.1").name_chart("1.0.0"))
 
 
+async def test_git_uses_the_proxy_and_follows_no_redirect(tools, server: Server, monkeypatch):
+    monkeypatch.setenv("http_proxy", server.url)
+    server.pages["http://a.test/web/info/refs"] = 302, {"Location": "http://10.0.0.1/"}, b""
+    sources = Sources(start_run(tools, trusted=False, use_proxy=True).settings)
+    with pytest.raises(AgentRejected, match="302"):
+        await sources.resolve("http://a.test/web", "main")
+    assert len(server.requests) == 1
+
+
 async def test_a_listed_source_without_its_secret_is_left_out(tools) -> None:
     side = make_side({"path": ".", "allowedSources": [{"env": "UNSET"}, "oci://a.test"]})
     resolved = await make_config_reader("manifests").resolve(side, tools, WorkspaceId("w"))

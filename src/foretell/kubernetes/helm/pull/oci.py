@@ -50,7 +50,7 @@ class OciRepository:
         self._downloader = replace(downloader, max_bytes=_MAX_JSON_BYTES)
 
     async def list_tags(self) -> list[str]:
-        """Return all tags."""
+        """Return all tags, from all pages."""
         tags, query = list[str](), "?n=1000"
         for _ in range(_MAX_TAG_PAGES):
             response = await self._get(f"tags/list{query}")
