@@ -27,7 +27,6 @@ from foretell.text.paths import matches_any
 
 _NAME = "assumed"
 _UNLISTED = "no kustomization lists it: add it to one, if it should be deployed"
-_UNKNOWN_TOOL = "no tool that Foretell knows reads it: review it yourself"
 
 RunPlans = Callable[[Sequence[PlanInputs], bool], Awaitable[list[PlanReport]]]
 """Plans what a change affects in these deployments. The flag is `assumes_sources`."""
@@ -266,13 +265,14 @@ def _explain_unread(
         return file
     if file.path in unlisted and is_skipped(file.path) and not file.blocks:
         return ChangedFile(file.path, Coverage.NO_INPUT)
-    reason = _UNLISTED if file.path in unlisted else _UNKNOWN_TOOL
+    reason = _UNLISTED if file.path in unlisted else ""
     if name := next((x.target.resource_name for x in tried if file.path in _list_files(x)), ""):
         reason = (
             f"nothing is known to deploy {name}. On its own, no object changes. "
             "If it's deployed, add it to `discovery.include`"
         )
-    return replace(file, note=f"{file.note}; {reason}")
+    input_type = file.note.partition(";")[0]
+    return replace(file, note=f"{input_type}; {reason}") if reason else file
 
 
 def _with_targets(report: PlanReport, targets: Sequence[TargetRollup]) -> PlanReport:

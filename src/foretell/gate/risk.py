@@ -25,7 +25,7 @@ _DEPLOYMENT_INPUT = re.compile(
     r"|/NOTES\.txt)\Z"
 )
 """A chart reads all files in its folder, but a script there may also run elsewhere."""
-_VERSION = re.compile(r"(?<![A-UW-Za-uw-z\d.])(\d{1,18}(?:\.\d{1,18})++)", re.ASCII)
+_VERSION = re.compile(r"(?<![A-UW-Za-uw-z\d.])(\d{1,18}(?>\.\d{1,18})++)", re.ASCII)
 _NUMBER = re.compile(r"\d{1,18}", re.ASCII)
 _IMAGE = re.compile(r"(?P<name>[^@]+):(?P<tag>[\w.-]+)(?:@(?P<digest>sha256:[0-9a-f]{64}))?")
 _VERSION_LABEL = re.compile(

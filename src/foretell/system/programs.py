@@ -118,10 +118,11 @@ class Pin:
     async def search_index(self, channel: str, platform_name: str) -> PackageFile | None:
         """Return the channel's latest build that needs no other package. Raises Unavailable."""
         with _report_failure(self.package), tempfile.TemporaryDirectory() as cache_dir:
-            from rattler import Gateway
+            from rattler import Gateway, Subdir
 
             spec = f"{self.package} =={self.version}"
-            query = Gateway(Path(cache_dir)).query([channel], [platform_name], [spec], False)
+            gateway = Gateway(Path(cache_dir))
+            query = gateway.query([channel], [Subdir(platform_name)], [spec], recursive=False)
             builds = [
                 (record.build_number, record.file_name, record.sha256.hex())
                 for records in await query

@@ -43,7 +43,7 @@ def test_the_help_groups_options_by_mode(capsys: pytest.CaptureFixture[str]) -> 
     assert "--all" in local
     assert "--token" in server
     assert "--ca-file" in argo
-    assert "--context-lines" in output
+    assert "--detailed-exitcode" in output
 
 
 def test_a_path_gets_advice(capsys: pytest.CaptureFixture[str]) -> None:

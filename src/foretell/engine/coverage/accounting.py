@@ -164,7 +164,7 @@ class FileAccounting:
         return ChangedFile(
             path,
             Coverage.NOT_COVERED,
-            note=str(input_type),
+            note=f"{input_type}; nothing that Foretell knows reads it: review it yourself",
             is_unread=True,
             may_have_objects=has_objects,
         )

@@ -35,7 +35,7 @@ def _read_section(index: bytes, chart: str) -> list[dict[str, Any]]:
     """Parse only the chart's own lines, if they can be told apart. An index can have 30 MB."""
     if start := re.search(rb"(?m)^entries:\n( +)", index):
         indent, name = start[1], re.escape(chart.encode())
-        pattern = re.compile(rb"\n%b%b:\n(?:%b[ -].*+\n?|\n)*+" % (indent, name, indent))
+        pattern = re.compile(rb"\n%b%b:\n(?>%b[ -].*+\n?|\n)*+" % (indent, name, indent))
         if section := pattern.search(index, start.start()):
             with suppress(InvalidRequest):  # it may use an anchor of another chart
                 return get_maps(load_documents(section[0], source="")[0].value, chart)

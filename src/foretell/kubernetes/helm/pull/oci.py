@@ -19,7 +19,7 @@ from foretell.text.urls import Url, is_secure_url, parse_url
 
 TAG = re.compile(r"\w[\w.-]{0,127}", re.ASCII)
 DIGEST = re.compile(r"sha256:[0-9a-f]{64}")
-_NAME = re.compile(r"(?:/\w[\w.-]*+)++", re.ASCII)
+_NAME = re.compile(r"(?>/\w[\w.-]*+)++", re.ASCII)
 _MANIFEST_TYPES = (
     "application/vnd.oci.image.manifest.v1+json, application/vnd.oci.image.index.v1+json, "
     "application/vnd.docker.distribution.manifest.v2+json"
