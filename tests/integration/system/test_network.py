@@ -5,6 +5,7 @@ import os
 import socket
 import sys
 from collections.abc import AsyncIterator
+from contextlib import closing, suppress
 from datetime import timedelta
 from pathlib import Path
 
@@ -85,10 +86,10 @@ class FakeServer:
         self.port = 0
 
     async def respond(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        self.requests.append(await reader.readuntil(b"\r\n\r\n"))
-        writer.write(self.response)
-        await writer.drain()
-        writer.close()
+        with closing(writer), suppress(asyncio.IncompleteReadError):  # some clients only connect
+            self.requests.append(await reader.readuntil(b"\r\n\r\n"))
+            writer.write(self.response)
+            await writer.drain()
 
 
 @pytest.fixture
