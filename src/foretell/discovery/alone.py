@@ -36,8 +36,8 @@ class LoneSources:
     """What to render on its own.
 
     `inventories` has the content of an inventory file for each revision, and `assumptions` the
-    line for each of their resources. `unlisted` are the files in a kustomization's folder that no
-    kustomization lists.
+    line for each of their resources, by identifier. `unlisted` are the files in a kustomization's
+    folder that no kustomization lists.
     """
 
     inventories: Sequence[Mapping[str, Any]]
@@ -70,8 +70,11 @@ def find_lone_sources(
     chosen = [] if is_too_many else list(sources.values())
     settings = settings.model_copy(update={"repo_aliases": aliases.urls, "overrides": {}})
     return LoneSources(
-        [_describe(chosen, revision, settings) for revision in range(len(files.revisions))],
-        {source.target.resource: source.assumption for source in chosen},
+        [
+            _describe(chosen, revision, settings, has_rows=starts_at_owners)
+            for revision in range(len(files.revisions))
+        ],
+        {source.target.identifier: source.assumption for source in chosen},
         frozenset(filter(graph.is_unlisted, uses)),
     )
 
@@ -180,14 +183,14 @@ def _explain(owners: Sequence[SourceUse]) -> str:
 
 
 def _describe(
-    sources: Sequence[LoneSource], revision: int, settings: DiscoveryModel
+    sources: Sequence[LoneSource], revision: int, settings: DiscoveryModel, *, has_rows: bool
 ) -> dict[str, Any]:
     own = [source for source in sources if source.target.revision == revision]
     content = describe_targets([source.target for source in own], settings)
     for agent in content["jobAgents"]:
         agent["config"] |= {
             "namespace": "{{ resource.config.namespace }}",
-            "applicationRows": False,
+            "applicationRows": has_rows,
         }
     for resource, source in zip(content["resources"], own, strict=True):
         resource["config"]["namespace"] = source.namespace

@@ -146,6 +146,7 @@ class RepositoryLayout:
         """
         files = self.files
         paths = {path for name in item.paths for path in files.find(name)}
+        paths -= {path for name in item.excluded for path in files.find(name)} - {*item.paths}
         for name in item.other_paths:
             # A pattern such as `*/*` also matches other clusters, which can't be meant.
             paths.update(x for x in files.find(name) if "*" not in name or x in self._side_inputs)

@@ -7,9 +7,12 @@ template expression and each variable becomes `*`, so a path stands for all that
 import json
 import re
 from collections.abc import Iterator
-from dataclasses import dataclass
+from contextlib import suppress
+from dataclasses import dataclass, replace
 
-from foretell.text.yaml import dump
+from foretell.errors import InvalidRequest
+from foretell.text.nested import find_maps, get_maps
+from foretell.text.yaml import dump, load_documents
 
 _COMMENT = re.compile(r"#(?<!\S#).*")
 _EXPRESSION = re.compile(r"\{\{.{0,300}?\}\}|\$\{[^\s\"'/]{0,100}\}|<<[^<>\n]{1,100}>>")
@@ -43,6 +46,8 @@ class GitOpsObject:
     paths: tuple[str, ...] = ()
     other_paths: tuple[str, ...] = ()
     """Values files and components."""
+    excluded: tuple[str, ...] = ()
+    """The patterns that the wildcards in `paths` leave out."""
     has_computed_path: bool = False
     has_cluster_generator: bool = False
 
@@ -67,7 +72,22 @@ def find_gitops_objects(text: str) -> Iterator[GitOpsObject]:
         if _PATH_PATCH.search(document):
             yield GitOpsObject("patch", paths=tuple(find_values("value", simplify(document))))
         if _GITOPS_API.search(document) and (kind := _find_kind(document)):
-            yield _read_object(kind, simplify(document))
+            item = _read_object(kind, simplify(document))
+            yield _read_directories(item, document) if "directories" in document else item
+
+
+def _read_directories(item: GitOpsObject, document: str) -> GitOpsObject:
+    """Add the rules of an ApplicationSet's git generators. Their `*` is no template expression."""
+    with suppress(InvalidRequest):
+        values = [x.value for x in load_documents(document, source="")]
+        rules = [rule for entry in find_maps(values) for rule in get_maps(entry, "directories")]
+        patterns = [(simplify(str(rule.get("path"))), bool(rule.get("exclude"))) for rule in rules]
+        included = [pattern for pattern, is_excluded in patterns if not is_excluded]
+        excluded = tuple(pattern for pattern, is_excluded in patterns if is_excluded)
+        if included:
+            paths = (*included, *(path for path in item.paths if path not in excluded))
+            return replace(item, paths=paths, excluded=excluded, has_computed_path=False)
+    return item
 
 
 def _find_kind(document: str) -> str:

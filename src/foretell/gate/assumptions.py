@@ -101,7 +101,6 @@ class Assumer:
             for rollup in second.targets:
                 own = [use for use in _list_uses([rollup]) if use.has_other_source and use.owner]
                 if _adds_to(known.get(rollup.target.ref), rollup, uses):
-                    rollup = replace(rollup, target=replace(rollup.target, parent_id=None))
                     line = describe_sources(own or others)
                     shown.append(_mark_as_assumed(rollup, line, self.policies))
             self._add(report, shown)
@@ -110,7 +109,8 @@ class Assumer:
         """Follow the Flux and Argo CD objects that name a file, but that nothing deploys."""
 
         def is_shown(rollup: TargetRollup) -> bool:
-            return bool(rollup.resources) or _lacks_only_owners(rollup)
+            has_result = bool(rollup.resources) or _lacks_only_owners(rollup)
+            return has_result and not _list_files(rollup).isdisjoint(unread)
 
         if unread := {path: own for path, own in self._find_unrendered_files().items() if not own}:
             await self._render_alone(unread, is_shown, starts_at_owners=True)
@@ -137,7 +137,7 @@ class Assumer:
         )
         reports = await self.run_plans(all_inputs, False)
         tried = [
-            _mark_as_assumed(rollup, lone.assumptions[rollup.target.resource_name], self.policies)
+            _mark_as_assumed(rollup, lone.assumptions[_get_root(rollup)], self.policies)
             for report in reports
             for rollup in report.targets
             if rollup.is_affected
@@ -207,7 +207,12 @@ def _mark_as_assumed(rollup: TargetRollup, line: str, policies: Sequence[Policy]
         return replace(invocation, verdicts=tuple(judged))
 
     invocations = tuple(map(judge, rollup.target.invocations))
-    return aggregate_target(replace(rollup.target, invocations=invocations, assumptions=(line,)))
+    target = replace(rollup.target, invocations=invocations, assumptions=(line,), parent_id=None)
+    return aggregate_target(target)
+
+
+def _get_root(rollup: TargetRollup) -> str:
+    return rollup.target.cluster or rollup.target.resource_identifier
 
 
 def _adds_to(first: TargetRollup | None, second: TargetRollup, uses: Uses) -> bool:

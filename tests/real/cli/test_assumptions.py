@@ -184,6 +184,21 @@ def test_an_owner_that_nothing_deploys_is_followed(plan: Plan) -> None:
     assert target["assumptions"][0].startswith("argo/web.yaml was rendered on its own")
 
 
+def test_a_wildcard_swallows_no_root_that_it_excludes(plan: Plan) -> None:
+    def own(name: str, *rules: dict[str, Any]) -> dict[str, str]:
+        generators = [{"git": {"repoURL": URL, "revision": "main", "directories": rules}}]
+        template = {"metadata": {"name": "{{path}}"}, "spec": make_spec(path="{{path}}")}
+        text = manifest("ApplicationSet", name, generators=generators, template=template)
+        return {f"{name}/set.yaml": text}
+
+    excluded = [{"path": name, "exclude": True} for name in ("apps", "hub", "edge*")]
+    files = own("hub", {"path": "*"}, *excluded) | own("edge", {"path": "edge-*"})
+    files |= {"edge-web/web.yaml": DEPLOYMENT, "shop/web.yaml": DEPLOYMENT}
+    edits = dict.fromkeys(("edge-web/web.yaml", "shop/web.yaml"), DEPLOYMENT.replace("1", "3"))
+    _, targets, _ = plan(files, edits)
+    assert {x["resourceName"]: x["assumptions"] for x in targets} == {"edge-web": [], "shop": []}
+
+
 def test_an_assumption_is_not_asked_again(plan: Plan) -> None:
     unused = "apps/web/common/kustomization.yaml"
     _, (target,), _ = plan({unused: APP[OVERLAY]}, {unused: BUMP[OVERLAY]})

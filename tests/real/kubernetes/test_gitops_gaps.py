@@ -214,7 +214,11 @@ async def test_a_secret_of_an_application_is_masked_in_the_root(planner: Planner
     [
         ("", "", True),
         ("kind: Secret", "kind: ConfigMap", False),
-        ("{name: db}", "{name: db, annotations: {kustomize.config.k8s.io/needs-hash: ''}}", False),
+        (
+            "{name: db}",
+            "{name: db, annotations: {kustomize.config.k8s.io/needs-hash: 'true'}}",
+            True,
+        ),
         ("{name: db}", "{name: 'ENC[AES256_GCM,data:n]'}", False),
         ("path: ksops", "path: ./script", False),
     ],
@@ -233,6 +237,7 @@ async def test_ksops_is_read_if_it_only_decrypts_secrets(
     }
     edit = {"base/db.yaml": files["base/db.yaml"].replace(CANARY, f"{CANARY}-2")}
     done = await planner.kustomize(OVERLAY | files, edit)
-    assert list_changes(done) == (["modify Secret/shop/db"] if is_read else [])
+    changes = {(item.kind, item.name == "db") for item in done.results[0].resources}
+    assert changes == ({("Secret", "hash" not in new)} if is_read else set())
     assert done.is_complete == is_read
     assert_absent(CANARY, f"{done.results[0].diff} {done.message}")

@@ -8,6 +8,8 @@ from typing import Any
 from foretell.text.nested import find_strings, get_map
 
 _CONFIG_KEYS = frozenset({"apiVersion", "kind", "metadata", "files"})
+_SECRET_KEYS = frozenset({"apiVersion", "kind", "metadata", "type", "immutable"})
+_BEHAVIOR, _NEEDS_HASH = (f"kustomize.config.k8s.io/{name}" for name in ("behavior", "needs-hash"))
 
 
 def list_files(config: Any) -> list[str] | None:
@@ -27,24 +29,45 @@ def _runs_ksops(script: Any) -> bool:
     return words[:-1] == ["exec:", "path:"] and words[-1].rpartition("/")[2] == "ksops"
 
 
-def read_secrets(document: Any) -> list[dict[str, Any]] | None:
-    """Return the Secrets in a document, with their encrypted values.
+def make_generators(document: Any) -> list[dict[str, Any]] | None:
+    """Return a built-in generator for each Secret in a document, with its encrypted values.
 
-    Return None if anything else is encrypted, or if kustomize would merge or rename a Secret.
+    Return None if anything else is encrypted.
     """
     if not get_map(document, "sops"):
         return None
     content = {key: value for key, value in document.items() if key != "sops"}
     items = content.get("items") if content.get("kind") == "List" else [content]
-    return items if isinstance(items, list) and all(map(_is_plain_secret, items)) else None
+    if not (isinstance(items, list) and all(map(_is_plain_secret, items))):
+        return None
+    return list(map(_make_generator, items))
 
 
 def _is_plain_secret(item: Any) -> bool:
-    fields = get_map(item)
-    others = [value for key, value in fields.items() if key not in ("data", "stringData")]
-    annotations = get_map(item, "metadata", "annotations")
+    others = {key: x for key, x in get_map(item).items() if key not in ("data", "stringData")}
     return (
-        (fields.get("apiVersion"), fields.get("kind")) == ("v1", "Secret")
+        (others.get("apiVersion"), others.get("kind")) == ("v1", "Secret")
+        and others.keys() <= _SECRET_KEYS
         and not any("ENC[" in text for text in find_strings(others))
-        and not any("kustomize.config.k8s.io/" in str(key) for key in annotations)
     )
+
+
+def _make_generator(secret: dict[str, Any]) -> dict[str, Any]:
+    metadata, annotations = get_map(secret, "metadata"), get_map(secret, "metadata", "annotations")
+    values = get_map(secret, "data") | get_map(secret, "stringData")
+    return {
+        "apiVersion": "builtin",
+        "kind": "SecretGenerator",
+        "metadata": {key: metadata[key] for key in ("name", "namespace") if key in metadata},
+        "type": secret.get("type") or "Opaque",
+        "behavior": annotations.get(_BEHAVIOR) or "create",
+        "literals": [f"{key}={value or ''}" for key, value in values.items()],
+        "options": {
+            "labels": get_map(metadata, "labels"),
+            "annotations": {
+                k: v for k, v in annotations.items() if k not in (_BEHAVIOR, _NEEDS_HASH)
+            },
+            "immutable": secret.get("immutable") is True,
+            "disableNameSuffixHash": str(annotations.get(_NEEDS_HASH)).lower() != "true",
+        },
+    }

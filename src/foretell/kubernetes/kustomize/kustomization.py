@@ -221,7 +221,6 @@ class _KustomizationCopier:
         # Each kustomization is copied into its own folder: k0, k1 and so on.
         self._destination = f"k{len(build.folders)}"
         self._namespaces = ChartNamespaces("", "")
-        self._decrypted: list[str] = []
 
     def copy(self, kustomization: Fields, inherited_namespace: str = "") -> str:
         """Copy the kustomization and everything that it refers to. Return the copy's path."""
@@ -243,8 +242,6 @@ class _KustomizationCopier:
         content.pop("helmGlobals", None)
         if content.pop("helmCharts", None):
             content.setdefault("resources", []).extend(self._add_charts(kustomization))
-        if self._decrypted:
-            content.setdefault("resources", []).extend(self._decrypted)
         unknown_fields = [key for key in content if not _SUPPORTED_FIELDS.fullmatch(key)]
         kustomization.reject_unsupported(*unknown_fields)
         original = self._reader.find_kustomization(self._folder)
@@ -344,7 +341,7 @@ class _KustomizationCopier:
     def copy_generator(self, entry: str) -> str:
         """Copy a generator plug-in. If it isn't built in, record a gap and return ""."""
         try:
-            return "" if self._add_ksops_secrets(entry) else self.copy_plugin(entry)
+            return self._replace_ksops(entry) or self.copy_plugin(entry)
         except NotRenderable as error:
             config: str | bytes = entry
             is_local_path = not (_is_inline(entry) or parse_remote(entry))
@@ -355,26 +352,21 @@ class _KustomizationCopier:
             self._reader.record_possible_inputs(self._folder)
             return ""
 
-    def _add_ksops_secrets(self, entry: str) -> bool:
-        """Add the Secrets of a generator as resources, if it's ksops and has nothing else."""
+    def _replace_ksops(self, entry: str) -> str:
+        """Add built-in generators in place of ksops, and return their path. Else return ""."""
         configs = [ksops.list_files(config) for config in self._load_plugins(entry)]
-        if self._reader.artifact or not configs or None in configs:
-            return False
-        secrets: dict[str, list[list[dict[str, Any]] | None]] = {}
+        if self._reader.artifact or None in configs:
+            return ""
+        generators = []
         for name in (name for names in configs for name in names or ()):
             if not self._reader.exists(self._folder, name):
-                return False
-            path = self._resolve_local(name)
-            file = self._reader.relative_path(path)
-            documents = load_plain_documents(self._reader.read(path), source=file)
-            secrets[file] = [ksops.read_secrets(document.value) for document in documents]
-        if any(None in values for values in secrets.values()):
-            return False
-        for file, values in secrets.items():
-            name = f"{'remote' if self._is_remote else 'files'}/{file}"
-            text = "---\n".join(dump(item) for items in values for item in items or ()).encode()
-            self._decrypted.append(self._add_file(name, text, self._reader.root / file))
-        return True
+                return ""
+            content = self._reader.read(self._resolve_local(name))
+            for document in load_plain_documents(content, source=f"{self._path}/{name}"):
+                if (own := ksops.make_generators(document.value)) is None:
+                    return ""
+                generators += own
+        return self._add_inline_file("---\n".join(map(dump, generators))) if generators else ""
 
     def _load_plugins(self, entry: str) -> list[Any]:
         texts = [entry] if _is_inline(entry) else self._read_plugins(self._resolve_local(entry))
