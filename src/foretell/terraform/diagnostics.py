@@ -58,7 +58,7 @@ _ADVICE: Final[tuple[tuple[str, str], ...]] = (
         "check the provider's source and version, and the network. To use a mirror, add HOME or "
         "TF_CLI_CONFIG_FILE to env",
     ),
-    ("no file exists at", "Terraform gets only its module and the paths that it names with `..`"),
+    ("no file exists at", "Terraform gets only files in git, in its module or named by its code"),
     ("Provider registry", "check the provider's source and version, and the network"),
     ("Could not retrieve the list of available", "check the provider's source and version"),
     ("Inconsistent dependency lock file", "run init in the repository and commit the lock file"),

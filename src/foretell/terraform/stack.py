@@ -16,24 +16,27 @@ from typing import Final
 from foretell.errors import AgentRejected
 from foretell.system.reads import Reads
 from foretell.system.tree import copy_entries, list_entries, safe_join
-from foretell.terraform.graph.configuration import CONFIGURATION_SUFFIXES
+from foretell.terraform.graph.configuration import (
+    AUTO_VAR_FILE,
+    CONFIGURATION_SUFFIXES,
+    ROOT_MODULE_BLOCK,
+    VAR_FILE_SUFFIXES,
+)
+from foretell.terraform.graph.expressions import UNKNOWN, is_known, may_be_equal
+from foretell.terraform.graph.paths import ModulePaths
 from foretell.terraform.graph.syntax import is_too_deep
-from foretell.terraform.graph.units import Unit, read_unit
+from foretell.terraform.graph.units import UNIT_FILES, Unit, read_unit
 from foretell.terraform.plan.approval import Scope, make_file_scope
+from foretell.text.paths import join, list_parents
 
 DATA_DIR: Final = ".terraform"
 _UNIT_CACHE: Final = ".terragrunt-cache"
 _GENERATED: Final = re.compile(
     r"terraform\.tfstate(?:\.backup|\.d)?|errored\.tfstate|\.terraform\.tfstate\.lock\.info"
 )
-_HCL_SUFFIXES: Final = (*CONFIGURATION_SUFFIXES, ".hcl", ".hcl.json", ".tfvars", ".tfvars.json")
+_HCL_SUFFIXES: Final = (*CONFIGURATION_SUFFIXES, *VAR_FILE_SUFFIXES, ".hcl", ".hcl.json")
+_DATA_SUFFIXES: Final = (".json", ".yaml", ".yml", ".csv", ".tftpl", ".tpl", ".tmpl")
 _MAX_SEARCHED_BYTES: Final = 16 * 1024**2
-_PATH: Final = re.compile(
-    rb'(?>(\bsource"?[ \t]*+[=:][ \t]*+"|path\.module\}))?+([\w.@+/\x80-\xff-]++)(?>([ $%*?{\[]))?+'
-)
-"""A word that may be a path. Before it: what makes it relative to the file. After it: a sign that
-the path goes on."""
-_PARENT_BY_FUNCTION: Final = re.compile(rb"\bdirname\(\s*+(?:abspath\(|dirname\(|path\.)")
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,7 +86,7 @@ class Stack:
 
 def read_module_files(tree: Path, folder: str, suffixes: Sequence[str] = ()) -> dict[str, str]:
     """Like `Stack.read_folder`, with more `suffixes`. Links that leave `tree` are left out."""
-    suffixes = *CONFIGURATION_SUFFIXES, ".tfvars", ".tfvars.json", *suffixes
+    suffixes = *CONFIGURATION_SUFFIXES, *VAR_FILE_SUFFIXES, *suffixes
     files = (file for file in (tree / folder).glob("*") if file.name.endswith(suffixes))
     return {
         file.name: file.read_text("utf-8-sig", "replace")
@@ -102,9 +105,9 @@ def read_stack(
 ) -> Stack:
     """Return the stack of a root module. `var_files` are relative to that module.
 
-    It has the module's folder, the variables files, and each path that one of its files links to or
-    names with `..`. Terragrunt evaluates a unit's upstreams, so it has their files too, unless
-    `is_alone` is set. Raises AgentRejected if the module or a variables file isn't in `tree`.
+    It has the module's folder without nested stacks, the variables files, and each path that the
+    code or a link refers to. Terragrunt evaluates a unit's upstreams, so it has their files too,
+    unless `is_alone` is set. Raises AgentRejected if the module or a variables file is missing.
     """
     tree = tree.resolve()
     folder = safe_join(tree, module_path)
@@ -118,7 +121,7 @@ def read_stack(
     if unit := read_unit(disk, module):
         _visit_unit(reads, unit, var_paths)
     else:
-        _StackSearch(reads, module).visit([module, *var_paths])
+        _StackSearch(reads, module, var_paths).visit([module, *var_paths])
     upstreams = list(_list_upstreams(disk, unit)) if unit and not is_alone else []
     for upstream in upstreams:
         _visit_unit(reads, upstream)
@@ -171,9 +174,9 @@ def _list_upstreams(tree: _DiskTree, unit: Unit) -> Iterator[Unit]:
 
 def _visit_unit(reads: Reads, unit: Unit, var_paths: Sequence[str] = ()) -> None:
     paths = [unit.folder, *var_paths, *unit.configs, *unit.paths]
-    _StackSearch(reads, unit.folder, is_unit=True).visit(paths)
+    _StackSearch(reads, unit.folder, var_paths).visit(paths)
     for source in unit.sources:
-        _StackSearch(reads, source, is_unit=True).visit([source])
+        _StackSearch(reads, source).visit([source])
 
 
 def digest_folder(folder: Path, skips: Callable[[str], bool] = lambda _: False) -> dict[str, str]:
@@ -231,54 +234,60 @@ class _StackSearch:
 
     reads: Reads
     module: str
-    is_unit: bool = False
+    var_paths: Sequence[str] = ()
 
     def visit(self, paths: Iterable[str]) -> None:
-        pending, seen = list(paths), set[tuple[str, str]]()
+        pending, seen = list(paths), set[str]()
         while pending:
             path = pending.pop()
             real_path = None if _is_left_out(path, self.module) else self.reads.add(path)
-            if real_path is None:
+            if real_path is None or real_path in seen:
                 continue
-            is_folder = os.path.isdir(self.reads.root / real_path)
-            # A linked file names paths relative to the link's folder.
-            folder = "" if is_folder else self.reads.add(posixpath.dirname(path)) or ""
-            if (folder, real_path) not in seen:
-                seen.add((folder, real_path))
-                if is_folder:
-                    pending += self.reads.list_files(real_path)
-                elif not (self.is_unit and path.endswith(".hcl")):  # `read_unit` evaluates these
-                    pending += set(self._find_named_paths(folder, self._read_text(real_path)))
+            seen.add(real_path)
+            if os.path.isdir(self.reads.root / real_path):
+                pending += self._visit_folder(real_path)
 
-    def _read_text(self, path: str) -> bytes:
-        """Return the start of a file, or nothing for documentation, states and binary files."""
-        if path.endswith((".md", ".tfstate")) or not os.path.isfile(self.reads.root / path):
-            return b""
-        with open(self.reads.root / path, "rb") as file:
-            text = file.read(_MAX_SEARCHED_BYTES)
-        return b"" if b"\0" in text else text
+    def _visit_folder(self, folder: str) -> Iterator[str]:
+        """Yield the files of a folder. If it's a module, also yield what its code refers to."""
+        disk, files = _DiskTree(self.reads.root), self.reads.list_files(folder)
+        own = [file for file in files if posixpath.dirname(file) == folder]
+        code = [file for file in own if file.endswith(CONFIGURATION_SUFFIXES)]
+        nested = set[str]()
+        if code or folder == self.module:
+            nested = {posixpath.dirname(x) for x in set(files) - set(own) if _marks_stack(disk, x)}
+            files = [file for file in files if nested.isdisjoint(list_parents(file))]
+        yield from files
+        if folder == self.module:
+            code += (file for file in own if AUTO_VAR_FILE.search(posixpath.basename(file)))
+            code += self.var_paths
+        paths = ModulePaths(folder, self.module)
+        paths.search_code(
+            {file: disk.read_text(file) or "" for file in code}, in_subfolders=bool(nested)
+        )
+        for file in files if paths.is_computed else ():
+            if file.endswith(_DATA_SUFFIXES) and not file.endswith(_HCL_SUFFIXES):
+                paths.search_text(disk.read_text(file) or "")
+        for path in paths.named:
+            yield from [path] if is_known(path) else self._list_matches(path)
 
-    def _find_named_paths(self, folder: str, text: bytes) -> Iterator[str]:
-        if _PARENT_BY_FUNCTION.search(text):
-            yield ""
-        lines = (line for line in text.split(b"\n") if b".." in line)
-        for anchor, word, goes_on in {match for line in lines for match in _PATH.findall(line)}:
-            segments = os.fsdecode(word).lstrip("/").split("/")
-            if ".." not in segments:
-                continue
-            # The first segments may be the end of an expression, as in `format("%s/..", …)`.
-            for name in {"/".join(segments), "/".join(segments[segments.index("..") :])}:
-                paths = [posixpath.join(folder, name)]
-                if not (anchor and os.path.isdir(self.reads.root / paths[0])):
-                    paths.append(posixpath.join(self.module, name))  # Terraform's own folder
-                yield from paths
-                if goes_on:
-                    yield from (entry for path in paths for entry in self._complete(path))
+    def _list_matches(self, pattern: str) -> Iterator[str]:
+        """Yield the files and folders that a path with unknown parts can lead to."""
+        start = posixpath.dirname(pattern.partition(UNKNOWN)[0])
+        folder = self.reads.add(start)
+        if folder is None or not os.path.isdir(self.reads.root / folder):
+            return
+        end = pattern.removeprefix(start).strip("/")
+        if ".." in end.split("/"):  # it can lead anywhere
+            folder, end = "", UNKNOWN + end.rpartition("..")[2].lstrip("/")
+        pattern = join(folder, end)
+        start = pattern.partition(UNKNOWN)[0]
+        files = (file for file in self.reads.list_files(folder) if file.startswith(start))
+        paths = {path for file in files for path in (file, *list_parents(file))}
+        yield from (path for path in paths - {folder} if may_be_equal(pattern, path))
 
-    def _complete(self, start: str) -> Iterator[str]:
-        """Yield the paths whose last segment starts like that of `start`."""
-        parent, prefix = posixpath.split(start)
-        folder = self.reads.add(parent)
-        if folder is not None and os.path.isdir(self.reads.root / folder):
-            names = os.listdir(self.reads.root / folder)
-            yield from (posixpath.join(folder, name) for name in names if name.startswith(prefix))
+
+def _marks_stack(disk: _DiskTree, file: str) -> bool:
+    """Return whether a file makes its folder a stack of its own."""
+    if file.endswith(CONFIGURATION_SUFFIXES):
+        return bool(ROOT_MODULE_BLOCK.search(disk.read_text(file) or ""))
+    return posixpath.basename(file) in UNIT_FILES

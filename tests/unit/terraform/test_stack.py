@@ -32,19 +32,27 @@ def write(tree: Path, files: dict[str, str]) -> None:
     ("code", "module_code", "expected"),
     [
         ('a = "1..5 ... ../gone ../../../../outside"', "", []),
+        ('# 1 .. 3, as in ../other\na = "cd .. && make"\ndescription = "../other"', "", []),
+        ("# reads ../common.txt", "", ["live/common.txt"]),
         (MODULE, "", ["modules/m/main.tf"]),
-        ('file("../common.txt")', "", ["live/common.txt"]),
-        ('file("${path.module}/../../data/a.json")', "", ["data/a.json"]),
-        ('file("./x/../../common.txt")', "", ["live/common.txt"]),
-        ('file("../../data/${a.b.id}")', "", ["data/a.json", "data/b.json"]),
-        ('file("../../data/a${var.suffix}")', "", ["data/a.json"]),
-        ('file("../../vars/a b.tfvars")', "", ["vars/a b.tfvars"]),
-        ('format("%s/../common.txt", path.module)', "", ["live/common.txt"]),
-        ('file("../${var.name}")', "", ["live/other/main.tf", "live/common.txt"]),
-        ("dirname(abspath(path.root))", "", list(OTHERS)),
-        (MODULE, 'file("../common.txt")', ["live/common.txt", "modules/m/main.tf"]),
-        (MODULE, 'file("${path.module}/../../data/b.json")', ["data/b.json", "modules/m/main.tf"]),
-        (MODULE, 'source = "../"', ["modules/m/main.tf"]),
+        ('a = file("../common.txt")', "", ["live/common.txt"]),
+        ('a = file("${path.module}/../../data/a.json")', "", ["data/a.json"]),
+        ('a = file("./x/../../common.txt")', "", ["live/common.txt"]),
+        ('a = file("../../data/${a.b.id}")', "", ["data/a.json", "data/b.json"]),
+        ('a = file("../../data/a${var.suffix}")', "", ["data/a.json"]),
+        ('a = file("../../${var.folder}/b.json")', "", ["data/b.json"]),
+        ('a = file("../../vars/a b.tfvars")', "", ["vars/a b.tfvars"]),
+        ('a = fileset("../..", "data/*.json")', "", ["data/a.json", "data/b.json"]),
+        ('a = format("%s/../common.txt", var.folder)', "", ["live/common.txt"]),
+        ('a = var.b ? "../common.txt" : null', "", ["live/common.txt"]),
+        ("a = <<-EOT\n  cd ..\n  sh ${path.module}/../common.txt\nEOT", "", ["live/common.txt"]),
+        ('a = file("../${var.name}")', "", ["live/other/main.tf", "live/common.txt"]),
+        ('locals { up = "../.." }\na = file("${local.up}/data/a.json")', "", ["data/a.json"]),
+        ('a = "${dirname(abspath(path.root))}/common.txt"', "", ["live/common.txt"]),
+        ("a = basename(dirname(path.cwd))", "", []),
+        ('invalid("../common.txt"', "", ["live/common.txt"]),
+        (MODULE, 'a = file("../common.txt")', ["live/common.txt", "modules/m/main.tf"]),
+        (MODULE, 'a = "${path.module}/../../data/b.json"', ["data/b.json", "modules/m/main.tf"]),
     ],
 )
 def test_a_stack_has_the_paths_that_its_files_name(
@@ -52,6 +60,24 @@ def test_a_stack_has_the_paths_that_its_files_name(
 ) -> None:
     write(tmp_path, {"live/web/main.tf": code, "modules/m/main.tf": module_code})
     assert set(read_stack(tmp_path, "live/web").files) == {"live/web/main.tf", *expected}
+
+
+@pytest.mark.parametrize(
+    ("code", "expected"),
+    [
+        ('a = "dns"', []),
+        ('a = file("dns/zone.txt")', ["live/web/dns/zone.txt"]),
+        ('a = file(yamldecode(file("a.yaml")).path)', ["data/a.json"]),
+    ],
+)
+def test_scripts_data_and_nested_stacks_count_only_through_the_code(
+    tmp_path: Path, code: str, expected: list[str]
+) -> None:
+    own = {"main.tf": code, "run.sh": "cat ../common.txt", "a.yaml": "path: ../../data/a.json"}
+    nested = {"dns/main.tf": f'provider "aws" {{}}\n{MODULE}', "dns/zone.txt": ""}
+    write(tmp_path, {f"live/web/{name}": text for name, text in (own | nested).items()})
+    files = set(read_stack(tmp_path, "live/web").files)
+    assert files == {*(f"live/web/{name}" for name in own), *expected}
 
 
 def test_a_stack_has_its_variables_files_and_what_its_links_lead_to(tmp_path: Path) -> None:

@@ -19,6 +19,12 @@ from foretell.terraform.plan.approval import DEFAULT_WORKSPACE, LOCAL_BACKEND
 
 CONFIGURATION_SUFFIXES: Final = (".tf", ".tf.json", ".tofu", ".tofu.json")
 """The suffixes of Terraform's configuration files."""
+VAR_FILE_SUFFIXES: Final = (".tfvars", ".tfvars.json")
+ROOT_MODULE_BLOCK: Final = re.compile(
+    r'(?m)^[^#/\n]{0,80}?\b(?:backend|provider) ++"?[\w-]++"? *+\{'
+    r'|"(?:backend|provider)" *+: *+[{\[]'
+)
+"""Matches a block that a module has only if it's applied on its own, in either syntax."""
 _OVERRIDE_FILE: Final = re.compile(r"(?:^|_)override\.(?:tf|tofu)(?:\.json)?$")
 AUTO_VAR_FILE: Final = re.compile(r"(?:^terraform|\.auto)\.tfvars(?:\.json)?$")
 _OUTPUT_NAME: Final = r'(?:\.([\w-]++)|\["([\w-]++)"\])?'

@@ -2,7 +2,7 @@
 
 import json
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from functools import cache
 from typing import Any, Final
@@ -78,6 +78,13 @@ def list_children(node: Node) -> list[Node]:
         for child in node.named_children
         if child.type != "comment" and not child.type.endswith(("_start", "_end"))
     ]
+
+
+def list_attributes(blocks: Iterable[HclBlock]) -> Iterator[tuple[str, Node]]:
+    """Yield the names and expressions in blocks, at any depth."""
+    for block in blocks:
+        yield from block.attributes.items()
+        yield from list_attributes(block.blocks)
 
 
 def convert_to_native(name: str, text: str, *, has_variables: bool = False) -> str:

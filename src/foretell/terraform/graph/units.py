@@ -23,7 +23,13 @@ from foretell.terraform.graph.expressions import (
     may_be_equal,
 )
 from foretell.terraform.graph.states import TREE
-from foretell.terraform.graph.syntax import HclBlock, get_text, list_children, parse_file
+from foretell.terraform.graph.syntax import (
+    HclBlock,
+    get_text,
+    list_attributes,
+    list_children,
+    parse_file,
+)
 from foretell.text.nested import find_strings
 from foretell.text.paths import join, list_parents
 from foretell.text.yaml.reading import load_documents
@@ -40,7 +46,7 @@ _FILE_FUNCTION: Final = re.compile(
 _USES_UP_PATH: Final = re.compile(rf"basename|{_FILE_FUNCTION.pattern}")
 _REMOTE_SOURCE: Final = re.compile(r"\w[\w+]*+:|[\w.-]++@|\w[\w-]*+\.[\w.-]++/")
 _PATH_IN_TEXT: Final = re.compile(rf"(?:{TREE}|(?<![\w.@+/\0-])[./]*?\.\.(?=/))[\w.@+/*\0-]*+")
-_DECLARED_PATH: Final = re.compile(r"# reads (\S+)")
+DECLARED_PATH: Final = re.compile(r"# reads (\S+)")
 _SECRET_SOURCES: Final = ("sops_decrypt_file", "--terragrunt-quiet")
 _DEPENDENCY: Final = re.compile(
     r"\bdependency\b(?![ \t]++[\w\"])(?>\.([\w-]++)(?>\.outputs\.([\w-]++))?+)?+"
@@ -115,6 +121,11 @@ def find_read_outputs(texts: Iterable[str], name: str) -> frozenset[str] | None:
     uses = (use for text in texts for use in _list_dependency_uses(text))
     outputs = frozenset(output for used, output in uses if used in (name, ""))
     return None if "" in outputs else outputs
+
+
+def get_parent_folder(path: str) -> str:
+    """Evaluate `dirname` for a path that may have unknown parts."""
+    return posixpath.dirname(path) or ("." if is_known(path) else UNKNOWN)
 
 
 _parse: Final = lru_cache(maxsize=_MAX_CONFIGS)(parse_file)
@@ -224,7 +235,7 @@ class _UnitReader:
             "find_in_parent_folders": partial(self._find_in_parents, folder),
             "read_terragrunt_config": partial(self._read_config, folder),
             "file": partial(self._read_file, file_folder),
-            "dirname": lambda path: posixpath.dirname(path) or ("." if is_known(path) else UNKNOWN),
+            "dirname": get_parent_folder,
             "basename": lambda path: UNKNOWN if path == TREE else posixpath.basename(path),
             "jsondecode": lambda text: json.loads(text) if is_known(text) else UNKNOWN,
             "yamldecode": _decode_yaml,
@@ -288,7 +299,7 @@ class _UnitReader:
     def _read_calls(self, config: _Config, text: str) -> None:
         """Record what functions read, also in branches and loops that can't be evaluated."""
         folders = {config.folder, posixpath.dirname(config.path)}
-        names = _DECLARED_PATH.findall(text)
+        names = DECLARED_PATH.findall(text)
         for call in _list_nodes(text, "function_call"):
             function, groups = get_text(list_children(call)[0]), list_children(call)[1:]
             if not (arguments := [item for group in groups for item in list_children(group)]):
@@ -381,7 +392,7 @@ class _UnitReader:
         """Record the paths in inputs, hooks, arguments and generated files."""
         unit, skipped = self.unit, ("locals", "include", "dependency", "dependencies")
         blocks = [block for block in config.body.blocks if block.type not in skipped]
-        nodes = [node for name, node in _list_attributes(blocks) if name != "source"]
+        nodes = [node for name, node in list_attributes(blocks) if name != "source"]
         nodes += (node for name, node in config.body.attributes.items() if name != "download_dir")
         texts = [text for node in nodes for text in config.list_texts(node)]
         texts = [text for text in texts if TREE in text or ".." in text]
@@ -440,12 +451,6 @@ def _expose(config: _Config | None) -> dict[str, Any]:
     return {**_evaluate_body(config.body, scope), **exposed, **others}
 
 
-def _list_attributes(blocks: Iterable[HclBlock]) -> Iterator[tuple[str, Node]]:
-    for block in blocks:
-        yield from block.attributes.items()
-        yield from _list_attributes(block.blocks)
-
-
 def _names_any(text: str, words: set[str]) -> bool:
     return not words.isdisjoint(re.findall(r"[\w-]+", text))
 
@@ -462,7 +467,7 @@ def _list_elements(node: Node | None) -> Iterator[tuple[str, Node]]:
 
 @lru_cache(maxsize=_MAX_CONFIGS)
 def _list_nodes(text: str, node_type: str) -> list[Node]:
-    nodes = [node for _, node in _list_attributes(filter(None, [_parse(text)]))]
+    nodes = [node for _, node in list_attributes(filter(None, [_parse(text)]))]
     for node in nodes:
         nodes += node.named_children
     return [node for node in nodes if node.type == node_type]
@@ -474,7 +479,7 @@ def _list_values(scope: Evaluator, node: Node | None, depth: int = 0) -> Iterato
         return
     value, text, parts = scope.evaluate(node), get_text(node).strip(), list_children(node)
     if node.type == "heredoc_template":
-        yield "".join(_render_heredoc(scope, node))
+        yield "".join(render_heredoc(scope, node))
     elif is_known(value) or (isinstance(value, str) and value != UNKNOWN):
         yield value
     elif (name := text.removeprefix("local.")) in scope.local_expressions and name != text:
@@ -490,7 +495,8 @@ def _list_values(scope: Evaluator, node: Node | None, depth: int = 0) -> Iterato
             yield from _list_values(scope, part, depth + 1)
 
 
-def _render_heredoc(scope: Evaluator, node: Node) -> Iterator[str]:
+def render_heredoc(scope: Evaluator, node: Node) -> Iterator[str]:
+    """Yield the parts of a heredoc, with the values of its interpolations."""
     source, position = node.text or b"", 0
     for part in list_children(node):
         if part.type == "template_interpolation":

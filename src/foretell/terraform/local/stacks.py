@@ -22,6 +22,7 @@ from foretell.system.tree import list_entries
 from foretell.terraform.graph.configuration import (
     AUTO_VAR_FILE,
     CONFIGURATION_SUFFIXES,
+    VAR_FILE_SUFFIXES,
     StackInputs,
     StackInterface,
     StateRead,
@@ -44,7 +45,6 @@ from foretell.terraform.stack import (
 from foretell.text.nested import find_strings
 
 _VARIABLE_PREFIX: Final = "TF_VAR_"
-_VAR_FILE_SUFFIXES: Final = (".tfvars", ".tfvars.json")
 _ROOT_FILES: Final = ("terragrunt.hcl", "terraform.tfstate")
 _HAS_BACKEND: Final = re.compile(r'\b(?:backend|cloud)(?:" *+:|(?: ++"?\w++"?)? *+\{)')
 _NAMES_VAR_FILE: Final = re.compile(r'tfvars(?:\.json)?\\?"|\bfileset\(')
@@ -290,7 +290,7 @@ def _digest_inputs(stack: Stack, address: str) -> dict[str, str]:
 
 def _list_unused_var_files(stack: Stack) -> list[str]:
     """Return the variables files of other environments, unless the code may read them."""
-    is_var_file = partial(_has_suffix, _VAR_FILE_SUFFIXES)
+    is_var_file = partial(_has_suffix, VAR_FILE_SUFFIXES)
     unused = [
         path
         for path in filter(is_var_file, stack.files)
