@@ -5,10 +5,11 @@ Each target is a resource, whose `config` has its paths. The job agents read the
 
 import json
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from fnmatch import fnmatchcase
 from typing import Any
 
+from foretell.discovery.stacks import describe_variant
 from foretell.discovery.targets import DiscoveredTarget, Tool
 from foretell.inventory.load.schema import DiscoveryModel
 from foretell.model.context import merge_config
@@ -28,7 +29,10 @@ _AGENT_CONFIGS: dict[Tool, dict[str, Any]] = {
     Tool.TERRAFORM: {
         "repository": {"url": ".", "path": _PATH},
         "varFiles": _FILES,
-        "workspace": "{{ resource.config.workspace }}",
+        **{
+            key: f"{{{{ resource.config.{key} }}}}"
+            for key in ("workspace", "backendFiles", "backendConfig", "question")
+        },
     },
 }
 
@@ -49,7 +53,7 @@ def describe_targets(
             {"name": name, "resourceSelector": _select("resource.metadata.environment", name)}
             for name in sorted({target.environment for target in targets})
         ],
-        "resources": [_describe_resource(target) for target in targets],
+        "resources": [_describe_resource(target, settings) for target in targets],
         "deployments": [
             {
                 "name": slug,
@@ -68,10 +72,16 @@ def is_enabled(target: DiscoveredTarget, settings: DiscoveryModel) -> bool:
     return target.tool is not Tool.TERRAFORM or enabled is True
 
 
-def selects_state(target: DiscoveredTarget, settings: DiscoveryModel) -> bool:
-    """Return whether a Terraform target has a workspace, or an override that decides its state."""
+def list_stack_questions(target: DiscoveredTarget, settings: DiscoveryModel) -> Iterator[str]:
+    """Yield the doubts about a Terraform target that no override answers."""
     config = _merge_overrides(target, settings).get("jobAgentConfig", {})
-    return bool(target.workspace or config.keys() & {"workspace", "backendConfig"})
+    for doubt in target.variant.doubts:
+        if config.keys().isdisjoint(doubt.keys):
+            keys = " or ".join(f"`{key}`" for key in doubt.keys)
+            override = f"set {keys} in `discovery.overrides.{target.deployment}.jobAgentConfig`"
+            answers = ", or ".join(filter(None, (doubt.other_answer, override)))
+            subject = f"Foretell can't tell how to plan {target.path or 'the root module'}"
+            yield f"{subject}. {doubt.question} To answer, {answers}."
 
 
 def _merge_overrides(target: DiscoveredTarget, settings: DiscoveryModel) -> dict[str, Any]:
@@ -102,14 +112,14 @@ def _describe_agent(
     return {"name": tool.value, "type": agent_type.value, "config": config}
 
 
-def _describe_resource(target: DiscoveredTarget) -> dict[str, Any]:
+def _describe_resource(target: DiscoveredTarget, settings: DiscoveryModel) -> dict[str, Any]:
     config: dict[str, Any] = {"path": target.path or "."}
     match target.tool:
         case Tool.HELM | Tool.APP_OF_APPS:
             config |= {"releaseName": target.release_name, "files": list(target.files)}
         case Tool.TERRAFORM:
-            config["files"] = [file.removeprefix(f"{target.path}/") for file in target.files]
-            config["workspace"] = target.workspace
+            config |= describe_variant(target.variant, target.path)
+            config["question"] = next(list_stack_questions(target, settings), "")
         case Tool.HELMFILE:
             config["environment"] = target.helmfile_environment
         case Tool.MANIFESTS:

@@ -20,6 +20,11 @@ from foretell.kubernetes.renderers import list_file_renderers
 from foretell.kubernetes.sources.files import RepositoryFiles
 from foretell.kubernetes.sources.folders import KUSTOMIZATION_FILES
 from foretell.model.inventory import CLUSTER_LABEL
+from foretell.terraform.graph.configuration import (
+    CONFIGURATION_SUFFIXES,
+    ROOT_MODULE_BLOCK,
+    VAR_FILE_SUFFIXES,
+)
 from foretell.text.paths import join, list_parents
 
 _YAML = (".yaml", ".yml")
@@ -32,8 +37,6 @@ _API_VERSION = re.compile(r"(?m)^apiVersion: *[\"']?([\w.-]*)")
 _NOT_KUBERNETES = re.compile(r"skaffold|backstage|kind\.x-k8s|k3d\.io|kustomize\.config")
 _METADATA = re.compile(r"(?m)^(metadata|items):")
 _TEMPLATE_LINE = re.compile(r"(?m)^\{[{%]")
-_WORKSPACE_USE = re.compile(rb"terraform\.workspace|workspace_key_prefix")
-_ROOT_MODULE = re.compile(r'(?m)^[ \t]*(backend|provider) +"')
 
 
 class RepositoryLayout:
@@ -41,7 +44,7 @@ class RepositoryLayout:
 
     `manifests` are files with Kubernetes objects outside of charts and kustomizations, and
     `data_files` are YAML files without such objects. `gitops_objects` maps a file to what it
-    deploys. `root_modules` are Terraform folders.
+    deploys. `root_modules` are the folders that look like Terraform's.
     """
 
     def __init__(self, files: RepositoryFiles) -> None:
@@ -72,14 +75,10 @@ class RepositoryLayout:
         for path in paths:
             if path.endswith((*_YAML, ".yaml.gotmpl", ".yml.gotmpl")):
                 self._add_yaml_file(path)
-            elif path.endswith(".tf") and _ROOT_MODULE.search(files.read(path)):
+            elif path.endswith((".terraform.lock.hcl", *VAR_FILE_SUFFIXES)) or (
+                path.endswith(CONFIGURATION_SUFFIXES) and ROOT_MODULE_BLOCK.search(files.read(path))
+            ):
                 self.root_modules.add(posixpath.dirname(path))
-
-    def uses_workspaces(self, folder: str, position: int) -> bool:
-        """Return whether a Terraform folder is written for workspaces in one revision."""
-        revision = self.files.revisions[position]
-        files = (file for file in self.files.list_children(folder) if file.endswith(".tf"))
-        return any(_WORKSPACE_USE.search(revision.read(file) or b"") for file in files)
 
     def _find_programs(self, paths: Sequence[str]) -> dict[str, Set[str]]:
         programs: dict[str, Set[str]] = {}

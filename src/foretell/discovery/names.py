@@ -18,7 +18,7 @@ _GENERIC_FOLDER = re.compile(
 )
 _STACKS_FOLDERS = re.compile(r"^((live|stacks|terraform|tf|(open)?tofu|iac|infra(structure)?)/)+")
 _SHARED = re.compile(r"_?(bases?|common|components|defaults?|global|shared)")
-_EXTENSION = re.compile(r"\.(ya?ml|tfvars)$")
+_EXTENSION = re.compile(r"\.ya?ml$")
 _VALUES_FILE = re.compile(r"values[-._](.+)|(.+)[-._]values")
 _MAX_NAME_LENGTH = 80
 

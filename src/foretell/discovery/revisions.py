@@ -14,9 +14,14 @@ from pathlib import Path
 
 from foretell.discovery.aliases import parse_url
 from foretell.discovery.alone import describe_assumption
-from foretell.discovery.inventory import DEPLOYMENT_KEY, describe_targets, is_enabled, selects_state
+from foretell.discovery.inventory import (
+    DEPLOYMENT_KEY,
+    describe_targets,
+    is_enabled,
+    list_stack_questions,
+)
 from foretell.discovery.questions import Question
-from foretell.discovery.targets import DiscoveredTarget, Tool, discover
+from foretell.discovery.targets import DiscoveredTarget, discover
 from foretell.engine.store.rows import PlanInputs
 from foretell.errors import ForetellError, InvalidRequest
 from foretell.inventory.load import (
@@ -35,7 +40,6 @@ from foretell.system.reads import Changes
 from foretell.system.tree import safe_join_tree
 from foretell.text.nested import find_strings
 from foretell.text.paths import join
-from foretell.text.wording import join_names
 
 DEFAULT_FILE = "inventory.yaml"
 _ANSIBLE_KEY = re.compile(r"(?m)^( +(hosts|children)|plugin):")
@@ -274,7 +278,7 @@ def discover_repository(
     branch = origin.choose_branch(settings)
     settings = settings.model_copy(update={"repo_aliases": found.repo_aliases, "branch": branch})
     questions = [*found.questions, *_ask_about_terraform(files, found.targets, settings)]
-    questions += _ask_about_workspaces(files, found.targets, settings)
+    questions += _ask_about_stacks(files, found.targets, settings)
     return DiscoveredRepository(found.targets, settings, questions)
 
 
@@ -284,9 +288,7 @@ def _ask_about_terraform(
     paths_by_slug: dict[str, set[str]] = defaultdict(set)
     for target in targets:
         if not is_enabled(target, settings) and target.deployment not in settings.overrides:
-            patterns = (join(target.path, name) for name in ("*.tf*", "terragrunt.*"))
-            paths = {*(path for pattern in patterns for path in files.find(pattern)), *target.files}
-            paths_by_slug[target.deployment] |= paths
+            paths_by_slug[target.deployment].update(_list_stack_paths(files, target))
     for slug, paths in paths_by_slug.items():
         yield Question(
             f"Do you want to plan the Terraform deployment {slug}? A plan runs code with your "
@@ -297,26 +299,19 @@ def _ask_about_terraform(
         )
 
 
-def _ask_about_workspaces(
+def _ask_about_stacks(
     files: RepositoryFiles, targets: Sequence[DiscoveredTarget], settings: DiscoveryModel
 ) -> Iterator[Question]:
-    """Ask about each planned Terraform folder whose environments would share one state."""
-    groups = defaultdict(list)
+    paths_by_text: dict[str, set[str]] = defaultdict(set)
     for target in targets:
-        is_planned = target.tool is Tool.TERRAFORM and is_enabled(target, settings)
-        if is_planned and not selects_state(target, settings):
-            groups[target.deployment, target.path].append(target)
-    for (slug, path), group in groups.items():
-        if len(names := sorted({target.environment for target in group})) > 1:
-            var_files = (file for target in group for file in target.files)
-            config = {"workspace": "{{ environment.name }}"}
-            yield Question(
-                f"Do the environments {join_names(names)} of {slug} have their own Terraform "
-                "workspaces or backends? They're planned against one state. To answer, set "
-                f"`workspace` or `backendConfig` in `discovery.overrides.{slug}.jobAgentConfig`.",
-                tuple(sorted({*files.find(join(path, "*.tf*")), *var_files})),
-                {"overrides": {slug: {"jobAgentConfig": config}}},
-            )
+        for text in list_stack_questions(target, settings) if is_enabled(target, settings) else ():
+            paths_by_text[text].update(_list_stack_paths(files, target))
+    return (Question(text, tuple(sorted(paths)), {}) for text, paths in paths_by_text.items())
+
+
+def _list_stack_paths(files: RepositoryFiles, target: DiscoveredTarget) -> list[str]:
+    patterns = (join(target.path, name) for name in ("*.tf*", "*.tofu*", "terragrunt.*"))
+    return [*(path for pattern in patterns for path in files.find(pattern)), *target.files]
 
 
 def load_revision(

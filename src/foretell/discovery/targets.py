@@ -8,7 +8,7 @@ import glob
 import posixpath
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from enum import StrEnum
 
 from foretell.discovery.aliases import RepositoryAliases
@@ -28,6 +28,7 @@ from foretell.discovery.names import (
 from foretell.discovery.questions import Question
 from foretell.discovery.references import find_values
 from foretell.discovery.roots import Roots, list_installable_charts
+from foretell.discovery.stacks import RootModules, StackVariant
 from foretell.discovery.values import EnvironmentFiles, find_values_files
 from foretell.inventory.load.schema import DiscoveryModel
 from foretell.kubernetes.renderers import find_file_renderer
@@ -66,7 +67,7 @@ class DiscoveredTarget:
     exclude: tuple[str, ...] = ()
     release_name: str = ""
     helmfile_environment: str = ""
-    workspace: str | None = None
+    variant: StackVariant = field(default_factory=StackVariant)
     cluster_secrets: tuple[str, ...] = ()
     lacks_owner: bool = False
 
@@ -147,11 +148,7 @@ class _TargetBuilder:
         for path in layout.helmfiles.roots:
             if not matches_any(path, settings.exclude):
                 targets += self._build_helmfile(path)
-        for folder in sorted(layout.root_modules - layout.units.modules):
-            is_module = "modules" in folder.split("/") or is_skipped(f"{folder}/")
-            if not is_module and not matches_any(folder, settings.exclude):
-                targets += self._build_root_module(folder)
-        return [*targets, *self._build_units()]
+        return [*targets, *self._build_root_modules(), *self._build_units()]
 
     def build(self, path: str) -> Iterator[DiscoveredTarget]:
         """Yield the targets of a chart, a program, a folder or a manifest."""
@@ -295,26 +292,20 @@ class _TargetBuilder:
                     helmfile_environment=name,
                 )
 
-    def _build_root_module(self, folder: str) -> Iterator[DiscoveredTarget]:
-        """Yield a target for each environment of a Terraform folder."""
-        targets = list(_make_targets(Tool.TERRAFORM, folder, self._files.list_revisions(folder)))
-        modules = self._layout.root_modules
-        var_files = [
-            file
-            for file in self._files.list_files(folder)
-            if file.endswith(".tfvars")
-            and not file.endswith((".auto.tfvars", "terraform.tfvars"))
-            and next(parent for parent in list_parents(file) if parent in modules) == folder
-        ]
-        has_environment = bool(read_names(folder).environment)
-        candidates = [] if has_environment else var_files
-        targets = list(self._split_by_environment(folder, targets, candidates))
-        uses_workspaces = self._layout.uses_workspaces(
-            folder, min(self._files.list_revisions(folder))
-        )
-        for item in targets:
-            has_workspace = uses_workspaces and item.files
-            yield replace(item, workspace=item.environment) if has_workspace else item
+    def _build_root_modules(self) -> Iterator[DiscoveredTarget]:
+        """Yield a target for each state of each Terraform folder."""
+        modules = RootModules(self._layout, self._settings)
+        for folder in modules.folders:
+            for target in _make_targets(Tool.TERRAFORM, folder, modules.list_revisions(folder)):
+                variants = modules.list_variants(folder, target.revision)
+                for variant in variants:
+                    name, is_named = variant.name, variant.workspace or variants[1:]
+                    named = replace(target, files=variant.var_files, variant=variant)
+                    if not target.environment:
+                        yield replace(named, environment=name if is_named or is_stage(name) else "")
+                    else:
+                        resource = "-".join(filter(None, (target.resource, name)))
+                        yield replace(named, resource=resource) if is_named else named
 
     def _split_by_environment(
         self, path: str, targets: Sequence[DiscoveredTarget], candidates: Sequence[str]

@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 
 from foretell.kubernetes.sources.files import RepositoryFiles, RevisionTree
+from foretell.terraform.graph.configuration import CONFIGURATION_SUFFIXES
 from foretell.terraform.graph.units import UNIT_FILE, UNIT_FILES, Unit, read_unit
 from foretell.text.paths import join
 
@@ -73,5 +74,5 @@ def _has_code(unit: Unit, tree: _Tree) -> bool:
     if unit.problem or unit.includes or "" in unit.paths:
         return True
     names = tree.files.list_children(unit.folder)
-    has_module = any(name.endswith((".tf", ".tofu", ".tf.json")) for name in names)
+    has_module = any(name.endswith(CONFIGURATION_SUFFIXES) for name in names)
     return has_module or unit.has_remote_source or bool(unit.sources)

@@ -1,4 +1,4 @@
-"""Guess the environments of a chart or a Terraform folder from its values or variables files."""
+"""Guess the environments of a chart from its values files."""
 
 import posixpath
 import re
@@ -62,7 +62,7 @@ def _is_values_file_in(chart: str, file: str) -> bool:
 
 
 class EnvironmentFiles:
-    """The values or variables files of the chart or Terraform folder `owner`, by environment.
+    """The values files of the chart `owner`, by environment.
 
     `answers` maps globs to whether other environments also load a file.
     """
@@ -147,7 +147,7 @@ class EnvironmentFiles:
                 )
 
     def _is_clearly_related(self, file: str) -> bool:
-        is_inside = file.startswith(f"{self._owner}/") or file.endswith(".tfvars")
+        is_inside = file.startswith(f"{self._owner}/")
         return is_inside or "values" in file or read_chart_name(self._owner) in file.split("/")
 
     def list_files(self, revision: RevisionTree) -> dict[str, tuple[str, ...]]:

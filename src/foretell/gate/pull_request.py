@@ -167,7 +167,9 @@ def _find_lost_targets(
     """Yield the base's targets that the head's files would hide, rename or give other values."""
 
     def identify(target: DiscoveredTarget) -> tuple[object, ...]:
-        return target.names, _SAME_RENDERER.get(target.tool, target.tool), target.path, target.files
+        tool, variant = _SAME_RENDERER.get(target.tool, target.tool), target.variant
+        state = variant.workspace, variant.backend_files
+        return target.names, tool, target.path, target.files, state
 
     kept = {target.names for target in together if target.revision == 1}
     planned = {
@@ -179,7 +181,8 @@ def _find_lost_targets(
     for target in alone:
         names = _MARKER_FILES.get(target.tool, ())
         markers = [posixpath.join(target.path, name) for name in names] or [target.path]
-        exists = not paths.isdisjoint(markers) and paths.issuperset(target.files)
+        inputs = *target.files, *target.variant.backend_files
+        exists = not paths.isdisjoint(markers) and paths.issuperset(inputs)
         secrets = tuple(path for path in target.cluster_secrets if path in paths)
         same = planned.get(identify(target))
         if exists and not (same and set(same.cluster_secrets).issuperset(secrets)):

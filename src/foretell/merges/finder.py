@@ -215,5 +215,5 @@ def _explain_skip(name: str, stacks: ComparedStacks, owners: Mapping[str, int]) 
     if name in owners:
         return f"pull request {owners[name]} changes it again, and applies both changes"
     if name in stacks.heirs:
-        return f"removed, but {stacks.heirs[name]} now has its state"
+        return f"removed, but {stacks.heirs[name]}"
     return "" if name in stacks.targets else "the inventory doesn't plan it"

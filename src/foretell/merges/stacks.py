@@ -19,7 +19,7 @@ from foretell.discovery.revisions import (
 from foretell.engine.agent.errors import mask_errors
 from foretell.engine.in_memory import PlanRunner
 from foretell.engine.validate import PolicyGate
-from foretell.errors import AgentError, ForetellError, InvalidRequest
+from foretell.errors import AgentError, AgentRejected, ForetellError, InvalidRequest
 from foretell.merges.schedule import (
     Graph,
     ShownPlan,
@@ -48,7 +48,6 @@ from foretell.terraform.execution.masking import Masker
 from foretell.terraform.execution.operations import Operation, RunControl, RunRequest
 from foretell.terraform.execution.result import ErrorKind, RunnerStep, RunResult
 from foretell.terraform.execution.summary import describe_apply_counts
-from foretell.terraform.graph.expressions import is_known
 from foretell.terraform.local.agent import TerraformAgent
 from foretell.terraform.local.runs import StackRunner
 from foretell.terraform.local.side import PreparedSide, prepare_side, reject_forge_tokens
@@ -85,7 +84,7 @@ class ComparedStacks:
     """The stacks of two commits, by name.
 
     `order` says what to apply first, and `readers` which stacks read each one. `changed` have other
-    files or config. `heirs` names the stack that has taken over the state of a removed one.
+    files or config. `heirs` says which stack has taken over the state of a removed one.
     """
 
     targets: Mapping[str, MergedTarget]
@@ -134,11 +133,9 @@ class MergedRepository:
                 readers[names[node.name]].append(name)
         order = graph.list_predecessors()
         heirs = {
-            names[key]: names[owner.name]
-            for key, node in graph.nodes.items()
-            if node.is_removed and is_known(node.interface.address)
-            for owner in graph.find_owners(node.interface.address)
-            if not owner.is_removed
+            name: f"{names[heir]} {'now has' if is_certain else 'may now have'} its state"
+            for key, name in names.items()
+            for heir, is_certain in stacks.find_heirs(key).items()
         }
         return ComparedStacks(
             targets,
@@ -210,6 +207,8 @@ class StackApplier:
     ) -> tuple[ApplyOutcome, MaskingRules]:
         runner, context, config = self.repository.stack_runner, target.context, prepared.config
         reject_forge_tokens(config)
+        if config.question:
+            raise AgentRejected(config.question)
         assert config.plan_key is not None, "the repository has a key"
         stack = await runner.check_out(context, prepared)
         environment = await runner.make_environment(context, prepared, stack)
@@ -240,7 +239,7 @@ class StackApplier:
             partial(self._judge, context),
             private_files=prepared.secret_files,
             allows_provisioners=self.allows_provisioners,
-            merged=MergedStack(permit, config.backend_config, config.workspace),
+            merged=MergedStack(permit, stack.backend_config, config.workspace),
             terragrunt=programs.terragrunt if programs else None,
         )
         outcome = await apply_approved(apply, runner.tools.settings, masker, self.control)

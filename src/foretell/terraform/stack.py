@@ -10,8 +10,9 @@ import posixpath
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from itertools import islice
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 from foretell.errors import AgentRejected
 from foretell.system.reads import Reads
@@ -21,6 +22,7 @@ from foretell.terraform.graph.configuration import (
     CONFIGURATION_SUFFIXES,
     ROOT_MODULE_BLOCK,
     VAR_FILE_SUFFIXES,
+    read_values,
 )
 from foretell.terraform.graph.expressions import UNKNOWN, is_known, may_be_equal
 from foretell.terraform.graph.paths import ModulePaths
@@ -54,11 +56,35 @@ class Stack:
     files: Mapping[str, str]
     states: Mapping[str, str] = field(default_factory=dict)
     unit: Unit | None = None
+    read_paths: frozenset[str] = frozenset()
+    """The paths that functions such as `file` get, whether or not they exist."""
+    backend_files: tuple[str, ...] = ()
+    backend_config: Mapping[str, Any] = field(default_factory=dict, repr=False)
 
     @property
     def scope(self) -> Scope:
         """The part of an approval's scope that is known before Terraform runs."""
         return make_file_scope(self.module, self.var_files, self.files)
+
+    def loads_automatically(self, path: str) -> bool:
+        """Return whether Terraform reads a variables file without being told to."""
+        folder, name = posixpath.split(path)
+        return bool(AUTO_VAR_FILE.search(name)) and (folder == self.module or self.unit is not None)
+
+    def with_backend(self, names: Sequence[str], values: Mapping[str, Any]) -> "Stack":
+        """Return the stack with the settings of backend files, and then `values`.
+
+        Raises AgentRejected if a file is missing or invalid.
+        """
+        paths = [_find_file(self.tree, self.module, name, "backend file") for name in names]
+        config: dict[str, Any] = {}
+        for path in paths:
+            settings = read_values(path, _DiskTree(self.tree).read_text(path) or "")
+            if settings is None or not is_known(settings):
+                raise AgentRejected(f'backend file {path}: expected lines such as key = "value"')
+            config |= settings
+        files = tuple(map(posixpath.normpath, paths))
+        return replace(self, backend_files=files, backend_config={**config, **values})
 
     def copy_to(self, destination: Path) -> Path:
         """Copy the files to a new folder, make them writable, and return the root module."""
@@ -116,12 +142,12 @@ def read_stack(
             f"folder {module_path} not found in the repository: check repository.path"
         )
     module = "/".join(folder.relative_to(tree).parts)
-    var_paths = tuple(_find_var_file(tree, module, name) for name in var_files)
+    var_paths = tuple(_find_file(tree, module, name, "variables file") for name in var_files)
     reads, disk = Reads(tree), _DiskTree(tree)
+    search = _StackSearch(reads, module, var_paths)
+    search.visit([module, *var_paths, *find_version_files(tree, module)])
     if unit := read_unit(disk, module):
-        _visit_unit(reads, unit, var_paths)
-    else:
-        _StackSearch(reads, module, var_paths).visit([module, *var_paths])
+        _visit_unit(reads, unit)
     upstreams = list(_list_upstreams(disk, unit)) if unit and not is_alone else []
     for upstream in upstreams:
         _visit_unit(reads, upstream)
@@ -137,7 +163,15 @@ def read_stack(
         unit = replace(unit, states={path for item in units for path in item.states})
         paths = (path for path in unit.states if disk.find_file(path))
         states |= {path: digest_entry(tree / path) for path in paths}
-    return Stack(tree, module, tuple(map(posixpath.normpath, var_paths)), files, states, unit)
+    var_paths = tuple(map(posixpath.normpath, var_paths))
+    return Stack(tree, module, var_paths, files, states, unit, frozenset(search.read_paths))
+
+
+def find_version_files(tree: Path, module: str) -> Iterator[str]:
+    """Yield the nearest file of each name in which a version manager looks for the version."""
+    for name in (".terraform-version", ".opentofu-version"):
+        paths = (join(folder, name) for folder in (module, *list_parents(module)))
+        yield from islice(filter(_DiskTree(tree).find_file, paths), 1)
 
 
 @dataclass(frozen=True, slots=True)
@@ -172,9 +206,8 @@ def _list_upstreams(tree: _DiskTree, unit: Unit) -> Iterator[Unit]:
         seen.add(folder)
 
 
-def _visit_unit(reads: Reads, unit: Unit, var_paths: Sequence[str] = ()) -> None:
-    paths = [unit.folder, *var_paths, *unit.configs, *unit.paths]
-    _StackSearch(reads, unit.folder, var_paths).visit(paths)
+def _visit_unit(reads: Reads, unit: Unit) -> None:
+    _StackSearch(reads, unit.folder).visit([unit.folder, *unit.configs, *unit.paths])
     for source in unit.sources:
         _StackSearch(reads, source).visit([source])
 
@@ -191,12 +224,12 @@ def digest_folder(folder: Path, skips: Callable[[str], bool] = lambda _: False) 
     return digests
 
 
-def _find_var_file(tree: Path, module: str, name: str) -> str:
+def _find_file(tree: Path, module: str, name: str, noun: str) -> str:
     if posixpath.isabs(name):
-        raise AgentRejected(f"variables file {name}: use a path relative to repository.path")
+        raise AgentRejected(f"{noun} {name}: use a path relative to repository.path")
     path = posixpath.join(module, name)
     if not safe_join(tree, path).is_file():
-        raise AgentRejected(f"variables file {name} not found below repository.path")
+        raise AgentRejected(f"{noun} {name} not found below repository.path")
     return path
 
 
@@ -235,6 +268,7 @@ class _StackSearch:
     reads: Reads
     module: str
     var_paths: Sequence[str] = ()
+    read_paths: set[str] = field(default_factory=set)
 
     def visit(self, paths: Iterable[str]) -> None:
         pending, seen = list(paths), set[str]()
@@ -267,6 +301,7 @@ class _StackSearch:
         for file in files if paths.is_computed else ():
             if file.endswith(_DATA_SUFFIXES) and not file.endswith(_HCL_SUFFIXES):
                 paths.search_text(disk.read_text(file) or "")
+        self.read_paths.update(map(join, paths.read))
         for path in paths.named:
             yield from [path] if is_known(path) else self._list_matches(path)
 

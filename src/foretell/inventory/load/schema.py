@@ -300,6 +300,8 @@ class DiscoveryModel(StrictModel):
     """Globs for folders and values files that aren't targets."""
     shared_values: dict[Name, bool] = {}
     """By glob: whether other environments load a values file before their own."""
+    workspaces: dict[Name, list[Name]] = {}
+    """By glob for its folder: the Terraform workspaces of a root module."""
     overrides: dict[Name, DeploymentOverrideModel] = {}
     """Settings for discovered deployments, by glob for their slug, or as in `agent:terraform`."""
 

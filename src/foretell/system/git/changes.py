@@ -103,6 +103,13 @@ async def has_ref(repository: Path, ref: str) -> bool:
     return ref in refs.decode(errors="replace").splitlines()
 
 
+async def list_ignored(work_tree: Path) -> list[str]:
+    """Return the files that git ignores. An ignored folder is listed in place of its files."""
+    options = "--others", "--ignored", "--exclude-standard", "--directory", "-z"
+    output = await _run_git(work_tree, "ls-files", *options)
+    return [os.fsdecode(name).rstrip("/") for name in output.split(b"\0") if name]
+
+
 async def is_uncommitted(repository: Path, path: Path) -> bool:
     """Return whether the file or folder in the work tree differs from the checked-out commit."""
     options = ("--porcelain", "--untracked-files=all", "--", f":(literal){path}")

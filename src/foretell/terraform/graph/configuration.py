@@ -147,6 +147,12 @@ def _read_root_module(reader: "_StackReader", inputs: StackInputs) -> StackInter
     return StackInterface(address, reads, frozenset(outputs), frozenset(sensitive))
 
 
+def read_values(name: str, text: str) -> dict[str, Any] | None:
+    """Return the values of a variables file or a backend file, or None if it's invalid."""
+    file = parse_file(convert_to_native(name, text, has_variables=True))
+    return _evaluate_body(file, Evaluator()) if file else None
+
+
 def have_same_backend(base: Mapping[str, str], head: Mapping[str, str]) -> bool:
     """Return whether the files of two root modules provably configure the same backend."""
     sides = []
@@ -194,11 +200,8 @@ class _StackReader:
         names.sort(key=lambda name: ".auto." in name)
         for path in (*(posixpath.join(module, name) for name in names), *self.inputs.var_files):
             folder, name = posixpath.split(path)
-            text = self.read_folder(folder).get(name, "!")
-            file = parse_file(convert_to_native(name, text, has_variables=True))
-            values |= (
-                _evaluate_body(file, Evaluator()) if file else dict.fromkeys(declared, UNKNOWN)
-            )
+            file = read_values(name, self.read_folder(folder).get(name, "!"))
+            values |= dict.fromkeys(declared, UNKNOWN) if file is None else file
         return values
 
     def make_scope(self, folder: str, arguments: Mapping[str, Any]) -> Evaluator:

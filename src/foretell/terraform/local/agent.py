@@ -78,7 +78,8 @@ class TerraformAgent(Agent):
     detects_drift = True
     config_reader = CONFIG
     code_keys = frozenset(
-        {"repository.path", "backendConfig.*", "workspace", "varFiles", "dependsOn"}
+        {"repository.path", "workspace", "varFiles", "dependsOn", "question"}
+        | {"backendConfig", "backendConfig.*", "backendFiles"}
     )
 
     def __init__(self, tools: AgentTools) -> None:

@@ -64,6 +64,8 @@ class TerraformConfig(BaseModel):
     """`terraform`, `tofu` or a path."""
     backend_config: dict[str, Any] = Field(default={}, repr=False)
     """Values for `-backend-config`."""
+    backend_files: list[OneLine] = []
+    """Files for `-backend-config`, relative to `repository.path`. `backendConfig` comes last."""
     workspace: (
         Annotated[Argument, make_pattern_validator(r"[^\s/]{1,255}", "a workspace's name")] | None
     ) = None
@@ -72,6 +74,8 @@ class TerraformConfig(BaseModel):
     """Variable files, relative to `repository.path`."""
     depends_on: list[OneLine] = []
     """The folders of upstream stacks that Foretell can't find, relative to `repository.path`."""
+    question: str = ""
+    """What discovery can't tell about this stack. Until that's answered, the result is Unknown."""
     env: list[Variable] = []
     """The names of the environment variables that Terraform gets, such as credentials."""
     plan_key: PlanKey | None = Field(default=None, repr=False)
@@ -85,6 +89,13 @@ CONFIG: Final = ConfigReader(
     TerraformConfig,
     secrets=(("planKey",), ("repository", "token")),
     version_keys=("repository",),
-    protected_fields=("backendConfig", "env", "repository", "varFiles", "workspace"),
+    protected_fields=(
+        "backendConfig",
+        "backendFiles",
+        "env",
+        "repository",
+        "varFiles",
+        "workspace",
+    ),
     connection_keys=("backendConfig", "repository", "workspace"),
 )

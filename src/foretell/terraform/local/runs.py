@@ -3,11 +3,13 @@
 import asyncio
 import filecmp
 import posixpath
+import re
 import shutil
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
+from typing import Final
 
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentRejected, InvalidRequest
@@ -41,8 +43,11 @@ from foretell.terraform.local.side import (
 from foretell.terraform.plan.approval import StateBackend
 from foretell.terraform.plan.stack_result import BaseComparison, StackRun
 from foretell.terraform.repositories import LOCAL_REPOSITORY
-from foretell.terraform.stack import Stack, read_stack
+from foretell.terraform.stack import Stack, find_version_files, read_stack
 from foretell.terraform.terragrunt.copy import UnitPrograms
+
+_PLAN_VERSION: Final = re.compile(rb'"terraform_version": ?"([\w.-]++)"')
+_EXACT_VERSION: Final = re.compile(rb"\s*+v?(\d++\.\d++\.\d[\w.-]{0,30})")
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,7 +81,7 @@ class StackRunner:
             if unit:
                 unit.use_planned_outputs(upstreams)
             async with self.providers.use_cache(environment.cli, folder) as providers:
-                await terraform.init(config.backend_config, providers)
+                await terraform.init(stack.backend_config, providers)
             installation = await self.tools.isolation.run(
                 read_installation, folder.module, folder.data_dir, config.workspace, folder.root
             )
@@ -88,6 +93,7 @@ class StackRunner:
             if upstreams:
                 await self.tools.isolation.run(write_planned_states, folder, upstreams)
             run = await terraform.plan(config.var_files, installation, destroy=not context.proposed)
+            run = replace(run, notes=tuple(_check_version(stack, run.document, environment.cli)))
             if unit:
                 await self.tools.isolation.run(unit.check_paths, run.document)
                 run = replace(run, secrets=unit.read_secrets())
@@ -116,11 +122,14 @@ class StackRunner:
         if not safe_join(tree, repository.path).is_dir():
             return BaseComparison(), frozenset()
         base_stack = await self.tools.isolation.run(read_stack, tree, repository.path)
+        base_stack = await self.tools.isolation.run(
+            base_stack.with_backend, config.backend_files, config.backend_config
+        )
         # An uncommitted state differs after each apply.
         is_committed = context.revisions is None or bool(context.revisions[1].revision)
         is_edited = is_committed and _differs_in_state(base_stack, stack, backend)
-        settings = config.backend_config, config.workspace
-        is_same = settings == (head.config.backend_config, head.config.workspace) and (
+        settings = base_stack.backend_config, config.workspace
+        is_same = settings == (stack.backend_config, head.config.workspace) and (
             await self.tools.isolation.run(_has_same_backend, base_stack, stack)
         )
         # The state may have sensitive outputs of an upstream that only the base still reads.
@@ -131,7 +140,7 @@ class StackRunner:
         programs = environment.unit_programs
         async with self.plans.create_folder(context.invocation_id, base_stack, programs) as folder:
             terraform = PlanCommands(folder, environment)
-            base_backend = await terraform.find_backend(config.backend_config, config.workspace)
+            base_backend = await terraform.find_backend(base_stack.backend_config, config.workspace)
             secrets = base.secrets | (folder.unit.read_secrets() if folder.unit else frozenset())
         if is_same:
             return BaseComparison(is_state_edited=is_edited), secrets
@@ -147,7 +156,7 @@ class StackRunner:
         if stack.unit:
             find = partial(find_terragrunt, self.tools.programs)
             terragrunt = await self.tools.cache.get_or_create("terragrunt", find)
-            checkout = _find_checkout(context, prepared.config.repository.url)
+            checkout = find_checkout(context, prepared.config.repository.url)
             programs = UnitPrograms(terragrunt, cli.path, checkout, await self.can_isolate())
         settings, names = self.tools.settings, get_name_patterns(context.compare)
         confine: Callable[[Path, Path], Confinement] | None = None
@@ -192,7 +201,19 @@ class StackRunner:
         )
 
 
-def _find_checkout(context: DispatchContext, url: str) -> Path:
+def _check_version(stack: Stack, document: bytes, cli: TerraformCli) -> Iterator[str]:
+    """Compare a version file with the plan. A version manager chooses the version by folder."""
+    used = _PLAN_VERSION.search(document)
+    for path in find_version_files(stack.tree, stack.module):
+        wanted = _EXACT_VERSION.match((stack.tree / path).read_bytes())
+        if used and wanted and cli.name in posixpath.basename(path) and wanted[1] != used[1]:
+            yield (
+                f"{path} asks for version {wanted[1].decode()}, but {used[1].decode()} made this "
+                "plan. Install that version, or set `bin`"
+            )
+
+
+def find_checkout(context: DispatchContext, url: str) -> Path:
     """Return the user's work tree of the planned repository, or else the name of a clone."""
     if url != LOCAL_REPOSITORY:
         return Path(posixpath.basename(url.partition("?")[0].rstrip("/")).removesuffix(".git"))

@@ -88,8 +88,13 @@ class StackSchedule:
         if not (is_affected or self._plans_all):
             self._outcomes[name] = StackOutcome()
             return PlannedOutputs()
-        problem = stack.unit.problem if stack.unit else ""
-        if obstacles := (problem,) if problem else effect.obstacles:
+        heirs = self.stacks.find_heirs(name)
+        if any(heirs.values()) and not stack.obstacles:
+            note = f"{next(iter(heirs))} now has this state, so its plan shows what changes"
+            self._outcomes[name] = StackOutcome(None, (note,))
+            return PlannedOutputs()
+        unsure = (f"cannot tell whether {heir} takes over this state" for heir in heirs)
+        if obstacles := stack.obstacles or tuple(unsure) or effect.obstacles:
             self._outcomes[name] = StackOutcome(None, obstacles, is_complete=False)
             return _UNKNOWN_OUTPUTS
         try:

@@ -124,9 +124,11 @@ async def check_out_stack(
 ) -> Stack:
     """Return the stack of one side of `context`, as `read_stack` does. Raises AgentError."""
     tree = await check_out_tree(context, side, config, tools)
-    return await tools.isolation.run(
-        read_stack, tree, config.repository.path, config.var_files, is_alone=is_alone
-    )
+    run, path = tools.isolation.run, config.repository.path
+    stack = await run(read_stack, tree, path, config.var_files, is_alone=is_alone)
+    if not config.backend_files:
+        return replace(stack, backend_config=config.backend_config)
+    return await run(stack.with_backend, config.backend_files, config.backend_config)
 
 
 def read_repository_key(settings: AgentSettings) -> str | None:

@@ -20,7 +20,6 @@ from foretell.model.plan import InvocationId
 from foretell.system.sources import Sources
 from foretell.system.tree import list_entries
 from foretell.terraform.graph.configuration import (
-    AUTO_VAR_FILE,
     CONFIGURATION_SUFFIXES,
     VAR_FILE_SUFFIXES,
     StackInputs,
@@ -29,10 +28,13 @@ from foretell.terraform.graph.configuration import (
     parse_module,
     read_interface,
 )
-from foretell.terraform.graph.expressions import UNKNOWN, convert_to_text, is_known
+from foretell.terraform.graph.expressions import UNKNOWN, convert_to_text, is_known, may_be_equal
 from foretell.terraform.graph.order import StackGraph, StackLink, StackNode
 from foretell.terraform.graph.states import TREE, make_address
 from foretell.terraform.graph.units import Unit
+from foretell.terraform.installation import read_state_lineage
+from foretell.terraform.local.config import TerraformConfig
+from foretell.terraform.local.obstacles import find_obstacles
 from foretell.terraform.local.side import PreparedSide, check_out_stack, prepare_side
 from foretell.terraform.plan.approval import DEFAULT_WORKSPACE
 from foretell.terraform.stack import (
@@ -42,7 +44,7 @@ from foretell.terraform.stack import (
     read_module_files,
     read_stack,
 )
-from foretell.text.nested import find_strings
+from foretell.text.nested import find_strings, get_map
 
 _VARIABLE_PREFIX: Final = "TF_VAR_"
 _ROOT_FILES: Final = ("terragrunt.hcl", "terraform.tfstate")
@@ -68,6 +70,15 @@ class TargetStack:
     error: str = ""
     unit: Unit | None = None
     is_target: bool = True
+    obstacles: tuple[str, ...] = ()
+    """Why a plan wouldn't be the one that the team gets."""
+    lineage: str = ""
+    """The id of its state, if that's a file of the repository."""
+
+    @property
+    def is_removed(self) -> bool:
+        """Whether only the base has this target."""
+        return self.is_target and self.context.proposed is None
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,6 +88,19 @@ class RepositoryStacks:
     graph: StackGraph
     stacks: Mapping[str, TargetStack]
     names: Mapping[InvocationId, str]
+
+    def find_heirs(self, name: str) -> dict[str, bool]:
+        """Return the targets that may have the state of a removed one, and whether that's sure."""
+        old, heirs = self.stacks[name], {}
+        for other, new in self.stacks.items() if old.is_removed else ():
+            addresses = old.interface.address, new.interface.address
+            is_same = addresses[0] == addresses[1] and is_known(addresses[0])
+            if new.is_target and not new.is_removed:
+                if is_same or (old.lineage and old.lineage == new.lineage):
+                    return {other: True}
+                if new.context.current is None and may_be_equal(*addresses):
+                    heirs[other] = False
+        return heirs
 
 
 async def read_stacks(
@@ -98,11 +122,10 @@ async def read_stacks(
             links = tuple(_link_dependencies(stack, upstreams))
         except AgentRejected as error:
             stacks[name] = replace(stack, error=error.message)
-        is_removed = stack.is_target and stack.context.proposed is None
         interface = stack.interface
         if name in shadowed:
             interface = replace(interface, address=f"shadowed:{name}", outputs=frozenset())
-        nodes.append(StackNode(name, interface, links, stack.is_changed, is_removed))
+        nodes.append(StackNode(name, interface, links, stack.is_changed, stack.is_removed))
     names = {stack.context.invocation_id: name for name, stack in stacks.items() if stack.is_target}
     return RepositoryStacks(StackGraph(nodes), stacks, names)
 
@@ -110,13 +133,21 @@ async def read_stacks(
 async def read_target_stack(context: DispatchContext, tools: AgentTools) -> TargetStack:
     """Return one stack, compared with the base's. If it can't be read, it counts as changed."""
     try:
-        stack, inputs, depends_on = await _read_side(context, context.side, tools)
+        stack, inputs, config = await _read_side(context, context.side, tools)
     except AgentRejected:  # its plan reports the error
         return TargetStack(context)
     interface = await tools.isolation.run(_read_interface, stack, inputs)
-    target = TargetStack(context, stack.module, interface, depends_on, unit=stack.unit)
+    target = TargetStack(
+        context, stack.module, interface, tuple(config.depends_on), unit=stack.unit
+    )
     if context.revisions is None:
         return target
+    state = _find_state_file(stack, interface.address)
+    target = replace(
+        target,
+        obstacles=await find_obstacles(context, config, stack, tools),
+        lineage=read_state_lineage(stack.tree / state) if state else "",
+    )
     if not (context.current and context.proposed):
         changes = await Sources(tools.settings).compare(*context.revisions)
         is_own = stack.tree in (changes.base.resolve(), changes.head.resolve())
@@ -224,25 +255,25 @@ def _add_outputs(interface: StackInterface, base: StackInterface) -> StackInterf
 
 async def _read_side(
     context: DispatchContext, side: Side, tools: AgentTools
-) -> tuple[Stack, StackInputs, tuple[str, ...]]:
-    """Return a side's files, inputs and `dependsOn`. Missing secrets are unknown values."""
+) -> tuple[Stack, StackInputs, TerraformConfig]:
+    """Return a side's files, inputs and config. Missing secrets are unknown values."""
     prepared = await _prepare_with_available_secrets(context, side, tools)
     config = prepared.config
     stack = await check_out_stack(context, side, config, tools, is_alone=True)
     variables = dict.fromkeys(find_strings(side.agent_config.get("env")), UNKNOWN)
-    backend_config = side.agent_config.get("backendConfig")
+    secret_keys = get_map(side.agent_config, "backendConfig")
     inputs = StackInputs(
         stack.module,
         stack.var_files,
         config.workspace or DEFAULT_WORKSPACE,
-        config.backend_config or dict.fromkeys(backend_config or (), UNKNOWN),
+        {**stack.backend_config, **(config.backend_config or dict.fromkeys(secret_keys, UNKNOWN))},
         {
             name.removeprefix(_VARIABLE_PREFIX): value
             for name, value in (variables | prepared.variables).items()
             if name.startswith(_VARIABLE_PREFIX)
         },
     )
-    return stack, inputs, tuple(config.depends_on)
+    return stack, inputs, config
 
 
 async def _prepare_with_available_secrets(
@@ -280,21 +311,25 @@ def _list_changed_files(base: Stack, head: Stack, address: str) -> tuple[str, ..
 
 def _digest_inputs(stack: Stack, address: str) -> dict[str, str]:
     digests = {**stack.files, **stack.states}
-    _, is_in_tree, path = address.partition(f":{TREE}/")
-    if is_in_tree and is_known(path) and os.path.isfile(stack.tree / path):
-        digests[path] = digest_entry(stack.tree / path)
     for path in _list_unused_var_files(stack):
         del digests[path]
-    return digests
+    paths = filter(None, (_find_state_file(stack, address), *stack.backend_files))
+    return digests | {path: digest_entry(stack.tree / path) for path in paths}
+
+
+def _find_state_file(stack: Stack, address: str) -> str:
+    """Return the path of a state that is in the repository, or ""."""
+    _, is_in_tree, path = address.partition(f":{TREE}/")
+    return path if is_in_tree and is_known(path) and os.path.isfile(stack.tree / path) else ""
 
 
 def _list_unused_var_files(stack: Stack) -> list[str]:
     """Return the variables files of other environments, unless the code may read them."""
-    is_var_file = partial(_has_suffix, VAR_FILE_SUFFIXES)
+    is_var_file = partial(_has_suffix, (*VAR_FILE_SUFFIXES, ".tfbackend"))
     unused = [
         path
         for path in filter(is_var_file, stack.files)
-        if path not in stack.var_files and not AUTO_VAR_FILE.search(posixpath.basename(path))
+        if path not in stack.var_files and not stack.loads_automatically(path)
     ]
     if not unused or any(digest.startswith("link") for digest in stack.files.values()):
         return []

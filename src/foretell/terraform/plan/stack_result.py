@@ -67,6 +67,7 @@ class StackRun:
     secrets: frozenset[str] = field(default=frozenset(), repr=False)
     references: frozenset[str] = field(default=frozenset(), repr=False)
     previous_outputs: tuple[ReadOutput, ...] = ()
+    notes: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,7 +89,7 @@ def add_stack_facts(
     result, backend = plan_result.result, run.installation.backend
     known_secrets = result.unmasked.secrets if result.unmasked else frozenset()
     mask = Secrets(rules.names, rules.secrets | known_secrets).mask_text
-    notes = [*_describe_state(plan, run), *_describe_programs(plan, run.installation)]
+    notes = [*run.notes, *_describe_state(plan, run), *_describe_programs(plan, run.installation)]
     if run.base.backend is not None and (names := _compare_backends(run.base.backend, backend)):
         before, after = (mask(_format_backend(side, names)) for side in (run.base.backend, backend))
         result = _add_change(result, "backend", before, after)

@@ -1,0 +1,143 @@
+"""In which workspaces, and with which files, a discovered root module is planned."""
+
+from pathlib import Path
+
+import pytest
+
+from foretell.discovery.revisions import RepositoryOrigin, discover_repository
+from foretell.inventory.load.schema import DiscoveryModel
+from foretell.kubernetes.sources.files import RepositoryFiles
+from tests.real.gitops import write_files
+
+BACKEND = 'terraform {\n  backend "s3" {}\n}\nvariable "size" {}\n'
+SIZE = "size = 1"
+ATLANTIS = """\
+projects:
+  - {name: eu, dir: ./db, workflow: own}
+  - {name: us, dir: db, workspace: america, workflow: own}
+workflows:
+  own:
+    plan:
+      steps:
+        - init: {extra_args: ["-backend-config=key=$PROJECT_NAME"]}
+        - plan: {extra_args: [-var-file, "../settings/${PROJECT_NAME}.tfvars"]}
+"""
+
+
+def list_stacks(tmp_path: Path, *revisions: dict[str, str], **settings: object) -> list[str]:
+    """Describe the last revision's targets: folder, `@workspace`, files, and `?` for a question."""
+    folders = [tmp_path / str(position) for position in range(len(revisions))]
+    for folder, files in zip(folders, revisions, strict=True):
+        write_files(folder, files)
+    enabled = {"overrides": {"agent:terraform": {"plan": {"enabled": True}}}}
+    model = DiscoveryModel.model_validate(enabled | settings)
+    repository = discover_repository(RepositoryFiles(folders), RepositoryOrigin(), model)
+    resources = repository.describe(len(revisions) - 1)["resources"]
+    assert isinstance(resources, list)
+    lines = []
+    for config in (resource["config"] for resource in resources):
+        workspace = f"@{config['workspace']}" if config["workspace"] else ""
+        files = *config["files"], *config["backendFiles"], *config["backendConfig"].values()
+        words = config["path"], workspace, *files, "?" * bool(config["question"])
+        lines.append(" ".join(filter(None, words)))
+    return sorted(lines)
+
+
+@pytest.mark.parametrize(
+    ("code", "expected"),
+    [
+        ("# terraform.workspace", ["db"]),
+        ("locals { a = terraform.workspace }", ["db ?"]),
+        ('module "m" { source = "../lib" }', ["db ?"]),
+        ('locals { a = terraform.workspace == "prod" }', ["db ?", "db @prod"]),
+        (
+            "locals {\n env = terraform.workspace\n m = { qa = 1, live = 2 }\n"
+            " a = local.m[local.env]\n}",
+            ["db @live", "db @qa"],
+        ),
+        (
+            "locals {\n m = { qa = 1 }\n a = lookup(local.m, terraform.workspace, 2)\n}",
+            ["db ?", "db @qa"],
+        ),
+        ('locals { a = file("${path.module}/sites/${terraform.workspace}.json") }', ["db @eu"]),
+    ],
+)
+def test_workspaces_in_the_code(tmp_path: Path, code: str, expected: list[str]) -> None:
+    module = 'provider "aws" { profile = terraform.workspace }'
+    files = {"db/main.tf": BACKEND + code, "db/sites/eu.json": "{}"}
+    files |= {"lib/main.tf": module} if "lib" in code else {}
+    assert list_stacks(tmp_path, files) == expected
+
+
+@pytest.mark.parametrize(
+    ("names", "expected"),
+    [
+        (["db/config/production.tfvars.json"], ["db config/production.tfvars.json"]),
+        (["db/terraform.tfvars", "db/example.tfvars", "db/tests/a.tfvars"], ["db"]),
+        (["db/terraform.tfvars", "db/local.tfvars"], ["db local.tfvars ?"]),
+        (["db/dev.tfvars", "db/prod.tfvars"], ["db dev.tfvars ?", "db prod.tfvars ?"]),
+        (
+            ["db/common.tfvars", "db/env/prod.tfvars", "db/env/prod.local.tfbackend"],
+            ["db common.tfvars env/prod.tfvars env/prod.local.tfbackend"],
+        ),
+        (
+            [
+                f"db/{x}/{name}"
+                for x in ("eu", "us")
+                for name in ("terraform.tfvars", "backend.hcl")
+            ],
+            ["db eu/terraform.tfvars eu/backend.hcl", "db us/terraform.tfvars us/backend.hcl"],
+        ),
+        (
+            ["db/production.tfvars", "db/backend-prod.hcl"],
+            ["db backend-prod.hcl ?", "db production.tfvars ?"],
+        ),
+        (
+            ["Makefile", "db/dev.tfvars", "db/prod.tfvars"],
+            ["db @dev dev.tfvars", "db @prod prod.tfvars"],
+        ),
+        (
+            ["dns/main.tofu", "vars/db/prod.tfvars", "vars/backend.tfvars"],
+            ["db ../vars/db/prod.tfvars ../vars/backend.tfvars", "dns ../vars/backend.tfvars"],
+        ),
+        (["envs/prod/main.tf", "envs/prod/prod.tfvars"], ["db", "envs/prod prod.tfvars"]),
+        (["dns/main.tf.json"], ["db", "dns"]),
+    ],
+)
+def test_conventions_for_files(tmp_path: Path, names: list[str], expected: list[str]) -> None:
+    texts = {
+        ".tf": BACKEND,
+        ".tofu": BACKEND,
+        ".tf.json": '{"terraform": {"backend": {"s3": {}}}}',
+        "Makefile": "terraform workspace select $(ENV)",
+    }
+    files = {
+        name: next((texts[suffix] for suffix in texts if name.endswith(suffix)), SIZE)
+        for name in ("db/main.tf", *names)
+    }
+    assert list_stacks(tmp_path, files) == expected
+
+
+def test_the_inventory_answers_which_workspaces_there_are(tmp_path: Path) -> None:
+    files = {"db/main.tf": BACKEND + "locals { a = terraform.workspace }", "db/prod.tfvars": SIZE}
+    stacks = list_stacks(tmp_path, files, workspaces={"d*": ["default", "prod"]})
+    assert stacks == ["db @default", "db @prod prod.tfvars"]
+
+
+def test_a_change_of_the_code_removes_no_workspace(tmp_path: Path) -> None:
+    base = {"db/main.tf": BACKEND + 'locals { a = terraform.workspace == "prod" }'}
+    assert list_stacks(tmp_path, base, {"db/main.tf": BACKEND}) == ["db ?", "db @prod"]
+
+
+def test_the_projects_of_the_bases_atlantis_file_count(tmp_path: Path) -> None:
+    base = {"db/main.tf": "", "atlantis.yaml": ATLANTIS}
+    assert list_stacks(tmp_path, base, base | {"atlantis.yaml": "projects: [{dir: db}]"}) == [
+        "db @america ../settings/us.tfvars us",
+        "db @default ../settings/eu.tfvars eu",
+    ]
+
+
+@pytest.mark.parametrize("text", ["projects: 3", ATLANTIS.replace("PROJECT_NAME", "REGION")])
+def test_an_atlantis_file_that_is_unclear_is_a_question(tmp_path: Path, text: str) -> None:
+    stacks = list_stacks(tmp_path, {"db/main.tf": BACKEND, "atlantis.yaml": text})
+    assert {stack[-1] for stack in stacks} == {"?"}

@@ -1,0 +1,94 @@
+"""Discovered stacks are planned as their team would plan them, or are unknown."""
+
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from tests.real.terraform.test_stacks import Plan, plan, program, repository, summarize
+from tests.stack_repository import StackRepository
+
+__all__ = ["plan", "program", "repository"]
+INVENTORY = 'discovery: {overrides: {"agent:terraform": {plan: {enabled: true}}}}'
+DATABASE = """\
+terraform {
+  backend "local" { BACKEND }
+}
+variable "replicas" { default = 0 }
+resource "terraform_data" "database" {
+  count = COUNT
+}
+"""
+
+
+@pytest.fixture
+def shop(repository: StackRepository) -> StackRepository:
+    """Return a repository without stacks, whose inventory only turns Terraform on."""
+    repository.git("rm", "-rq", "live", "modules")
+    repository.write("inventory.yaml", INVENTORY)
+    return repository
+
+
+def write_database(shop: StackRepository, backend: str, count: str) -> None:
+    shop.write("live/db/main.tf", DATABASE.replace("BACKEND", backend).replace("COUNT", count))
+
+
+def get_message(targets: dict[str, Any], name: str) -> str:
+    message: str = targets[name]["message"]
+    return message
+
+
+def test_a_workspace_that_the_code_names_is_planned_and_the_others_are_unknown(
+    shop: StackRepository, program: Path, plan: Plan
+) -> None:
+    write_database(
+        shop, f'workspace_dir = "{shop.states}"', 'terraform.workspace == "prod" ? 1 : 0'
+    )
+    for arguments in (["init"], ["workspace", "new", "prod"], ["apply", "-auto-approve"]):
+        shop.run(program, "db", *arguments)
+    shop.commit()
+    shop.replace("live/db/main.tf", '"database"', '"orders"')
+    targets = plan()
+    assert summarize(targets) == {"prod/db": "delete add", "shop/db": "completed None"}
+    assert "Which workspaces does it have, besides prod?" in get_message(targets, "shop/db")
+
+
+def test_files_for_variables_and_the_backend_survive_a_rename(
+    shop: StackRepository, program: Path, plan: Plan
+) -> None:
+    write_database(shop, "", "var.replicas")
+    shop.write("live/db/env/prod.tfvars.json", '{"replicas": 1}')
+    shop.write("live/db/env/prod.local.tfbackend", f'path = "{shop.states}/prod"')
+    shop.write(".opentofu-version", "1.6.2\n")
+    shop.run(program, "db", "init", "-backend-config=env/prod.local.tfbackend")
+    shop.run(program, "db", "apply", "-auto-approve", "-var-file=env/prod.tfvars.json")
+    shop.commit()
+    shop.git("mv", "live/db", "live/orders")
+    shop.write("live/orders/cache.tf", 'resource "terraform_data" "cache" {}')
+    targets = plan()
+    assert summarize(targets) == {"prod/db": "completed False", "prod/orders": "add"}
+    assert ".opentofu-version asks for version 1.6.2" in get_message(targets, "prod/orders")
+
+
+@pytest.mark.parametrize("name", ["private.auto.tfvars", "dist/function.zip"])
+def test_an_input_that_git_ignores_makes_a_stack_unknown(
+    shop: StackRepository, plan: Plan, name: str
+) -> None:
+    write_database(shop, "", "var.replicas")
+    shop.write(".gitignore", "*.auto.tfvars\ndist\n")
+    shop.write(f"live/db/{name}", "replicas = 1")
+    shop.commit()
+    shop.write("live/db/code.tf", 'locals { code = filemd5("${path.module}/dist/function.zip") }')
+    targets = plan()
+    assert summarize(targets) == {"shop/db": "completed None"}
+    assert f"would read live/db/{name.partition('/')[0]}, which" in get_message(targets, "shop/db")
+
+
+def test_a_listed_stack_has_to_name_its_workspace_and_files(
+    repository: StackRepository, plan: Plan
+) -> None:
+    repository.write("live/dev/dns/big.tfvars", "")
+    repository.replace("live/dev/dns/main.tf", "input = var.environment", "input = tofu.workspace")
+    message = get_message(plan(), "dev/dns")
+    assert "Set `workspace`" in message
+    assert "nothing passes live/dev/dns/big.tfvars" in message
