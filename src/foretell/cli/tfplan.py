@@ -5,7 +5,7 @@ import gc
 import os
 import re
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from datetime import timedelta
 from enum import StrEnum
 from pathlib import Path
@@ -17,6 +17,8 @@ import typer
 from foretell.cli.options import EXIT_CHANGES, EXIT_ERROR, CommandExit
 from foretell.errors import InvalidRequest
 from foretell.model.digest import MIN_KEY_BYTES
+from foretell.model.finding import Finding
+from foretell.report.findings import describe_findings
 from foretell.report.terminal import make_console
 from foretell.system.output import tail
 from foretell.system.process import search_path
@@ -24,12 +26,13 @@ from foretell.terraform.cli import EXECUTABLE_NAMES
 from foretell.terraform.driver import CommandFailed, Terraform, make_read_only_limits
 from foretell.terraform.fingerprints import save_fingerprint
 from foretell.terraform.plan.compare import compare
+from foretell.terraform.plan.findings import list_findings
 from foretell.terraform.plan.fingerprint import make_fingerprint
 from foretell.terraform.plan.hash import hash_plan
 from foretell.terraform.plan.parse import BINARY_PLAN, parse
 from foretell.terraform.plan.plan import ParsedPlan
 from foretell.terraform.plan.plan_text import format_plan_text
-from foretell.terraform.plan.redaction import MaskingRules, redact
+from foretell.terraform.plan.redaction import MaskingRules, redact_and_list_secrets
 from foretell.terraform.plan.report import format_markdown, make_summary
 from foretell.terraform.plan.values import Line
 from foretell.terraform.plan.verdict import PlanCategory, PlanVerdict, classify_plan
@@ -218,7 +221,7 @@ def show(  # noqa: PLR0913 - a command's options are its parameters
 ) -> None:
     """Show what a plan does, without its secrets.
 
-    Prints a diff that starts with destructive changes, then counts and a verdict.
+    Prints findings, a diff that starts with destructive changes, then counts and a verdict.
 
     Exit codes: 1 if the plan failed or can't be read, 2 if there are or may be changes (only with
     --detailed-exitcode), otherwise 0.
@@ -232,7 +235,9 @@ def show(  # noqa: PLR0913 - a command's options are its parameters
     rules = make_masking_rules(mask_env, mask_regex, mask_path, schemas)
     unmasked_plan = read_plan(plan, executable)
     verdict = classify_plan(unmasked_plan)
-    _write(format_plan(redact(unmasked_plan, rules, for_policies=False), verdict, output))
+    redacted, secrets = redact_and_list_secrets(unmasked_plan, rules, for_policies=False)
+    findings = list_findings(unmasked_plan, redacted, rules, secrets)
+    _write(format_plan(redacted, verdict, output, findings))
     raise CommandExit(_choose_exit_code(verdict, detailed=detailed_exitcode))
 
 
@@ -265,22 +270,28 @@ def _make_word_pattern(value: str) -> str:
     return rf"(?<!\w){re.escape(value)}(?!\w)"
 
 
-def format_plan(plan: ParsedPlan, verdict: PlanVerdict, output: ShowOutput) -> str:
+def format_plan(
+    plan: ParsedPlan, verdict: PlanVerdict, output: ShowOutput, findings: Sequence[Finding] = ()
+) -> str:
     """Return a redacted plan in an output format."""
     match output:
         case ShowOutput.TEXT:
             console = make_console()
             use_colors = console.color_system is not None and not console.no_color
             format_line = _color_line if use_colors else Line.format_plain
-            return f"{format_plan_text(plan, verdict, format_line)}\nVerdict: {verdict.category}\n"
+            lines = (f"{line}\n{line.block}".rstrip() for line in describe_findings(findings))
+            text = "\n\n".join(
+                filter(None, ("\n".join(lines), format_plan_text(plan, verdict, format_line)))
+            )
+            return f"{text}\nVerdict: {verdict.category}\n"
         case ShowOutput.MARKDOWN:
-            return format_markdown(plan, verdict)
+            return format_markdown(plan, verdict, findings)
         case ShowOutput.HTML:
             from foretell.terraform.html import render_terraform_file
 
-            return render_terraform_file(plan, verdict) + "\n"
+            return render_terraform_file(plan, verdict, findings) + "\n"
         case ShowOutput.JSON:
-            summary = msgspec.json.encode(make_summary(plan, verdict))
+            summary = msgspec.json.encode({**make_summary(plan, verdict), "findings": findings})
             return msgspec.json.format(summary).decode() + "\n"
 
 

@@ -263,7 +263,8 @@ def _identify(context: DispatchContext) -> tuple[str, str, str, str]:
 def _show_plan(unapproved: UnapprovedPlan, rules: MaskingRules) -> ShownPlan:
     plan, run = unapproved.plan, StackRun(EXIT_CODE_CHANGES, b"", unapproved.installation, "")
     shown = add_stack_facts(make_plan_result(plan, rules=rules), plan, run, rules)
-    return ShownPlan(unapproved.digests, shown.result.diff or "", shown.notes)
+    findings = (finding.message.partition("\n")[0] for finding in shown.result.findings)
+    return ShownPlan(unapproved.digests, shown.result.diff or "", (*shown.notes, *findings))
 
 
 def describe_result(result: RunResult) -> StackProgress:

@@ -1,7 +1,7 @@
 """Findings: what a change does to a cluster that its diff doesn't show."""
 
 from collections.abc import Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import StrEnum
 
 
@@ -9,7 +9,7 @@ class Severity(StrEnum):
     """How bad a finding is, the worst first."""
 
     FAILS = "fails"
-    """The cluster refuses the object, or its pods. This blocks the change."""
+    """The cluster refuses the object or its pods, or an apply fails. This blocks the change."""
     BREAKS = "breaks"
     """The cluster accepts the change, and something that worked stops working."""
     NOTE = "note"
@@ -91,7 +91,8 @@ class Check(StrEnum):
     clients first."""
     EXPOSED = "exposed"
     """A Service becomes a `LoadBalancer` or `NodePort`, stops being internal, or loses its source
-    ranges. Check who can reach it."""
+    ranges. Or Terraform opens a port other than 80 and 443 to the internet, makes a bucket or a
+    database public, or lets a policy allow all actions or principals. Check who can reach it."""
     DUPLICATE_PORT = "duplicate-port"
     """Two containers of a pod declare the same port. Move one."""
     DUPLICATE_ROUTE = "duplicate-route"
@@ -120,7 +121,8 @@ class Check(StrEnum):
     moves to another application. Protect it from deletion in an earlier commit. A renamed
     StatefulSet gets new claims too."""
     LOST_DATA = "lost-data"
-    """A claim is deleted, or an `emptyDir` replaces it. Back the data up first."""
+    """A claim is deleted, or an `emptyDir` replaces it. Or Terraform destroys or replaces a
+    database, a bucket, a disk or a key. Back the data up first."""
     SEVERAL_OWNERS = "several-owners"
     """Two applications deploy the same object, and overwrite each other. Remove it from one."""
     UNKNOWN_VALUES = "unknown-values"
@@ -129,6 +131,18 @@ class Check(StrEnum):
     ASKS_CLUSTER = "asks-cluster"
     """A chart has a new use of `lookup` or `.Capabilities.APIVersions`, so it may deploy other
     objects than the plan shows. Read its templates."""
+    NAME_COLLISION = "name-collision"
+    """Terraform creates an object while another one has its name, so the apply fails halfway. With
+    `create_before_destroy`, change the name too, or use `name_prefix`."""
+    DELETION_PROTECTION = "deletion-protection"
+    """Terraform destroys or replaces an object that refuses to be deleted. If you mean to, turn the
+    protection off, or name the final snapshot, and apply that first."""
+    MISSING_MOVED = "missing-moved"
+    """Terraform destroys an object, and creates the same one at another address. Add the `moved`
+    block that the finding shows."""
+    LOST_PREVENT_DESTROY = "lost-prevent-destroy"
+    """A resource loses its `prevent_destroy`, as it does when its block is deleted. That's a `note`
+    unless the plan destroys it. To keep the object, use a `removed` block instead."""
     NOT_CHECKED = "not-checked"
     """Foretell couldn't check something, and says why. Review it yourself. Often, the object's CRD
     isn't in the rendered manifests, the object is encrypted or has a placeholder, or kube-apiserver
@@ -141,7 +155,8 @@ class Finding:
     """One problem that a change introduces. All its texts are masked.
 
     `object` is a title such as `Deployment/shop/web`, and `field` a path in that object. Both may
-    be empty. `message` can be read without them, and has code in backticks.
+    be empty. `message` can be read without them, and has code in backticks. It may end with a
+    fenced block to paste.
     """
 
     severity: Severity
@@ -149,6 +164,15 @@ class Finding:
     object: str
     field: str
     message: str
+
+
+def set_severities(
+    findings: Iterable[Finding], checks: Iterable[tuple[str, Severity | None]]
+) -> tuple[Finding, ...]:
+    """Return the findings with the severities of the setting `checks`. None turns a check off."""
+    severities = dict(checks)
+    pairs = ((item, severities.get(item.check, item.severity)) for item in findings)
+    return sort_findings(replace(item, severity=severity) for item, severity in pairs if severity)
 
 
 def sort_findings(findings: Iterable[Finding]) -> tuple[Finding, ...]:

@@ -139,7 +139,8 @@ class ResourceChange:
     is_forgotten: bool = False
     """Terraform removes the object from its state without destroying it."""
     is_regenerated: bool = False
-    """Kustomize replaces this ConfigMap or Secret with one that has a new hash in its name."""
+    """Kustomize replaces this ConfigMap or Secret with one that has a new hash in its name. Or
+    Terraform replaces an object to publish its next version, as for an ECS task definition."""
     is_suppressed: bool = False
     """An ignore rule hides a difference."""
     is_applied: bool = True

@@ -27,6 +27,8 @@ class FindingLine(NamedTuple):
     label: str
     text: str
     note: str = ""
+    block: str = ""
+    """Code to paste."""
 
     @property
     def tone(self) -> str:
@@ -137,7 +139,13 @@ def _describe_finding(
     if judge := _JUDGE.search(message):  # one pair of brackets is enough
         message, note = message[: judge.start()], f"{note}, {judge[1]}"
     label = "Not checked" if check == Check.NOT_CHECKED else LABELS[severity]
-    return FindingLine(severity, label, f"{place}: {message}", note)
+    message, _, block = message.partition("\n```\n")
+    return FindingLine(severity, label, f"{place}: {message}", note, block.removesuffix("\n```"))
+
+
+def describe_findings(findings: Sequence[Finding]) -> list[FindingLine]:
+    """Return a line for each finding of a result that has no target."""
+    return [_describe_finding(x.severity, x.check, x.message, x.check, "") for x in findings]
 
 
 def _describe_restarts(restarts: Sequence[Finding], place: str) -> FindingLine:

@@ -129,6 +129,8 @@ def print_findings(console: Console, lines: Sequence[FindingLine]) -> None:
         text = Text(escape_invisible(str(line)), style=style)
         text.stylize("bold", 0, len(line.label))
         console.print(text)
+        for code in line.block.splitlines():
+            console.print(Text(f"    {escape_invisible(code)}"))
     if lines:
         console.print()
 

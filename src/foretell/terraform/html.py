@@ -1,5 +1,9 @@
 """Render a Terraform plan as an HTML file, for `foretell tfplan show`."""
 
+from collections.abc import Sequence
+
+from foretell.model.finding import Finding
+from foretell.report.findings import describe_findings
 from foretell.report.html.files import render_file
 from foretell.report.rows import CHANGE_COLUMNS, CellPart
 from foretell.terraform.plan.plan import ParsedPlan
@@ -8,12 +12,15 @@ from foretell.terraform.plan.report import list_lines_with_anchors, list_rows_wi
 from foretell.terraform.plan.verdict import PlanVerdict
 
 
-def render_terraform_file(plan: ParsedPlan, verdict: PlanVerdict) -> str:
+def render_terraform_file(
+    plan: ParsedPlan, verdict: PlanVerdict, findings: Sequence[Finding] = ()
+) -> str:
     """Return a masked Terraform plan as an HTML document."""
     replacements = [CellPart(address, note=reason) for address, reason in list_replacements(plan)]
     return render_file(
         "terraform.html",
         highlights={"Replaced": replacements} if replacements else {},
+        findings=describe_findings(findings),
         verdict=verdict.category.value,
         counts=format_counts(verdict),
         columns=CHANGE_COLUMNS,

@@ -84,6 +84,21 @@ def test_an_input_that_git_ignores_makes_a_stack_unknown(
     assert f"would read live/db/{name.partition('/')[0]}, which" in get_message(targets, "shop/db")
 
 
+def test_a_deleted_block_takes_its_guard_along(
+    repository: StackRepository, program: Path, plan: Plan
+) -> None:
+    guarded = 'resource "terraform_data" "a" {\n  lifecycle { prevent_destroy = true }\n}\n'
+    repository.write("modules/network/guarded.tf", guarded)
+    repository.replace(
+        "inventory.yaml", "deployments:", "checks: {lost-prevent-destroy: fails}\ndeployments:"
+    )
+    repository.apply(program, "dev", ["network"])
+    repository.commit()
+    repository.write("modules/network/guarded.tf", "")
+    [finding] = plan()["dev/network"]["findings"]
+    assert (finding["severity"], finding["object"]) == ("fails", "module.network.terraform_data.a")
+
+
 def test_a_listed_stack_has_to_name_its_workspace_and_files(
     repository: StackRepository, plan: Plan
 ) -> None:

@@ -153,6 +153,23 @@ def read_values(name: str, text: str) -> dict[str, Any] | None:
     return _evaluate_body(file, Evaluator()) if file else None
 
 
+def list_guarded(
+    folder: str, read_folder: Callable[[str], Mapping[str, str]], callers: Sequence[str] = ()
+) -> Iterator[str]:
+    """Yield the addresses of the resource blocks with `prevent_destroy`, also in local modules."""
+    module = parse_module(read_folder(folder))
+    for (kind, *labels), block in module.blocks.items():
+        guards = (child.attributes.get("prevent_destroy") for child in block.blocks)
+        if kind == "resource" and any(Evaluator().evaluate(node) is True for node in guards):
+            yield ".".join(labels)
+    for name, block in module.select("module").items():
+        source = convert_to_text(Evaluator().evaluate(block.attributes.get("source")))
+        child = posixpath.normpath(f"/{folder}/{source}").lstrip("/")
+        if source.startswith(("./", "../")) and is_known(source) and child not in callers:
+            addresses = list_guarded(child, read_folder, (*callers, folder))
+            yield from (f"module.{name}.{address}" for address in addresses)
+
+
 def have_same_backend(base: Mapping[str, str], head: Mapping[str, str]) -> bool:
     """Return whether the files of two root modules provably configure the same backend."""
     sides = []

@@ -25,7 +25,7 @@ from foretell.terraform.cli import (
     find_terraform,
     find_terragrunt,
 )
-from foretell.terraform.graph.configuration import have_same_backend
+from foretell.terraform.graph.configuration import have_same_backend, list_guarded
 from foretell.terraform.graph.expressions import is_known
 from foretell.terraform.graph.outputs import PlannedOutputs
 from foretell.terraform.installation import read_installation
@@ -128,13 +128,15 @@ class StackRunner:
         # An uncommitted state differs after each apply.
         is_committed = context.revisions is None or bool(context.revisions[1].revision)
         is_edited = is_committed and _differs_in_state(base_stack, stack, backend)
+        unguarded = await self.tools.isolation.run(_list_unguarded, base_stack, stack)
+        comparison = BaseComparison(is_state_edited=is_edited, unguarded=unguarded)
         settings = base_stack.backend_config, config.workspace
         is_same = settings == (stack.backend_config, head.config.workspace) and (
             await self.tools.isolation.run(_has_same_backend, base_stack, stack)
         )
         # The state may have sensitive outputs of an upstream that only the base still reads.
         if is_same and _list_read_units(base_stack) <= _list_read_units(stack):
-            return BaseComparison(is_state_edited=is_edited), frozenset()
+            return comparison, frozenset()
         if base_stack.unit and not stack.unit:
             environment = await self.make_environment(context, head, base_stack)
         programs = environment.unit_programs
@@ -143,8 +145,10 @@ class StackRunner:
             base_backend = await terraform.find_backend(base_stack.backend_config, config.workspace)
             secrets = base.secrets | (folder.unit.read_secrets() if folder.unit else frozenset())
         if is_same:
-            return BaseComparison(is_state_edited=is_edited), secrets
-        return BaseComparison(base_backend, base_backend is None, is_edited), secrets
+            return comparison, secrets
+        return replace(
+            comparison, backend=base_backend, is_unreadable=base_backend is None
+        ), secrets
 
     async def make_environment(
         self, context: DispatchContext, prepared: PreparedSide, stack: Stack
@@ -229,6 +233,15 @@ def find_checkout(context: DispatchContext, url: str) -> Path:
 def _list_read_units(stack: Stack) -> set[str]:
     dependencies = stack.unit.dependencies if stack.unit else {}
     return {folder for folder, outputs in dependencies.items() if outputs != frozenset()}
+
+
+def _list_unguarded(base: Stack, head: Stack) -> frozenset[str]:
+    def list_addresses(stack: Stack) -> set[str]:
+        folders = {stack.module, *(stack.unit.sources if stack.unit else ())}
+        return {item for folder in folders for item in list_guarded(folder, stack.read_folder)}
+
+    guarded = list_addresses(base)
+    return frozenset(guarded and guarded - list_addresses(head))
 
 
 def _has_same_backend(base: Stack, head: Stack) -> bool:

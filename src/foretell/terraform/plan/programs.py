@@ -36,6 +36,11 @@ def find_external_programs(plan: ParsedPlan) -> list[str]:
     return [address for address, block in _list_blocks(plan) if block.get("type") == "external"]
 
 
+def find_providers(plan: ParsedPlan) -> dict[str, str]:
+    """Return the provider's configuration, such as `aws.replica`, by the address of a block."""
+    return {address: block.get("provider_config_key", "") for address, block in _list_blocks(plan)}
+
+
 def remove_instance_keys(address: str) -> str:
     """Return the address of an object's block: `module.a.b.c` for `module.a["x"].b.c[0]`."""
     return _INSTANCE_KEY.sub("", address)
@@ -49,6 +54,6 @@ def _list_module_blocks(
     module: Mapping[str, Any], prefix: str
 ) -> Iterator[tuple[str, Mapping[str, Any]]]:
     for resource in module.get("resources") or ():
-        yield prefix + resource["address"], resource
+        yield prefix + resource.get("address", ""), resource
     for name, call in list_child_objects(module.get("module_calls")):
         yield from _list_module_blocks(get_map(call, "module"), f"{prefix}module.{name}.")

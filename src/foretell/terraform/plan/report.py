@@ -1,18 +1,21 @@
 """Write a masked plan as JSON, as Markdown, or as rows for HTML, for `foretell tfplan show`."""
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from itertools import count
 from typing import Any, Final
 
+from foretell.model.finding import Finding
 from foretell.model.impact import is_metadata
+from foretell.report.findings import describe_findings
 from foretell.report.markdown.escape import (
     escape_inline,
     format_code,
     format_code_block,
     truncate_lines,
 )
+from foretell.report.markdown.findings import format_finding_lines
 from foretell.report.markdown.table import format_change_table
 from foretell.report.rows import ChangeRow
 from foretell.terraform.plan.attributes import list_changed_paths
@@ -81,10 +84,16 @@ def _describe_change(change: Change) -> dict[str, Any]:
 
 
 def format_markdown(
-    plan: ParsedPlan, verdict: PlanVerdict, *, limit: int = _MAX_MARKDOWN_LENGTH
+    plan: ParsedPlan,
+    verdict: PlanVerdict,
+    findings: Sequence[Finding] = (),
+    *,
+    limit: int = _MAX_MARKDOWN_LENGTH,
 ) -> str:
     """Return a heading, a table of changes and the diff, cut to `limit` characters."""
     head = f"### Terraform plan: {verdict.category.value}\n\n**{format_counts(verdict)}**\n\n"
+    if box := format_finding_lines(describe_findings(findings), limit // 8):
+        head += f"{box}\n\n"
     replacement_list = "".join(
         f"- {format_code(address) + ' ' if address else ''}{escape_inline(reason)}\n"
         for address, reason in list_replacements(plan)

@@ -2,11 +2,12 @@
 
 import json
 import math
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
 from foretell.model.digest import Key
+from foretell.model.finding import Severity, set_severities
 from foretell.model.impact import assess_change, raise_impact
 from foretell.model.result import (
     PLAN_KIND,
@@ -18,6 +19,7 @@ from foretell.model.result import (
     Unmasked,
     abbreviate_plan_hashes,
 )
+from foretell.terraform.plan.findings import list_findings
 from foretell.terraform.plan.hash import hash_plan
 from foretell.terraform.plan.plan import ActionInvocation, Change, Deferred, FailedCheck, ParsedPlan
 from foretell.terraform.plan.plan_text import (
@@ -34,6 +36,7 @@ from foretell.terraform.plan.redaction import (
     redact_and_list_secrets,
     redact_references,
 )
+from foretell.terraform.plan.resource_types import get_resource_type
 from foretell.terraform.plan.sides import format_sides, list_field_changes
 from foretell.terraform.plan.values import escape_text
 from foretell.terraform.plan.verdict import (
@@ -72,13 +75,15 @@ def make_plan_result(
     key: Key | None = None,
     rules: MaskingRules = DEFAULT_RULES,
     exit_code: int | None = None,
+    checks: Iterable[tuple[str, Severity | None]] = (),
+    unguarded: Collection[str] = (),
 ) -> PlanResult:
     """Redact a plan and return its result.
 
     In the result, `content_hash` is the plan hash, or "" if there is no key or `plan` is already
     redacted. `diff` is the text of the plan, `current` and `proposed` are the changed objects, and
-    `unmasked` is the input of the rules. For `exit_code`, see `classify_plan`. Raises
-    InvalidRequest for a key under 32 bytes.
+    `unmasked` is the input of the rules. For `exit_code`, see `classify_plan`, and for
+    `unguarded`, `list_findings`. Raises InvalidRequest for a key under 32 bytes.
     """
     verdict = classify_plan(plan, exit_code)
     can_hash = key is not None and not plan.is_hcp_redacted and not plan.redacted
@@ -88,6 +93,7 @@ def make_plan_result(
         raise_impact(change, values.fields)
         for change, values in zip(_make_resource_changes(redacted), unmasked.changes, strict=True)
     )
+    findings = set_severities(list_findings(plan, redacted, rules, secrets, unguarded), checks)
     return PlanResult(
         KindResult(
             kind=PLAN_KIND,
@@ -100,6 +106,7 @@ def make_plan_result(
             additions=sum(change.additions for change in resources),
             deletions=sum(change.deletions for change in resources),
             resources=resources,
+            findings=findings,
             policy=_make_policy_sides(redacted),
             unmasked=unmasked,
         ),
@@ -198,6 +205,7 @@ def make_resource_change(
         deletions=diff.deletions,
         notes=notes,
         fields=fields,
+        is_regenerated=change.is_replace and get_resource_type(change.type).is_routine,
         is_forgotten="forget" in change.actions,
         result_kind=PLAN_KIND,
     )

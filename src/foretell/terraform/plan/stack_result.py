@@ -33,12 +33,14 @@ class BaseComparison:
     """How the state of a plan relates to that of the base revision.
 
     `backend` is the base's backend, or None if that wasn't read. `is_state_edited` means that the
-    state is a file in git, which differs between the revisions.
+    state is a file in git, which differs between the revisions. `unguarded` are the resource
+    blocks that have `prevent_destroy` only in the base.
     """
 
     backend: StateBackend | None = None
     is_unreadable: bool = False
     is_state_edited: bool = False
+    unguarded: frozenset[str] = frozenset()
 
 
 @dataclass(frozen=True, slots=True)

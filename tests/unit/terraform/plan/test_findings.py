@@ -1,0 +1,123 @@
+"""What is foretold about a plan. `make test-aws` records `aws_plan.json`, and sees it come true."""
+
+import json
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from foretell.cli.app import run
+from foretell.model.finding import Severity
+from foretell.model.impact import is_destructive
+from foretell.terraform.plan.parse import parse
+from foretell.terraform.plan.result import make_plan_result
+from tests.unit.terraform.plan.plan_samples import SECRET, change, plan
+
+AWS_PLAN = Path(__file__).parent / "aws_plan.json"
+EVERYWHERE = ["0.0.0.0/0"]
+
+
+def list_messages(*changes: Any, **fields: Any) -> list[str]:
+    return [item.message for item in make_plan_result(plan(*changes, **fields)).result.findings]
+
+
+def test_findings_of_a_real_plan() -> None:
+    unguarded = "aws_s3_bucket.invoices", "aws_vpc.main"
+    checks = [("lost-data", None), ("exposed", Severity.FAILS)]
+    result = make_plan_result(
+        parse(AWS_PLAN.read_bytes()), checks=checks, unguarded=unguarded
+    ).result
+    assert {f"{item.severity} {item.check} {item.object}" for item in result.findings} == {
+        "fails name-collision aws_security_group.web",
+        "fails name-collision aws_iam_role.jobs",
+        "fails deletion-protection aws_db_instance.orders",
+        "fails deletion-protection aws_db_instance.reports",
+        "fails deletion-protection aws_dynamodb_table.carts",
+        "fails exposed aws_iam_policy.web",
+        "fails exposed aws_s3_bucket_public_access_block.assets",
+        "fails exposed aws_security_group.bastion",
+        "breaks missing-moved aws_s3_bucket.logs",
+        "breaks lost-prevent-destroy aws_s3_bucket.invoices",
+        "note lost-prevent-destroy aws_vpc.main",
+    }
+    destructive = {item.kind for item in result.resources if is_destructive(item)}
+    assert "aws_db_instance" in destructive
+    assert "aws_ecs_task_definition" not in destructive
+
+
+@pytest.mark.parametrize("output", ["text", "markdown", "html", "json"])
+def test_tfplan_show_has_the_findings(output: str, capsys: pytest.CaptureFixture[str]) -> None:
+    assert run(["tfplan", "show", str(AWS_PLAN), "-o", output]) == 0
+    text = capsys.readouterr().out
+    assert "  from = aws_s3_bucket.logs" in text
+    assert "is destroyed, which deletes its data" in text
+    assert "canary" not in text
+
+
+def test_a_name_collides_only_in_the_same_place() -> None:
+    group, role = {"name": "web", "vpc_id": "a"}, {"name": "web"}
+    blocks = [
+        {"address": "aws_iam_role.a", "provider_config_key": "aws"},
+        {"address": "aws_iam_role.b", "provider_config_key": "aws.other"},
+    ]
+    assert not list_messages(
+        change("aws_security_group.a", "delete+create", group, group),
+        change("aws_security_group.b", "create+delete", group, role, replace_paths=[["vpc_id"]]),
+        change("aws_iam_role.a", "no-op", role, role),
+        change("aws_iam_role.b", "create", None, role),
+        configuration={"root_module": {"resources": blocks}},
+    )
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "expected"),
+    [
+        (["x.a[0]"], ['x.a["eu"]'], ['x.a[0] x.a["eu"]']),
+        (["x.a", "x.b"], ["x.c", "x.d"], []),
+        (["module.a.x.a", "module.a.x.b"], ["module.b.x.a", "module.b.x.b"], ["module.a module.b"]),
+        (["x.a"], ["y.a"], []),
+    ],
+)
+def test_only_an_unambiguous_rename_gets_a_moved_block(
+    old: list[str], new: list[str], expected: list[str]
+) -> None:
+    values, reason = {"size": 1}, "delete_because_no_module"
+    messages = list_messages(
+        *(change(name, "delete", values | {"id": name}, action_reason=reason) for name in old),
+        *(change(name, "create", None, values) for name in new),
+        change("x.other", "create", None, {"size": 2}),
+    )
+    assert [" ".join(message.split()[-6:-2:3]) for message in messages] == expected
+
+
+@pytest.mark.parametrize(
+    ("kind", "values", "expected"),
+    [
+        ("aws_security_group_rule", {"type": "egress", "cidr_blocks": EVERYWHERE}, ""),
+        ("aws_security_group_rule", {"from_port": 443, "to_port": 443, "cidr_ipv6": "::/0"}, ""),
+        ("aws_vpc_security_group_egress_rule", {"cidr_ipv4": "0.0.0.0/0"}, ""),
+        ("aws_vpc_security_group_ingress_rule", {"cidr_ipv4": "0.0.0.0/0"}, "all ports"),
+        ("google_compute_firewall", {"source_ranges": EVERYWHERE, "allow": []}, ""),
+        (
+            "google_compute_firewall",
+            {"source_ranges": EVERYWHERE, "allow": [{"ports": ["22"]}]},
+            "22",
+        ),
+        ("azurerm_network_security_rule", {"source_address_prefix": "*", "access": "Deny"}, ""),
+        ("azurerm_network_security_rule", {"source_address_prefix": "Internet"}, "all ports"),
+        ("google_storage_bucket_iam_member", {"member": "allUsers"}, "`member = allUsers`"),
+        ("x", {"policy": json.dumps({"Effect": "Deny", "Action": "*"})}, ""),
+        ("x", {"policy": json.dumps({"Effect": "Allow", "Principal": {"AWS": "*"}})}, "principal"),
+    ],
+)
+def test_only_a_new_opening_is_reported(kind: str, values: dict[str, Any], expected: str) -> None:
+    messages = list_messages(change(f"{kind}.a", "create", None, values))
+    assert [expected in message for message in messages] == [True] * bool(expected)
+    assert not list_messages(change(f"{kind}.a", "update", values, values | {"size": 2}))
+
+
+def test_a_mask_hides_no_finding_and_a_finding_shows_no_secret() -> None:
+    values = {"password": SECRET, "deletion_protection": True}
+    messages = list_messages(change(f'x.a["{SECRET}"]', "delete", values, before_sensitive=True))
+    assert len(messages) == 1
+    assert SECRET not in messages[0]
