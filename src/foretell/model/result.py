@@ -149,6 +149,8 @@ class ResourceChange:
     """The Flux or Argo CD object that deploys it, such as `Kustomization/flux-system/web`."""
     reason: str = ""
     """Why or when the change has its `effect`, in a few words. "" if that's obvious."""
+    plan_text: str = ""
+    """The change as `foretell tfplan show` writes it. Comments show that in place of `diff`."""
 
     @property
     def effect(self) -> Effect:

@@ -74,7 +74,8 @@ def _replace_result_diffs(result: ResultState, new_diffs: NewDiffs) -> ResultSta
     old = _list_diffs(result)
     new = new_diffs.get(old, old)
     resources = tuple(
-        replace(change, diff=diff) for change, diff in zip(result.resources, new, strict=True)
+        replace(change, diff=diff, plan_text="")
+        for change, diff in zip(result.resources, new, strict=True)
     )
     is_joined = result.diff == "".join(old)
     return replace(result, resources=resources, diff="".join(new) if is_joined else result.diff)

@@ -169,7 +169,7 @@ def _make_group(
     diff, ranks = sort_hunks(change) if change.is_object else (change.diff, [])
     return DiffGroup(
         title=title,
-        diff=diff,
+        diff=change.plan_text or diff,
         target_names=first.target_names,
         note=" ".join(_format_notes(entries, ungrouped)),
         ranks=(first.rank, *(max(rank, first.rank) for rank in ranks[1:])),
@@ -214,7 +214,7 @@ def _format_notes(
         yield from _describe_outliers(first, ungrouped)
     yield from describe_version_bumps(lines_per_bump)
     full_diff, shown_diff = first.original.change.diff, first.change.diff
-    if full_diff != shown_diff:
+    if full_diff != shown_diff and not first.change.plan_text:
         hunk_count = full_diff.count("\n@@ ") - shown_diff.count("\n@@ ")
         yield f"{format_count(hunk_count, 'more hunk')} shared with the common edit."
 

@@ -5,7 +5,7 @@ with their values.
 """
 
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -13,8 +13,12 @@ from typing import Final
 from foretell.errors import AgentError, AgentRejected, AgentUnavailable
 from foretell.secrets.masking import MASK, mask_credentials
 from foretell.secrets.names import DEFAULT_NAMES, SecretNames
+from foretell.text.wording import pluralize, shorten
 
 MAX_CHARS: Final = 1500
+_MAX_WARNINGS, _MAX_WARNING_CHARS = 5, 250
+_REPORTED_WARNINGS: Final = ("Check block assertion failed",)
+"""The plan's JSON has these too."""
 NO_ALIASES: Final[Mapping[Path, str]] = {}
 _BOX: Final = re.compile(r"(?m)^[╷│╵] ?|\x1b\[[0-9;]*m")
 _SOURCE_EXCERPT: Final = re.compile(
@@ -113,6 +117,21 @@ def read_diagnostics(
     text = mask_credentials(mask(_ASSIGNMENT.sub(partial(_mask_assignment, secret_names), text)))
     text = _BLANK_LINES.sub("\n", text).strip().removeprefix("Error: ")
     return text if len(text) <= MAX_CHARS else text[:MAX_CHARS].rsplit("\n", 1)[0] + "\n…"
+
+
+def format_warnings(
+    warnings: Sequence[str], mask: Callable[[str], str], secret_names: SecretNames
+) -> list[str]:
+    """Return the first warnings on one line each: summary, place and the start of the details."""
+    lines = []
+    for warning in warnings:
+        # Terraform wraps lines, also within a secret.
+        summary, _, details = _SOURCE_EXCERPT.sub("", warning).partition("\n")
+        text = read_diagnostics(" ".join(details.split()), NO_ALIASES, mask, secret_names)
+        if not summary.startswith(_REPORTED_WARNINGS):
+            lines.append(shorten(f"warning: {mask(summary)}: {text}", _MAX_WARNING_CHARS))
+    omitted = len(lines[_MAX_WARNINGS:])
+    return lines[:_MAX_WARNINGS] + ([pluralize(omitted, "more warning")] if omitted else [])
 
 
 def _mask_assignment(secret_names: SecretNames, match: re.Match[str]) -> str:

@@ -36,6 +36,7 @@ _MAX_MEMORY_BYTES: Final = 4 * 1024**3
 GRACE_PERIOD: Final = timedelta(seconds=10)
 """How long a read-only command may take to stop its providers."""
 _LOCK_NOT_HELD: Final = re.compile(rb"already\s+unlocked|does\s+not\s+match\s+existing\s+lock")
+_WARNING: Final = re.compile(r"(?ms)^Warning: (.*?)(?=^Warning: |^─|^Saved the plan|\Z)")
 
 
 def make_read_only_limits(timeout: timedelta) -> Limits:
@@ -89,7 +90,8 @@ class Terraform:
 
     `limits.timeout` applies to all commands together. Without a `lock_timeout`, the state isn't
     locked. Once `supervisor.stopping` is set, the running step is stopped and no other starts.
-    `steps` has the name, exit code and seconds of each step so far.
+    `steps` has the name, exit code and seconds of each step so far, and `warnings` what `plan` has
+    warned about.
     """
 
     command: tuple[str, ...]
@@ -100,6 +102,7 @@ class Terraform:
     supervisor: Supervisor | None = None
     log: Callable[[str], None] = lambda _: None
     steps: list[tuple[str, int, float]] = field(default_factory=list)
+    warnings: list[str] = field(default_factory=list)
     started_at: float = field(default_factory=monotonic)
 
     async def read_version(self) -> str:
@@ -141,6 +144,7 @@ class Terraform:
         file.unlink(missing_ok=True)
         arguments = *self._options, "-detailed-exitcode", *options, f"-out={file}"
         completed = await self._try_step("plan", "plan", *arguments)
+        self.warnings.extend(_WARNING.findall(completed.stdout.decode(errors="replace")))
         # Exit code 2 means either changes or a Go panic. A panic leaves no plan file.
         if completed.returncode in ((0, EXIT_CODE_CHANGES) if file.exists() else (0,)):
             return completed.returncode

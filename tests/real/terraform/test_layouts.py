@@ -5,8 +5,9 @@ from typing import Any
 
 import pytest
 
+from foretell.cli.app import run
 from tests.real.terraform.test_stacks import Plan, plan, program, repository, summarize
-from tests.stack_repository import StackRepository
+from tests.stack_repository import PASSWORD, StackRepository
 
 __all__ = ["plan", "program", "repository"]
 INVENTORY = 'discovery: {overrides: {"agent:terraform": {plan: {enabled: true}}}}'
@@ -97,6 +98,30 @@ def test_a_deleted_block_takes_its_guard_along(
     repository.write("modules/network/guarded.tf", "")
     [finding] = plan()["dev/network"]["findings"]
     assert (finding["severity"], finding["object"]) == ("fails", "module.network.terraform_data.a")
+
+
+def test_the_comment_has_warnings_and_marks_what_the_base_plans_too(
+    repository: StackRepository, program: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    def comment() -> str:
+        repository.commit()
+        run(["plan", "--local", "--base", "HEAD~", "--head", "HEAD", "-o", "markdown"])
+        return capsys.readouterr().out
+
+    repository.write("live/dev/dns/old.tf", 'resource "terraform_data" "old" {}')
+    repository.apply(program, "dev", ["dns"])
+    repository.commit()
+    repository.write("live/dev/dns/terraform.tfvars", f'replcias = "{PASSWORD}"')
+    text = comment()
+    assert 'does not declare a variable named "replcias"' in text
+    assert PASSWORD not in text
+    repository.write("live/dev/dns/old.tf", "")
+    repository.commit()
+    repository.replace("live/dev/dns/main.tf", "input =", "triggers_replace =")
+    text = comment()
+    assert "deleted (also planned on the base" in text
+    assert "replaced (also" not in text
+    assert '-/+ resource "terraform_data" "zone" {' in text
 
 
 def test_a_listed_stack_has_to_name_its_workspace_and_files(

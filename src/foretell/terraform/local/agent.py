@@ -27,9 +27,11 @@ from foretell.model.result import (
     join_notes,
 )
 from foretell.model.secret_reference import read_secret_reference
+from foretell.secrets.masking import Secrets
 from foretell.secrets.names import get_name_patterns
 from foretell.system.clock import PhaseTimer
 from foretell.system.sources import Sources
+from foretell.terraform.diagnostics import format_warnings
 from foretell.terraform.fingerprints import save_fingerprint
 from foretell.terraform.graph.outputs import UpstreamEffect
 from foretell.terraform.graph.states import REMOTE_STATE
@@ -353,6 +355,9 @@ def _read_run(
         raise AgentRejected("the plan failed and is incomplete: run it again")
     plan_result = add_stack_facts(plan_result, plan, run, rules)
     result = plan_result.result
+    secrets = rules.secrets | (result.unmasked.secrets if result.unmasked else frozenset())
+    warnings = format_warnings(run.warnings, Secrets(rules.names, secrets).mask_text, rules.names)
+    plan_result = replace(plan_result, notes=(*plan_result.notes, *warnings))
     if file_scope is None or result.content_hash in ("", EMPTY_HASH):
         return _ReadRun(plan_result)
     scope = make_scope(plan, file_scope, run.installation, run.lineage)

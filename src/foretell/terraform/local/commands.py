@@ -213,7 +213,8 @@ class PlanCommands:
             raise self._explain(failure) from failure
         previous = await asyncio.to_thread(read_previous_outputs, file)
         lineage = read_lineage(file)
-        return StackRun(exit_code, document, installation, lineage, previous_outputs=previous)
+        run = StackRun(exit_code, document, installation, lineage, previous_outputs=previous)
+        return replace(run, warnings=tuple(self._terraform.warnings))
 
     def _write_backend_config(self, config: Mapping[str, Any]) -> list[str]:
         """Return the files for `-backend-config`. In an argument, `ps` would show the values."""

@@ -6,13 +6,14 @@ import posixpath
 import re
 import shutil
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 from typing import Final
 
 from foretell.engine.agent.interface import AgentTools
-from foretell.errors import AgentRejected, InvalidRequest
+from foretell.errors import AgentError, AgentRejected, InvalidRequest
 from foretell.model.context import DispatchContext
 from foretell.secrets.names import get_name_patterns
 from foretell.system.confinement import Confinement
@@ -31,6 +32,7 @@ from foretell.terraform.graph.outputs import PlannedOutputs
 from foretell.terraform.installation import read_installation
 from foretell.terraform.isolation import can_isolate, confine_plan, list_git_folders
 from foretell.terraform.local.commands import PlanCommands, PlanEnvironment, write_planned_states
+from foretell.terraform.local.config import TerraformConfig
 from foretell.terraform.local.providers import ProviderCache
 from foretell.terraform.local.running_plans import RunningPlans, WorkingDirectory
 from foretell.terraform.local.settings import TerraformSettings
@@ -41,7 +43,12 @@ from foretell.terraform.local.side import (
     prepare_side,
 )
 from foretell.terraform.plan.approval import StateBackend
-from foretell.terraform.plan.stack_result import BaseComparison, StackRun
+from foretell.terraform.plan.stack_result import (
+    BaseComparison,
+    StackRun,
+    destroys_objects,
+    list_common_changes,
+)
 from foretell.terraform.repositories import LOCAL_REPOSITORY
 from foretell.terraform.stack import Stack, find_version_files, read_stack
 from foretell.terraform.terragrunt.copy import UnitPrograms
@@ -74,8 +81,48 @@ class StackRunner:
         environment: PlanEnvironment,
         upstreams: Sequence[PlannedOutputs] = (),
     ) -> StackRun:
-        """Plan the stack with the upstreams' outputs, and look for a changed backend."""
-        config, programs = prepared.config, environment.unit_programs
+        """Plan the stack with the upstreams' outputs, and compare it with the base's."""
+        run = await self._plan(context, prepared.config, stack, environment, upstreams)
+        base, secrets = await self._compare_with_base(
+            context, prepared, stack, environment, run.installation.backend
+        )
+        if context.revisions and context.current and context.proposed:
+            pending = await self._find_pending(context, stack, environment, run, bool(upstreams))
+            base = replace(base, pending=pending)
+        return replace(run, base=base, secrets=run.secrets | prepared.secrets | secrets)
+
+    async def _find_pending(
+        self,
+        context: DispatchContext,
+        stack: Stack,
+        environment: PlanEnvironment,
+        run: StackRun,
+        has_new_outputs: bool,
+    ) -> frozenset[str]:
+        """Return the changes that the base has too. Only a deletion is worth a second plan."""
+        side, isolated = context.current, self.tools.isolation.run
+        with suppress(AgentError, InvalidRequest):  # the base may be what this change repairs
+            if side and await isolated(destroys_objects, run.document):
+                config = (await prepare_side(context, side, self.tools, ("planKey", "env"))).config
+                old = await check_out_stack(context, side, config, self.tools)
+                # The base runs with the head's variables and programs.
+                envs = [item.agent_config.get("env") for item in (side, context.side)]
+                is_comparable = envs[0] == envs[1] and bool(old.unit) == bool(stack.unit)
+                if is_comparable and (has_new_outputs or old.scope != stack.scope):
+                    base = await self._plan(context, config, old, environment, ())
+                    if base.installation.backend == run.installation.backend:
+                        return await isolated(list_common_changes, base.document, run.document)
+        return frozenset()
+
+    async def _plan(
+        self,
+        context: DispatchContext,
+        config: TerraformConfig,
+        stack: Stack,
+        environment: PlanEnvironment,
+        upstreams: Sequence[PlannedOutputs],
+    ) -> StackRun:
+        programs = environment.unit_programs
         async with self.plans.create_folder(context.invocation_id, stack, programs) as folder:
             terraform, unit = PlanCommands(folder, environment), folder.unit
             if unit:
@@ -97,10 +144,7 @@ class StackRunner:
             if unit:
                 await self.tools.isolation.run(unit.check_paths, run.document)
                 run = replace(run, secrets=unit.read_secrets())
-        base, secrets = await self._compare_with_base(
-            context, prepared, stack, environment, installation.backend
-        )
-        return replace(run, base=base, secrets=run.secrets | prepared.secrets | secrets)
+        return run
 
     async def _compare_with_base(
         self,
@@ -122,9 +166,11 @@ class StackRunner:
         if not safe_join(tree, repository.path).is_dir():
             return BaseComparison(), frozenset()
         base_stack = await self.tools.isolation.run(read_stack, tree, repository.path)
-        base_stack = await self.tools.isolation.run(
-            base_stack.with_backend, config.backend_files, config.backend_config
-        )
+        try:
+            backend_config = config.backend_files, config.backend_config
+            base_stack = await self.tools.isolation.run(base_stack.with_backend, *backend_config)
+        except AgentRejected:
+            return BaseComparison(is_unreadable=True), frozenset()
         # An uncommitted state differs after each apply.
         is_committed = context.revisions is None or bool(context.revisions[1].revision)
         is_edited = is_committed and _differs_in_state(base_stack, stack, backend)

@@ -346,6 +346,17 @@ def format_resource(change: Change) -> Iterator[Line]:
         yield from _format_resource_block(change, _SIGNS.get(change.actions, "?"))
 
 
+def format_update(change: Change) -> str:
+    """Return the block of an updated or replaced resource for a diff viewer, or else "".
+
+    Unlike a diff of two texts, it pairs the elements of a set, whose order changes with them.
+    """
+    if change.mode == "output" or not (change.is_replace or change.actions == ("update",)):
+        return ""
+    lines = _format_resource_block(change, _SIGNS[change.actions])
+    return "".join(f"{line.format_diff()}\n" for line in lines)
+
+
 def _format_similar_updates(
     changes: Sequence[Change], paths_by_resource: Mapping[str, set[str]]
 ) -> Iterator[Line]:

@@ -3,7 +3,7 @@
 import json
 import math
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, Final
 
 from foretell.model.digest import Key
@@ -19,6 +19,7 @@ from foretell.model.result import (
     Unmasked,
     abbreviate_plan_hashes,
 )
+from foretell.terraform.plan.attributes import list_attributes
 from foretell.terraform.plan.findings import list_findings
 from foretell.terraform.plan.hash import hash_plan
 from foretell.terraform.plan.plan import ActionInvocation, Change, Deferred, FailedCheck, ParsedPlan
@@ -26,6 +27,7 @@ from foretell.terraform.plan.plan_text import (
     describe_reason,
     format_address,
     format_plan_text,
+    format_update,
     list_change_notes,
     list_changed_outputs,
     list_changed_resources,
@@ -38,7 +40,7 @@ from foretell.terraform.plan.redaction import (
 )
 from foretell.terraform.plan.resource_types import get_resource_type
 from foretell.terraform.plan.sides import format_sides, list_field_changes
-from foretell.terraform.plan.values import escape_text
+from foretell.terraform.plan.values import ABSENT, escape_text
 from foretell.terraform.plan.verdict import (
     PlanCategory,
     PlanVerdict,
@@ -46,9 +48,9 @@ from foretell.terraform.plan.verdict import (
 )
 from foretell.text.diff.unified import diff_texts
 from foretell.text.exact_json import dumps
-from foretell.text.wording import pluralize
+from foretell.text.wording import join_names, pluralize
 
-_MAX_CHECKS_IN_NOTES: Final = 5
+_MAX_IN_NOTES: Final = 5
 _RESULT_ACTIONS: Final = {
     ("create",): Action.ADD,
     ("update",): Action.MODIFY,
@@ -110,25 +112,32 @@ def make_plan_result(
             policy=_make_policy_sides(redacted),
             unmasked=unmasked,
         ),
-        notes=(*_list_notes(verdict), *_describe_failed_checks(redacted.checks)),
+        notes=(*_list_notes(redacted, verdict), *_describe_failed_checks(redacted.checks)),
         errored=verdict.category is PlanCategory.ERRORED,
     )
 
 
-def _list_notes(verdict: PlanVerdict) -> Iterator[str]:
+def _list_notes(plan: ParsedPlan, verdict: PlanVerdict) -> Iterator[str]:
     if verdict.incomplete_because:
         yield f"the plan is incomplete: {', '.join(verdict.incomplete_because)}"
     if verdict.category is PlanCategory.NEEDS_ATTENTION:
         yield "the plan has unknown actions, or does not prove that nothing changes"
-    if verdict.drift_count:
-        objects_were = pluralize(verdict.drift_count, "object was", "objects were")
-        yield f"{objects_were} changed outside of Terraform"
+    if names := [format_address(change) for change in plan.drift if _is_real_drift(change)]:
+        objects_were = pluralize(len(names), "object was", "objects were")
+        yield f"{objects_were} changed outside of Terraform: {join_names(names, _MAX_IN_NOTES)}"
     yield from verdict.notes
+
+
+def _is_real_drift(change: Change) -> bool:
+    """A provider's first refresh turns the attributes that weren't set into empty ones."""
+    sides = ((item.before, item.after) for item in list_attributes(change) if item.differs)
+    has_values = any(side not in (ABSENT, "", [], {}) for pair in sides for side in pair)
+    return has_values if change.actions == ("update",) else change.has_effect
 
 
 def _describe_failed_checks(checks: Sequence[FailedCheck]) -> Iterator[str]:
     """Yield the address and first message of the first few failed checks."""
-    for check in checks[:_MAX_CHECKS_IN_NOTES]:
+    for check in checks[:_MAX_IN_NOTES]:
         message = next(iter(check.messages), check.status)
         yield abbreviate_plan_hashes(f"{check.address}: {' '.join(message.split())}")
 
@@ -175,7 +184,11 @@ def _make_resource_changes(
 ) -> Iterator[ResourceChange]:
     for change in list_changed_resources(plan):
         if change.actions != ("read",):
-            yield make_resource_change(substitute(change), list_change_notes(change))
+            shown = substitute(change)
+            resource = make_resource_change(shown, list_change_notes(change))
+            yield (
+                replace(resource, plan_text=format_update(change)) if shown is change else resource
+            )
     for output in list_changed_outputs(plan):
         notes = (f"output {escape_text('+'.join(output.actions))}", *list_change_notes(output))
         yield make_resource_change(substitute(output), notes)

@@ -8,7 +8,9 @@ from foretell.model.impact import assess_change
 from foretell.model.result import PLAN_KIND, Action, ChangeValues, KindResult, ResourceChange
 from foretell.secrets.masking import Secrets
 from foretell.terraform.plan.approval import StackSetup, StateBackend, is_state_empty
+from foretell.terraform.plan.parse import parse
 from foretell.terraform.plan.plan import ParsedPlan
+from foretell.terraform.plan.plan_text import format_address
 from foretell.terraform.plan.programs import (
     find_external_programs,
     find_provisioned_changes,
@@ -16,12 +18,14 @@ from foretell.terraform.plan.programs import (
     remove_instance_keys,
 )
 from foretell.terraform.plan.redaction import MaskingRules
+from foretell.terraform.plan.resource_types import get_resource_type
 from foretell.terraform.plan.result import PlanResult
 from foretell.text.diff.unified import diff_texts
 from foretell.text.exact_json import dump_canonical
 from foretell.text.wording import join_names
 
 _MAX_NAMES: Final = 5
+_PENDING: Final = "also planned on the base"
 _NO_BACKEND_NOTE: Final = (
     "the configuration has no backend, and the repository has no state, so everything looks "
     "new. Add a backend block, and set backendConfig"
@@ -34,13 +38,15 @@ class BaseComparison:
 
     `backend` is the base's backend, or None if that wasn't read. `is_state_edited` means that the
     state is a file in git, which differs between the revisions. `unguarded` are the resource
-    blocks that have `prevent_destroy` only in the base.
+    blocks that have `prevent_destroy` only in the base. `pending` are the addresses of the changes
+    that the base's own plan has too.
     """
 
     backend: StateBackend | None = None
     is_unreadable: bool = False
     is_state_edited: bool = False
     unguarded: frozenset[str] = frozenset()
+    pending: frozenset[str] = field(default=frozenset(), repr=False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,6 +76,7 @@ class StackRun:
     references: frozenset[str] = field(default=frozenset(), repr=False)
     previous_outputs: tuple[ReadOutput, ...] = ()
     notes: tuple[str, ...] = ()
+    warnings: tuple[str, ...] = field(default=(), repr=False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,6 +99,10 @@ def add_stack_facts(
     known_secrets = result.unmasked.secrets if result.unmasked else frozenset()
     mask = Secrets(rules.names, rules.secrets | known_secrets).mask_text
     notes = [*run.notes, *_describe_state(plan, run), *_describe_programs(plan, run.installation)]
+    if pending := [item for item in result.resources if item.name in run.base.pending]:
+        result = replace(result, resources=tuple(_mark(item, run) for item in result.resources))
+        names = [item.name for item in pending]
+        notes.append(f"{_PENDING}, so not caused by this change: {join_names(names, _MAX_NAMES)}")
     if run.base.backend is not None and (names := _compare_backends(run.base.backend, backend)):
         before, after = (mask(_format_backend(side, names)) for side in (run.base.backend, backend))
         result = _add_change(result, "backend", before, after)
@@ -105,6 +116,32 @@ def add_stack_facts(
     if run.base.is_unreadable:
         result = replace(result, has_changes=result.has_changes or None)
     return replace(plan_result, result=result, notes=(*map(mask, notes), *plan_result.notes))
+
+
+def destroys_objects(document: bytes) -> bool:
+    """Return whether a plan deletes or replaces an object, other than as a routine."""
+    return b'"delete"' in document and any(
+        change.is_destructive and not get_resource_type(change.type).is_routine
+        for change in parse(document).changes
+    )
+
+
+def list_common_changes(base: bytes, head: bytes) -> frozenset[str]:
+    """Return the addresses of the objects that two plans change in the same way."""
+    old, new = (
+        {
+            format_address(change): (change.actions, change.after, change.replace_paths)
+            for change in parse(document).changes
+            if not change.is_no_op
+        }
+        for document in (base, head)
+    )
+    return frozenset(address for address in new if old.get(address) == new[address])
+
+
+def _mark(change: ResourceChange, run: StackRun) -> ResourceChange:
+    is_pending = change.name in run.base.pending
+    return replace(change, notes=(_PENDING, *change.notes)) if is_pending else change
 
 
 def _describe_state(plan: ParsedPlan, run: StackRun) -> Iterator[str]:

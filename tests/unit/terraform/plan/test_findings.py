@@ -54,6 +54,22 @@ def test_tfplan_show_has_the_findings(output: str, capsys: pytest.CaptureFixture
     assert "canary" not in text
 
 
+def test_a_comment_shows_only_the_rule_that_changes() -> None:
+    result = make_plan_result(parse(AWS_PLAN.read_bytes())).result
+    [text] = (item.plan_text for item in result.resources if "bastion" in item.name)
+    assert 'description = "ssh"' in text
+    assert "https" not in text
+
+
+def test_drift_is_named() -> None:
+    drift = [
+        change("x.a", "update", {"size": 1}, {"size": 2}),
+        change("x.b", "update", {"tags": None}, {"tags": {}}),
+    ]
+    notes = make_plan_result(plan(resource_drift=drift)).notes
+    assert notes == ("1 object was changed outside of Terraform: x.a",)
+
+
 def test_a_name_collides_only_in_the_same_place() -> None:
     group, role = {"name": "web", "vpc_id": "a"}, {"name": "web"}
     blocks = [
