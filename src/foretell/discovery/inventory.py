@@ -17,6 +17,9 @@ from foretell.model.context import merge_config
 DEPLOYMENT_KEY = "deployment"
 """A resource's metadata key for the slug of the only deployment that it belongs to."""
 
+TURN_ON_TERRAFORM = '"agent:terraform": {plan: {enabled: true}}'
+"""The entry of `discovery.overrides` that plans all stacks."""
+
 _PATH, _FILES = "{{ resource.config.path }}", "{{ resource.config.files }}"
 _RELEASE = {"releaseName": "{{ resource.config.releaseName }}", "valuesFiles": _FILES}
 _AGENT_CONFIGS: dict[Tool, dict[str, Any]] = {
@@ -72,6 +75,17 @@ def is_enabled(target: DiscoveredTarget, settings: DiscoveryModel) -> bool:
     return target.tool is not Tool.TERRAFORM or enabled is True
 
 
+def is_undecided(target: DiscoveredTarget, settings: DiscoveryModel) -> bool:
+    """Return whether a target is off only because the inventory doesn't say."""
+    enabled = _merge_overrides(target, settings).get("plan", {}).get("enabled")
+    return target.tool is Tool.TERRAFORM and enabled is None
+
+
+def matches_override(target: DiscoveredTarget, pattern: str) -> bool:
+    """Return whether a key of `discovery.overrides` is for a target."""
+    return fnmatchcase(target.deployment, pattern) or pattern == f"agent:{target.tool}"
+
+
 def list_stack_questions(target: DiscoveredTarget, settings: DiscoveryModel) -> Iterator[str]:
     """Yield the doubts about a Terraform target that no override answers."""
     config = _merge_overrides(target, settings).get("jobAgentConfig", {})
@@ -89,7 +103,7 @@ def _merge_overrides(target: DiscoveredTarget, settings: DiscoveryModel) -> dict
         *(
             override.model_dump(mode="json", by_alias=True, exclude_unset=True)
             for pattern, override in settings.overrides.items()
-            if fnmatchcase(target.deployment, pattern) or pattern == f"agent:{target.tool}"
+            if matches_override(target, pattern)
         )
     )
 

@@ -9,7 +9,7 @@ from typing import Any
 class Question:
     """A guess, and how to correct it. It matters to a commit that changes one of `paths`.
 
-    `answer` has `discovery` settings that would settle it.
+    `answer` has `discovery` settings that would settle it, as values or as a line of YAML.
     """
 
     text: str

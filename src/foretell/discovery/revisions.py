@@ -9,16 +9,18 @@ import re
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from fnmatch import fnmatchcase
 from pathlib import Path
 
 from foretell.discovery.aliases import parse_url
 from foretell.discovery.alone import describe_assumption
 from foretell.discovery.inventory import (
     DEPLOYMENT_KEY,
+    TURN_ON_TERRAFORM,
     describe_targets,
     is_enabled,
+    is_undecided,
     list_stack_questions,
+    matches_override,
 )
 from foretell.discovery.questions import Question
 from foretell.discovery.targets import DiscoveredTarget, discover
@@ -265,7 +267,7 @@ class DiscoveredRepository:
         """Yield a warning for each key of `discovery.overrides` that matches no deployment."""
         slugs = sorted({target.deployment for target in self.targets})
         for pattern in self.settings.overrides:
-            if not any(fnmatchcase(slug, pattern) for slug in slugs):
+            if not any(matches_override(target, pattern) for target in self.targets):
                 hint = f"; {suggest(pattern, slugs)}" if slugs else ""
                 yield f"warning: discovery.overrides.{pattern} matches no deployment{hint}"
 
@@ -285,17 +287,13 @@ def discover_repository(
 def _ask_about_terraform(
     files: RepositoryFiles, targets: Sequence[DiscoveredTarget], settings: DiscoveryModel
 ) -> Iterator[Question]:
-    paths_by_slug: dict[str, set[str]] = defaultdict(set)
-    for target in targets:
-        if not is_enabled(target, settings) and target.deployment not in settings.overrides:
-            paths_by_slug[target.deployment].update(_list_stack_paths(files, target))
-    for slug, paths in paths_by_slug.items():
+    undecided = [target for target in targets if is_undecided(target, settings)]
+    if paths := {path for target in undecided for path in _list_stack_paths(files, target)}:
         yield Question(
-            f"Do you want to plan the Terraform deployment {slug}? A plan runs code with your "
-            f"credentials. To answer, set `discovery.overrides.{slug}.plan.enabled` in the "
-            "inventory.",
+            "Do you want to plan Terraform? A plan runs code with your credentials. To turn it on "
+            f"for all stacks, add `{TURN_ON_TERRAFORM}` to `discovery.overrides` in the inventory.",
             tuple(sorted(paths)),
-            {"overrides": {slug: {"plan": {"enabled": True}, "jobAgentConfig": {"env": []}}}},
+            {"overrides": TURN_ON_TERRAFORM},
         )
 
 

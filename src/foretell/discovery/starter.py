@@ -17,7 +17,7 @@ _COMMENTS = {
     "sharedValues": "Do other environments also load these files? These are the guesses.",
     "include": "These aren't planned, because nothing seems to deploy them. Do you?",
     "exclude": "Which folders and values files don't you deploy?",
-    "overrides": "Do you want to plan Terraform? That runs code, with the variables in `env`.",
+    "overrides": "Do you want to plan Terraform? That runs code with your credentials.",
 }
 _MAX_ENTRIES = 8
 
@@ -40,6 +40,7 @@ def _format_answers(key: str, answers: list[Any], comment: str) -> Iterator[str]
     yield f"# {comment}"
     yield f"{key}:"
     for answer in islice(answers, _MAX_ENTRIES):
-        yield from (f"  {line}" for line in dump(answer).splitlines())
+        text = answer if isinstance(answer, str) else dump(answer)
+        yield from (f"  {line}" for line in text.splitlines())
     if len(answers) > _MAX_ENTRIES:
         yield f"  # and {len(answers) - _MAX_ENTRIES} more"

@@ -63,6 +63,10 @@ class SecretResolver:
         secrets: set[str] = set()
         return ResolvedValue(self._replace_references(value, secrets), frozenset(secrets))
 
+    def is_set(self, name: str) -> bool:
+        """Return whether an environment variable has a value."""
+        return bool(self._environ.get(name))
+
     def _replace_references(self, value: Any, secrets: set[str]) -> Any:
         """Replace each reference in `value` with its secret, and add that secret to `secrets`."""
         if isinstance(value, Mapping):

@@ -229,7 +229,7 @@ class StackApplier:
             cli.path,
             folder,
             stack,
-            {**prepared.variables, "GIT_SSH_COMMAND": "ssh -o BatchMode=yes"},
+            {"GIT_SSH_COMMAND": "ssh -o BatchMode=yes", **prepared.variables},
             RunRequest(
                 Operation.APPLY,
                 self.lock_timeout,

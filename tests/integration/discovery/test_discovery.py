@@ -560,7 +560,7 @@ def test_terragrunt_units_are_opt_in_and_their_modules_are_not_stacks(discover: 
     }
     disabled = discover(files, {"live/prod/dns/terragrunt.hcl": "# changed"})
     assert list_targets(disabled.head) == {}
-    assert any("Terraform deployment dns" in str(question) for question in disabled.questions)
+    assert any("agent:terraform" in str(question) for question in disabled.questions)
 
 
 def test_a_stack_is_not_named_after_the_folder_of_all_stacks(discover: Discover) -> None:
@@ -573,7 +573,7 @@ def test_a_stack_is_not_named_after_the_folder_of_all_stacks(discover: Discover)
     files = {f"{folder}/main.tf": 'provider "aws" {}' for folder in names.values()}
     files["inventory.yaml"] = 'discovery: {overrides: {"agent:terraform": {plan: {enabled: true}}}}'
 
-    assert list_targets(discover(files).head) == names
+    assert (list_targets(discover(files).head), discover(files).notes) == (names, ())
 
 
 def test_a_stack_that_becomes_a_unit_stays_the_same_target(discover: Discover) -> None:

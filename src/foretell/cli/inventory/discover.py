@@ -9,7 +9,7 @@ from typing import Annotated
 import typer
 
 from foretell.cli.repository import discover_work_tree, locate_inventory
-from foretell.discovery.inventory import is_enabled
+from foretell.discovery.inventory import TURN_ON_TERRAFORM, is_enabled
 from foretell.discovery.revisions import DiscoveredRepository, choose_inventory_path
 from foretell.discovery.targets import DiscoveredTarget
 from foretell.inventory.load import load_inventory
@@ -22,8 +22,8 @@ _HEADER = ("Deployment", "Environment", "Resource", "Agent", "Path")
 _MAX_LISTED = 8
 _HOW_TO_TURN_ON = (
     "Deployments that are off aren't planned. Terraform is off by default, because a plan runs code"
-    " with your credentials.\nTo turn one on, set `discovery.overrides.DEPLOYMENT.plan.enabled`"
-    " in the inventory, which `foretell init` writes."
+    " with your credentials.\nTo turn it on, add this to `discovery.overrides` in the inventory, "
+    f"which `foretell init` writes:\n  {TURN_ON_TERRAFORM}"
 )
 
 
@@ -65,8 +65,7 @@ def discover(
     rows = (_make_row(target, repository) for target in repository.targets)
     _print_columns([_HEADER, *sorted(rows)])
     for question in repository.questions:
-        # One hint below stands for all questions about turning on Terraform.
-        if not any("plan" in item for item in question.answer.get("overrides", {}).values()):
+        if "overrides" not in question.answer:  # the hint below asks that
             typer.echo(escape_invisible(f"question: {question.text}"))
     if not all(is_enabled(target, repository.settings) for target in repository.targets):
         typer.echo(f"\n{_HOW_TO_TURN_ON}")

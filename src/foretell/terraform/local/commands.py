@@ -123,9 +123,9 @@ class PlanCommands:
         self.cli, self.folder = environment.cli, folder
         self._mask, self._secret_names = environment.mask, environment.secret_names
         variables = {
-            "HOME": str(folder.home),  # unless the config's `env` passes it
-            **environment.variables,
+            "HOME": str(folder.home),  # the config's `env` can replace these two
             "GIT_SSH_COMMAND": "ssh -o BatchMode=yes",
+            **environment.variables,
             "TMPDIR": str(folder.tmp),
             FOLDER_VARIABLE: str(folder.root.parent),
             # Relative, because it's part of `path.module`, which must be the same in each plan.

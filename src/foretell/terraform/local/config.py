@@ -3,7 +3,7 @@
 from datetime import timedelta
 from typing import Annotated, Any, Final
 
-from pydantic import AfterValidator, BaseModel, Field
+from pydantic import AfterValidator, BaseModel, Field, TypeAdapter, WrapValidator
 from pydantic_core import PydanticCustomError
 
 from foretell.engine.agent.config import (
@@ -35,6 +35,36 @@ Variable = Annotated[
     make_pattern_validator(r"[A-Za-z_][A-Za-z0-9_]{0,254}", "the name of an environment variable"),
     AfterValidator(_reject_reserved_variable),
 ]
+_VARIABLE: Final[TypeAdapter[str]] = TypeAdapter(Variable)
+
+
+class VariableConfig(BaseModel):
+    """An environment variable that Terraform gets."""
+
+    model_config = STRICT
+
+    name: Variable
+    """Its name. If several entries have it, the last one counts."""
+    value: str | None = None
+    """Its value, which isn't a secret. Default: that of the job's variable."""
+    source: Variable | None = Field(default=None, alias="from")
+    """The job's variable that has the value. Default: `name`."""
+    optional: bool = False
+    """Leave it out if the job's variable is unset or empty."""
+    environments: list[str] | None = None
+    """The names of the environments that get it. Default: all."""
+
+    @property
+    def source_name(self) -> str:
+        """The name of the job's variable."""
+        return self.source or self.name
+
+
+def _validate_entry(entry: object, _: object) -> str | VariableConfig:
+    """Validate one alternative, so that an error isn't reported for both."""
+    if isinstance(entry, str):
+        return _VARIABLE.validate_python(entry)
+    return VariableConfig.model_validate(entry)
 
 
 class RepositoryConfig(BaseModel):
@@ -76,12 +106,20 @@ class TerraformConfig(BaseModel):
     """The folders of upstream stacks that Foretell can't find, relative to `repository.path`."""
     question: str = ""
     """What discovery can't tell about this stack. Until that's answered, the result is Unknown."""
-    env: list[Variable] = []
-    """The names of the environment variables that Terraform gets, such as credentials."""
+    env: list[Annotated[Variable | VariableConfig, WrapValidator(_validate_entry)]] = []
+    """The environment variables that Terraform gets, such as credentials: names, or entries."""
     plan_key: PlanKey | None = Field(default=None, repr=False)
     """A secret reference to the key for approvals, at least 32 bytes."""
     timeout: Duration = PLAN_TIMEOUT
     """The time limit for `init`, `plan` and `show` together. Default: `20m`."""
+
+    def list_variables(self, environment: str) -> list[VariableConfig]:
+        """Return the entries of `env` that count in an environment."""
+        entries = (
+            VariableConfig(name=item) if isinstance(item, str) else item for item in self.env
+        )
+        own = (x for x in entries if x.environments is None or environment in x.environments)
+        return list({entry.name: entry for entry in own}.values())
 
 
 CONFIG: Final = ConfigReader(

@@ -15,7 +15,7 @@ from foretell.secrets.names import DEFAULT_NAMES, SecretNames, get_name_patterns
 from foretell.secrets.readable import looks_non_secret
 from foretell.system.agent_settings import AgentSettings
 from foretell.terraform.isolation import FORGE_TOKEN_VARIABLES
-from foretell.terraform.local.config import CONFIG, TerraformConfig
+from foretell.terraform.local.config import CONFIG, TerraformConfig, VariableConfig
 from foretell.terraform.local.settings import TerraformSettings
 from foretell.terraform.plan_key import check_key
 from foretell.terraform.repositories import Repositories, RepositoryLocation
@@ -32,26 +32,31 @@ class SelectedVariables:
 
 
 def select_env_variables(
-    names: Sequence[str],
+    entries: Sequence[VariableConfig],
     secrets: SecretResolver,
     allowed: Sequence[str] | None,
     secret_names: SecretNames = DEFAULT_NAMES,
 ) -> SelectedVariables:
-    """Read the environment variables `names` for Terraform, and note which values are secret.
+    """Read the environment variables for Terraform, and note which values are secret.
 
     Raises AgentRejected if a variable is unset or isn't in `allowed`. `allowed=None` allows all.
     """
+    names = [entry.source_name for entry in entries]
     forbidden = [] if allowed is None else [name for name in names if name not in allowed]
     if forbidden:
         raise AgentRejected(
             f"env: {', '.join(forbidden)} not allowed: a server passes only the variables in "
             "FORETELL_TERRAFORM_ENV"
         )
-    variables = {name: secrets.resolve({"env": name}).value for name in names}
-    secret_values = frozenset(
-        value for name, value in variables.items() if _may_hold_secret(name, value, secret_names)
-    )
-    return SelectedVariables(variables, secret_values)
+    variables, secret_values = {}, set()
+    for entry, source in zip(entries, names, strict=True):
+        if entry.value is not None:
+            variables[entry.name] = entry.value
+        elif not entry.optional or secrets.is_set(source):
+            variables[entry.name] = value = secrets.resolve({"env": source}).value
+            if any(_may_hold_secret(name, value, secret_names) for name in (entry.name, source)):
+                secret_values.add(value)
+    return SelectedVariables(variables, frozenset(secret_values))
 
 
 def _may_hold_secret(name: str, value: str, secret_names: SecretNames) -> bool:
@@ -91,7 +96,8 @@ async def prepare_side(
         config = CONFIG.read(resolved.value)
         settings, names = tools.settings, get_name_patterns(context.compare)
         allowed = None if settings.is_local else settings.get(TerraformSettings).terraform_env
-        env = select_env_variables(config.env, tools.secrets, allowed, names)
+        entries = config.list_variables(str(side.environment.get("name")))
+        env = select_env_variables(entries, tools.secrets, allowed, names)
     # A server has many repositories, which must not share a key.
     default_key = read_repository_key(settings) if settings.is_local else None
     if config.plan_key is None and "planKey" not in omitted_keys:
@@ -140,7 +146,8 @@ def read_repository_key(settings: AgentSettings) -> str | None:
 
 def reject_forge_tokens(config: TerraformConfig) -> None:
     """Raise AgentRejected if the config passes a token of the forge to Terraform."""
-    if names := sorted(FORGE_TOKEN_VARIABLES.intersection(config.env)):
+    sources = (item if isinstance(item, str) else item.source_name for item in config.env)
+    if names := sorted(FORGE_TOKEN_VARIABLES.intersection(sources)):
         raise AgentRejected(
             f"env: {', '.join(names)} not allowed in a job that comments, because Terraform could "
             "then write the comment and the check. Pass another token as TF_VAR_…"

@@ -260,6 +260,7 @@ async def _read_side(
     prepared = await _prepare_with_available_secrets(context, side, tools)
     config = prepared.config
     stack = await check_out_stack(context, side, config, tools, is_alone=True)
+    # This has the names of all entries, among other strings.
     variables = dict.fromkeys(find_strings(side.agent_config.get("env")), UNKNOWN)
     secret_keys = get_map(side.agent_config, "backendConfig")
     inputs = StackInputs(

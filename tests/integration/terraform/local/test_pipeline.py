@@ -64,6 +64,7 @@ def jobs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Jobs:
     [
         ({}, "can't isolate Terraform.* Run Terraform in a job of its own"),
         ({"env": ["GITHUB_TOKEN"]}, "GITHUB_TOKEN not allowed in a job that comments"),
+        ({"env": [{"name": "VALUE", "from": "GITHUB_TOKEN"}]}, "GITHUB_TOKEN not allowed"),
         ({"env": ["ALIAS"]}, "ALIAS has the plan key"),
     ],
 )

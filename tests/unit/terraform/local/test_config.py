@@ -7,11 +7,10 @@ import pytest
 from foretell.errors import AgentRejected, InvalidRequest
 from foretell.inventory.secrets import SecretResolver
 from foretell.terraform.local.config import CONFIG
-from foretell.terraform.local.side import select_env_variables
+from foretell.terraform.local.side import SelectedVariables, select_env_variables
 from foretell.terraform.plan.hash import choose_plan_key
 from foretell.testing.agents import make_context, make_side
 
-ALLOW_ALL = None
 FULL_CONFIG: dict[str, Any] = {
     "repository": {"url": "https://git.test/acme/infra.git", "path": "live/eu"},
     "bin": "tofu",
@@ -50,6 +49,7 @@ def test_only_a_repository_is_needed() -> None:
         ({"env": ["TF_CLI_ARGS_plan"]}, "env[0]: this variable is reserved"),
         ({"env": ["TF_DATA_DIR"]}, "env[0]: this variable is reserved"),
         ({"env": ["LD_PRELOAD"]}, "env[0]: this variable is reserved"),
+        ({"env": [{"name": "PATH", "value": "."}]}, "env[0].name: this variable is reserved"),
         ({"planKey": "short"}, "planKey: expected a key of at least 32 bytes"),
         ({"timeout": 5}, "timeout: expected a duration"),
         ({"varFiles": "x"}, "varFiles: expected a list"),
@@ -84,31 +84,51 @@ def test_a_plan_key_in_plain_text_is_refused() -> None:
         CONFIG.reject_plaintext_secrets(FULL_CONFIG)
 
 
+def select(
+    env: list[Any], environ: dict[str, str], allowed: list[str] | None = None
+) -> SelectedVariables:
+    entries = CONFIG.read({"repository": {"url": "."}, "env": env}).list_variables("prod")
+    return select_env_variables(entries, SecretResolver(environ, None), allowed)
+
+
 def test_passed_variables_are_secrets_unless_their_name_says_otherwise() -> None:
     environ = {"AWS_REGION": "eu-west-1", "DB": "s3cr3t", "SECRET_FILE": "x" * 9, "HOME": "/home/x"}
-    selected = select_env_variables(list(environ), SecretResolver(environ, None), ALLOW_ALL)
+    selected = select(list(environ), environ)
     assert selected.variables == environ
     assert selected.secrets == {"s3cr3t"}
     assert "s3cr3t" not in repr(selected)
 
 
+def test_an_environment_gets_only_its_own_values() -> None:
+    env = [
+        {"name": "PROFILE", "value": "shared"},
+        {"name": "PROFILE", "value": "live", "environments": ["prod"]},
+        {"name": "KEY", "from": "PROD_KEY", "environments": ["prod"]},
+        {"name": "KEY", "from": "UNSET_KEY", "environments": ["staging"]},
+        {"name": "TOKEN", "optional": True},
+    ]
+    selected = select(env, {"PROD_KEY": "s3cr3t", "TOKEN": ""})
+    assert (selected.variables, selected.secrets) == (
+        {"PROFILE": "live", "KEY": "s3cr3t"},
+        {"s3cr3t"},
+    )
+
+
 def test_a_missing_variable_is_named() -> None:
     with pytest.raises(AgentRejected, match="GONE"):
-        select_env_variables(["GONE"], SecretResolver({}, None), ALLOW_ALL)
+        select(["GONE"], {})
 
 
 def test_foretells_own_variables_cannot_be_passed() -> None:
     with pytest.raises(AgentRejected, match="FORETELL_SECRET_KEY"):
-        select_env_variables(
-            ["FORETELL_SECRET_KEY"], SecretResolver({"FORETELL_SECRET_KEY": "x"}, None), ALLOW_ALL
-        )
+        select(["FORETELL_SECRET_KEY"], {"FORETELL_SECRET_KEY": "x"})
 
 
 def test_a_server_passes_only_variables_in_its_setting() -> None:
-    environ = SecretResolver({"A": "a", "B": "b"}, None)
-    assert select_env_variables(["A"], environ, ["A"]).variables == {"A": "a"}
+    environ = {"A": "a", "B": "b"}
+    assert select(["A"], environ, ["A"]).variables == {"A": "a"}
     with pytest.raises(AgentRejected, match="B not allowed"):
-        select_env_variables(["A", "B"], environ, ["A"])
+        select([{"name": "A", "from": "B"}], environ, ["A"])
 
 
 def _choose_key(key: str | None, installation: bytes = bytes(32), **overrides: Any) -> Any:
