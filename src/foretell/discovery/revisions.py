@@ -9,6 +9,7 @@ import re
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from fnmatch import fnmatchcase
 from pathlib import Path
 
 from foretell.discovery.aliases import parse_url
@@ -22,6 +23,7 @@ from foretell.discovery.inventory import (
     list_stack_questions,
     matches_override,
 )
+from foretell.discovery.names import rank_stage
 from foretell.discovery.questions import Question
 from foretell.discovery.targets import DiscoveredTarget, discover
 from foretell.engine.store.rows import PlanInputs
@@ -310,6 +312,16 @@ def _ask_about_stacks(
 def _list_stack_paths(files: RepositoryFiles, target: DiscoveredTarget) -> list[str]:
     patterns = (join(target.path, name) for name in ("*.tf*", "*.tofu*", "terragrunt.*"))
     return [*(path for pattern in patterns for path in files.find(pattern)), *target.files]
+
+
+def rank_environment(loaded: LoadedInventory, name: str) -> int | None:
+    """Return when to apply an environment, the lowest first, or None if it has no position."""
+    if loaded.lists_deployments:
+        order = loaded.environment_order
+        return order.index(name) if name in order else None
+    if not (patterns := loaded.discovery.environments):
+        return rank_stage(name)
+    return next((i for i, pattern in enumerate(patterns) if fnmatchcase(name, pattern)), None)
 
 
 def load_revision(

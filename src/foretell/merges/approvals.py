@@ -98,6 +98,11 @@ class Approvals:
         posted = ((other.stack, other.plan.approval, other.receipts) for other in self.pending)
         return (name, plan.approval, receipts) in posted
 
+    def differs_only_in_files(self, name: str, plan: PlanDigests) -> bool:
+        """Return whether a plan has the reviewed changes, backend, providers and modules."""
+        reviewed = self.reviewed.get(name)
+        return bool(reviewed and reviewed.content and reviewed.content == plan.content)
+
     def explain_refusal(self, name: str, receipts: int, *, is_removed: bool) -> str:
         """Return why a plan that isn't among the approved ones needs an approval."""
         approvals = self.select(name, is_removed=is_removed)
@@ -151,6 +156,17 @@ def select_unfinished(discussions: Sequence[Discussion]) -> list[Discussion]:
         if not discussion.is_complete
         if discussion.has_records or position <= min(last_applied, first_recorded)
     ]
+
+
+def find_overtakers(discussion: Discussion, discussions: Sequence[Discussion]) -> dict[str, int]:
+    """Return by stack the last other pull request that was applied after this one's plan."""
+    planned_at = max((comment.created_at for _, comment in discussion.plans), default=None)
+    return {
+        name: other.pull.number
+        for other in reversed(discussions[discussions.index(discussion) + 1 :])
+        if planned_at and any(comment.created_at >= planned_at for comment in other.comments)
+        for name in (other.progress.finished if other.progress else ())
+    }
 
 
 def make_code(name: str, plan: PlanDigests) -> str:

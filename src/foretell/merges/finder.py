@@ -15,7 +15,13 @@ from typing import Final
 from foretell.errors import InvalidRequest
 from foretell.forges.history import BranchTip, MergeHistory
 from foretell.forges.pipeline import retry_request
-from foretell.merges.approvals import Approvals, Discussion, read_approvals, select_unfinished
+from foretell.merges.approvals import (
+    Approvals,
+    Discussion,
+    find_overtakers,
+    read_approvals,
+    select_unfinished,
+)
 from foretell.merges.records import RecordSigner
 from foretell.merges.schedule import Graph, StackProgress, StackState, list_reachable
 from foretell.merges.stacks import ComparedStacks, MergedRepository, MergedTarget
@@ -46,6 +52,10 @@ class Merge:
     targets: Mapping[str, MergedTarget]
     finished: Mapping[str, StackProgress]
     graph: Graph
+    ranks: Mapping[str, int]
+    """The positions of the environments of its stacks, also of those that a newer one applies."""
+    overtaken_by: Mapping[str, int]
+    """By stack: another pull request that was applied after this one was planned."""
 
     def is_removed(self, name: str) -> bool:
         """Return whether a stack is left to be destroyed."""
@@ -85,7 +95,7 @@ class MergeFinder:
             is_idle = pull in unrecorded and changed is not None and changed <= owners.keys()
             names = [*discussion.progress.finished] if discussion.progress else []
             base = None if is_idle else bases.get(pull)
-            if base and (merge := await self._read_merge(discussion, base, owners)):
+            if base and (merge := await self._read_merge(discussion, base, owners, discussions)):
                 merges.append(merge)
                 names += merge.targets
             owners = dict.fromkeys(names, pull.number) | owners
@@ -166,7 +176,11 @@ class MergeFinder:
         return {name for name in names if name.startswith(prefix)}
 
     async def _read_merge(
-        self, discussion: Discussion, base: str, owners: Mapping[str, int]
+        self,
+        discussion: Discussion,
+        base: str,
+        owners: Mapping[str, int],
+        discussions: Sequence[Discussion],
     ) -> Merge | None:
         pull = discussion.pull
         stacks = merged = await self._compare(base, self.tip.commit)
@@ -185,7 +199,15 @@ class MergeFinder:
         approvals, signer = await self._read_approvals(discussion), self.make_signer(pull.number)
         receipts = await retry_request(partial(self.history.list_receipts, pull.commit))
         counts = {name: signer.count_receipts(name, receipts) for name in names | finished.keys()}
-        return Merge(discussion, signer, approvals, counts, targets, finished, stacks.order)
+        ranks = {
+            name: target.rank
+            for name, target in stacks.targets.items()
+            if name in names and target.rank is not None and not target.is_removed
+        }
+        others = find_overtakers(discussion, discussions)
+        return Merge(
+            discussion, signer, approvals, counts, targets, finished, stacks.order, ranks, others
+        )
 
     async def _compare(self, base: str, head: str) -> ComparedStacks:
         """Compare two commits. An inventory that has been repaired mustn't block all applies."""

@@ -19,7 +19,9 @@ from foretell.merges.schedule import (
     StackProgress,
     StackState,
     find_obstacles,
+    list_reachable,
     merge_graphs,
+    order_by_rank,
     sort_stacks,
 )
 from foretell.merges.stacks import MergedTarget
@@ -44,7 +46,7 @@ _NO_CHANGES: Final = digest_plan(EMPTY_HASH, None)
 class ApplyRun:
     """One run for `merges`, newest first, which don't share a stack.
 
-    Once `stopping` is set, no stack starts.
+    Up to `concurrency` stacks run at once. Once `stopping` is set, no stack starts.
     """
 
     client: RepositoryClient
@@ -52,6 +54,8 @@ class ApplyRun:
     apply_stack: ApplyStack
     log: Callable[[str], None]
     stopping: asyncio.Event
+    concurrency: int = 1
+    _reporting: asyncio.Lock = field(default_factory=asyncio.Lock)
     _outcomes: dict[str, StackProgress] = field(default_factory=dict)
     _waiting: dict[str, WaitingPlan] = field(default_factory=dict)
     _comment_ids: dict[int, int | None] = field(default_factory=dict)
@@ -64,19 +68,30 @@ class ApplyRun:
 
         Raises ForetellError if the forge fails. No apply starts without its receipt.
         """
-        graph = merge_graphs([merge.graph for merge in self.merges])
         owners = {name: merge for merge in self.merges for name in merge.targets}
+        graph = merge_graphs([merge.graph for merge in self.merges])
+        for merge in self.merges:
+            ranks = {name: rank for name, rank in merge.ranks.items() if name in owners}
+            graph = merge_graphs([graph, order_by_rank(graph, ranks)])
         order = [name for name in sort_stacks(graph) if name in owners]
         self._outcomes = dict.fromkeys(order, StackProgress(StackState.PENDING))
         await self._start_reports()
-        for name in order:
-            if self.stopping.is_set():
-                break
-            obstacles = find_obstacles(name, graph, self._outcomes)
-            self._outcomes[name] = outcome = await self._process(name, owners[name], obstacles)
-            self.log(f"{name}: {outcome.state}{': ' if outcome.detail else ''}{outcome.detail}")
-            if outcome.state is StackState.APPLIED:
-                await self._try_to_report(owners[name])
+        slots, tasks = asyncio.Semaphore(self.concurrency), dict[str, asyncio.Task[None]]()
+
+        async def process_in_turn(name: str) -> None:
+            for earlier in list_reachable([name], graph) & tasks.keys():
+                await tasks[earlier]
+            async with slots:
+                if not self.stopping.is_set():
+                    await self._process(
+                        name, owners[name], find_obstacles(name, graph, self._outcomes)
+                    )
+
+        tasks.update({name: asyncio.create_task(process_in_turn(name)) for name in order})
+        # An error mustn't cancel the other stacks, which would cut off their applies.
+        await asyncio.gather(*tasks.values(), return_exceptions=True)
+        for task in tasks.values():
+            task.result()
         for merge in self.merges:
             await self._post_plans(merge)
             await self._report(merge)
@@ -97,7 +112,7 @@ class ApplyRun:
     def _list_outcomes(self, merge: Merge) -> dict[str, StackProgress]:
         return {**merge.finished, **_select_targets(self._outcomes, merge)}
 
-    async def _process(self, name: str, merge: Merge, obstacles: Sequence[str]) -> StackProgress:
+    async def _process(self, name: str, merge: Merge, obstacles: Sequence[str]) -> None:
         permit = self._make_permit(name, merge)
         if person := merge.approvals.skipped.get(name):
             outcome = StackProgress(StackState.SKIPPED, f"by {person}")
@@ -108,7 +123,10 @@ class ApplyRun:
             outcome = await self._apply(name, merge, permit)
         if outcome.is_finished and name not in self._started:
             await self._discard_approvals(name, merge)
-        return outcome
+        self._outcomes[name] = outcome
+        self.log(f"{name}: {outcome.state}{': ' if outcome.detail else ''}{outcome.detail}")
+        if outcome.state is StackState.APPLIED:
+            await self._try_to_report(merge)
 
     def _make_permit(self, name: str, merge: Merge) -> ApplyPermit:
         approvals = merge.approvals.select(name, is_removed=merge.is_removed(name))
@@ -121,7 +139,6 @@ class ApplyRun:
         return ApplyPermit(unused, begun, cut_off, partial(self._announce, name, merge))
 
     async def _apply(self, name: str, merge: Merge, permit: ApplyPermit) -> StackProgress:
-        self.log(f"\n{name}")
         target, receipts, cut_off = merge.targets[name], merge.receipts[name], permit.cut_off_apply
         result = await self.apply_stack(target, permit)
         if isinstance(result, StackProgress):
@@ -131,8 +148,13 @@ class ApplyRun:
                 self._failed_applies[name] = FailedApply(self._started[name].approval, receipts + 1)
             return result
         reason = merge.approvals.explain_refusal(name, receipts, is_removed=target.is_removed)
+        other = merge.overtaken_by.get(name)
+        if other and not receipts and merge.approvals.differs_only_in_files(name, result.digests):
+            reason = (
+                f"its changes are the reviewed ones, but pull request {other} changed its files"
+            )
         reason = _CUT_OFF if cut_off else reason
-        self.log(result.text)
+        self.log(f"\n{name}\n{result.text}")
         self._waiting[name] = WaitingPlan(name, receipts, reason, result)
         return StackProgress(
             StackState.NEEDS_APPROVAL, f"{reason} (plan {make_code(name, result.digests)})"
@@ -181,7 +203,8 @@ class ApplyRun:
     async def _try_to_report(self, merge: Merge) -> None:
         """Report the progress. An outage of the forge shouldn't leave an apply half done."""
         try:
-            await self._report(merge)
+            async with self._reporting:  # an older report mustn't overwrite a newer one
+                await self._report(merge)
         except ForetellError as error:
             self.log(f"warning: cannot update the comment: {error.message}")
 

@@ -82,6 +82,18 @@ def list_reachable(names: Iterable[str], graph: Graph) -> set[str]:
     return found
 
 
+def order_by_rank(graph: Graph, ranks: Mapping[str, int]) -> Graph:
+    """Return edges that make each stack of `ranks` wait for those with a lower rank.
+
+    They add no cycle to `graph`: a stack that an earlier environment reads moves up to that one.
+    """
+    moved = dict(ranks)
+    for name, rank in ranks.items():
+        for upstream in list_reachable([name], graph) & ranks.keys():
+            moved[upstream] = min(moved[upstream], rank)
+    return {name: [other for other in moved if moved[other] < moved[name]] for name in moved}
+
+
 def sort_stacks(graph: Graph) -> list[str]:
     """Return the names in a stable order that respects the graph. Raises InvalidRequest."""
     try:

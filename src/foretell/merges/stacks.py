@@ -1,7 +1,7 @@
 """Find the stacks of two commits, and apply one with its config from the inventory."""
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import timedelta
 from functools import partial
 from pathlib import Path
@@ -14,12 +14,14 @@ from foretell.discovery.revisions import (
     choose_inventory_path,
     find_inventory,
     load_revision,
+    rank_environment,
     read_inventories,
 )
 from foretell.engine.agent.errors import mask_errors
 from foretell.engine.in_memory import PlanRunner
 from foretell.engine.validate import PolicyGate
 from foretell.errors import AgentError, AgentRejected, ForetellError, InvalidRequest
+from foretell.inventory.load import LoadedInventory
 from foretell.merges.schedule import (
     Graph,
     ShownPlan,
@@ -57,7 +59,9 @@ from foretell.terraform.plan.redaction import MaskingRules
 from foretell.terraform.plan.result import make_plan_result
 from foretell.terraform.plan.stack_result import StackRun, add_stack_facts
 from foretell.terraform.terragrunt.copy import EXCLUDED, UNSUPPORTED
+from foretell.text.wording import join_names
 
+_MAX_LISTED: Final = 15
 _LOCK_ERROR: Final = "Error acquiring the state lock"
 _LOCK_HINT: Final = (
     "The state is locked, by a running apply or by one that was killed. If none is running, "
@@ -68,10 +72,14 @@ _LOCK_HINT: Final = (
 
 @dataclass(frozen=True, slots=True)
 class MergedTarget:
-    """A stack to apply. `sensitive_outputs` names those of the stacks that it reads."""
+    """A stack to apply. `sensitive_outputs` names those of the stacks that it reads.
+
+    `rank` is the position of its environment, if that has one.
+    """
 
     context: DispatchContext
     sensitive_outputs: frozenset[str]
+    rank: int | None = None
 
     @property
     def is_removed(self) -> bool:
@@ -119,7 +127,7 @@ class MergedRepository:
 
     async def compare(self, base: str, head: str) -> ComparedStacks:
         """Return the stacks of both commits, without running Terraform. Raises ForetellError."""
-        contexts = await self._list_contexts(base, head)
+        contexts, inventory = await self._list_contexts(base, head)
         stacks = await read_stacks(contexts, self.stack_runner.tools, only_targets=True)
         unique = name_stacks([_identify(stack.context) for stack in stacks.stacks.values()])
         graph, names = stacks.graph, dict(zip(stacks.stacks, unique, strict=True))
@@ -128,7 +136,9 @@ class MergedRepository:
         for key, name in names.items():
             upstreams = [graph.nodes[link.upstream] for link in graph.list_all_links(key)]
             sensitive = {output for node in upstreams for output in node.interface.sensitive}
-            targets[name] = MergedTarget(stacks.stacks[key].context, frozenset(sensitive))
+            context = stacks.stacks[key].context
+            rank = rank_environment(inventory, str(context.side.environment["name"]))
+            targets[name] = MergedTarget(context, frozenset(sensitive), rank)
             for node in upstreams:
                 readers[names[node.name]].append(name)
         order = graph.list_predecessors()
@@ -145,7 +155,9 @@ class MergedRepository:
             heirs,
         )
 
-    async def _list_contexts(self, base: str, head: str) -> list[DispatchContext]:
+    async def _list_contexts(
+        self, base: str, head: str
+    ) -> tuple[list[DispatchContext], LoadedInventory]:
         revisions = await self._check_out(base), await self._check_out(head)
         read = partial(read_inventories, *revisions, self.origin)
         inventories = read(uses_head_settings=True)
@@ -157,7 +169,7 @@ class MergedRepository:
             contexts += (
                 item for item in others if not item.proposed and _identify(item) not in known
             )
-        return contexts
+        return contexts, inventories.head
 
     async def _fan_out(
         self, inventories: RevisionInventories, base: str, head: str
@@ -200,7 +212,7 @@ class StackApplier:
             return StackProgress(StackState.FAILED, error.message)
         if outcome.unapproved:
             return _show_plan(outcome.unapproved, rules)
-        return describe_result(outcome.result)
+        return describe_result(outcome.result, outcome.completed)
 
     async def _run(
         self, target: MergedTarget, prepared: PreparedSide, permit: ApplyPermit
@@ -242,7 +254,9 @@ class StackApplier:
             merged=MergedStack(permit, stack.backend_config, config.workspace),
             terragrunt=programs.terragrunt if programs else None,
         )
-        outcome = await apply_approved(apply, runner.tools.settings, masker, self.control)
+        (name,) = name_stacks([_identify(context)])  # the lines of parallel stacks alternate
+        control = replace(self.control, log=lambda line: self.control.log(f"{name}: {line}"))
+        outcome = await apply_approved(apply, runner.tools.settings, masker, control)
         return outcome, masker.rules
 
     async def _judge(
@@ -267,7 +281,7 @@ def _show_plan(unapproved: UnapprovedPlan, rules: MaskingRules) -> ShownPlan:
     return ShownPlan(unapproved.digests, shown.result.diff or "", (*shown.notes, *findings))
 
 
-def describe_result(result: RunResult) -> StackProgress:
+def describe_result(result: RunResult, completed: Sequence[str] = ()) -> StackProgress:
     """Return what has become of a stack whose plan needed no further approval."""
     if error := result.error:
         if error.step == EXCLUDED:
@@ -275,7 +289,8 @@ def describe_result(result: RunResult) -> StackProgress:
         hint = _LOCK_HINT if _LOCK_ERROR in error.tail else ""
         if error.kind is ErrorKind.INTERRUPTED:
             hint = f"The job was stopped during the step {error.step}."
-        detail = f"{hint}\n\n{error.tail}".strip()
+        done = f"Done before the error: {join_names(completed, _MAX_LISTED)}" if completed else ""
+        detail = "\n\n".join(filter(None, (hint, done, error.tail))).strip()
         return StackProgress(StackState.FAILED, detail, not any(map(_may_lose_state, result.steps)))
     if all(step.name != "apply" for step in result.steps):
         return StackProgress(StackState.UP_TO_DATE)

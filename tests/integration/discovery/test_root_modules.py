@@ -37,8 +37,8 @@ def list_stacks(tmp_path: Path, *revisions: dict[str, str], **settings: object) 
     lines = []
     for config in (resource["config"] for resource in resources):
         workspace = f"@{config['workspace']}" if config["workspace"] else ""
-        files = *config["files"], *config["backendFiles"], *config["backendConfig"].values()
-        words = config["path"], workspace, *files, "?" * bool(config["question"])
+        inputs = *config["files"], *config["backendFiles"], *config["backendConfig"].values()
+        words = config["path"], workspace, *inputs, "?" * bool(config["question"])
         lines.append(" ".join(filter(None, words)))
     return sorted(lines)
 

@@ -261,6 +261,7 @@ def test_an_approval_is_used_once_and_whole(shop: Shop, github: GithubShop) -> N
     assert "GitHub refused POST" in shop.run("apply", 1)
     assert state.read_text() == before
     assert "The cloud is down." in shop.run("apply", 1)
+    assert re.search(r"Done before the error: .*first \(creation\)", github.read(1)[1])
     broken.unlink()
     assert "Applied: 1 added, 0 changed, 0 destroyed" in shop.run("apply")
 
@@ -268,6 +269,33 @@ def test_an_approval_is_used_once_and_whole(shop: Shop, github: GithubShop) -> N
     del github.fake.comments[github.fake.list_comments("acme/shop", 1)[1].id]
     assert "an earlier run has used its approval" in shop.run("apply", 2)
     assert state.read_text() == before
+
+
+def test_environments_apply_in_order_and_a_request_names_the_other_pull_request(
+    shop: Shop, github: GithubShop
+) -> None:
+    stacks = shop.stacks
+    stacks.git("rm", "-rq", "live")
+    for name in ("west", "east"):
+        backend = f'terraform {{\n  backend "local" {{ path = "{stacks.states}/{name}/a" }}\n}}\n'
+        stacks.write(f"live/{name}/dns/main.tf", backend + OLD_FIREWALL)
+        stacks.apply(shop.program, name, ["dns"])
+    stacks.replace("inventory.yaml", "{name: dev}", "{name: west}, {name: east}")
+    stacks.replace("inventory.yaml", "{name: network}, {name: database}, {name: app}, ", "")
+    github.push()
+    for number in (1, 2):
+        for name in ("west", "east"):
+            stacks.write(
+                f"live/{name}/dns/{number}.tf", f'resource "terraform_data" "r{number}" {{}}'
+            )
+        github.open(number)
+    github.merge(1)
+    assert re.findall(r"(\w+) / main: +\S+ Creation", shop.run("apply")) == ["west", "east"]
+    github.merge(2)
+    shop.run("apply", 2)
+    _, report, request = github.read(2)
+    assert "| dns / east / main | Waiting | for dns / west / main |" in report
+    assert "its changes are the reviewed ones, but pull request 1 changed its files" in request
 
 
 def test_two_jobs_plan_a_new_environment_whose_sensitive_output_hides_nothing_from_a_rule(

@@ -13,12 +13,13 @@ from typing import Any
 import pytest
 from msgspec import structs
 
+from foretell.discovery.names import rank_stage
 from foretell.errors import Forbidden
 from foretell.forges.history import BranchTip
 from foretell.merges.finder import MergeFinder
 from foretell.merges.records import PlanRecord, RecordSigner
 from foretell.merges.run import ApplyRun
-from foretell.merges.schedule import ShownPlan, StackProgress, StackState
+from foretell.merges.schedule import ShownPlan, StackProgress, StackState, order_by_rank
 from foretell.merges.stacks import ComparedStacks, describe_result
 from foretell.model.pull_request import (
     CommentReaction,
@@ -80,6 +81,10 @@ class Thread:
 class Target:
     name: str
     is_removed: bool = False
+
+    @property
+    def rank(self) -> int | None:
+        return rank_stage(self.name)
 
 
 @dataclass
@@ -288,3 +293,34 @@ def test_only_an_orderly_failure_saves_the_state(steps: list[Any], is_saved: boo
 def test_an_excluded_unit_is_not_reported_as_up_to_date() -> None:
     result = make_result(Operation.APPLY, RunError(ErrorKind.BLOCKED, EXCLUDED, "excluded"))
     assert describe_result(result).state is StackState.SKIPPED
+
+
+async def test_a_failure_stops_the_later_environments(project: Project) -> None:
+    await project.merge("a-prod", "b-staging", "c-staging", "d-tools")
+    assert await project.apply(FAILED) == {1: ["Failed", "Failed", "Failed", "Waiting"]}
+    assert (
+        "| a-prod | Waiting | for b-staging, c-staging |" in project.threads[1].find("Apply").body
+    )
+
+
+def test_an_upstream_of_an_earlier_environment_comes_with_that_one() -> None:
+    edges = order_by_rank({"web": ["dns"]}, {"test": 0, "web": 1, "dns": 2, "prod": 2})
+    assert edges == {"test": [], "web": ["test"], "dns": ["test"], "prod": ["test", "web", "dns"]}
+
+
+async def test_independent_stacks_run_at_once_up_to_the_limit(project: Project) -> None:
+    await project.merge("a", "b", "c", "d")
+    pair, running, counts = asyncio.Barrier(2), set[str](), []
+
+    async def apply_stack(target: Any, permit: ApplyPermit) -> StackProgress:
+        running.add(target.name)
+        counts.append(len(running))
+        await pair.wait()
+        running.remove(target.name)
+        return APPLIED
+
+    fake: Any = project
+    tip = BranchTip("acme/shop", "main", project.commits[1])
+    merges = await MergeFinder(fake, fake, tip, make_signer, NOW, print).find()
+    await ApplyRun(fake, merges, apply_stack, print, asyncio.Event(), 2).execute()
+    assert (len(counts), max(counts)) == (4, 2)

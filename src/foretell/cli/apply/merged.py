@@ -60,9 +60,8 @@ async def apply_merged(options: MergedApplyOptions) -> int:
         tip = await retry_request(partial(client.history.get_tip, options.branch))
         repository = MergedRepository(root, await read_origin(root), paths, runner)
         make_signer = partial(RecordSigner, key.encode(), tip.repository, scope=scope)
-        cutoff = runner.clock.now() - timedelta(
-            days=agent_settings.get(TerraformSettings).approval_days
-        )
+        limits = agent_settings.get(TerraformSettings)
+        cutoff = runner.clock.now() - timedelta(days=limits.approval_days)
         finder = MergeFinder(
             client.history, repository, tip, make_signer, cutoff, log, options.deployment
         )
@@ -74,7 +73,10 @@ async def apply_merged(options: MergedApplyOptions) -> int:
         applier = StackApplier(
             repository, policies, control, options.lock_timeout, options.allows_provisioners
         )
-        reports = await ApplyRun(client, merges, applier.apply, log, control.stopping).execute()
+        run = ApplyRun(
+            client, merges, applier.apply, log, control.stopping, limits.apply_concurrency
+        )
+        reports = await run.execute()
     log("")
     for number, outcomes in reports.items():
         typer.echo(f"Pull request {number}: {summarize_outcomes(outcomes)}.")

@@ -71,6 +71,8 @@ class LoadedInventory:
     discovery_settings: Mapping[str, object] = field(default_factory=dict)
     has_discovery_key: bool = False
     compare: CompareSettings = COMPARE_ALL
+    environment_order: tuple[str, ...] = ()
+    """The names of the listed environments, as they're written. `inventory` has them sorted."""
 
     @property
     def discovery(self) -> DiscoveryModel:
@@ -183,6 +185,7 @@ def _parse_files(
         ),
         has_discovery_key=bool(parsed.discovery),
         compare=parsed.compare,
+        environment_order=tuple(model.name for *_, model in parsed.environments),
     )
     return loaded, parsed
 

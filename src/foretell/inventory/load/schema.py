@@ -300,6 +300,8 @@ class DiscoveryModel(StrictModel):
     """Globs for folders and values files that aren't targets."""
     shared_values: dict[Name, bool] = {}
     """By glob: whether other environments load a values file before their own."""
+    environments: list[Name] = []
+    """Globs for environments, in the order to apply them. Default: by stage, such as `dev`."""
     workspaces: dict[Name, list[Name]] = {}
     """By glob for its folder: the Terraform workspaces of a root module."""
     overrides: dict[Name, DeploymentOverrideModel] = {}
@@ -322,7 +324,7 @@ class InventoryModel(StrictModel):
     job_agents: list[AgentModel] = []
     """The agents that plan, with their settings."""
     environments: list[EnvironmentModel] = []
-    """Groups of resources, such as staging and production."""
+    """Groups of resources, such as staging and production, in the order to apply them."""
     resources: list[ResourceModel] = []
     """The places to deploy to, such as clusters."""
     deployments: list[DeploymentModel] = []

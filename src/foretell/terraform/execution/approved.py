@@ -143,6 +143,7 @@ class ApplyOutcome:
     differences: Sequence[str] = ()
     plan: ParsedPlan | None = None
     unapproved: UnapprovedPlan | None = None
+    completed: Sequence[str] = ()
 
 
 async def apply_approved(
@@ -179,7 +180,11 @@ async def apply_approved(
         runner = Runner(request, root, masker, control, plan_key=apply.plan_key, plan_folder=work)
         result = reviewer.check_result(await runner.execute())
         return ApplyOutcome(
-            result, reviewer.differences, reviewer.refused_plan, reviewer.unapproved
+            result,
+            reviewer.differences,
+            reviewer.refused_plan,
+            reviewer.unapproved,
+            runner.completed,
         )
 
 

@@ -41,6 +41,7 @@ from foretell.terraform.plan.plan import ParsedPlan
 
 _EMPTY_PLAN: Final = parse({"format_version": "1.2", "planned_values": {}, "resource_changes": []})
 _ADDRESS: Final = r'[\w-]+(?:\.[\w-]+|\[\d+\]|\["(?:[^"\\\n]|\\.)*"\])+'
+_COMPLETED: Final = re.compile(r"(.+): (Creation|Modifications|Destruction) complete after \w+")
 _PROGRESS: Final = re.compile(rf"{_ADDRESS}: (?:(?:Still )?\w+ing\.\.\.|\w+ complete after \w+)")
 """Matches the start of a progress line, such as `aws_instance.web: Creating...`.
 
@@ -181,6 +182,8 @@ class Runner:
         )
         self._plan_file = plan_folder / f"{request.operation}.tfplan"
         self._result = make_result(request.operation)
+        self.completed: list[str] = []
+        """What the run has done so far, such as `aws_instance.web (creation)`. It's masked."""
 
     async def execute(self) -> RunResult:
         """Run all steps and return the result, even if a step fails."""
@@ -329,4 +332,7 @@ class Runner:
     def _log_progress(self, line: bytes) -> None:
         """Log the start of a progress line. Other output may contain secrets."""
         if progress := _PROGRESS.match(line.decode(errors="replace")):
-            self._log(f"  {self._mask_address(progress[0])}")
+            text = self._mask_address(progress[0])
+            self._log(f"  {text}")
+            if done := _COMPLETED.fullmatch(text):
+                self.completed.append(f"{done[1]} ({done[2].lower()})")

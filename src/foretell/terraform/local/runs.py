@@ -102,7 +102,8 @@ class StackRunner:
         """Return the changes that the base has too. Only a deletion is worth a second plan."""
         side, isolated = context.current, self.tools.isolation.run
         with suppress(AgentError, InvalidRequest):  # the base may be what this change repairs
-            if side and await isolated(destroys_objects, run.document):
+            is_destructive = await isolated(destroys_objects, run.document)
+            if side and is_destructive:
                 config = (await prepare_side(context, side, self.tools, ("planKey", "env"))).config
                 old = await check_out_stack(context, side, config, self.tools)
                 # The base runs with the head's variables and programs.

@@ -16,6 +16,8 @@ class TerraformSettings(BaseModel):
     """The key for approvals, and the default for `planKey`: 32 bytes or more. Servers ignore it."""
     approval_days: PositiveInt = 7
     """For how many days `foretell apply` accepts a review or a reaction as an approval."""
+    apply_concurrency: PositiveInt = 4
+    """How many independent stacks `foretell apply` applies at once."""
     save_terraform: Path | None = None
     """In a CI job: only run Terraform, and save its plans in this folder."""
     load_terraform: Path | None = None

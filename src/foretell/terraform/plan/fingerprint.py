@@ -12,7 +12,7 @@ from foretell.secrets.sensitivity import (
     normalize_flags,
     truncate_sensitive_path,
 )
-from foretell.terraform.plan.approval import LINEAGE, Scope
+from foretell.terraform.plan.approval import LINEAGE, Scope, select_file_scope
 from foretell.terraform.plan.compare import VALUES_DIFFER, Difference, format_path
 from foretell.terraform.plan.hash import (
     find_changed_leaves,
@@ -55,11 +55,13 @@ class PlanDigests(msgspec.Struct, frozen=True, array_like=True):
     """An approval, short enough for a comment to keep hundreds. All digests are keyed.
 
     With `scope` and `changes`, it also covers what remains of the plan after an interrupted apply.
+    `content` is for everything but the stack's files. It's for messages, and approves nothing.
     """
 
     approval: bytes
     scope: bytes = b""
     changes: tuple[bytes, ...] = ()
+    content: bytes = b""
 
 
 def digest_plan(approval: str, fingerprint: Fingerprint | None) -> PlanDigests:
@@ -70,9 +72,11 @@ def digest_plan(approval: str, fingerprint: Fingerprint | None) -> PlanDigests:
 
     if fingerprint is None:
         return PlanDigests(shorten(approval, 12))
-    changes = (shorten((key, change.digest), 8) for key, change in fingerprint.changes.items())
+    changes = sorted(shorten((key, item.digest), 8) for key, item in fingerprint.changes.items())
     scope = shorten((fingerprint.scope, fingerprint.resources), 8)
-    return PlanDigests(shorten(approval, 12), scope, tuple(sorted(changes)))
+    setup = sorted(fingerprint.scope.items() - select_file_scope(fingerprint.scope).items())
+    content = shorten((setup, [change.hex() for change in changes]), 8)
+    return PlanDigests(shorten(approval, 12), scope, tuple(changes), content)
 
 
 def find_covering_plan(

@@ -108,10 +108,8 @@ def test_an_environment_gets_only_its_own_values() -> None:
         {"name": "TOKEN", "optional": True},
     ]
     selected = select(env, {"PROD_KEY": "s3cr3t", "TOKEN": ""})
-    assert (selected.variables, selected.secrets) == (
-        {"PROFILE": "live", "KEY": "s3cr3t"},
-        {"s3cr3t"},
-    )
+    assert selected.variables == {"PROFILE": "live", "KEY": "s3cr3t"}
+    assert selected.secrets == {"s3cr3t"}
 
 
 def test_a_missing_variable_is_named() -> None:
