@@ -1,6 +1,7 @@
 """Read the projects of an `atlantis.yaml` (Atlantis, "Repo Level atlantis.yaml Config")."""
 
 import re
+import shlex
 from collections import defaultdict
 from dataclasses import dataclass
 from typing import Any
@@ -15,7 +16,8 @@ from foretell.text.paths import join
 from foretell.text.yaml.reading import load_documents
 
 ATLANTIS_FILE = "atlantis.yaml"
-_OPTION = re.compile(r"""(?<![\w-])--?(var-file|backend-config|var)[= ]["']?+([^\s"']++)""")
+_OPTION = re.compile(r"(?s)--?(var-file|backend-config|var)=(.+)")
+_SPACE_AFTER_OPTION = re.compile(r"(?<![\w-])(--?(?:var-file|backend-config|var)) ++")
 _VARIABLE = re.compile(r"\$\{?(\w++)\}?")
 
 
@@ -51,12 +53,21 @@ def read_projects(revision: RevisionTree) -> dict[str, list[AtlantisProject]]:
             raise InvalidRequest(f"{ATLANTIS_FILE}: {error}") from None
         for project in config.projects or ():
             steps = get_field(config.workflows, project.workflow or "default", "plan", "steps")
-            command = _expand(" ".join(find_strings(steps)), project)
-            options = tuple(dict.fromkeys(_OPTION.findall(command)))
+            options = _find_options(_expand(" ".join(find_strings(steps)), project))
             projects[join(project.dir)].append(
                 AtlantisProject(project.name, project.workspace, options)
             )
     return projects
+
+
+def _find_options(command: str) -> tuple[tuple[str, str], ...]:
+    """Atlantis joins the arguments of a step, and a shell splits them."""
+    try:
+        words = shlex.split(_SPACE_AFTER_OPTION.sub(r"\1=", command))
+    except ValueError:
+        raise InvalidRequest(f"{ATLANTIS_FILE}: a workflow has an unclosed quote") from None
+    matches = filter(None, map(_OPTION.fullmatch, words))
+    return tuple(dict.fromkeys((match[1], match[2]) for match in matches))
 
 
 def _expand(command: str, project: _Project) -> str:

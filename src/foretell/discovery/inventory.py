@@ -34,7 +34,7 @@ _AGENT_CONFIGS: dict[Tool, dict[str, Any]] = {
         "varFiles": _FILES,
         **{
             key: f"{{{{ resource.config.{key} }}}}"
-            for key in ("workspace", "backendFiles", "backendConfig", "question")
+            for key in ("workspace", "vars", "backendFiles", "backendConfig", "question")
         },
     },
 }

@@ -32,11 +32,15 @@ _DECLARED = re.compile(r'(?m)^variable ++"?([\w-]++)')
 
 @dataclass(frozen=True, slots=True)
 class StackFile:
-    """A file that may be passed to a root module. Without a `name`, all environments get it."""
+    """A file that may be passed to a root module. Without a `name`, all environments get it.
+
+    A file such as `backend.tfvars` can be for the backend and set variables too.
+    """
 
     path: str
     name: str
     is_backend: bool
+    sets_variables: bool
 
 
 def find_stack_files(
@@ -59,8 +63,13 @@ def find_stack_files(
         words = re.split(r"[/._-]", _EXTENSION.sub("", relative))
         owners = [top] if top in modules else _select_owners(modules_below[top], words)
         for module in owners:
-            if module == top or is_backend or _sets_variable(files, path, module):
-                found[module].append(StackFile(path, _name_file(relative, module), is_backend))
+            is_own = module == top and not is_backend
+            is_used = is_own or (
+                path.endswith(VAR_FILE_SUFFIXES) and _sets_variable(files, path, module)
+            )
+            if is_used or is_backend:
+                name = _name_file(relative, module)
+                found[module].append(StackFile(path, name, is_backend, is_used))
     return found
 
 
@@ -102,4 +111,4 @@ def _name_file(relative: str, module: str) -> str:
         pairs = re.findall(r"([_-]?)([^_-]+)", part)
         kept = [pair for pair in pairs if not (_FILLER.fullmatch(pair[1]) or is_shared(pair[1]))]
         names.append("".join(map("".join, kept)).lstrip("_-"))
-    return "-".join(name for name in names if name and name not in own)
+    return "-".join(name for name in dict.fromkeys(names) if name and name not in own)

@@ -48,6 +48,7 @@ class StackVariant:
     var_files: tuple[str, ...] = ()
     backend_files: tuple[str, ...] = ()
     backend_values: tuple[tuple[str, str], ...] = ()
+    values: tuple[tuple[str, str], ...] = ()
     doubts: tuple[Doubt, ...] = ()
 
 
@@ -127,8 +128,8 @@ class RootModules:
         own = {join(folder, f"env/{project.workspace}.tfvars")}  # Atlantis always passes it
         var_files = [join(folder, name) for name in list_values("var-file")]
         var_files += own.intersection(self._files.revisions[revision].files).difference(var_files)
-        question = f"Which values does its workflow in {ATLANTIS_FILE} compute or set with -var?"
-        is_unclear = any(name == "var" or "$" in value for name, value in project.options)
+        question = f"Which values does its workflow in {ATLANTIS_FILE} compute?"
+        is_unclear = any("$" in value for _, value in project.options)
         name = project.workspace if project.workspace != DEFAULT_WORKSPACE else ""
         if not name and count > 1:
             name = project.name
@@ -138,7 +139,8 @@ class RootModules:
             tuple(var_files),
             tuple(join(folder, entry) for entry in backend if "=" not in entry),
             tuple(entry.partition("=")[::2] for entry in backend if "=" in entry),
-            (Doubt(question, ("varFiles", "backendConfig")),) if is_unclear else (),
+            tuple(entry.partition("=")[::2] for entry in list_values("var")),
+            (Doubt(question, ("varFiles", "vars", "backendConfig")),) if is_unclear else (),
         )
 
     def _select_files(self, folder: str, revision: int) -> list[StackFile]:
@@ -207,7 +209,14 @@ class RootModules:
         if not old.is_used:
             return variants
         names, from_files = old.names | new.names, {x.name for x in variants if x.name}
-        if from_files and names - {DEFAULT_WORKSPACE} <= from_files:
+        has_own_backends = bool(from_files) and all(x.backend_files for x in variants)
+        if has_own_backends and names == {DEFAULT_WORKSPACE}:  # the others are temporary copies
+            return variants
+        if (
+            from_files
+            and names - {DEFAULT_WORKSPACE} <= from_files
+            and (names or not has_own_backends)
+        ):
             return [replace(variant, workspace=variant.name) for variant in variants]
         known = f", besides {join_names(sorted(names))}" if names and not from_files else ""
         question = f"It uses `terraform.workspace`. Which workspaces does it have{known}?"
@@ -230,11 +239,12 @@ class RootModules:
                 start, _, end = pattern.partition("*")
                 paths = files.revisions[revision].files.intersection(files.find(pattern))
                 required |= {path.removeprefix(start).removesuffix(end) for path in paths}
-            named = {name for name in use.named if not _is_fallback(name)}
-            return _Workspaces(True, required or named, bool(required))
+            optional = {name for name in use.named if not _is_fallback(name)}
+            return _Workspaces(True, required or optional, bool(required))
         modules = self._list_called(folder, revision)
         is_used = any(find_workspace_use(self._read_code(module, revision)) for module in modules)
-        has_environments = any(file.name for file in self._stack_files.get(folder, ()))
+        named = [file for file in self._stack_files.get(folder, ()) if file.name]
+        has_environments = bool(named) and not any(file.is_backend for file in named)
         return _Workspaces(
             is_used or (has_environments and self._selects_workspaces(folder, revision))
         )
@@ -264,7 +274,9 @@ class RootModules:
         return {
             posixpath.basename(path): (tree.read(path) or b"").decode("utf-8-sig", "replace")
             for path in self._files.list_children(folder)
-            if path.endswith(CONFIGURATION_SUFFIXES) and path in tree.files
+            if path.endswith(CONFIGURATION_SUFFIXES)
+            or AUTO_VAR_FILE.search(posixpath.basename(path))
+            if path in tree.files
         }
 
 
@@ -277,6 +289,7 @@ def describe_variant(variant: StackVariant, folder: str) -> dict[str, Any]:
     return {
         "files": make_relative(variant.var_files),
         "workspace": variant.workspace,
+        "vars": dict(variant.values),
         "backendFiles": make_relative(variant.backend_files),
         "backendConfig": dict(variant.backend_values),
     }
@@ -292,7 +305,7 @@ def _make_variant(name: str, stack_files: Sequence[StackFile]) -> StackVariant:
     files.sort(key=lambda file: (len(file.name), file.path.count("/")))
     return StackVariant(
         name,
-        var_files=tuple(file.path for file in files if not file.is_backend),
+        var_files=tuple(file.path for file in files if file.sets_variables),
         backend_files=tuple(file.path for file in files if file.is_backend),
     )
 

@@ -232,7 +232,7 @@ class StackApplier:
                 masker.add_input_file(text)
         for name in stack.var_files:
             masker.add_input_file((stack.tree / name).read_text("utf-8", "replace"))
-        options = tuple(f"-var-file={name}" for name in config.var_files)
+        options = config.variable_options
         folder = safe_join(self.repository.root, stack.module)
         folder.mkdir(parents=True, exist_ok=True)  # for a state that Terraform can't save
         apply = ApprovedApply(

@@ -20,7 +20,7 @@ workflows:
     plan:
       steps:
         - init: {extra_args: ["-backend-config=key=$PROJECT_NAME"]}
-        - plan: {extra_args: [-var-file, "../settings/${PROJECT_NAME}.tfvars"]}
+        - plan: {extra_args: [-var-file, "../settings/${PROJECT_NAME}.tfvars", "-var 'a=b c'"]}
 """
 
 
@@ -37,7 +37,12 @@ def list_stacks(tmp_path: Path, *revisions: dict[str, str], **settings: object) 
     lines = []
     for config in (resource["config"] for resource in resources):
         workspace = f"@{config['workspace']}" if config["workspace"] else ""
-        inputs = *config["files"], *config["backendFiles"], *config["backendConfig"].values()
+        inputs = (
+            *config["files"],
+            *config["backendFiles"],
+            *config["backendConfig"].values(),
+            *config["vars"].values(),
+        )
         words = config["path"], workspace, *inputs, "?" * bool(config["question"])
         lines.append(" ".join(filter(None, words)))
     return sorted(lines)
@@ -101,6 +106,7 @@ def test_workspaces_in_the_code(tmp_path: Path, code: str, expected: list[str]) 
             ["db ../vars/db/prod.tfvars ../vars/backend.tfvars", "dns ../vars/backend.tfvars"],
         ),
         (["envs/prod/main.tf", "envs/prod/prod.tfvars"], ["db", "envs/prod prod.tfvars"]),
+        (["db/backends/eu.tfvars"], ["db backends/eu.tfvars backends/eu.tfvars"]),
         (["dns/main.tf.json"], ["db", "dns"]),
     ],
 )
@@ -109,6 +115,7 @@ def test_conventions_for_files(tmp_path: Path, names: list[str], expected: list[
         ".tf": BACKEND,
         ".tofu": BACKEND,
         ".tf.json": '{"terraform": {"backend": {"s3": {}}}}',
+        "backend.tfvars": 'bucket = "states"',
         "Makefile": "terraform workspace select $(ENV)",
     }
     files = {
@@ -116,6 +123,21 @@ def test_conventions_for_files(tmp_path: Path, names: list[str], expected: list[
         for name in ("db/main.tf", *names)
     }
     assert list_stacks(tmp_path, files) == expected
+
+
+@pytest.mark.parametrize(("test", "mark"), [(' == "default"', ""), ("", " ?")])
+def test_an_environment_with_a_backend_file_is_no_workspace(
+    tmp_path: Path, test: str, mark: str
+) -> None:
+    code = f"locals {{ a = terraform.workspace{test} }}"
+    files = {"db/main.tf": BACKEND + code, "db/prod.s3.tfbackend": ""}
+    assert list_stacks(tmp_path, files) == [f"db prod.s3.tfbackend{mark}"]
+
+
+def test_a_variables_file_can_name_the_workspaces(tmp_path: Path) -> None:
+    code = "locals {\n env = lower(terraform.workspace)\n a = var.size[local.env]\n}"
+    files = {"db/main.tf": BACKEND + code, "db/terraform.tfvars.json": '{"size": {"qa": 1}}'}
+    assert list_stacks(tmp_path, files) == ["db @qa"]
 
 
 def test_the_inventory_answers_which_workspaces_there_are(tmp_path: Path) -> None:
@@ -132,8 +154,8 @@ def test_a_change_of_the_code_removes_no_workspace(tmp_path: Path) -> None:
 def test_the_projects_of_the_bases_atlantis_file_count(tmp_path: Path) -> None:
     base = {"db/main.tf": "", "atlantis.yaml": ATLANTIS}
     assert list_stacks(tmp_path, base, base | {"atlantis.yaml": "projects: [{dir: db}]"}) == [
-        "db @america ../settings/us.tfvars us",
-        "db @default ../settings/eu.tfvars eu",
+        "db @america ../settings/us.tfvars us b c",
+        "db @default ../settings/eu.tfvars eu b c",
     ]
 
 

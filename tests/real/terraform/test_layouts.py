@@ -85,6 +85,14 @@ def test_an_input_that_git_ignores_makes_a_stack_unknown(
     assert f"would read live/db/{name.partition('/')[0]}, which" in get_message(targets, "shop/db")
 
 
+def test_the_values_of_an_atlantis_workflow_are_passed(shop: StackRepository, plan: Plan) -> None:
+    workflow = "{default: {plan: {steps: [{plan: {extra_args: [-var, replicas=2]}}]}}}"
+    shop.write("atlantis.yaml", f"projects: [{{dir: live/db}}]\nworkflows: {workflow}")
+    shop.commit()
+    write_database(shop, "", "var.replicas")
+    assert summarize(plan()) == {"shop/db": "add add"}
+
+
 def test_a_deleted_block_takes_its_guard_along(
     repository: StackRepository, program: Path, plan: Plan
 ) -> None:

@@ -38,7 +38,7 @@ _MAX_MODULE_CALLS: Final = 2000
 class StackInputs:
     """What selects one stack of the root module `module`. Paths start at the repository's top.
 
-    `variables` has the values of `TF_VAR_…`, without that prefix.
+    `variables` has the values of `TF_VAR_…`, without that prefix. `arguments` are those of `-var`.
     """
 
     module: str
@@ -46,6 +46,7 @@ class StackInputs:
     workspace: str = DEFAULT_WORKSPACE
     backend_config: Mapping[str, Any] = field(default_factory=dict, repr=False)
     variables: Mapping[str, str] = field(default_factory=dict, repr=False)
+    arguments: Mapping[str, str] = field(default_factory=dict, repr=False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -208,18 +209,14 @@ class _StackReader:
     def read_variables(self, root: ParsedModule) -> dict[str, Any]:
         """Return the root module's inputs (Terraform, "Variable Definition Precedence")."""
         module, declared = self.inputs.module, root.select("variable")
-        # Terraform parses the value if the variable has a complex type.
-        values: dict[str, Any] = {
-            name: UNKNOWN if value.lstrip()[:1] in ("[", "{") else value
-            for name, value in self.inputs.variables.items()
-        }
+        values = _read_texts(self.inputs.variables)
         names = sorted(filter(AUTO_VAR_FILE.search, self.read_folder(module)))
         names.sort(key=lambda name: ".auto." in name)
         for path in (*(posixpath.join(module, name) for name in names), *self.inputs.var_files):
             folder, name = posixpath.split(path)
             file = read_values(name, self.read_folder(folder).get(name, "!"))
             values |= dict.fromkeys(declared, UNKNOWN) if file is None else file
-        return values
+        return values | _read_texts(self.inputs.arguments)
 
     def make_scope(self, folder: str, arguments: Mapping[str, Any]) -> Evaluator:
         module, root = self.load(folder), f"{TREE}/{self.inputs.module}".rstrip("/")
@@ -272,6 +269,11 @@ class _StackReader:
             for instance, exists in _list_instances(block, scope):
                 child_scope = self.make_scope(child, _evaluate_body(block, instance))
                 yield from self.find_reads(child, child_scope, is_certain=is_certain and exists)
+
+
+def _read_texts(texts: Mapping[str, str]) -> dict[str, Any]:
+    """Terraform parses a text if its variable has a complex type."""
+    return {key: UNKNOWN if x.lstrip()[:1] in ("[", "{") else x for key, x in texts.items()}
 
 
 def _read_variable(block: HclBlock, argument: Any) -> Any:

@@ -3,13 +3,19 @@
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import Final
+from typing import Any, Final
 
-from foretell.terraform.graph.configuration import ParsedModule, parse_module
+from foretell.terraform.graph.configuration import (
+    AUTO_VAR_FILE,
+    ParsedModule,
+    parse_module,
+    read_values,
+)
 from foretell.terraform.graph.expressions import Evaluator
 from foretell.terraform.graph.syntax import get_text, list_attributes
 
 _WORKSPACE: Final = r"\b(?:terraform|tofu)\.workspace\b"
+_ALIAS: Final = re.compile(rf'(?:lower\(|replace\(|"\$\{{)*+{_WORKSPACE}(?:, *+"[_-]"|[)}}"])*+')
 _COMMENT_LINE: Final = re.compile(r"(?m)^[ \t]*+(?:#|//)(?!.*\$\{).*")
 _NAME: Final = r'"([\w.-]++)"'
 
@@ -39,31 +45,34 @@ def find_workspace_use(files: Mapping[str, str]) -> WorkspaceUse | None:
     aliases = (
         rf"|\blocal\.{re.escape(name)}(?![\w-])"
         for name, node in module.local_expressions.items()
-        if re.fullmatch(_WORKSPACE, get_text(node).strip('"${}'))
+        if _ALIAS.fullmatch(get_text(node))
     )
     workspace = f"(?:{_WORKSPACE}{''.join(aliases)})"
     named = {
         *re.findall(rf"{workspace} *+[=!]= *+{_NAME}", code),
         *re.findall(rf"{_NAME} *+[=!]= *+{workspace}", code),
     }
-    required = set[str]()
+    required, values = set[str](), dict[str, Any]()
+    for name in sorted(filter(AUTO_VAR_FILE.search, files)):
+        values |= read_values(name, files[name]) or {}
     lookups = re.findall(rf"(\w++\()?\b(local|var)\.([\w-]++)(\[|, *+){workspace}", code)
     for function, kind, name, separator in lookups:
         if separator == "[" and function != "try(":
-            required |= _list_keys(module, kind, name)
+            required |= _list_keys(module, values, kind, name)
         elif function in ("try(", "lookup(", "contains("):
-            named |= _list_keys(module, kind, name)
+            named |= _list_keys(module, values, kind, name)
     folder = r"(?:\$\{path\.\w++\}/)?"
     paths = re.findall(rf'\bfile\("{folder}([^"$]*+)\$\{{{workspace}\}}([^"$]*+)"', code)
     return WorkspaceUse(frozenset(named), frozenset(required), frozenset(map("*".join, paths)))
 
 
-def _list_keys(module: ParsedModule, kind: str, name: str) -> set[str]:
-    """Return the keys of a local map or a variable's default, or the elements of such a list."""
+def _list_keys(module: ParsedModule, values: Mapping[str, Any], kind: str, name: str) -> set[str]:
+    """Return the keys of a local map or of a variable, or the elements of such a list."""
     node = module.local_expressions.get(name)
     if kind == "var":
         variable = module.select("variable").get(name)
         node = variable.attributes.get("default") if variable else None
     value = Evaluator(local_expressions=module.local_expressions).evaluate(node)
+    value = values.get(name, value) if kind == "var" else value
     keys = value if isinstance(value, dict | list) else ()
     return {key for key in keys if isinstance(key, str) and re.fullmatch(_NAME, f'"{key}"')}

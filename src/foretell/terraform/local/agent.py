@@ -82,7 +82,7 @@ class TerraformAgent(Agent):
     config_reader = CONFIG
     code_keys = frozenset(
         {"repository.path", "workspace", "varFiles", "dependsOn", "question"}
-        | {"backendConfig", "backendConfig.*", "backendFiles"}
+        | {"backendConfig", "backendConfig.*", "backendFiles", "vars", "vars.*"}
     )
 
     def __init__(self, tools: AgentTools) -> None:

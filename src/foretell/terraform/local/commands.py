@@ -201,10 +201,10 @@ class PlanCommands:
             raise self._explain(failure) from failure
 
     async def plan(
-        self, var_files: Sequence[str], installation: StackSetup, *, destroy: bool = False
+        self, variables: Sequence[str], installation: StackSetup, *, destroy: bool = False
     ) -> StackRun:
         """Run `plan` and `show`. A failed plan is an error even if it wrote a plan file."""
-        options = [f"-var-file={name}" for name in var_files] + (["-destroy"] if destroy else [])
+        options = [*variables, "-destroy"] if destroy else variables
         file = self.folder.plan_file
         try:
             exit_code = await self._terraform.plan(file, *options)

@@ -102,6 +102,8 @@ class TerraformConfig(BaseModel):
     """The Terraform workspace."""
     var_files: list[OneLine] = []
     """Variable files, relative to `repository.path`."""
+    vars: dict[Argument, OneLine] = {}
+    """Values for `-var`, which aren't secrets."""
     depends_on: list[OneLine] = []
     """The folders of upstream stacks that Foretell can't find, relative to `repository.path`."""
     question: str = ""
@@ -112,6 +114,12 @@ class TerraformConfig(BaseModel):
     """A secret reference to the key for approvals, at least 32 bytes."""
     timeout: Duration = PLAN_TIMEOUT
     """The time limit for `init`, `plan` and `show` together. Default: `20m`."""
+
+    @property
+    def variable_options(self) -> tuple[str, ...]:
+        """The options of `plan` for `varFiles` and `vars`."""
+        files = (f"-var-file={name}" for name in self.var_files)
+        return *files, *(f"-var={name}={value}" for name, value in self.vars.items())
 
     def list_variables(self, environment: str) -> list[VariableConfig]:
         """Return the entries of `env` that count in an environment."""
@@ -133,6 +141,7 @@ CONFIG: Final = ConfigReader(
         "env",
         "repository",
         "varFiles",
+        "vars",
         "workspace",
     ),
     connection_keys=("backendConfig", "repository", "workspace"),

@@ -140,7 +140,9 @@ class StackRunner:
                 await terraform.select_workspace(config.workspace)
             if upstreams:
                 await self.tools.isolation.run(write_planned_states, folder, upstreams)
-            run = await terraform.plan(config.var_files, installation, destroy=not context.proposed)
+            run = await terraform.plan(
+                config.variable_options, installation, destroy=not context.proposed
+            )
             run = replace(run, notes=tuple(_check_version(stack, run.document, environment.cli)))
             if unit:
                 await self.tools.isolation.run(unit.check_paths, run.document)

@@ -273,6 +273,7 @@ async def _read_side(
             for name, value in (variables | prepared.variables).items()
             if name.startswith(_VARIABLE_PREFIX)
         },
+        config.vars,
     )
     return stack, inputs, config
 
