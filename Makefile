@@ -12,7 +12,7 @@ DIST := dist
 IMAGE ?= foretell
 BUILDER ?= $(firstword $(shell command -v docker || command -v podman) buildah)
 .DEFAULT_GOAL := help
-.PHONY: help setup demo test test-python test-e2e check format lint types imports docs docs-site reference real-programs test-real bench chaos fuzz version dist image lock pin-programs clean
+.PHONY: help setup demo test test-python test-e2e check format lint types imports docs docs-site reference real-programs test-real test-aws bench chaos fuzz version dist image lock pin-programs clean
 
 help: ## list the commands
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  make %-14s %s\n", $$1, $$2}'
@@ -84,6 +84,11 @@ real-programs: setup ## download or build the programs for test-real
 
 test-real: setup ## test against real programs, such as Helm and Argo CD
 	$(BIN)/pytest -q -n 3 tests/real
+
+test-aws: setup ## take a pull request through Gitea to moto, with the real AWS provider
+	$(UV) venv --quiet --allow-existing --python $(PYTHON) .venv/moto
+	$(UV) pip install --quiet --python .venv/moto/bin/python 'moto[server]==5.2.7'
+	$(BIN)/pytest -q tests/aws/scenario.py
 
 bench: setup ## run the benchmarks and print ratios
 	$(BIN)/python -m bench
