@@ -13,7 +13,12 @@ from foretell.terraform.plan.plan_text import format_address
 from foretell.terraform.plan.programs import find_providers, remove_instance_keys
 from foretell.terraform.plan.redaction import MaskingRules
 from foretell.terraform.plan.renames import find_renames, group_renames
-from foretell.terraform.plan.resource_types import NAME_SCOPES, PROTECTIONS, get_resource_type
+from foretell.terraform.plan.resource_types import (
+    DATA_TYPES,
+    NAME_SCOPES,
+    PROTECTIONS,
+    UNIQUE_NAMES,
+)
 from foretell.text.wording import join_names
 
 _WITH_FINAL_SNAPSHOT: Final = ("aws_db_instance", "aws_rds_cluster")
@@ -64,16 +69,15 @@ def _describe(change: Change) -> str:
 
 def _find_replacements_that_collide(destroyed: Sequence[Change]) -> Iterator[Finding]:
     for change in (item for item in destroyed if item.actions == ("create", "delete")):
-        known = get_resource_type(change.type)
-        name = known.name or "name"
+        is_known, name = change.type in UNIQUE_NAMES, UNIQUE_NAMES.get(change.type, "name")
         old, new = (_get_values(side).get(name) for side in (change.before, change.after))
         changes_scope = any(path[0] in NAME_SCOPES for path in change.replace_paths if path)
-        if new and new == old and not changes_scope and (known.name or not known.is_routine):
+        if new and new == old and not changes_scope and (is_known or not change.is_routine):
             message = (
                 f"{_describe(change)} with `create_before_destroy`, but keeps its `{name}`, which "
-                f"{'must' if known.name else 'may have to'} be unique"
+                f"{'must' if is_known else 'may have to'} be unique"
             )
-            severity = Severity.FAILS if known.name else Severity.NOTE
+            severity = Severity.FAILS if is_known else Severity.NOTE
             yield Finding(severity, Check.NAME_COLLISION, change.address, name, message)
 
 
@@ -82,14 +86,14 @@ def _find_duplicates(changes: Sequence[Change], plan: ParsedPlan) -> Iterator[Fi
     providers, groups = find_providers(plan), defaultdict[str, list[Change]](list)
     for change in changes:
         values, unknown = _get_values(change.after), _get_values(change.after_unknown)
-        name = values.get(get_resource_type(change.type).name)
+        name = values.get(UNIQUE_NAMES.get(change.type, ""))
         provider = providers.get(remove_instance_keys(change.address))
         if name and provider and not any(unknown.get(key) for key in NAME_SCOPES):
             scopes = [values.get(key) for key in NAME_SCOPES]
             groups[repr((provider, change.type, name, scopes))].append(change)
     for group in groups.values():
         first, *others = sorted(group, key=lambda change: "create" in change.actions)
-        name = get_resource_type(first.type).name
+        name = UNIQUE_NAMES[first.type]
         for change in (other for other in others if "create" in other.actions):
             message = f"`{change.address}` gets the same `{name}` as `{first.address}`"
             yield Finding(Severity.FAILS, Check.NAME_COLLISION, change.address, name, message)
@@ -111,14 +115,12 @@ def _find_protected(destroyed: Sequence[Change]) -> Iterator[Finding]:
 
 def _describe_renames(renames: list[Change]) -> Iterator[Finding]:
     for old, new, group in group_renames(renames):
-        types = [get_resource_type(item.type) for item in group]
-        loss = ", without its data" if any(item.has_data for item in types) else ""
+        loss = ", without its data" if any(item.type in DATA_TYPES for item in group) else ""
         message = (
             f"`{old}` is destroyed and created again as `{new}`{loss}. To rename it, add this to "
             f"the root module\n```\nmoved {{\n  from = {old}\n  to   = {new}\n}}\n```"
         )
-        severity = Severity.NOTE if all(item.is_routine for item in types) else Severity.BREAKS
-        yield Finding(severity, Check.MISSING_MOVED, old, "", message)
+        yield Finding(Severity.BREAKS, Check.MISSING_MOVED, old, "", message)
 
 
 def _find_unguarded(changes: Sequence[Change], unguarded: Collection[str]) -> Iterator[Finding]:
@@ -133,7 +135,7 @@ def _find_unguarded(changes: Sequence[Change], unguarded: Collection[str]) -> It
 
 def _find_lost_data(destroyed: Sequence[Change]) -> Iterator[Finding]:
     for change in destroyed:
-        if get_resource_type(change.type).has_data and not change.deposed:
+        if change.type in DATA_TYPES and not change.deposed:
             message = f"{_describe(change)}, which deletes its data"
             yield Finding(Severity.BREAKS, Check.LOST_DATA, change.address, "", message)
 

@@ -8,6 +8,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Final
 
+from foretell.terraform.plan.resource_types import ROUTINE_TYPES
+
 Json = Any
 
 NO_OP: Final = ("no-op",)
@@ -72,6 +74,11 @@ class Change:
     def is_destructive(self) -> bool:
         """Return whether the change destroys infrastructure. Deleting a data source doesn't."""
         return self.mode != "data" and "delete" in self.actions
+
+    @property
+    def is_routine(self) -> bool:
+        """Return whether it's a replacement that only publishes a new version of the object."""
+        return self.is_replace and self.type in ROUTINE_TYPES
 
     @property
     def has_effect(self) -> bool:

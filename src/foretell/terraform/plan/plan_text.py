@@ -20,7 +20,6 @@ from foretell.terraform.plan.attributes import (
     list_changed_paths,
 )
 from foretell.terraform.plan.plan import Change, ParsedPlan
-from foretell.terraform.plan.resource_types import get_resource_type
 from foretell.terraform.plan.value_changes import FORMATTING_NOTE, make_comment_line
 from foretell.terraform.plan.values import (
     Line,
@@ -148,8 +147,9 @@ def determine_resource_impact(change: Change) -> Impact:
         return Impact.NONE
     if is_metadata_only(change, list_changed_paths(change)):
         return Impact.METADATA
-    is_routine = change.is_replace and get_resource_type(change.type).is_routine
-    action = Action.DELETE if "delete" in change.actions and not is_routine else Action.MODIFY
+    action = (
+        Action.DELETE if "delete" in change.actions and not change.is_routine else Action.MODIFY
+    )
     return determine_impact(ResourceChange(change.type, change.name, action))
 
 

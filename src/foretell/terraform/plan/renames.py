@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from foretell.terraform.plan.plan import Change
 from foretell.terraform.plan.plan_text import group_moves
-from foretell.terraform.plan.resource_types import NAME_SCOPES, get_resource_type
+from foretell.terraform.plan.resource_types import NAME_SCOPES, UNIQUE_NAMES
 from foretell.terraform.plan.value_changes import is_reformatted
 
 _MAX_COMPARISONS: Final = 10_000
@@ -59,7 +59,7 @@ def _pair(deleted: list[Change], created: list[Change]) -> Iterator[tuple[Change
 def _is_same_object(old: Change, new: Change) -> bool:
     if not (isinstance(old.before, dict) and isinstance(new.after, dict)):
         return False
-    name = get_resource_type(old.type).name
+    name = UNIQUE_NAMES.get(old.type, "")
     if new.after.get(name):
         return _matches(old.before, {key: new.after.get(key) for key in (name, *NAME_SCOPES)})
     return _matches(old.before, new.after)

@@ -1,94 +1,47 @@
 """What a plan doesn't say about the common resource types of AWS, Google Cloud and Azure."""
 
 from collections.abc import Mapping
-from typing import Final, NamedTuple
+from typing import Final
 
-
-class ResourceType(NamedTuple):
-    """`name` is the attribute for which the API refuses a duplicate.
-
-    A type `is_routine` if replacing an object is the normal way to publish a new version of it.
-    """
-
-    name: str = ""
-    has_data: bool = False
-    is_routine: bool = False
-
-
-_NAMED: Final = ResourceType("name")
-_NAMED_DATA: Final = ResourceType("name", has_data=True)
-_DATA: Final = ResourceType(has_data=True)
-_ROUTINE: Final = ResourceType(is_routine=True)
-_TYPES: Final[Mapping[str, ResourceType]] = {
-    "aws_api_gateway_deployment": _ROUTINE,
-    "aws_autoscaling_group": _NAMED,
-    "aws_batch_job_definition": _ROUTINE,
-    "aws_cloudwatch_log_group": _NAMED_DATA,
-    "aws_cognito_user_pool": _DATA,
-    "aws_db_instance": ResourceType("identifier", has_data=True),
-    "aws_db_parameter_group": _NAMED,
-    "aws_db_subnet_group": _NAMED,
-    "aws_docdb_cluster": ResourceType("cluster_identifier", has_data=True),
-    "aws_dynamodb_table": _NAMED_DATA,
-    "aws_ebs_volume": _DATA,
-    "aws_ecr_repository": _NAMED_DATA,
-    "aws_ecs_task_definition": _ROUTINE,
-    "aws_efs_file_system": _DATA,
-    "aws_eks_cluster": _NAMED,
-    "aws_elasticache_replication_group": ResourceType("replication_group_id", has_data=True),
-    "aws_iam_instance_profile": _NAMED,
-    "aws_iam_policy": _NAMED,
-    "aws_iam_role": _NAMED,
-    "aws_iam_user": _NAMED,
-    "aws_kms_key": _DATA,
-    "aws_lambda_function": ResourceType("function_name"),
-    "aws_lambda_layer_version": _ROUTINE,
-    "aws_launch_configuration": ResourceType("name", is_routine=True),
-    "aws_launch_template": _NAMED,
-    "aws_lb": _NAMED,
-    "aws_lb_target_group": _NAMED,
-    "aws_opensearch_domain": ResourceType("domain_name", has_data=True),
-    "aws_rds_cluster": ResourceType("cluster_identifier", has_data=True),
-    "aws_redshift_cluster": ResourceType("cluster_identifier", has_data=True),
-    "aws_s3_bucket": ResourceType("bucket", has_data=True),
-    "aws_secretsmanager_secret": _NAMED_DATA,
-    "aws_security_group": _NAMED,
-    "aws_sqs_queue": _DATA,
-    "azurerm_cosmosdb_account": _NAMED_DATA,
-    "azurerm_key_vault": _NAMED_DATA,
-    "azurerm_kubernetes_cluster": _NAMED,
-    "azurerm_managed_disk": _NAMED_DATA,
-    "azurerm_mssql_database": _NAMED_DATA,
-    "azurerm_mysql_flexible_server": _NAMED_DATA,
-    "azurerm_network_security_group": _NAMED,
-    "azurerm_postgresql_flexible_server": _NAMED_DATA,
-    "azurerm_resource_group": _NAMED,
-    "azurerm_storage_account": _NAMED_DATA,
-    "azurerm_storage_container": _DATA,
-    "google_bigquery_dataset": ResourceType("dataset_id", has_data=True),
-    "google_bigquery_table": _DATA,
-    "google_compute_disk": _NAMED_DATA,
-    "google_compute_firewall": _NAMED,
-    "google_compute_instance": _NAMED,
-    "google_compute_instance_template": ResourceType("name", is_routine=True),
-    "google_container_cluster": _NAMED,
-    "google_container_node_pool": _NAMED,
-    "google_filestore_instance": _NAMED_DATA,
-    "google_redis_instance": _NAMED_DATA,
-    "google_service_account": ResourceType("account_id"),
-    "google_spanner_database": _NAMED_DATA,
-    "google_sql_database": _NAMED_DATA,
-    "google_sql_database_instance": _NAMED_DATA,
-    "google_storage_bucket": _NAMED_DATA,
-    "local_file": _ROUTINE,
-    "null_resource": _ROUTINE,
-    "time_sleep": _ROUTINE,
+_TYPES_BY_NAME: Final = {
+    "name": """
+        aws_autoscaling_group aws_cloudwatch_log_group aws_db_parameter_group aws_db_subnet_group
+        aws_dynamodb_table aws_ecr_repository aws_eks_cluster aws_iam_instance_profile
+        aws_iam_policy aws_iam_role aws_iam_user aws_launch_configuration aws_launch_template aws_lb
+        aws_lb_target_group aws_secretsmanager_secret aws_security_group
+        azurerm_cosmosdb_account azurerm_key_vault azurerm_kubernetes_cluster azurerm_managed_disk
+        azurerm_network_security_group azurerm_resource_group azurerm_storage_account
+        google_compute_disk google_compute_firewall google_compute_instance
+        google_compute_instance_template google_container_cluster google_container_node_pool
+        google_sql_database_instance google_storage_bucket""",
+    "account_id": "google_service_account",
+    "bucket": "aws_s3_bucket",
+    "cluster_identifier": "aws_docdb_cluster aws_rds_cluster aws_redshift_cluster",
+    "function_name": "aws_lambda_function",
+    "identifier": "aws_db_instance",
 }
-NAME_SCOPES: Final = (
-    *("region", "vpc_id", "project", "location", "zone", "cluster", "instance"),
-    *("resource_group_name", "server_id"),
-)
+UNIQUE_NAMES: Final = {kind: name for name, text in _TYPES_BY_NAME.items() for kind in text.split()}
+"""By type: the attribute for which the API refuses a duplicate."""
+_SCOPES: Final = "region vpc_id project location zone cluster resource_group_name"
+NAME_SCOPES: Final = frozenset(_SCOPES.split())
 """A name has to be unique only among the objects that agree in these attributes."""
+_WITH_DATA: Final = """
+    aws_cloudwatch_log_group aws_cognito_user_pool aws_db_instance aws_docdb_cluster
+    aws_dynamodb_table aws_ebs_volume aws_ecr_repository aws_efs_file_system
+    aws_elasticache_replication_group aws_kms_key aws_opensearch_domain aws_rds_cluster
+    aws_redshift_cluster aws_s3_bucket aws_secretsmanager_secret aws_sqs_queue
+    azurerm_cosmosdb_account azurerm_key_vault azurerm_managed_disk azurerm_mssql_database
+    azurerm_mysql_flexible_server azurerm_postgresql_flexible_server azurerm_storage_account
+    google_bigquery_dataset google_bigquery_table google_compute_disk google_filestore_instance
+    google_redis_instance google_spanner_database google_sql_database google_sql_database_instance
+    google_storage_bucket"""
+DATA_TYPES: Final = frozenset(_WITH_DATA.split())
+_ROUTINE: Final = """
+    aws_api_gateway_deployment aws_batch_job_definition aws_ecs_task_definition
+    aws_lambda_layer_version aws_launch_configuration google_compute_instance_template
+    local_file null_resource time_sleep"""
+ROUTINE_TYPES: Final = frozenset(_ROUTINE.split())
+"""Replacing such an object is the normal way to publish a new version of it."""
 PROTECTIONS: Final[Mapping[str, object]] = {
     "deletion_protection": True,
     "deletion_protection_enabled": True,
@@ -96,8 +49,3 @@ PROTECTIONS: Final[Mapping[str, object]] = {
     "deletion_policy": "PREVENT",
 }
 """With one of these values in the state, the provider or the API refuses to delete an object."""
-
-
-def get_resource_type(name: str) -> ResourceType:
-    """Return what is known about a type, which may be nothing."""
-    return _TYPES.get(name, ResourceType())

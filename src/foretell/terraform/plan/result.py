@@ -38,7 +38,6 @@ from foretell.terraform.plan.redaction import (
     redact_and_list_secrets,
     redact_references,
 )
-from foretell.terraform.plan.resource_types import get_resource_type
 from foretell.terraform.plan.sides import format_sides, list_field_changes
 from foretell.terraform.plan.values import ABSENT, escape_text
 from foretell.terraform.plan.verdict import (
@@ -218,7 +217,7 @@ def make_resource_change(
         deletions=diff.deletions,
         notes=notes,
         fields=fields,
-        is_regenerated=change.is_replace and get_resource_type(change.type).is_routine,
+        is_regenerated=change.is_routine,
         is_forgotten="forget" in change.actions,
         result_kind=PLAN_KIND,
     )

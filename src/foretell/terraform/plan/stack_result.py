@@ -18,7 +18,6 @@ from foretell.terraform.plan.programs import (
     remove_instance_keys,
 )
 from foretell.terraform.plan.redaction import MaskingRules
-from foretell.terraform.plan.resource_types import get_resource_type
 from foretell.terraform.plan.result import PlanResult
 from foretell.text.diff.unified import diff_texts
 from foretell.text.exact_json import dump_canonical
@@ -121,8 +120,7 @@ def add_stack_facts(
 def destroys_objects(document: bytes) -> bool:
     """Return whether a plan deletes or replaces an object, other than as a routine."""
     return b'"delete"' in document and any(
-        change.is_destructive and not get_resource_type(change.type).is_routine
-        for change in parse(document).changes
+        change.is_destructive and not change.is_routine for change in parse(document).changes
     )
 
 
