@@ -279,11 +279,9 @@ def format_plan(
             console = make_console()
             use_colors = console.color_system is not None and not console.no_color
             format_line = _color_line if use_colors else Line.format_plain
-            lines = (f"{line}\n{line.block}".rstrip() for line in describe_findings(findings))
-            text = "\n\n".join(
-                filter(None, ("\n".join(lines), format_plan_text(plan, verdict, format_line)))
-            )
-            return f"{text}\nVerdict: {verdict.category}\n"
+            head = "".join(f"{x}\n{x.block}".rstrip() + "\n\n" for x in describe_findings(findings))
+            text = format_plan_text(plan, verdict, format_line)
+            return f"{head}{text}\nVerdict: {verdict.category}\n"
         case ShowOutput.MARKDOWN:
             return format_markdown(plan, verdict, findings)
         case ShowOutput.HTML:

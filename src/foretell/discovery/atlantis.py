@@ -42,40 +42,41 @@ class AtlantisProject:
     options: tuple[tuple[str, str], ...]
 
 
-def read_projects(revision: RevisionTree) -> dict[str, list[AtlantisProject]]:
-    """Return the projects by folder. Raises InvalidRequest if the file is invalid."""
+def read_projects(revision: RevisionTree) -> tuple[dict[str, list[AtlantisProject]], str]:
+    """Return the projects by folder, or else why the file is invalid."""
     content = revision.read(ATLANTIS_FILE) or revision.read("atlantis.yml") or b""
     projects = defaultdict(list)
-    for document in load_documents(content, source=ATLANTIS_FILE):
-        try:
+    try:
+        for document in load_documents(content, source=ATLANTIS_FILE):
             config = msgspec.convert(document.value, _Config)
-        except msgspec.ValidationError as error:
-            raise InvalidRequest(f"{ATLANTIS_FILE}: {error}") from None
-        for project in config.projects or ():
-            steps = get_field(config.workflows, project.workflow or "default", "plan", "steps")
-            options = _find_options(_expand(" ".join(find_strings(steps)), project))
-            projects[join(project.dir)].append(
-                AtlantisProject(project.name, project.workspace, options)
-            )
-    return projects
+            for item in config.projects or ():
+                steps = get_field(config.workflows, item.workflow or "default", "plan", "steps")
+                options = _find_options(_expand(" ".join(find_strings(steps)), item))
+                name = _name_project(item, config.projects or [])
+                projects[join(item.dir)].append(AtlantisProject(name, item.workspace, options))
+    except InvalidRequest as error:
+        return {}, error.message
+    except (msgspec.ValidationError, ValueError) as error:  # the latter for an unclosed quote
+        return {}, f"{ATLANTIS_FILE}: {error}"
+    return projects, ""
+
+
+def _name_project(project: _Project, projects: list[_Project]) -> str:
+    """Return what tells a project from the others in its folder: usually its workspace."""
+    twins = [x for x in projects if (x.dir, x.workspace) == (project.dir, project.workspace)]
+    if len(twins) > 1:
+        return project.name or str(twins.index(project))
+    return "" if project.workspace == DEFAULT_WORKSPACE else project.workspace
 
 
 def _find_options(command: str) -> tuple[tuple[str, str], ...]:
     """Atlantis joins the arguments of a step, and a shell splits them."""
-    try:
-        words = shlex.split(_SPACE_AFTER_OPTION.sub(r"\1=", command))
-    except ValueError:
-        raise InvalidRequest(f"{ATLANTIS_FILE}: a workflow has an unclosed quote") from None
+    words = shlex.split(_SPACE_AFTER_OPTION.sub(r"\1=", command))
     matches = filter(None, map(_OPTION.fullmatch, words))
     return tuple(dict.fromkeys((match[1], match[2]) for match in matches))
 
 
 def _expand(command: str, project: _Project) -> str:
     """Replace the variables that Atlantis sets for a project. Others stay as they are."""
-    values = {
-        "WORKSPACE": project.workspace,
-        "PROJECT_NAME": project.name,
-        "REPO_REL_DIR": join(project.dir) or ".",
-        "DIR": ".",
-    }
+    values = {"WORKSPACE": project.workspace, "PROJECT_NAME": project.name, "DIR": "."}
     return _VARIABLE.sub(lambda match: values.get(match[1], match[0]), command)

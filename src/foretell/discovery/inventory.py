@@ -71,14 +71,12 @@ def describe_targets(
 
 def is_enabled(target: DiscoveredTarget, settings: DiscoveryModel) -> bool:
     """Return whether to plan a target. Terraform is opt-in, because a plan runs code."""
-    enabled = _merge_overrides(target, settings).get("plan", {}).get("enabled")
-    return target.tool is not Tool.TERRAFORM or enabled is True
+    return target.tool is not Tool.TERRAFORM or read_enabled(target, settings) is True
 
 
-def is_undecided(target: DiscoveredTarget, settings: DiscoveryModel) -> bool:
-    """Return whether a target is off only because the inventory doesn't say."""
-    enabled = _merge_overrides(target, settings).get("plan", {}).get("enabled")
-    return target.tool is Tool.TERRAFORM and enabled is None
+def read_enabled(target: DiscoveredTarget, settings: DiscoveryModel) -> object:
+    """Return the target's `plan.enabled`, or None if the inventory doesn't say."""
+    return _merge_overrides(target, settings).get("plan", {}).get("enabled")
 
 
 def matches_override(target: DiscoveredTarget, pattern: str) -> bool:

@@ -20,11 +20,7 @@ from foretell.kubernetes.renderers import list_file_renderers
 from foretell.kubernetes.sources.files import RepositoryFiles
 from foretell.kubernetes.sources.folders import KUSTOMIZATION_FILES
 from foretell.model.inventory import CLUSTER_LABEL
-from foretell.terraform.graph.configuration import (
-    CONFIGURATION_SUFFIXES,
-    ROOT_MODULE_BLOCK,
-    VAR_FILE_SUFFIXES,
-)
+from foretell.terraform.graph.configuration import marks_root_module
 from foretell.text.paths import join, list_parents
 
 _YAML = (".yaml", ".yml")
@@ -44,7 +40,7 @@ class RepositoryLayout:
 
     `manifests` are files with Kubernetes objects outside of charts and kustomizations, and
     `data_files` are YAML files without such objects. `gitops_objects` maps a file to what it
-    deploys. `root_modules` are the folders that look like Terraform's.
+    deploys. `root_modules` are Terraform folders.
     """
 
     def __init__(self, files: RepositoryFiles) -> None:
@@ -75,9 +71,7 @@ class RepositoryLayout:
         for path in paths:
             if path.endswith((*_YAML, ".yaml.gotmpl", ".yml.gotmpl")):
                 self._add_yaml_file(path)
-            elif path.endswith((".terraform.lock.hcl", *VAR_FILE_SUFFIXES)) or (
-                path.endswith(CONFIGURATION_SUFFIXES) and ROOT_MODULE_BLOCK.search(files.read(path))
-            ):
+            elif marks_root_module(path, files.read):
                 self.root_modules.add(posixpath.dirname(path))
 
     def _find_programs(self, paths: Sequence[str]) -> dict[str, Set[str]]:

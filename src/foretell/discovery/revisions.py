@@ -19,13 +19,13 @@ from foretell.discovery.inventory import (
     TURN_ON_TERRAFORM,
     describe_targets,
     is_enabled,
-    is_undecided,
     list_stack_questions,
     matches_override,
+    read_enabled,
 )
 from foretell.discovery.names import rank_stage
 from foretell.discovery.questions import Question
-from foretell.discovery.targets import DiscoveredTarget, discover
+from foretell.discovery.targets import DiscoveredTarget, Tool, discover
 from foretell.engine.store.rows import PlanInputs
 from foretell.errors import ForetellError, InvalidRequest
 from foretell.inventory.load import (
@@ -289,7 +289,9 @@ def discover_repository(
 def _ask_about_terraform(
     files: RepositoryFiles, targets: Sequence[DiscoveredTarget], settings: DiscoveryModel
 ) -> Iterator[Question]:
-    undecided = [target for target in targets if is_undecided(target, settings)]
+    undecided = [
+        x for x in targets if x.tool is Tool.TERRAFORM and read_enabled(x, settings) is None
+    ]
     if paths := {path for target in undecided for path in _list_stack_paths(files, target)}:
         yield Question(
             "Do you want to plan Terraform? A plan runs code with your credentials. To turn it on "

@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass
 
 from foretell.discovery.layout import is_skipped
-from foretell.discovery.names import is_shared, is_stage, read_stack_names
+from foretell.discovery.names import is_stage, read_stack_names
 from foretell.kubernetes.sources.files import RepositoryFiles
 from foretell.terraform.graph.configuration import (
     AUTO_VAR_FILE,
@@ -16,15 +16,15 @@ from foretell.terraform.graph.configuration import (
 )
 from foretell.text.paths import list_parents
 
-_BACKEND_FILE = re.compile(
-    r"\.tfbackend$|(?:^|[/._-])backends?(?:[/._-].*)?\.(?:hcl|conf|config|tfvars(?:\.json)?)$"
-)
+_MAY_BE_BACKEND = re.compile(r"\.hcl$|backend.{0,100}\.(?:conf|config|tfvars|tfvars\.json)$")
 _EXTENSION = re.compile(r"(?:\.\w++\.tfbackend|(?:\.auto)?\.tfvars(?:\.json)?|\.\w++)$")
 """The convention for a backend file is `NAME.BACKEND.tfbackend`."""
 _FILLER = re.compile(
     r"backends?|conf|configs?|envs?|environments?|inputs|main|params|remote|secrets?|settings"
+    r"|base|common|defaults|global|shared"
     r"|stages|state|terraform|tf|tfvars|values|variables|vars|workspaces?|s3|gcs|azurerm"
 )
+_LOCATION = {"address", "bucket", "conn_str", "key", "path", "prefix", "storage_account_name"}
 _EXAMPLE = re.compile(r"(?i)(?:^|[._-])(?:example|sample|template|dist)s?[._-]")
 _ASSIGNED = re.compile(r'(?m)^(?:([\w-]++) *+=|[ \t{]{1,4}"([\w-]++)" *+:)')
 _DECLARED = re.compile(r'(?m)^variable ++"?([\w-]++)')
@@ -52,21 +52,21 @@ def find_stack_files(
         for folder in list_parents(module):
             modules_below[folder].append(module)
     found = defaultdict(list)
-    for path in sorted(filter(_is_candidate, files.files)):
+    for path in sorted(files.files):
+        is_input = path.endswith(VAR_FILE_SUFFIXES) or _is_backend_file(files, path)
+        if not is_input or is_skipped(path) or _EXAMPLE.search(posixpath.basename(path)):
+            continue
         top = next((x for x in list_parents(path) if x in modules or x in modules_below), None)
         folder, name = posixpath.split(path)
         has_code = any(x.endswith(CONFIGURATION_SUFFIXES) for x in files.list_children(folder))
         if top is None or (has_code and (folder != top or AUTO_VAR_FILE.search(name))):
             continue
         relative = posixpath.relpath(path, top or ".")
-        is_backend = bool(_BACKEND_FILE.search(relative))
+        is_backend = _is_backend_file(files, path)
         words = re.split(r"[/._-]", _EXTENSION.sub("", relative))
         owners = [top] if top in modules else _select_owners(modules_below[top], words)
         for module in owners:
-            is_own = module == top and not is_backend
-            is_used = is_own or (
-                path.endswith(VAR_FILE_SUFFIXES) and _sets_variable(files, path, module)
-            )
+            is_used = (module == top and not is_backend) or _sets_variable(files, path, module)
             if is_used or is_backend:
                 name = _name_file(relative, module)
                 found[module].append(StackFile(path, name, is_backend, is_used))
@@ -80,9 +80,9 @@ def list_assigned(files: RepositoryFiles, paths: Iterable[str]) -> set[str]:
     }
 
 
-def _is_candidate(path: str) -> bool:
-    is_input = path.endswith(VAR_FILE_SUFFIXES) or _BACKEND_FILE.search(path)
-    return bool(is_input) and not (is_skipped(path) or _EXAMPLE.search(posixpath.basename(path)))
+def _is_backend_file(files: RepositoryFiles, path: str) -> bool:
+    has_location = _MAY_BE_BACKEND.search(path) and _LOCATION & list_assigned(files, [path])
+    return bool(has_location) or path.endswith(".tfbackend")
 
 
 def _select_owners(modules: list[str], words: list[str]) -> Iterator[str]:
@@ -97,18 +97,21 @@ def _select_owners(modules: list[str], words: list[str]) -> Iterator[str]:
 
 
 def _sets_variable(files: RepositoryFiles, path: str, module: str) -> bool:
-    code = (x for x in files.list_children(module) if x.endswith(CONFIGURATION_SUFFIXES))
-    declared = {name for file in code for name in _DECLARED.findall(files.read(file))}
-    return not declared.isdisjoint(list_assigned(files, [path]))
+    """A module that links to a file loads it already, and at another precedence."""
+    own = [x for x in files.list_children(module) if x.endswith((".tf", ".tofu", ".tfvars"))]
+    texts = [files.read(file) for file in own if file != path]
+    declared = {name for text in texts for name in _DECLARED.findall(text)}
+    is_new = path.endswith(VAR_FILE_SUFFIXES) and files.read(path) not in texts
+    return is_new and not declared.isdisjoint(list_assigned(files, [path]))
 
 
 def _name_file(relative: str, module: str) -> str:
     """Return what a path says beyond the module's own: `prod` for `env/backend-prod.hcl`."""
-    own = {*module.split("/"), *re.split(r"[/._-]", module)}
+    own = {*module.split("/"), read_stack_names(module).environment}
     parts = re.split(r"[/.]", _EXTENSION.sub("", relative))
     names = []
     for part in (part for part in parts if part not in own):
         pairs = re.findall(r"([_-]?)([^_-]+)", part)
-        kept = [pair for pair in pairs if not (_FILLER.fullmatch(pair[1]) or is_shared(pair[1]))]
+        kept = [pair for pair in pairs if not _FILLER.fullmatch(pair[1])]
         names.append("".join(map("".join, kept)).lstrip("_-"))
     return "-".join(name for name in dict.fromkeys(names) if name and name not in own)

@@ -82,10 +82,9 @@ class ApplyRun:
             for earlier in list_reachable([name], graph) & tasks.keys():
                 await tasks[earlier]
             async with slots:
+                obstacles = find_obstacles(name, graph, self._outcomes)
                 if not self.stopping.is_set():
-                    await self._process(
-                        name, owners[name], find_obstacles(name, graph, self._outcomes)
-                    )
+                    await self._process(name, owners[name], obstacles)
 
         tasks.update({name: asyncio.create_task(process_in_turn(name)) for name in order})
         # An error mustn't cancel the other stacks, which would cut off their applies.

@@ -74,12 +74,13 @@ _LOCK_HINT: Final = (
 class MergedTarget:
     """A stack to apply. `sensitive_outputs` names those of the stacks that it reads.
 
-    `rank` is the position of its environment, if that has one.
+    `rank` is the position of its environment, if it has one. With `obstacles`, it's refused.
     """
 
     context: DispatchContext
     sensitive_outputs: frozenset[str]
     rank: int | None = None
+    obstacles: Sequence[str] = ()
 
     @property
     def is_removed(self) -> bool:
@@ -136,9 +137,9 @@ class MergedRepository:
         for key, name in names.items():
             upstreams = [graph.nodes[link.upstream] for link in graph.list_all_links(key)]
             sensitive = {output for node in upstreams for output in node.interface.sensitive}
-            context = stacks.stacks[key].context
-            rank = rank_environment(inventory, str(context.side.environment["name"]))
-            targets[name] = MergedTarget(context, frozenset(sensitive), rank)
+            stack = stacks.stacks[key]
+            rank = rank_environment(inventory, str(stack.context.side.environment["name"]))
+            targets[name] = MergedTarget(stack.context, frozenset(sensitive), rank, stack.obstacles)
             for node in upstreams:
                 readers[names[node.name]].append(name)
         order = graph.list_predecessors()
@@ -219,8 +220,8 @@ class StackApplier:
     ) -> tuple[ApplyOutcome, MaskingRules]:
         runner, context, config = self.repository.stack_runner, target.context, prepared.config
         reject_forge_tokens(config)
-        if config.question:
-            raise AgentRejected(config.question)
+        if target.obstacles:
+            raise AgentRejected(target.obstacles[0])
         assert config.plan_key is not None, "the repository has a key"
         stack = await runner.check_out(context, prepared)
         environment = await runner.make_environment(context, prepared, stack)

@@ -1,7 +1,7 @@
 """Findings: what a change does to a cluster that its diff doesn't show."""
 
 from collections.abc import Iterable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from enum import StrEnum
 
 
@@ -164,15 +164,6 @@ class Finding:
     object: str
     field: str
     message: str
-
-
-def set_severities(
-    findings: Iterable[Finding], checks: Iterable[tuple[str, Severity | None]]
-) -> tuple[Finding, ...]:
-    """Return the findings with the severities of the setting `checks`. None turns a check off."""
-    severities = dict(checks)
-    pairs = ((item, severities.get(item.check, item.severity)) for item in findings)
-    return sort_findings(replace(item, severity=severity) for item, severity in pairs if severity)
 
 
 def sort_findings(findings: Iterable[Finding]) -> tuple[Finding, ...]:

@@ -56,13 +56,6 @@ def read_lineage(plan_file: Path) -> str:
     return match[1].decode() if match else ""
 
 
-def read_state_lineage(state_file: Path) -> str:
-    """Return the id of a state, or ""."""
-    with state_file.open("rb") as file:
-        match = _LINEAGE.search(file.read(_STATE_HEADER_BYTES))
-    return match[1].decode() if match else ""
-
-
 def read_previous_outputs(plan_file: Path) -> tuple[ReadOutput, ...]:
     """Return what the stack's last apply has read from other states. `show -json` omits that."""
     state = _read_member(plan_file, "tfstate-prev", _MAX_STATE_BYTES)

@@ -20,8 +20,8 @@ from foretell.system.tree import copy_entries, list_entries, safe_join
 from foretell.terraform.graph.configuration import (
     AUTO_VAR_FILE,
     CONFIGURATION_SUFFIXES,
-    ROOT_MODULE_BLOCK,
     VAR_FILE_SUFFIXES,
+    marks_root_module,
     read_values,
 )
 from foretell.terraform.graph.expressions import UNKNOWN, is_known, may_be_equal
@@ -286,18 +286,19 @@ class _StackSearch:
         disk, files = _DiskTree(self.reads.root), self.reads.list_files(folder)
         own = [file for file in files if posixpath.dirname(file) == folder]
         code = [file for file in own if file.endswith(CONFIGURATION_SUFFIXES)]
-        nested = set[str]()
-        if code or folder == self.module:
-            nested = {posixpath.dirname(x) for x in set(files) - set(own) if _marks_stack(disk, x)}
-            files = [file for file in files if nested.isdisjoint(list_parents(file))]
+        others = set(files) - set(own) if code or folder == self.module else ()
+        marks = (
+            x for x in others if x.endswith(UNIT_FILES) or marks_root_module(x, disk.read_text)
+        )
+        nested = set(map(posixpath.dirname, marks))
+        files = [file for file in files if nested.isdisjoint(list_parents(file))]
         yield from files
         if folder == self.module:
             code += (file for file in own if AUTO_VAR_FILE.search(posixpath.basename(file)))
             code += self.var_paths
         paths = ModulePaths(folder, self.module)
-        paths.search_code(
-            {file: disk.read_text(file) or "" for file in code}, in_subfolders=bool(nested)
-        )
+        texts = {file: disk.read_text(file) or "" for file in code}
+        paths.search_code(texts, in_subfolders=bool(nested))
         for file in files if paths.is_computed else ():
             if file.endswith(_DATA_SUFFIXES) and not file.endswith(_HCL_SUFFIXES):
                 paths.search_text(disk.read_text(file) or "")
@@ -319,10 +320,3 @@ class _StackSearch:
         files = (file for file in self.reads.list_files(folder) if file.startswith(start))
         paths = {path for file in files for path in (file, *list_parents(file))}
         yield from (path for path in paths - {folder} if may_be_equal(pattern, path))
-
-
-def _marks_stack(disk: _DiskTree, file: str) -> bool:
-    """Return whether a file makes its folder a stack of its own."""
-    if file.endswith(CONFIGURATION_SUFFIXES):
-        return bool(ROOT_MODULE_BLOCK.search(disk.read_text(file) or ""))
-    return posixpath.basename(file) in UNIT_FILES

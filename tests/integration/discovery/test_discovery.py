@@ -383,7 +383,7 @@ def test_terraform_workspaces(discover: Discover, name: str, expected: str | Non
     resources = found.head.inventory.resources
     workspaces = {item.metadata["environment"]: item.config["workspace"] for item in resources}
     assert workspaces == {"prod": expected, "dev": expected and "dev"}
-    is_asked = any("share one state" in item.text for item in found.questions)
+    is_asked = any("have its state" in item.text for item in found.questions)
     assert is_asked is (expected is None)
     files["inventory.yaml"] = files["inventory.yaml"].replace(
         "{plan:", "{jobAgentConfig: {workspace: default}, plan:"

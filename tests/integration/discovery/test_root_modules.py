@@ -24,15 +24,17 @@ workflows:
 """
 
 
-def list_stacks(tmp_path: Path, *revisions: dict[str, str], **settings: object) -> list[str]:
-    """Describe the last revision's targets: folder, `@workspace`, files, and `?` for a question."""
+def list_stacks(
+    tmp_path: Path, *revisions: dict[str, str], revision: int = -1, **settings: object
+) -> list[str]:
+    """Describe a revision's targets: folder, `@workspace`, files, and `?` for a question."""
     folders = [tmp_path / str(position) for position in range(len(revisions))]
     for folder, files in zip(folders, revisions, strict=True):
         write_files(folder, files)
     enabled = {"overrides": {"agent:terraform": {"plan": {"enabled": True}}}}
     model = DiscoveryModel.model_validate(enabled | settings)
     repository = discover_repository(RepositoryFiles(folders), RepositoryOrigin(), model)
-    resources = repository.describe(len(revisions) - 1)["resources"]
+    resources = repository.describe(revision % len(revisions))["resources"]
     assert isinstance(resources, list)
     lines = []
     for config in (resource["config"] for resource in resources):
@@ -64,12 +66,11 @@ def list_stacks(tmp_path: Path, *revisions: dict[str, str], **settings: object) 
             "locals {\n m = { qa = 1 }\n a = lookup(local.m, terraform.workspace, 2)\n}",
             ["db ?", "db @qa"],
         ),
-        ('locals { a = file("${path.module}/sites/${terraform.workspace}.json") }', ["db @eu"]),
     ],
 )
 def test_workspaces_in_the_code(tmp_path: Path, code: str, expected: list[str]) -> None:
-    module = 'provider "aws" { profile = terraform.workspace }'
-    files = {"db/main.tf": BACKEND + code, "db/sites/eu.json": "{}"}
+    module = "locals { a = terraform.workspace }"
+    files = {"db/main.tf": BACKEND + code}
     files |= {"lib/main.tf": module} if "lib" in code else {}
     assert list_stacks(tmp_path, files) == expected
 
@@ -98,15 +99,12 @@ def test_workspaces_in_the_code(tmp_path: Path, code: str, expected: list[str]) 
             ["db backend-prod.hcl ?", "db production.tfvars ?"],
         ),
         (
-            ["Makefile", "db/dev.tfvars", "db/prod.tfvars"],
-            ["db @dev dev.tfvars", "db @prod prod.tfvars"],
-        ),
-        (
             ["dns/main.tofu", "vars/db/prod.tfvars", "vars/backend.tfvars"],
             ["db ../vars/db/prod.tfvars ../vars/backend.tfvars", "dns ../vars/backend.tfvars"],
         ),
         (["envs/prod/main.tf", "envs/prod/prod.tfvars"], ["db", "envs/prod prod.tfvars"]),
         (["db/backends/eu.tfvars"], ["db backends/eu.tfvars backends/eu.tfvars"]),
+        (["db/nginx/backend.conf", "shared.tfvars", "db/shared.auto.tfvars"], ["db"]),
         (["dns/main.tf.json"], ["db", "dns"]),
     ],
 )
@@ -116,7 +114,9 @@ def test_conventions_for_files(tmp_path: Path, names: list[str], expected: list[
         ".tofu": BACKEND,
         ".tf.json": '{"terraform": {"backend": {"s3": {}}}}',
         "backend.tfvars": 'bucket = "states"',
-        "Makefile": "terraform workspace select $(ENV)",
+        "backend.hcl": 'bucket = "states"',
+        "backend-prod.hcl": 'key = "prod"',
+        "backends/eu.tfvars": f'key = "eu"\n{SIZE}',
     }
     files = {
         name: next((texts[suffix] for suffix in texts if name.endswith(suffix)), SIZE)
@@ -144,6 +144,19 @@ def test_the_inventory_answers_which_workspaces_there_are(tmp_path: Path) -> Non
     files = {"db/main.tf": BACKEND + "locals { a = terraform.workspace }", "db/prod.tfvars": SIZE}
     stacks = list_stacks(tmp_path, files, workspaces={"d*": ["default", "prod"]})
     assert stacks == ["db @default", "db @prod prod.tfvars"]
+
+
+@pytest.mark.parametrize(("other", "mark"), [("default", ""), ("prod-eu", " ?")])
+def test_variables_files_name_workspaces(tmp_path: Path, other: str, mark: str) -> None:
+    files = {f"db/{name}.tfvars": SIZE for name in (other, "prod")}
+    files["db/main.tf"] = BACKEND + "locals { a = terraform.workspace }"
+    expected = [f"db @{name} {name}.tfvars{mark}" for name in (other, "prod")]
+    assert list_stacks(tmp_path, files) == sorted(expected)
+
+
+def test_a_first_variables_file_destroys_no_workspace(tmp_path: Path) -> None:
+    base = {"db/main.tf": BACKEND + 'locals { a = terraform.workspace == "prod" }'}
+    assert list_stacks(tmp_path, base, base | {"db/qa.tfvars": SIZE}, revision=0) == ["db ?"]
 
 
 def test_a_change_of_the_code_removes_no_workspace(tmp_path: Path) -> None:

@@ -80,6 +80,12 @@ def test_scripts_data_and_nested_stacks_count_only_through_the_code(
     assert files == {*(f"live/web/{name}" for name in own), *expected}
 
 
+def test_a_local_counts_where_another_file_uses_it(tmp_path: Path) -> None:
+    files = {"live/web/a.tf": 'locals { a = "../common.txt" }', "live/web/b.tf": "b = local.a"}
+    write(tmp_path, files)
+    assert set(read_stack(tmp_path, "live/web").files) == {*files, "live/common.txt"}
+
+
 def test_a_stack_has_its_variables_files_and_what_its_links_lead_to(tmp_path: Path) -> None:
     write(tmp_path, {"common/deep/er/main.tf": MODULE, "live/web/README.md": "../.."})
     (tmp_path / "live/web/main.tf").symlink_to("../../common/deep/er/main.tf")

@@ -104,10 +104,10 @@ async def has_ref(repository: Path, ref: str) -> bool:
 
 
 async def list_ignored(work_tree: Path) -> list[str]:
-    """Return the files that git ignores. An ignored folder is listed in place of its files."""
+    """Return the files and folders that git ignores, or [] if there is no work tree."""
     options = "--others", "--ignored", "--exclude-standard", "--directory", "-z"
-    output = await _run_git(work_tree, "ls-files", *options)
-    return [os.fsdecode(name).rstrip("/") for name in output.split(b"\0") if name]
+    completed = await run_git("-C", str(work_tree), "ls-files", *options, env=EMPTY_ENV)
+    return [os.fsdecode(name).rstrip("/") for name in completed.stdout.split(b"\0") if name]
 
 
 async def is_uncommitted(repository: Path, path: Path) -> bool:

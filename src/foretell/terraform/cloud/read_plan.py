@@ -13,7 +13,6 @@ import msgspec
 
 from foretell.errors import AgentError, AgentRejected, AgentUnavailable, InvalidRequest
 from foretell.model.digest import Key
-from foretell.model.inventory import CompareSettings
 from foretell.model.result import (
     PLAN_KIND,
     Action,
@@ -428,19 +427,17 @@ async def _read_result(invocation: CloudInvocation, output: RunOutput, plan: Run
     if not output.is_full and plan.has_changes is not None:
         exit_code = EXIT_CODE_CHANGES if plan.has_changes else 0
     secrets = invocation.secrets
-    compare = invocation.context.compare
-    rules = MaskingRules(get_name_patterns(compare), secrets.values)
-    return await invocation.isolation.run(
-        _make_result, output.document, secrets.key, rules, exit_code, compare
+    rules = MaskingRules(get_name_patterns(invocation.context.compare), secrets.values)
+    result = await invocation.isolation.run(
+        _make_result, output.document, secrets.key, rules, exit_code
     )
+    return result.with_severities(invocation.context.compare)
 
 
 def _make_result(
-    document: bytes, key: Key, rules: MaskingRules, exit_code: int | None, compare: CompareSettings
+    document: bytes, key: Key, rules: MaskingRules, exit_code: int | None
 ) -> PlanResult:
-    return make_plan_result(
-        parse(document), key=key, rules=rules, exit_code=exit_code, checks=compare.checks
-    )
+    return make_plan_result(parse(document), key=key, rules=rules, exit_code=exit_code)
 
 
 async def _read_log(invocation: CloudInvocation, plan: RunPlan | None) -> PlanLog:

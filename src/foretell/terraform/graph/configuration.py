@@ -20,11 +20,10 @@ from foretell.terraform.plan.approval import DEFAULT_WORKSPACE, LOCAL_BACKEND
 CONFIGURATION_SUFFIXES: Final = (".tf", ".tf.json", ".tofu", ".tofu.json")
 """The suffixes of Terraform's configuration files."""
 VAR_FILE_SUFFIXES: Final = (".tfvars", ".tfvars.json")
-ROOT_MODULE_BLOCK: Final = re.compile(
+_ROOT_MODULE_BLOCK: Final = re.compile(
     r'(?m)^[^#/\n]{0,80}?\b(?:backend|provider) ++"?[\w-]++"? *+\{'
     r'|"(?:backend|provider)" *+: *+[{\[]'
 )
-"""Matches a block that a module has only if it's applied on its own, in either syntax."""
 _OVERRIDE_FILE: Final = re.compile(r"(?:^|_)override\.(?:tf|tofu)(?:\.json)?$")
 AUTO_VAR_FILE: Final = re.compile(r"(?:^terraform|\.auto)\.tfvars(?:\.json)?$")
 _OUTPUT_NAME: Final = r'(?:\.([\w-]++)|\["([\w-]++)"\])?'
@@ -38,7 +37,7 @@ _MAX_MODULE_CALLS: Final = 2000
 class StackInputs:
     """What selects one stack of the root module `module`. Paths start at the repository's top.
 
-    `variables` has the values of `TF_VAR_…`, without that prefix. `arguments` are those of `-var`.
+    `variables` has the values of `TF_VAR_…`, without that prefix, and of `-var`.
     """
 
     module: str
@@ -46,7 +45,6 @@ class StackInputs:
     workspace: str = DEFAULT_WORKSPACE
     backend_config: Mapping[str, Any] = field(default_factory=dict, repr=False)
     variables: Mapping[str, str] = field(default_factory=dict, repr=False)
-    arguments: Mapping[str, str] = field(default_factory=dict, repr=False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,6 +92,12 @@ class ParsedModule:
         """The expressions of all `locals` blocks."""
         block = self.blocks.get(("locals",))
         return block.attributes if block else {}
+
+
+def marks_root_module(path: str, read: Callable[[str], str | None]) -> bool:
+    """Return whether a file has a block that only root modules have, in either syntax."""
+    is_code = path.endswith(CONFIGURATION_SUFFIXES)
+    return is_code and bool(_ROOT_MODULE_BLOCK.search(read(path) or ""))
 
 
 def parse_module(files: Mapping[str, str]) -> ParsedModule:
@@ -209,14 +213,18 @@ class _StackReader:
     def read_variables(self, root: ParsedModule) -> dict[str, Any]:
         """Return the root module's inputs (Terraform, "Variable Definition Precedence")."""
         module, declared = self.inputs.module, root.select("variable")
-        values = _read_texts(self.inputs.variables)
+        # Terraform parses the value if the variable has a complex type.
+        values: dict[str, Any] = {
+            name: UNKNOWN if value.lstrip()[:1] in ("[", "{") else value
+            for name, value in self.inputs.variables.items()
+        }
         names = sorted(filter(AUTO_VAR_FILE.search, self.read_folder(module)))
         names.sort(key=lambda name: ".auto." in name)
         for path in (*(posixpath.join(module, name) for name in names), *self.inputs.var_files):
             folder, name = posixpath.split(path)
             file = read_values(name, self.read_folder(folder).get(name, "!"))
             values |= dict.fromkeys(declared, UNKNOWN) if file is None else file
-        return values | _read_texts(self.inputs.arguments)
+        return values
 
     def make_scope(self, folder: str, arguments: Mapping[str, Any]) -> Evaluator:
         module, root = self.load(folder), f"{TREE}/{self.inputs.module}".rstrip("/")
@@ -269,11 +277,6 @@ class _StackReader:
             for instance, exists in _list_instances(block, scope):
                 child_scope = self.make_scope(child, _evaluate_body(block, instance))
                 yield from self.find_reads(child, child_scope, is_certain=is_certain and exists)
-
-
-def _read_texts(texts: Mapping[str, str]) -> dict[str, Any]:
-    """Terraform parses a text if its variable has a complex type."""
-    return {key: UNKNOWN if x.lstrip()[:1] in ("[", "{") else x for key, x in texts.items()}
 
 
 def _read_variable(block: HclBlock, argument: Any) -> Any:

@@ -52,7 +52,7 @@ class ModulePaths:
         """
         pattern, bodies = _LEAVES_FOLDER + ("|/" if in_subfolders else ""), []
         for name, text in files.items():
-            if "locals" in text or re.search(pattern, text):
+            if "local" in text or re.search(pattern, text):
                 body = parse_file(convert_to_native(name, text, has_variables=".tfvars" in name))
                 bodies += [body] if body else []
                 for path in DECLARED_PATH.findall(text):
@@ -61,10 +61,8 @@ class ModulePaths:
                     self.search_text(text)
         scope = self._make_scope(bodies)
         # A local such as `../..` is only the start of a path. It counts where it's used.
-        nodes = scope.local_expressions.values()
-        starts = [
-            x for x in nodes if re.search(pattern, get_text(x)) and _is_text(scope.evaluate(x))
-        ]
+        nodes = (x for x in scope.local_expressions.values() if re.search(pattern, get_text(x)))
+        starts = [node for node in nodes if _is_text(scope.evaluate(node))]
         self._may_name_path = re.compile(pattern + (r"|\blocal\." if starts else ""))
         for name, node in list_attributes(bodies):
             if node not in starts and name not in _DESCRIPTIONS:

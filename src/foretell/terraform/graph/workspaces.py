@@ -22,15 +22,10 @@ _NAME: Final = r'"([\w.-]++)"'
 
 @dataclass(frozen=True, slots=True)
 class WorkspaceUse:
-    """The workspaces that the code compares with, and the keys of maps that it looks them up in.
+    """The workspaces that the code names. With `are_all`, it would fail in any other."""
 
-    `required` has the keys of maps without a fallback, so no other workspace can be planned.
-    `files` has a glob for each file that the workspace selects, relative to the module.
-    """
-
-    named: frozenset[str]
-    required: frozenset[str]
-    files: frozenset[str]
+    names: frozenset[str] = frozenset()
+    are_all: bool = False
 
 
 def find_workspace_use(files: Mapping[str, str]) -> WorkspaceUse | None:
@@ -61,9 +56,7 @@ def find_workspace_use(files: Mapping[str, str]) -> WorkspaceUse | None:
             required |= _list_keys(module, values, kind, name)
         elif function in ("try(", "lookup(", "contains("):
             named |= _list_keys(module, values, kind, name)
-    folder = r"(?:\$\{path\.\w++\}/)?"
-    paths = re.findall(rf'\bfile\("{folder}([^"$]*+)\$\{{{workspace}\}}([^"$]*+)"', code)
-    return WorkspaceUse(frozenset(named), frozenset(required), frozenset(map("*".join, paths)))
+    return WorkspaceUse(frozenset(required or named), bool(required))
 
 
 def _list_keys(module: ParsedModule, values: Mapping[str, Any], kind: str, name: str) -> set[str]:

@@ -15,7 +15,6 @@ from foretell.errors import AgentRejected, InvalidRequest
 from foretell.inventory.validation import FieldError
 from foretell.model.context import DispatchContext
 from foretell.model.digest import MIN_KEY_BYTES, Key
-from foretell.model.inventory import CompareSettings
 from foretell.model.plan import InvocationId, JsonObject
 from foretell.model.result import (
     PLAN_KIND,
@@ -310,13 +309,11 @@ class TerraformAgent(Agent):
         rules = replace(rules, references=prepared.secrets | run.references)
         scope = None if plan_key is None else stack.scope
         is_local = context.revisions is not None  # a server doesn't plan a repository's Terraform
-        read = await tools.isolation.run(
-            _read_run, run, key, rules, scope, context.compare, is_local=is_local
-        )
+        read = await tools.isolation.run(_read_run, run, key, rules, scope, is_local=is_local)
         if read.fingerprint:
             arguments = read.result.result.approval, read.fingerprint, key.secret
             await asyncio.to_thread(save_fingerprint, tools.settings.cache_dir, *arguments)
-        return read.result
+        return read.result.with_severities(context.compare)
 
 
 @dataclass(frozen=True, slots=True)
@@ -326,13 +323,7 @@ class _ReadRun:
 
 
 def _read_run(
-    run: StackRun,
-    key: Key,
-    rules: MaskingRules,
-    file_scope: Scope | None,
-    compare: CompareSettings,
-    *,
-    is_local: bool,
+    run: StackRun, key: Key, rules: MaskingRules, file_scope: Scope | None, *, is_local: bool
 ) -> _ReadRun:
     """Parse and mask a plan. Raises AgentRejected if it's invalid or the plan failed.
 
@@ -342,12 +333,7 @@ def _read_run(
     try:
         plan = parse(run.document)
         plan_result = make_plan_result(
-            plan,
-            key=key,
-            rules=rules,
-            exit_code=run.exit_code,
-            checks=compare.checks,
-            unguarded=run.base.unguarded,
+            plan, key=key, rules=rules, exit_code=run.exit_code, unguarded=run.base.unguarded
         )
     except InvalidRequest as error:
         raise AgentRejected(f"the plan can't be read: {error}") from error

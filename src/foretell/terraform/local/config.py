@@ -136,13 +136,7 @@ CONFIG: Final = ConfigReader(
     secrets=(("planKey",), ("repository", "token")),
     version_keys=("repository",),
     protected_fields=(
-        "backendConfig",
-        "backendFiles",
-        "env",
-        "repository",
-        "varFiles",
-        "vars",
-        "workspace",
+        *("backendConfig", "backendFiles", "env", "repository", "varFiles", "vars", "workspace"),
     ),
     connection_keys=("backendConfig", "repository", "workspace"),
 )

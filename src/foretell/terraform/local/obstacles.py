@@ -2,12 +2,9 @@
 
 import posixpath
 from collections.abc import Collection, Iterator, Sequence
-from contextlib import suppress
 from functools import partial
-from pathlib import Path
 
 from foretell.engine.agent.interface import AgentTools
-from foretell.errors import InvalidRequest
 from foretell.model.context import DispatchContext
 from foretell.system.git.changes import list_ignored
 from foretell.terraform.graph.configuration import CONFIGURATION_SUFFIXES, VAR_FILE_SUFFIXES
@@ -15,7 +12,6 @@ from foretell.terraform.graph.expressions import UNKNOWN, may_be_equal
 from foretell.terraform.graph.workspaces import find_workspace_use
 from foretell.terraform.local.config import TerraformConfig
 from foretell.terraform.local.runs import find_checkout
-from foretell.terraform.repositories import LOCAL_REPOSITORY
 from foretell.terraform.stack import Stack, is_generated
 from foretell.text.paths import list_parents
 from foretell.text.wording import join_names
@@ -25,23 +21,14 @@ async def find_obstacles(
     context: DispatchContext, config: TerraformConfig, stack: Stack, tools: AgentTools
 ) -> tuple[str, ...]:
     """Return the reasons why the result of a stack is unknown without planning it."""
-    if reason := (stack.unit and stack.unit.problem) or config.question:
-        return (reason,)
+    if config.question:
+        return (config.question,)
     ignored: Sequence[str] = ()
-    if config.repository.url == LOCAL_REPOSITORY:
-        checkout = find_checkout(context, LOCAL_REPOSITORY)
-        ignored = await tools.cache.get_or_create(
-            f"ignored-files:{checkout}", partial(_list_ignored, checkout)
-        )
+    if (checkout := find_checkout(context, config.repository.url)).is_absolute():
+        list_files = partial(list_ignored, checkout)
+        ignored = await tools.cache.get_or_create(f"ignored-files:{checkout}", list_files)
     keys = set(context.side.agent_config)
     return await tools.isolation.run(_list_obstacles, stack, keys, ignored)
-
-
-async def _list_ignored(checkout: Path) -> list[str]:
-    with suppress(InvalidRequest):  # a server has no work tree
-        paths = await list_ignored(checkout) if checkout.is_absolute() else []
-        return [path for path in paths if not is_generated(posixpath.basename(path))]
-    return []
 
 
 def _list_obstacles(stack: Stack, keys: Collection[str], ignored: Sequence[str]) -> tuple[str, ...]:
@@ -60,19 +47,15 @@ def _find_missing_keys(stack: Stack, keys: Collection[str]) -> Iterator[str]:
         modules = {posixpath.dirname(x) for x in stack.files if x.endswith(CONFIGURATION_SUFFIXES)}
         if any(find_workspace_use(stack.read_folder(folder)) for folder in modules):
             yield "the code uses `terraform.workspace`. Which is it? Set `workspace`"
-    unused = [
-        path
-        for path in stack.files
-        if path.endswith(VAR_FILE_SUFFIXES) and stack.module in list_parents(path)
-        if not stack.loads_automatically(path)
-    ]
+    own = (path for path in stack.files if stack.module in list_parents(path))
+    unused = [x for x in own if x.endswith(VAR_FILE_SUFFIXES) and not stack.loads_automatically(x)]
     if unused and "varFiles" not in keys:
         yield f"nothing passes {join_names(unused)}. Is that right? Set `varFiles`, even to []"
 
 
 def _is_input(stack: Stack, path: str) -> bool:
     """Return whether Terraform would read a file, or a file in a folder, that the stack lacks."""
-    if path in stack.files:
+    if path in stack.files or is_generated(posixpath.basename(path)):
         return False
     is_own = posixpath.dirname(path) == stack.module
     if is_own and (path.endswith(CONFIGURATION_SUFFIXES) or stack.loads_automatically(path)):

@@ -195,9 +195,7 @@ class StackRunner:
             secrets = base.secrets | (folder.unit.read_secrets() if folder.unit else frozenset())
         if is_same:
             return comparison, secrets
-        return replace(
-            comparison, backend=base_backend, is_unreadable=base_backend is None
-        ), secrets
+        return replace(comparison, backend=base_backend, is_unreadable=not base_backend), secrets
 
     async def make_environment(
         self, context: DispatchContext, prepared: PreparedSide, stack: Stack

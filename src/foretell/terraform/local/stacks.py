@@ -32,7 +32,6 @@ from foretell.terraform.graph.expressions import UNKNOWN, convert_to_text, is_kn
 from foretell.terraform.graph.order import StackGraph, StackLink, StackNode
 from foretell.terraform.graph.states import TREE, make_address
 from foretell.terraform.graph.units import Unit
-from foretell.terraform.installation import read_state_lineage
 from foretell.terraform.local.config import TerraformConfig
 from foretell.terraform.local.obstacles import find_obstacles
 from foretell.terraform.local.side import PreparedSide, check_out_stack, prepare_side
@@ -72,8 +71,6 @@ class TargetStack:
     is_target: bool = True
     obstacles: tuple[str, ...] = ()
     """Why a plan wouldn't be the one that the team gets."""
-    lineage: str = ""
-    """The id of its state, if that's a file of the repository."""
 
     @property
     def is_removed(self) -> bool:
@@ -94,11 +91,13 @@ class RepositoryStacks:
         old, heirs = self.stacks[name], {}
         for other, new in self.stacks.items() if old.is_removed else ():
             addresses = old.interface.address, new.interface.address
-            is_same = addresses[0] == addresses[1] and is_known(addresses[0])
             if new.is_target and not new.is_removed:
-                if is_same or (old.lineage and old.lineage == new.lineage):
+                if addresses[0] == addresses[1] and is_known(addresses[0]):
                     return {other: True}
-                if new.context.current is None and may_be_equal(*addresses):
+                # A state in the repository can move with its folder.
+                may_be_same = may_be_equal(*addresses) or all(TREE in item for item in addresses)
+                is_unclear = new.obstacles and new.folder == old.folder
+                if is_unclear or (may_be_same and new.context.current is None):
                     heirs[other] = False
         return heirs
 
@@ -137,17 +136,10 @@ async def read_target_stack(context: DispatchContext, tools: AgentTools) -> Targ
     except AgentRejected:  # its plan reports the error
         return TargetStack(context)
     interface = await tools.isolation.run(_read_interface, stack, inputs)
-    target = TargetStack(
-        context, stack.module, interface, tuple(config.depends_on), unit=stack.unit
-    )
+    target = TargetStack(context, stack.module, interface, (*config.depends_on,), unit=stack.unit)
     if context.revisions is None:
         return target
-    state = _find_state_file(stack, interface.address)
-    target = replace(
-        target,
-        obstacles=await find_obstacles(context, config, stack, tools),
-        lineage=read_state_lineage(stack.tree / state) if state else "",
-    )
+    target = replace(target, obstacles=await find_obstacles(context, config, stack, tools))
     if not (context.current and context.proposed):
         changes = await Sources(tools.settings).compare(*context.revisions)
         is_own = stack.tree in (changes.base.resolve(), changes.head.resolve())
@@ -260,7 +252,6 @@ async def _read_side(
     prepared = await _prepare_with_available_secrets(context, side, tools)
     config = prepared.config
     stack = await check_out_stack(context, side, config, tools, is_alone=True)
-    # This has the names of all entries, among other strings.
     variables = dict.fromkeys(find_strings(side.agent_config.get("env")), UNKNOWN)
     secret_keys = get_map(side.agent_config, "backendConfig")
     inputs = StackInputs(
@@ -272,8 +263,8 @@ async def _read_side(
             name.removeprefix(_VARIABLE_PREFIX): value
             for name, value in (variables | prepared.variables).items()
             if name.startswith(_VARIABLE_PREFIX)
-        },
-        config.vars,
+        }
+        | config.vars,
     )
     return stack, inputs, config
 
@@ -313,16 +304,12 @@ def _list_changed_files(base: Stack, head: Stack, address: str) -> tuple[str, ..
 
 def _digest_inputs(stack: Stack, address: str) -> dict[str, str]:
     digests = {**stack.files, **stack.states}
+    _, is_in_tree, path = address.partition(f":{TREE}/")
+    if is_in_tree and is_known(path) and os.path.isfile(stack.tree / path):
+        digests[path] = digest_entry(stack.tree / path)
     for path in _list_unused_var_files(stack):
         del digests[path]
-    paths = filter(None, (_find_state_file(stack, address), *stack.backend_files))
-    return digests | {path: digest_entry(stack.tree / path) for path in paths}
-
-
-def _find_state_file(stack: Stack, address: str) -> str:
-    """Return the path of a state that is in the repository, or ""."""
-    _, is_in_tree, path = address.partition(f":{TREE}/")
-    return path if is_in_tree and is_known(path) and os.path.isfile(stack.tree / path) else ""
+    return digests | {path: digest_entry(stack.tree / path) for path in stack.backend_files}
 
 
 def _list_unused_var_files(stack: Stack) -> list[str]:

@@ -41,22 +41,18 @@ def list_findings(
         for change, masked in zip(plan.changes, redacted.changes, strict=True)
         if change.mode == "managed"
     ]
-    destroyed = [change for change in changes if change.is_destructive]
-    renames = find_renames(changes)
+    destroyed, renames = [item for item in changes if item.is_destructive], find_renames(changes)
     findings = [
         *_find_replacements_that_collide(destroyed),
         *_find_duplicates(changes, plan),
         *_find_protected(destroyed),
         *_describe_renames(renames),
         *_find_unguarded(changes, unguarded),
+        *_find_lost_data(destroyed, {item.previous_address for item in renames}),
+        *_find_exposed(changes, renames),
     ]
-    renamed = {item.previous_address for item in renames}
-    findings += _find_lost_data([item for item in destroyed if item.address not in renamed])
-    findings += _find_exposed(changes, renames)
     mask = Secrets(rules.names, secrets, rules.patterns).mask_text if findings else str
-    return sort_findings(
-        replace(item, check=str(item.check), message=mask(item.message)) for item in findings
-    )
+    return sort_findings(replace(x, check=str(x.check), message=mask(x.message)) for x in findings)
 
 
 def _get_values(side: Any) -> dict[str, Any]:
@@ -133,9 +129,9 @@ def _find_unguarded(changes: Sequence[Change], unguarded: Collection[str]) -> It
             yield Finding(Severity.NOTE, check, block, "", f"`{block}` loses its `prevent_destroy`")
 
 
-def _find_lost_data(destroyed: Sequence[Change]) -> Iterator[Finding]:
+def _find_lost_data(destroyed: Sequence[Change], renamed: Collection[str]) -> Iterator[Finding]:
     for change in destroyed:
-        if change.type in DATA_TYPES and not change.deposed:
+        if change.type in DATA_TYPES and not change.deposed and change.address not in renamed:
             message = f"{_describe(change)}, which deletes its data"
             yield Finding(Severity.BREAKS, Check.LOST_DATA, change.address, "", message)
 

@@ -2,13 +2,14 @@
 
 import json
 import math
-from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
 from foretell.model.digest import Key
-from foretell.model.finding import Severity, set_severities
+from foretell.model.finding import sort_findings
 from foretell.model.impact import assess_change, raise_impact
+from foretell.model.inventory import CompareSettings
 from foretell.model.result import (
     PLAN_KIND,
     Action,
@@ -69,6 +70,13 @@ class PlanResult:
     notes: tuple[str, ...] = ()
     errored: bool = False
 
+    def with_severities(self, settings: CompareSettings) -> "PlanResult":
+        """Return the result with the severities of the setting `checks`. None turns a check off."""
+        severities = dict(settings.checks)
+        pairs = ((x, severities.get(x.check, x.severity)) for x in self.result.findings)
+        findings = sort_findings(replace(x, severity=severity) for x, severity in pairs if severity)
+        return replace(self, result=replace(self.result, findings=findings))
+
 
 def make_plan_result(
     plan: ParsedPlan,
@@ -76,7 +84,6 @@ def make_plan_result(
     key: Key | None = None,
     rules: MaskingRules = DEFAULT_RULES,
     exit_code: int | None = None,
-    checks: Iterable[tuple[str, Severity | None]] = (),
     unguarded: Collection[str] = (),
 ) -> PlanResult:
     """Redact a plan and return its result.
@@ -94,7 +101,6 @@ def make_plan_result(
         raise_impact(change, values.fields)
         for change, values in zip(_make_resource_changes(redacted), unmasked.changes, strict=True)
     )
-    findings = set_severities(list_findings(plan, redacted, rules, secrets, unguarded), checks)
     return PlanResult(
         KindResult(
             kind=PLAN_KIND,
@@ -107,7 +113,7 @@ def make_plan_result(
             additions=sum(change.additions for change in resources),
             deletions=sum(change.deletions for change in resources),
             resources=resources,
-            findings=findings,
+            findings=list_findings(plan, redacted, rules, secrets, unguarded),
             policy=_make_policy_sides(redacted),
             unmasked=unmasked,
         ),
@@ -183,11 +189,9 @@ def _make_resource_changes(
 ) -> Iterator[ResourceChange]:
     for change in list_changed_resources(plan):
         if change.actions != ("read",):
-            shown = substitute(change)
-            resource = make_resource_change(shown, list_change_notes(change))
-            yield (
-                replace(resource, plan_text=format_update(change)) if shown is change else resource
-            )
+            real = substitute(change)
+            text = format_update(change) if real is change else ""  # rules don't read it
+            yield replace(make_resource_change(real, list_change_notes(change)), plan_text=text)
     for output in list_changed_outputs(plan):
         notes = (f"output {escape_text('+'.join(output.actions))}", *list_change_notes(output))
         yield make_resource_change(substitute(output), notes)

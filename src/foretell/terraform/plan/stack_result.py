@@ -98,10 +98,11 @@ def add_stack_facts(
     known_secrets = result.unmasked.secrets if result.unmasked else frozenset()
     mask = Secrets(rules.names, rules.secrets | known_secrets).mask_text
     notes = [*run.notes, *_describe_state(plan, run), *_describe_programs(plan, run.installation)]
-    if pending := [item for item in result.resources if item.name in run.base.pending]:
-        result = replace(result, resources=tuple(_mark(item, run) for item in result.resources))
-        names = [item.name for item in pending]
-        notes.append(f"{_PENDING}, so not caused by this change: {join_names(names, _MAX_NAMES)}")
+    if pending := [item.name for item in result.resources if item.name in run.base.pending]:
+        marks = dict.fromkeys(pending, (_PENDING,))
+        resources = (replace(x, notes=(*marks.get(x.name, ()), *x.notes)) for x in result.resources)
+        result = replace(result, resources=tuple(resources))
+        notes.append(f"{_PENDING}, so not caused by this change: {join_names(pending, _MAX_NAMES)}")
     if run.base.backend is not None and (names := _compare_backends(run.base.backend, backend)):
         before, after = (mask(_format_backend(side, names)) for side in (run.base.backend, backend))
         result = _add_change(result, "backend", before, after)
@@ -135,11 +136,6 @@ def list_common_changes(base: bytes, head: bytes) -> frozenset[str]:
         for document in (base, head)
     )
     return frozenset(address for address in new if old.get(address) == new[address])
-
-
-def _mark(change: ResourceChange, run: StackRun) -> ResourceChange:
-    is_pending = change.name in run.base.pending
-    return replace(change, notes=(_PENDING, *change.notes)) if is_pending else change
 
 
 def _describe_state(plan: ParsedPlan, run: StackRun) -> Iterator[str]:

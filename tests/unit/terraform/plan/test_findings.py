@@ -9,6 +9,7 @@ import pytest
 from foretell.cli.app import run
 from foretell.model.finding import Severity
 from foretell.model.impact import is_destructive
+from foretell.model.inventory import CompareSettings
 from foretell.terraform.plan.parse import parse
 from foretell.terraform.plan.result import make_plan_result
 from tests.unit.terraform.plan.plan_samples import SECRET, change, plan
@@ -23,10 +24,9 @@ def list_messages(*changes: Any, **fields: Any) -> list[str]:
 
 def test_findings_of_a_real_plan() -> None:
     unguarded = "aws_s3_bucket.invoices", "aws_vpc.main"
-    checks = [("lost-data", None), ("exposed", Severity.FAILS)]
-    result = make_plan_result(
-        parse(AWS_PLAN.read_bytes()), checks=checks, unguarded=unguarded
-    ).result
+    settings = CompareSettings(checks=(("lost-data", None), ("exposed", Severity.FAILS)))
+    plan_result = make_plan_result(parse(AWS_PLAN.read_bytes()), unguarded=unguarded)
+    result = plan_result.with_severities(settings).result
     assert {f"{item.severity} {item.check} {item.object}" for item in result.findings} == {
         "fails name-collision aws_security_group.web",
         "fails name-collision aws_iam_role.jobs",
