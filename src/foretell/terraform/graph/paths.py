@@ -24,7 +24,7 @@ from foretell.text.nested import find_strings
 
 _LEAVES_FOLDER: Final = r"\.\.|\bpath\.|file\w*+\s*+\("
 _FILE_FUNCTION: Final = re.compile(r"(?:file\w*+|templatefile)\s*+\(")
-_WORD: Final = re.compile(rf"(?:{TREE})?+[\w.@+/*\0-]*+")
+_WORD: Final = re.compile(rf"(?>{TREE})?+[\w.@+/*\0-]*+")
 _VARIABLE_PART: Final = re.compile(r"\$\{[^{}]*+\}|\{[^{}]*+\}|\[[^\[\]]*+\]|\*++/?|\?|%[sdv]")
 _DESCRIPTIONS: Final = ("description", "error_message")
 

@@ -15,7 +15,7 @@ from foretell.terraform.graph.expressions import Evaluator
 from foretell.terraform.graph.syntax import get_text, list_attributes
 
 _WORKSPACE: Final = r"\b(?:terraform|tofu)\.workspace\b"
-_ALIAS: Final = re.compile(rf'(?:lower\(|replace\(|"\$\{{)*+{_WORKSPACE}(?:, *+"[_-]"|[)}}"])*+')
+_ALIAS: Final = re.compile(rf'(?>lower\(|replace\(|"\$\{{)*+{_WORKSPACE}(?>, *+"[_-]"|[)}}"])*+')
 _COMMENT_LINE: Final = re.compile(r"(?m)^[ \t]*+(?:#|//)(?!.*\$\{).*")
 _NAME: Final = r'"([\w.-]++)"'
 
