@@ -32,7 +32,7 @@ _VERSION_LABEL = re.compile(
     r'\.labels(?:\.chart|\["(?:helm\.sh/chart|app\.kubernetes\.io/version)"\])\Z'
 )
 _VERSION_FIELD = re.compile(r'(?i)(?:version|revision|tag|chart)(?:"?\])?(?:\.value)?\Z')
-_CHECKSUM_FIELD = re.compile(r"(?i)\.template\.metadata\.annotations\b.*(?:checksum|hash)")
+_CHECKSUM_FIELD = re.compile(r"(?i)\.template\.metadata\.annotations\b.{0,300}(?:checksum|hash)")
 _CHECKSUMS = re.compile(r"[0-9a-f]{32,64} [0-9a-f]{32,64}")
 
 _Pair = tuple[str, str]

@@ -94,12 +94,8 @@ class StackSchedule:
             self._outcomes[name] = StackOutcome(None, (note,))
             return PlannedOutputs()
         unsure = (f"cannot tell whether {heir} takes over this state" for heir in heirs)
-        problem = stack.unit.problem if stack.unit else ""
-        if (
-            obstacles := (problem,)
-            if problem
-            else stack.obstacles or tuple(unsure) or effect.obstacles
-        ):
+        problems = (stack.unit.problem,) if stack.unit and stack.unit.problem else ()
+        if obstacles := problems or stack.obstacles or tuple(unsure) or effect.obstacles:
             self._outcomes[name] = StackOutcome(None, obstacles, is_complete=False)
             return _UNKNOWN_OUTPUTS
         try:
