@@ -184,8 +184,8 @@ async def compare_manifests(
             kube_version=kube_version,
             placeholders=diff_config.placeholders,
         )
-        findings = await collect_findings(cluster, tools.isolation, tools.api_servers)
-        return replace(diff, result=replace(result, findings=findings.get("", ())))
+        review = await collect_findings(cluster, tools.isolation, tools.api_servers)
+        return replace(diff, result=review.add_to(result))
 
     if not diff_config.use_cache:
         return await compare_in_child_process()

@@ -118,10 +118,10 @@ class Judge:
         releases = [ReleaseObjects(deployer)] if deployer else []
         row = ComparedRow(comparison.changes, comparison.unmasked, "", releases)
         cluster = ClusterInput([row], **facts)
-        rows = self.runner.run(
+        review = self.runner.run(
             collect_findings(cluster, isolation or ThreadIsolation(), self.servers)
         )
-        return [item for item in rows.get("", ()) if item.check in CHECKS]
+        return [item for item in review.findings.get("", ()) if item.check in CHECKS]
 
     def expect(self, before: Any, after: Any, expected: Sequence[str], **options: Any) -> None:
         """Each expected text is a severity, and a part of the message."""
@@ -461,3 +461,22 @@ def test_parameters_of_a_policy_count_and_cost_the_server(judge: Judge) -> None:
     server = judge.runner.run(borrow())
     judge.expect([rule, binding, closed], [rule, binding, web(), opened], [])
     assert not server.is_reusable
+
+
+def test_the_server_overrules_the_table_of_immutable_fields(judge: Judge) -> None:
+    def reader(**field_ref: str) -> Object:
+        field_ref["fieldPath"] = "metadata.name"
+        variable = {"name": "POD", "valueFrom": {"fieldRef": field_ref}}
+        value = job("app:1")
+        value["spec"]["template"]["spec"]["containers"][0]["env"] = [variable]
+        return value
+
+    comparison = compare(
+        json.dumps(reader()), json.dumps(reader(apiVersion="v1")), CompareOptions()
+    )
+    assert comparison.unmasked
+    assert comparison.changes[0].is_refused
+    cluster = ClusterInput([ComparedRow(comparison.changes, comparison.unmasked)])
+    review = judge.runner.run(collect_findings(cluster, ThreadIsolation(), judge.servers))
+    assert not review.findings
+    assert not review.correct(comparison.changes)[0].is_refused

@@ -25,9 +25,8 @@ from foretell.errors import InvalidRequest, NotFound
 from foretell.kubernetes.diff import CompareOptions, Comparison, compare
 from foretell.kubernetes.diff.report import make_target_report
 from foretell.kubernetes.findings.cluster import ClusterInput, ComparedRow
-from foretell.kubernetes.findings.collect import collect_findings
+from foretell.kubernetes.findings.collect import Review, collect_findings
 from foretell.kubernetes.ignore_rules import IgnoreRules
-from foretell.model.finding import Finding
 from foretell.model.inventory import CompareSettings
 from foretell.model.plan import PlanStatus
 from foretell.model.result import ResourceChange
@@ -255,8 +254,9 @@ def diff(  # noqa: PLR0913 - a command's options are its parameters
         context=context_lines,
     )
     comparison, side_names = asyncio.run(_read_and_compare(request, options))
-    findings = asyncio.run(_check(comparison, options, validate=validate))
-    report = make_target_report(comparison, findings)
+    review = asyncio.run(_check(comparison, options, validate=validate))
+    comparison = replace(comparison, changes=review.correct(comparison.changes))
+    report = make_target_report(comparison, review.findings.get("", ()))
     write_comparison(report, side_names, DisplayOptions(output, context_lines, full, line_numbers))
     raise CommandExit(
         choose_exit_code(PlanStatus.COMPLETED, report.summary, detailed=detailed_exitcode)
@@ -297,15 +297,13 @@ async def _read_and_compare(
     return replace(comparison, warnings=warnings), (before.name, after.name)
 
 
-async def _check(
-    comparison: Comparison, options: CompareOptions, *, validate: bool
-) -> tuple[Finding, ...]:
+async def _check(comparison: Comparison, options: CompareOptions, *, validate: bool) -> Review:
     assert comparison.unmasked, "a comparison has real values"
     settings = CompareSettings(mask_names=options.names.mask, show_names=options.names.show)
     cluster = ClusterInput([ComparedRow(comparison.changes, comparison.unmasked)], settings)
     servers = _make_api_servers() if validate and comparison.changes else None
     async with aclosing(servers) if servers else nullcontext():
-        return (await collect_findings(cluster, ThreadIsolation(), servers)).get("", ())
+        return await collect_findings(cluster, ThreadIsolation(), servers)
 
 
 def _make_api_servers() -> ApiServers | None:

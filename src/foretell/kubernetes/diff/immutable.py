@@ -12,7 +12,7 @@ from foretell.kubernetes.diff.minor_changes import (
     parse_quantity,
     remove_empty_fields,
 )
-from foretell.text.nested import get_dotted
+from foretell.text.nested import MISSING, FieldPath, get_dotted, replace_at
 
 _IMMUTABLE: dict[GroupKind, tuple[str, ...]] = {
     ("apps", "Deployment"): ("spec.selector",),
@@ -94,6 +94,7 @@ _DEFAULTS = {
 }
 _NESTED_DEFAULTS: dict[str, Any] = {
     "apiGroup": "rbac.authorization.k8s.io",
+    "defaultMode": 0o644,
     "dnsPolicy": "ClusterFirst",
     "protocol": "TCP",
     "schedulerName": "default-scheduler",
@@ -103,6 +104,10 @@ _NESTED_DEFAULTS: dict[str, Any] = {
     "type": "",
 }
 """Defaults that the server adds inside immutable fields, by field name."""
+_SCHEDULING: tuple[FieldPath, ...] = (
+    ("metadata",),
+    *(("spec", key) for key in ("nodeSelector", "tolerations", "schedulingGates")),
+)
 
 
 def find_immutable_changes(kind: GroupKind, before: KubeObject, after: KubeObject) -> list[str]:
@@ -127,6 +132,8 @@ def find_immutable_changes(kind: GroupKind, before: KubeObject, after: KubeObjec
         case ("", "ConfigMap" | "Secret") if before.get("immutable") is True:
             immutable_fields = ("data", "binaryData", "immutable")
             fields += [field for field in immutable_fields if before.get(field) != after.get(field)]
+        case ("batch", "Job") if _is_only_rescheduled(before, after):
+            fields = [field for field in fields if field != "spec.template"]
         case ("", "PersistentVolumeClaim"):
             fields += _find_storage_decrease(before, after)
         case ("", "Pod") if _select_immutable_pod_spec(before) != _select_immutable_pod_spec(after):
@@ -152,6 +159,13 @@ def _is_allowed_completions_change(after: KubeObject, field: str) -> bool:
         and get_dotted(after, "spec.completionMode") == "Indexed"
         and get_dotted(after, field) == get_dotted(after, "spec.parallelism")
     )
+
+
+def _is_only_rescheduled(before: KubeObject, after: KubeObject) -> bool:
+    """Return whether a suspended Job changes only what it may until it first starts."""
+    templates = (get_dotted(side, "spec.template") for side in (before, after))
+    old, new = (replace_at(item, dict.fromkeys(_SCHEDULING, MISSING)) for item in templates)
+    return get_dotted(before, "spec.suspend") is True and old == new
 
 
 def _find_load_balancer_changes(before: KubeObject, after: KubeObject) -> list[str]:

@@ -1,28 +1,63 @@
 """The one way to get findings, for `foretell diff` and for all agents that compare manifests."""
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field, replace
+
+from msgspec import structs
 
 from foretell.errors import Unavailable
 from foretell.kubernetes.findings.cluster import ClusterInput
 from foretell.kubernetes.findings.table import run_checks
 from foretell.kubernetes.findings.validation.selection import plan_baseline, plan_trial
 from foretell.kubernetes.findings.validation.trial import Validation
-from foretell.model.finding import Finding
+from foretell.kubernetes.findings.validation.verdicts import find_accepted_updates
+from foretell.model.finding import Finding, sort_findings
+from foretell.model.impact import assess_change
+from foretell.model.result import KindResult, ResourceChange
 from foretell.system.api_server import ApiServers, CannotStart
 from foretell.system.sandbox import Isolation
 
 
+@dataclass(frozen=True, slots=True)
+class Review:
+    """The masked findings of one cluster, by the name of the row that causes them.
+
+    `accepted` has the titles of the objects whose fields only seemed to be immutable.
+    """
+
+    findings: Mapping[str, tuple[Finding, ...]] = field(default_factory=dict)
+    accepted: frozenset[str] = frozenset()
+
+    def correct(self, changes: Iterable[ResourceChange]) -> tuple[ResourceChange, ...]:
+        """Return the changes, without the immutable fields that the API server has updated."""
+        return tuple(_mark_mutable(x) if x.title in self.accepted else x for x in changes)
+
+    def add_to(self, result: KindResult, row: str = "") -> KindResult:
+        """Return a row's result with its findings and corrected changes."""
+        findings = sort_findings((*result.findings, *self.findings.get(row, ())))
+        return replace(result, findings=findings, resources=self.correct(result.resources))
+
+
+def _mark_mutable(change: ResourceChange) -> ResourceChange:
+    fields = tuple(structs.replace(item, is_immutable=False) for item in change.fields)
+    return assess_change(replace(change, fields=fields, immutable_fields=()))
+
+
 async def collect_findings(
     cluster: ClusterInput, isolation: Isolation, servers: ApiServers | None
-) -> Mapping[str, tuple[Finding, ...]]:
-    """Return the masked findings of one cluster, by the name of the row that causes them.
-
-    Without `servers`, only the built-in checks run.
-    """
+) -> Review:
+    """Check the change of one cluster. Without `servers`, only the built-in checks run."""
     if not any(row.changes or row.changes_owners for row in cluster.rows):
-        return {}
+        return Review()
     validation = await _validate(cluster, isolation, servers) if servers else None
-    return await isolation.run(run_checks, cluster, validation)
+    review = Review()
+    changes = (change for row in cluster.rows for change in row.changes)
+    if validation and validation.result and any(change.is_refused for change in changes):
+        accepted = await isolation.run(find_accepted_updates, cluster, validation.result)
+        review = Review(accepted=accepted)
+        rows = [replace(row, changes=review.correct(row.changes)) for row in cluster.rows]
+        cluster = replace(cluster, rows=rows)
+    return replace(review, findings=await isolation.run(run_checks, cluster, validation))
 
 
 async def _validate(cluster: ClusterInput, isolation: Isolation, servers: ApiServers) -> Validation:

@@ -21,7 +21,7 @@ from foretell.text.versions import read_minor_version
 
 _MAX_DATA_BYTES = 1024**2
 _MAX_ANNOTATION_BYTES = 256 * 1024
-_ASSIGNED_FIELDS = ("spec.clusterIP", "spec.healthCheck", "spec.volumeName", "spec.storageClass")
+ASSIGNED_FIELDS = ("spec.clusterIP", "spec.healthCheck", "spec.volumeName", "spec.storageClass")
 """The cluster fills these fields in if a manifest doesn't set them."""
 _PRIORITY_CLASS = ("scheduling.k8s.io", "PriorityClass")
 DEFAULT_MARKS: Mapping[GroupKind, FieldPath] = {
@@ -213,7 +213,7 @@ def _find_doubt(old: ClusterObject, item: ClusterObject, path: str) -> str:
     before, after = get_dotted(old.value, path), get_dotted(item.value, path)
     if get_field(old.value, "spec", "ttlSecondsAfterFinished") is not None:
         return "if the Job still exists"
-    if path.startswith(_ASSIGNED_FIELDS) and None in (before, after) and after != "None":
+    if path.startswith(ASSIGNED_FIELDS) and None in (before, after) and after != "None":
         return "if the cluster has another value"
     is_text = isinstance(before, str) and isinstance(after, str)
     return "if the real values differ" if is_text and is_unresolved([before, after]) else ""

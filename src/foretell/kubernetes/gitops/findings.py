@@ -9,7 +9,6 @@ from foretell.kubernetes.findings.cluster import ClusterInput, ComparedRow
 from foretell.kubernetes.findings.collect import collect_findings
 from foretell.kubernetes.gitops.applications import Row
 from foretell.kubernetes.gitops.follow import ObjectTree
-from foretell.model.finding import Finding, sort_findings
 from foretell.model.inventory import CompareSettings
 from foretell.model.result import KindResult
 from foretell.system.api_server import ApiServers
@@ -38,7 +37,7 @@ class ComparedClusters:
         self, diffs: Mapping[str, TargetDiff], rows: Sequence[Row], isolation: Isolation
     ) -> dict[str, TargetDiff]:
         """Return the diffs of the rows, each with the findings that its changes cause."""
-        findings = defaultdict[str, list[Finding]](list)
+        diffs = dict(diffs)
         unaffected = [row for row in rows if not diffs[row.name].is_affected]
         neighbors = [item for row in unaffected for item in row.sides[-1].objects]
         # With `--all`, the tree also has the gaps of unaffected sources. Findings must be the same.
@@ -53,14 +52,9 @@ class ComparedClusters:
                 placeholders=self.placeholders,
                 rendered_owners={x.title for x in self.tree.nodes.values() if not x.has_gaps},
             )
-            by_row = await collect_findings(cluster, isolation, self.api_servers)
-            for row_name, items in by_row.items():
-                findings[row_name] += items
-        return {name: _add_to_diff(diff, findings[name]) for name, diff in diffs.items()}
-
-
-def _add_to_diff(diff: TargetDiff, findings: Sequence[Finding]) -> TargetDiff:
-    if not findings:
-        return diff
-    first, *others = diff.results
-    return replace(diff, results=(replace(first, findings=sort_findings(findings)), *others))
+            review = await collect_findings(cluster, isolation, self.api_servers)
+            for row_name in {row.name for row in compared}:
+                first, *others = diffs[row_name].results
+                results = review.add_to(first, row_name), *others
+                diffs[row_name] = replace(diffs[row_name], results=results)
+        return diffs

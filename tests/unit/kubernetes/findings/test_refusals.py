@@ -91,3 +91,21 @@ def test_release_that_helm_cannot_store() -> None:
     unmasked = Unmasked(objects[:3], objects, (ChangeValues("d", "", [], objects[3:]),))
     row = ComparedRow(changes, unmasked, releases=[ReleaseObjects(HELM)])
     assert summarize(run_checks(ClusterInput([row]))[""]) == ["fails too-large"]
+
+
+@pytest.mark.parametrize(
+    ("is_suspended", "pod", "expected"),
+    [
+        (False, {"volumes": [{"configMap": {"name": "seed", "defaultMode": 420}}]}, []),
+        (True, {"nodeSelector": {"pool": "batch"}}, []),
+        (False, {"nodeSelector": {"pool": "batch"}}, ["fails immutable-field"]),
+        (True, {"hostname": "seed"}, ["fails immutable-field"]),
+    ],
+)
+def test_what_a_job_may_change(is_suspended: bool, pod: Any, expected: list[str]) -> None:
+    volumes = {"volumes": [{"configMap": {"name": "seed"}}]}
+    before, after = (
+        make("batch/v1/Job", "seed", spec={"suspend": is_suspended, "template": {"spec": spec}})
+        for spec in (volumes, volumes | pod)
+    )
+    assert summarize(find([before], [after])) == expected

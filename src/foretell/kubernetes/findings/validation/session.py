@@ -81,6 +81,7 @@ class _Session:
         self._client = TrialClient(server)
         self._namespaces: dict[str, Response] = {}
         self._failures: dict[int, StepResult] = {}
+        self._stored: set[int] = set()
 
     async def run(self) -> TrialResult:
         """Return the result, and leave the server empty."""
@@ -109,14 +110,16 @@ class _Session:
         await self._apply([SERVICE], only=set(self._failures))
         if self._server.is_reusable:
             await self._remove_all(kinds)
-        return TrialResult(self._server.version, self._failures)
+        return TrialResult(self._server.version, self._failures, frozenset(self._stored))
 
     async def _store(self, kinds: Collection[GroupKind]) -> None:
         """Store the current versions. One that is refused makes the proposed one a new object."""
-        for value in (step.before for step in self._steps):
+        for index, value in enumerate(step.before for step in self._steps):
             if not value or read_group_kind(value) not in kinds or await self._prepare(value):
                 continue
-            if not is_accepted(await self._client.apply(value)):
+            if is_accepted(await self._client.apply(value)):
+                self._stored.add(index)
+            else:
                 await self._client.apply_client_side(value)
 
     async def _apply(

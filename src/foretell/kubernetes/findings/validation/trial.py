@@ -74,10 +74,14 @@ class StepResult:
 
 @dataclass(frozen=True, slots=True)
 class TrialResult:
-    """The steps that weren't accepted, by their index, and the version of the server."""
+    """The steps that weren't accepted, by their index, and the version of the server.
+
+    `stored` are the steps whose `before` was stored as it's written, so that they're updates.
+    """
 
     version: str
     failures: Mapping[int, StepResult]
+    stored: frozenset[int] = frozenset()
 
 
 @dataclass(frozen=True, slots=True)

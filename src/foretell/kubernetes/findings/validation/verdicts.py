@@ -13,6 +13,7 @@ from functools import cached_property
 from foretell.kubernetes.diff.identity import NAMESPACE
 from foretell.kubernetes.diff.releases import DeployTool
 from foretell.kubernetes.findings.cluster import (
+    ClusterInput,
     ClusterObject,
     RawFinding,
     Transition,
@@ -20,6 +21,7 @@ from foretell.kubernetes.findings.cluster import (
     report_unchecked,
 )
 from foretell.kubernetes.findings.pods import format_field
+from foretell.kubernetes.findings.refusals import ASSIGNED_FIELDS
 from foretell.kubernetes.findings.validation.errors import (
     UNKNOWN_FIELD,
     FieldProblem,
@@ -95,6 +97,20 @@ def list_verdicts(
     changed = (change.after for change in cluster.changes)
     for item in (item for item in changed if item and is_encrypted(item)):
         yield report_unchecked(f"{item} is encrypted", item.identity)
+
+
+def find_accepted_updates(cluster: ClusterInput, result: TrialResult) -> frozenset[str]:
+    """Return the titles of the objects that the server has updated despite `immutable_fields`."""
+    accepted = set()
+    for index, candidate in enumerate(list_candidates(Transition(cluster))):
+        facts, failure = candidate.facts, result.failures.get(index)
+        is_updated = index in result.stored and not (failure and failure.server_side)
+        if not (facts and facts.is_refused and is_updated):
+            continue
+        # Only the real cluster knows what it has assigned.
+        if not any(path.startswith(ASSIGNED_FIELDS) for path in facts.immutable_fields):
+            accepted.add(facts.title)
+    return frozenset(accepted)
 
 
 @dataclass(frozen=True)
