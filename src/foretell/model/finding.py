@@ -46,7 +46,9 @@ class Check(StrEnum):
     known object to an unknown one. Correct the reference, or keep the object. This covers
     misspelled namespaces, ConfigMaps, Secrets, ServiceAccounts, claims, Services, scale targets,
     roles, classes, webhooks, Gateways, issuers, secret stores, Argo CD projects, and Flux's sources
-    and `dependsOn`. A removed Service's host name in a container or a ConfigMap is a `note`."""
+    and `dependsOn`. A removed Service's host name in a container or a ConfigMap is a `note`.
+    So is a new reference to an unknown object, if the manifests have others of its kind. MetalLB's
+    pools and Traefik's middlewares also count in annotations."""
     MISSING_KEY_OR_PORT = "missing-key-or-port"
     """A reference needs a key, a variable, a port or a listener that its object doesn't have, or a
     port's protocol differs. Change both sides together. If a container listens on a port that it

@@ -36,7 +36,8 @@ from foretell.text.nested import FieldPath, get_at, get_field, get_map
 from foretell.text.wording import join_names
 
 _SYNC_OPTIONS = "argocd.argoproj.io/sync-options"
-_CLUSTER_SCOPED_KINDS = frozenset(kind for _, kind in CLUSTER_SCOPED)
+_CLUSTER_SCOPED_KINDS = frozenset({*(kind for _, kind in CLUSTER_SCOPED), "IPAddressPool"})
+"""MetalLB's pools have a namespace, but their users don't name it."""
 
 
 @dataclass(frozen=True)
@@ -277,6 +278,10 @@ class Transition:
             if item.identity.kind == "Secret":
                 secrets.collect(item.value)
         return secrets
+
+    def list_written(self) -> list[tuple[ClusterObject | None, ClusterObject]]:
+        """Return each object that is created or updated, after the one that it replaces."""
+        return [(change.before, change.after) for change in self.changes if change.after]
 
     @cached_property
     def added(self) -> list[ClusterObject]:

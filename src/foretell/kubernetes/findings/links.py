@@ -1,7 +1,7 @@
 """List the references from one object to others.
 
 Sources: the API references of Kubernetes 1.34, Gateway API 1.3, Flux 2.6, Argo CD 3.1,
-cert-manager, External Secrets, KEDA and Traefik.
+cert-manager, External Secrets, KEDA, MetalLB and Traefik.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -44,6 +44,8 @@ class _Field(NamedTuple):
 
 
 PULLS = "pulls images with"
+MIDDLEWARES = ("metadata", "annotations", "traefik.ingress.kubernetes.io/router.middlewares")
+CRD_PROVIDER = "@kubernetescrd"
 _ITEMS = ("/items/*/key",)
 _POD_FIELDS = (
     _Field("/spec", "ServiceAccount", "serviceAccountName", verb="runs as"),
@@ -83,6 +85,10 @@ _FIELDS: Mapping[GroupKind, Sequence[_Field]] = {
     ("", "PersistentVolumeClaim"): (
         _Field("/spec", "StorageClass", "storageClassName"),
         _Field("/spec", "PersistentVolume", "volumeName"),
+    ),
+    ("", "Service"): tuple(
+        _Field("/metadata/annotations", "IPAddressPool", f"{prefix}/address-pool")
+        for prefix in ("metallb.io", "metallb.universe.tf")
     ),
     ("", "ServiceAccount"): (_Field("/imagePullSecrets/*", "Secret", verb=PULLS),),
     ("networking.k8s.io", "Ingress"): (
@@ -163,6 +169,12 @@ def list_links(item: ClusterObject) -> Iterator[Link]:
                 is_unused = link.verb == "mounts" and not list_mounts(item, link)
                 yield replace(link, is_required=False) if is_unused else link
                 yield from _list_mounted_keys(item, link)
+
+
+def list_middlewares(item: ClusterObject) -> list[str]:
+    """Return the entries of an Ingress's annotation that name no other provider of Traefik."""
+    entries = map(str.strip, _get_text(item.annotations, MIDDLEWARES[-1]).split(","))
+    return [name for name in entries if name and "@" not in name.removesuffix(CRD_PROVIDER)]
 
 
 def list_mounts(item: ClusterObject, link: Link) -> list[KubeObject]:

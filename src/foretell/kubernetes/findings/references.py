@@ -51,7 +51,7 @@ def check_changed_references(cluster: Transition) -> Iterator[RawFinding]:
     """
     for old, item in cluster.successors:
         targets = {link.path: link.target for link in list_links(old) if not link.part}
-        for link in filter(_is_checkable, list_links(item)):
+        for link in filter(is_checkable, list_links(item)):
             target, previous = link.target, targets.get(link.path)
             if link.part or not previous or not cluster.before.find(previous) or item.is_idle:
                 continue
@@ -158,10 +158,11 @@ def _list_needed_links(cluster: Transition) -> Iterator[tuple[ClusterObject, Lin
     for item in cluster.after.objects.values():
         has_run = item.identity.kind == "Job" and not cluster.is_changed(item) and not item.is_hook
         if not (has_run or item.is_idle):
-            yield from ((item, link) for link in filter(_is_checkable, list_links(item)))
+            yield from ((item, link) for link in filter(is_checkable, list_links(item)))
 
 
-def _is_checkable(link: Link) -> bool:
+def is_checkable(link: Link) -> bool:
+    """Return whether the object needs the link's target, and its real name is known."""
     return link.is_required and not is_unresolved([link.part, *link.target])
 
 

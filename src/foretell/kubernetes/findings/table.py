@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from foretell.kubernetes.findings import (
     containers,
     network,
+    new_references,
     permissions,
     privileges,
     references,
@@ -53,6 +54,8 @@ CHECKS: Sequence[CheckFunction] = (
     references.check_deleted_scopes,
     references.check_removed_objects,
     references.check_changed_references,
+    new_references.check_new_references,
+    new_references.check_middlewares,
     references.check_new_namespaces,
     references.check_missing_parts,
     references.check_dependency_cycles,

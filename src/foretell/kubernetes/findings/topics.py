@@ -8,7 +8,8 @@ from collections.abc import Iterable, Iterator, Sequence
 
 from foretell.kubernetes.diff.identity import KUSTOMIZE_HASH, KubeObject, read_crd_scopes
 from foretell.kubernetes.findings.cluster import ClusterObject, ClusterState, read_neighbors
-from foretell.kubernetes.findings.links import list_links
+from foretell.kubernetes.findings.links import list_links, list_middlewares
+from foretell.kubernetes.findings.new_references import LOCAL_KINDS, PROVIDED_KINDS
 from foretell.kubernetes.findings.operators import is_deployer
 from foretell.kubernetes.findings.refusals import DEFAULT_MARKS
 from foretell.kubernetes.findings.validation.trial import CLAIM, POLICIES, POLICY
@@ -18,6 +19,8 @@ Topic = tuple[str, ...]
 """Names that another source has in its files or settings if it matters. All of them must occur."""
 _NAMESPACE_FIELDS = frozenset({"namespace", "namespaces", "matchNames"})
 _EXCLUSIVE_FIELDS = frozenset({"host", "nodePort", "healthCheckNodePort", "clusterIP"})
+_DEFINING_WORDS = {"ClusterSecretStore": "provider", "Gateway": "listeners"}
+"""Words that tell an object from the many references to its kind."""
 
 
 def list_topics(
@@ -33,6 +36,7 @@ def list_topics(
         old, new = before.objects.get(identity), after.objects.get(identity)
         if old and new and old.value == new.value:
             continue
+        topics.update(_list_alternatives(old, new, after) if new else ())
         for item in filter(None, (old, new)):
             topics.update(_list_definitions(item, after))
             topics.update(_list_admission_topics(item) if validates else ())
@@ -62,6 +66,20 @@ def _list_definitions(item: ClusterObject, known: ClusterState) -> Iterator[Topi
         yield f"{kind[0].lower()}{kind[1:]}Generator", namespace, KUSTOMIZE_HASH.sub("", name)
     if not is_deployer(item):
         yield from (link.target for link in list_links(item) if not known.find(link.target))
+
+
+def _list_alternatives(
+    old: ClusterObject | None, new: ClusterObject, known: ClusterState
+) -> Iterator[Topic]:
+    """Yield the topics of the objects that a new reference to an unknown one may have meant."""
+    targets = {link.target for link in list_links(new)}
+    targets -= {link.target for link in (list_links(old) if old else ())}
+    for kind, namespace, name in (target for target in targets if not known.find(target)):
+        if kind not in LOCAL_KINDS | PROVIDED_KINDS:
+            yield kind, _DEFINING_WORDS.get(kind, ""), namespace
+            yield kind, _DEFINING_WORDS.get(kind, ""), name
+    if list_middlewares(new) and list_middlewares(new) != (old and list_middlewares(old)):
+        yield ("Middleware",)
 
 
 def _list_surroundings(item: ClusterObject) -> Iterator[Topic]:
