@@ -104,6 +104,9 @@ class Check(StrEnum):
     TRAILING_NEWLINE = "trailing-newline"
     """A one-line value of a Secret ends with a newline, which becomes part of the password. Encode
     it with `echo -n`."""
+    INVALID_QUERY = "invalid-query"
+    """The query of an alerting or recording rule isn't valid PromQL. Prometheus then loads no rule
+    of that object. It's a `note` in a ConfigMap, or if another dialect may accept it."""
     SHARED_CLAIM = "shared-claim"
     """A Deployment has several pods, at least during a rolling update, and a claim that only one
     node can mount. Use `ReadWriteMany`, or a StatefulSet."""
