@@ -107,6 +107,9 @@ class Check(StrEnum):
     INVALID_QUERY = "invalid-query"
     """The query of an alerting or recording rule isn't valid PromQL. Prometheus then loads no rule
     of that object. It's a `note` in a ConfigMap, or if another dialect may accept it."""
+    INVALID_FILE = "invalid-file"
+    """A YAML, TOML, JSON or Python file in a ConfigMap parsed before, and no longer does. The last
+    two are a `note`, because your program may accept more, such as comments."""
     SHARED_CLAIM = "shared-claim"
     """A Deployment has several pods, at least during a rolling update, and a claim that only one
     node can mount. Use `ReadWriteMany`, or a StatefulSet."""

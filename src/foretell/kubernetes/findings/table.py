@@ -16,6 +16,7 @@ from foretell.kubernetes.findings import (
     rollouts,
     scaling,
     selectors,
+    texts,
 )
 from foretell.kubernetes.findings.cluster import ClusterInput, ClusterState, RawFinding, Transition
 from foretell.kubernetes.findings.validation.trial import Validation
@@ -100,6 +101,7 @@ CHECKS: Sequence[CheckFunction] = (
     rollouts.check_renamed_stateful_sets,
     rollouts.check_lost_claims,
     queries.check_queries,
+    texts.check_embedded_files,
     releases.check_recreated_data,
     releases.check_several_owners,
     releases.check_new_charts,
@@ -138,9 +140,9 @@ def _publish(findings: Sequence[RawFinding], cluster: Transition) -> dict[str, t
     for raw in {(item.subject, item.message): item for item in findings}.values():
         if (severity := severities.get(raw.check, raw.severity)) is None:
             continue
-        texts = raw.subject.title if raw.subject else "", raw.field, raw.message
+        parts = raw.subject.title if raw.subject else "", raw.field, raw.message
         by_row[_choose_row(raw, cluster)].append(
-            Finding(severity, raw.check.value, *map(mask, texts))
+            Finding(severity, raw.check.value, *map(mask, parts))
         )
     return {name: sort_findings(items) for name, items in by_row.items()}
 

@@ -5,6 +5,7 @@ import json
 import pytest
 
 from foretell.kubernetes.diff.identity import KubeObject
+from tests.canary import assert_absent
 from tests.unit.kubernetes.findings.objects import find, make, summarize
 
 BROKEN = "sum(rate by (pod) (errors[1m]))"
@@ -45,3 +46,30 @@ def test_only_new_errors_of_promql_count() -> None:
 def test_rules_in_a_config_map() -> None:
     text = f"groups: [{{rules: [{{alert: Down, expr: {json.dumps(BROKEN)}}}]}}]"
     assert summarize(find([], [config("rules.yml", text)])) == ["note invalid-query"]
+
+
+@pytest.mark.parametrize(
+    ("name", "before", "after", "severity"),
+    [
+        ("app.yaml", "a: 1\n", "a: 1\n b: 2\n", "breaks"),
+        ("app.yaml", "a: &x 1\nb: *x\n", "a: 1\nb: *x\n", "breaks"),
+        ("app.toml", "a = 1\n", "a = on\n", "breaks"),
+        ("app.json", "[1]", "[1,]", "note"),
+        ("settings", '{"a": 1}', '{"a": 1', "note"),
+        ("app.py", "a = 1\n", "if a\n", "note"),
+        ("app.yaml", "a: 1\n", "a: !include b.yaml\n", ""),
+        ("app.yaml", "a: 1\n", "{% if b %}\na: {{ b }}-c\n{% endif %}\n", ""),
+        ("app.toml", "a = 1\n", "a = $PORT\n", ""),
+        ("app.json", "{a: 1}", "{a: 2}", ""),
+        ("app.conf", "a: 1\n", "a: [\n", ""),
+    ],
+)
+def test_file(name: str, before: str, after: str, severity: str) -> None:
+    expected = [f"{severity} invalid-file"] if severity else []
+    assert summarize(find([config(name, before)], [config(name, after)])) == expected
+
+
+def test_an_invalid_file_is_not_quoted() -> None:
+    (finding,) = find([config("a.yml", "a: 1")], [config("a.yml", "a: 1\nb: *canary-7Qx2v9")])
+    assert finding.message.endswith("at its line 2")
+    assert_absent("canary-7Qx2v9", finding.message)
