@@ -63,6 +63,11 @@ class Check(StrEnum):
     admission webhook. Check that the application needs it."""
     DEPENDENCY_CYCLE = "dependency-cycle"
     """Flux objects wait for each other, so none is deployed. Remove one entry of `dependsOn`."""
+    WRONG_ORDER = "wrong-order"
+    """A hook or an early sync wave needs a Secret, a ConfigMap, an account or a claim that the same
+    deployment creates later: create that earlier. Or a custom resource is applied together with the
+    release that installs its CRD: move it to a Kustomization with `dependsOn`, or to a hook, or set
+    Argo CD's `SkipDryRunOnMissingResource=true`."""
     DELETED_SCOPE = "deleted-scope"
     """The change deletes a Namespace or a CRD, which deletes objects that the manifests still have.
     Keep it, or remove them too."""

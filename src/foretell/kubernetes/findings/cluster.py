@@ -133,8 +133,13 @@ class ClusterObject:
         deployer = self.release.deployer if self.release else APPLY
         if deployer.tool is not DeployTool.ARGO_CD:
             return None if deployer.tool in (DeployTool.APPLY, DeployTool.UNKNOWN) else False
-        options = f"{deployer.sync_options} {self.annotations.get(_SYNC_OPTIONS)}"
-        return not any(option in options for option in ("ServerSideApply=true", "Replace=true"))
+        return not any(x in self.sync_options for x in ("ServerSideApply=true", "Replace=true"))
+
+    @property
+    def sync_options(self) -> str:
+        """The options of Argo CD that the object and its Application have, as one text."""
+        options = self.release.deployer.sync_options if self.release else ()
+        return f"{options} {self.annotations.get(_SYNC_OPTIONS)}"
 
     @property
     def annotations(self) -> KubeObject:

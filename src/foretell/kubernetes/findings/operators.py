@@ -13,6 +13,7 @@ _DEPLOYING_KINDS = ("HelmRelease", "Kustomization", "Application")
 _OBSERVING_KINDS = ("ServiceMonitor", "PodMonitor", "PrometheusRule")
 _FILLING_ANNOTATIONS = ("generator", "replicate", "reflect", "inject", "service-account.name")
 """Words in the annotations that ask a controller to add keys to a ConfigMap or Secret."""
+_CHART_NAMES = {"coreos": "prometheus", "cnpg": "cloudnative", "bitnami": "sealed"}
 
 
 def is_created_again(cluster: Transition, address: Address) -> bool:
@@ -49,6 +50,12 @@ def is_deployer(item: ClusterObject) -> bool:
     """Return whether it's an object of Flux or Argo CD that says what to deploy."""
     group, kind = item.identity.group_kind
     return "fluxcd" in group or (group == "argoproj.io" and kind.startswith("Application"))
+
+
+def guess_chart_names(group: str) -> list[str]:
+    """Return words that the chart with an API group's CRDs may have in its name."""
+    words = [word for word in group.split(".")[:-1] if word not in ("k8s", "x-k8s")]
+    return [_CHART_NAMES.get(word, word) for word in words]
 
 
 def may_get_more_keys(item: ClusterObject) -> bool:

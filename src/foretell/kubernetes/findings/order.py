@@ -1,0 +1,135 @@
+"""Checks for objects that a deployer applies before what they need, so that it never finishes.
+
+Sources: Helm's docs, "Chart Hooks" and "Custom Resource Definitions". Argo CD's docs, "Sync Phases
+and Waves" and "Sync Options". Flux's FAQ on the order of CRDs.
+"""
+
+import re
+from collections.abc import Iterator
+
+from foretell.kubernetes.diff.identity import CRD, read_crd_scopes
+from foretell.kubernetes.diff.releases import DeployTool, split_crds_folder
+from foretell.kubernetes.findings import operators
+from foretell.kubernetes.findings.cluster import ClusterObject, RawFinding, Transition
+from foretell.kubernetes.findings.links import PULLS, list_links, list_parts
+from foretell.kubernetes.findings.references import is_checkable
+from foretell.model.finding import Check, Severity
+from foretell.text.nested import get_field
+
+_NEEDED_TO_START = ("ConfigMap", "Secret", "ServiceAccount", "PersistentVolumeClaim")
+_INTEGER = re.compile(r"[-+]?\d{1,9}")
+_PRE, _MAIN, _POST = range(3)
+
+
+def check_early_workloads(cluster: Transition) -> Iterator[RawFinding]:
+    """Find hooks and early waves whose pods need an object that the same deployment adds later."""
+    written = {
+        x.address: x for _, x in cluster.list_written() if x.address.kind in _NEEDED_TO_START
+    }
+    written |= {secret: x for x in cluster.added if (secret := operators.find_owned_secret(x))}
+    for item in cluster.after.objects.values() if written else ():
+        if not (item.pod and item.row) or item.is_idle or item.identity.kind == "CronJob":
+            continue
+        old = cluster.before.objects.get(item.identity)
+        # If the current version needs it too, the cluster has it from elsewhere.
+        used = {(link.target, link.part) for link in list_links(old)} if old else set()
+        for link in filter(is_checkable, list_links(item)):
+            target, current = written.get(link.target), cluster.before.find(link.target)
+            if not target or target.release is not item.release or (link.target, link.part) in used:
+                continue
+            is_new_key = current and link.part in list_parts(target) - list_parts(current)
+            if link.verb == PULLS or not (is_new_key if link.part else current is None):
+                continue
+            step, later = _find_step(item, item), _find_step(target, item)
+            if step and later and step < later:
+                key = f"key `{link.part}` of " if link.part else ""
+                message = f"{item} {link.verb} {key}{link.target}, which is created only after it"
+                message += ". Create that in an earlier hook or sync wave"
+                yield item.report(Severity.BREAKS, Check.WRONG_ORDER, link.path, message, target)
+
+
+def _find_step(item: ClusterObject, workload: ClusterObject) -> tuple[int, int] | None:
+    """Return an object's phase and its weight or wave, or None if the deployer has no order."""
+    release, annotations = workload.release, item.annotations
+    tool = release.deployer.tool if release else DeployTool.UNKNOWN
+    hooks, weight = str(annotations.get("helm.sh/hook", "")), annotations.get("helm.sh/hook-weight")
+    if tool is DeployTool.HELM:
+        assert release
+        assert workload.row
+        is_upgrade = any(old.owner == release.owner for old in workload.row.current_releases)
+        deployer = release.deployer
+        if not (deployer.runs_upgrade_hooks if is_upgrade else deployer.runs_install_hooks):
+            return None
+        action = "upgrade" if is_upgrade else "install"
+        pre, post, weight = [f"pre-{action}"], [f"post-{action}"], hooks and weight
+    elif tool in (DeployTool.FLUX, DeployTool.FLUX_OPERATOR):
+        return None
+    else:
+        hooks = str(annotations.get("argocd.argoproj.io/hook", hooks))
+        weight = annotations.get("argocd.argoproj.io/sync-wave", weight)
+        pre, post = ["PreSync", "pre-install", "pre-upgrade"], ["PostSync", "post-install"]
+    phases = {phase.strip() for phase in hooks.split(",")}
+    number = int(str(weight)) if _INTEGER.fullmatch(str(weight)) else 0
+    for phase, names in ((_PRE, pre), (_MAIN, ["", "Sync"]), (_POST, post)):
+        if phases.intersection(names):
+            return phase, number
+    return None
+
+
+def check_early_custom_resources(cluster: Transition) -> Iterator[RawFinding]:
+    """Find the first objects of a kind that are applied together with what installs their CRD."""
+    known = {item.identity.group_kind for item in cluster.before.objects.values()}
+    known |= read_crd_scopes(crd.value for crd in cluster.before.list_kind(CRD)).keys()
+    crds = {kind: x for x in cluster.after.list_kind(CRD) for kind in read_crd_scopes([x.value])}
+    installers = [item for _, item in cluster.list_written() if operators.is_deployer(item)]
+    for item in cluster.added:
+        kind, release = item.identity.group_kind, item.release
+        if kind in known or not release or not _needs_crd_first(item):
+            continue
+        siblings = [x for x in installers if x.release and x.release.owner == release.owner]
+        if crd := crds.get(kind):
+            owner = crd.release.owner if crd.release else None
+            cause = next((x for x in siblings if x.identity.title == owner), None)
+            if release.deployer.runs_helm and _is_template(crd) and crd.release is release:
+                cause = crd
+        else:
+            cause = next((x for x in siblings if _may_install(cluster, x, kind[0])), None)
+        if cause:
+            known.add(kind)  # its first object is enough
+            source = "its CRD" if cause is crd else f"{cause}, which installs its CRD"
+            message = (
+                f"{item} is applied together with {source}. "
+                "Unless the cluster has that CRD already, neither is deployed"
+            )
+            severity = Severity.BREAKS if crd else Severity.NOTE
+            yield item.report(severity, Check.WRONG_ORDER, ("kind",), message)
+
+
+def _needs_crd_first(item: ClusterObject) -> bool:
+    """Return whether the deployer applies nothing as long as the object's kind is unknown."""
+    assert item.release
+    deployer = item.release.deployer
+    if deployer.tool is DeployTool.ARGO_CD:
+        return "SkipDryRunOnMissingResource=true" not in item.sync_options
+    return deployer.tool is DeployTool.FLUX or (deployer.runs_helm and not item.is_hook)
+
+
+def _is_template(crd: ClusterObject) -> bool:
+    """Return whether Helm applies a CRD with the other objects, and not as a hook or in `crds/`."""
+    assert crd.release
+    folder = crd.release.crds_folder or split_crds_folder(crd.release.text)[1]
+    return not crd.is_hook and crd.identity.name not in folder
+
+
+def _may_install(cluster: Transition, owner: ClusterObject, group: str) -> bool:
+    """Return whether a new chart that isn't rendered has the name of a new API group."""
+    spec = owner.value.get("spec")
+    chart = get_field(spec, "chart", "spec", "chart") or get_field(spec, "source", "chart")
+    names = f"{owner.identity.name} {chart}"
+    return (
+        owner.identity.kind in ("HelmRelease", "Application")
+        and owner.identity not in cluster.before.objects
+        and owner.identity.title not in cluster.input.rendered_owners
+        and all(group != item.identity.group for item in cluster.before.objects.values())
+        and any(name in names for name in operators.guess_chart_names(group))
+    )
