@@ -61,6 +61,10 @@ class Check(StrEnum):
     """A role allows more, or a binding grants a role that has wildcards, reads Secrets or can raise
     its own rights. Or a pod gets privileges, capabilities or access to its host, or there is a new
     admission webhook. Check that the application needs it."""
+    NOT_PERMITTED = "not-permitted"
+    """A Gateway doesn't admit a route's namespace or kind: extend the listener. Or a
+    reference to another namespace has no ReferenceGrant: add one there. Or an AppProject doesn't
+    permit a namespace or a kind of its Application: extend the project."""
     DEPENDENCY_CYCLE = "dependency-cycle"
     """Flux objects wait for each other, so none is deployed. Remove one entry of `dependsOn`."""
     WRONG_ORDER = "wrong-order"

@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 import structlog
+import yaml
 
 from foretell.cli.app import run
 from foretell.cli.plan.local import LocalPlanOptions, plan_locally
@@ -176,3 +177,17 @@ async def test_a_finding_is_annotated_at_its_field() -> None:
     )
     first = make_commit_check(await plan_locally(options, lambda *_: None)).annotations[0]
     assert (first.path, first.line) == ("shop/service.yaml", 5)
+
+
+def test_an_unaffected_application_provides_the_project(capsys: pytest.CaptureFixture[str]) -> None:
+    apps = Path("cluster/apps.yaml")
+    documents = list(yaml.safe_load_all(apps.read_text()))
+    documents[0]["spec"]["project"] = "team"
+    apps.write_text(yaml.safe_dump_all(documents))
+    spec = {"sourceRepos": ["*"], "destinations": [{"name": "*", "namespace": "*"}]}
+    project = {"apiVersion": "argoproj.io/v1alpha1", "kind": "AppProject", "spec": spec}
+    project["metadata"] = {"name": "team", "namespace": "argocd"}
+    Path("spare/config.yaml").write_text(yaml.safe_dump(project))
+    run_git(Path(), "commit", "-am", "Add a project")
+    Path("shop/space.yaml").write_text("{apiVersion: v1, kind: Namespace, metadata: {name: zoo}}")
+    assert plan(capsys) == (0, ["shop: breaks not-permitted Namespace/zoo"])

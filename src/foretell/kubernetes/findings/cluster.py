@@ -79,7 +79,8 @@ class ClusterInput:
     `neighbors` are other objects in the cluster, which don't change. `has_gaps` means that a source
     that may change couldn't be rendered. `kube_version` is "" if unknown. `placeholders` stand for
     secrets. `rendered_owners` has the titles of the Flux and Argo CD objects whose objects are
-    known, as far as they share a topic with the change.
+    known, as far as they share a topic with the change. `argo_objects` are the proposed
+    Applications and projects, which can be in another cluster.
     """
 
     rows: Sequence[ComparedRow]
@@ -89,6 +90,7 @@ class ClusterInput:
     kube_version: str = ""
     placeholders: frozenset[str] = frozenset()
     rendered_owners: Collection[str] = ()
+    argo_objects: Sequence[KubeObject] = field(default=(), repr=False)
 
 
 class Address(NamedTuple):

@@ -6,11 +6,12 @@ have. A check that stays within these three ways needs nothing here.
 
 from collections.abc import Iterable, Iterator, Sequence
 
-from foretell.kubernetes.diff.identity import KUSTOMIZE_HASH, KubeObject, read_crd_scopes
+from foretell.kubernetes.diff.identity import KUSTOMIZE_HASH, NAMESPACE, KubeObject, read_crd_scopes
 from foretell.kubernetes.findings.cluster import ClusterObject, ClusterState, read_neighbors
 from foretell.kubernetes.findings.links import list_links, list_middlewares
 from foretell.kubernetes.findings.new_references import LOCAL_KINDS, PROVIDED_KINDS
 from foretell.kubernetes.findings.operators import is_deployer
+from foretell.kubernetes.findings.projects import PROJECT
 from foretell.kubernetes.findings.refusals import DEFAULT_MARKS
 from foretell.kubernetes.findings.validation.trial import CLAIM, POLICIES, POLICY
 from foretell.text.nested import find_by_name, find_differences, find_strings, get_at
@@ -89,6 +90,12 @@ def _list_surroundings(item: ClusterObject) -> Iterator[Topic]:
     yield from read_crd_scopes([item.value])
     if mark := DEFAULT_MARKS.get(item.identity.group_kind):
         yield item.identity.kind, str(mark[-1])
+    if item.identity.group_kind == NAMESPACE:  # a Gateway may select it
+        yield "allowedRoutes", "Selector"
+    elif item.identity.kind == "Gateway" and "Selector" in find_strings(item.value):
+        yield "Namespace", "labels"
+    elif item.identity.group_kind == PROJECT:
+        yield "project", item.identity.name
     if not is_deployer(item):
         yield from ((name,) for name in _list_values(item, _NAMESPACE_FIELDS | _EXCLUSIVE_FIELDS))
 

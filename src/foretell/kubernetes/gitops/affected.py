@@ -12,6 +12,7 @@ from typing import Any
 
 from foretell.errors import AgentRejected
 from foretell.kubernetes.argocd.clusters import may_use_clusters
+from foretell.kubernetes.findings.projects import PROJECT_TOPIC
 from foretell.kubernetes.findings.topics import Topic, list_topics
 from foretell.kubernetes.flux.references import FluxReference
 from foretell.kubernetes.gitops.apis import CRD_TOPIC, asks_for_apis
@@ -218,6 +219,8 @@ class _JointWalk:
         topics = await self._list_topics(trees, {item.cluster for item in changed})
         for cluster, scopes in cascade.deleted_scopes.items():
             topics[cluster].update(scope.kind or (scope.namespace,) for scope in scopes)
+        if _may_need_project(trees[0], changed):
+            await self._search(partial(has_any_topic, [PROJECT_TOPIC]), self._entries)
         await self._search_clusters(has_any_topic, topics)
         if any(map(asks_for_apis, trees)):
             await self._search(partial(has_any_topic, [CRD_TOPIC]), self._entries)
@@ -370,6 +373,13 @@ class _JointWalk:
 
 def _list_values(objects: Iterable[RenderedObject], cluster: str) -> list[dict[str, Any]]:
     return [item.value for item in objects if item.cluster == cluster]
+
+
+def _may_need_project(current: ObjectTree, changed: Iterable[RenderedObject]) -> bool:
+    """Return whether an Application changes or gets a new object, in any cluster."""
+    known = {item.key for item in current.objects}
+    titles = (item.title if item.key in known else item.owners[-1] for item in changed)
+    return any(title.startswith("Application/") for title in titles)
 
 
 def _find_row(entry: _Entry) -> str:

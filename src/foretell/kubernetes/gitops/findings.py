@@ -7,6 +7,7 @@ from dataclasses import dataclass, field, replace
 from foretell.kubernetes.agent import Manifests, TargetDiff
 from foretell.kubernetes.findings.cluster import ClusterInput, ComparedRow
 from foretell.kubernetes.findings.collect import collect_findings
+from foretell.kubernetes.findings.projects import APPLICATION, PROJECT
 from foretell.kubernetes.gitops.applications import Row
 from foretell.kubernetes.gitops.follow import ObjectTree
 from foretell.model.inventory import CompareSettings
@@ -42,6 +43,11 @@ class ComparedClusters:
         neighbors = [item for row in unaffected for item in row.sides[-1].objects]
         # With `--all`, the tree also has the gaps of unaffected sources. Findings must be the same.
         incomplete = {gap.owner for gap in self.tree.gaps if gap.lacks_objects}
+        argo_objects = [
+            item.value
+            for item in self.tree.objects
+            if item.identity.group_kind in (APPLICATION, PROJECT)
+        ]
         for name, compared in self._rows.items():
             cluster = ClusterInput(
                 compared,
@@ -51,6 +57,7 @@ class ComparedClusters:
                 kube_version="" if name else self.kube_version,
                 placeholders=self.placeholders,
                 rendered_owners={x.title for x in self.tree.nodes.values() if not x.has_gaps},
+                argo_objects=argo_objects,
             )
             review = await collect_findings(cluster, isolation, self.api_servers)
             for row_name in {row.name for row in compared}:

@@ -1,0 +1,111 @@
+"""Check that Argo CD's projects permit what their Applications deploy.
+
+Source: Argo CD's docs, "Projects".
+"""
+
+from collections.abc import Iterable, Iterator, Sequence
+
+from foretell.kubernetes.diff.identity import CLUSTER_SCOPED, CRD, KubeObject, read_crd_scopes
+from foretell.kubernetes.findings.cluster import (
+    ClusterObject,
+    ClusterState,
+    RawFinding,
+    Transition,
+    join_objects,
+    read_neighbors,
+)
+from foretell.kubernetes.findings.pods import is_unresolved
+from foretell.model.finding import Check, Severity
+from foretell.text.nested import get_field, get_map, get_maps
+from foretell.text.patterns import matches_glob
+
+APPLICATION, PROJECT = ("argoproj.io", "Application"), ("argoproj.io", "AppProject")
+PROJECT_TOPIC = ("AppProject",)
+
+
+def find_unpermitted_applications(state: ClusterState) -> Iterator[RawFinding]:
+    """Find Applications whose project doesn't permit their namespace."""
+    for item in state.list_kind(APPLICATION):
+        if (project := _find_project(state, item)) is None:
+            continue
+        namespace = get_field(item.value, "spec", "destination", "namespace")
+        if namespace and not _permits_namespace(project, item, str(namespace)):
+            message = f"{project} doesn't permit the namespace `{namespace}` of {item}"
+            path = ("spec", "destination")
+            yield item.report(Severity.BREAKS, Check.NOT_PERMITTED, path, message, project)
+
+
+def check_project_objects(cluster: Transition) -> Iterator[RawFinding]:
+    """Find new objects whose kind or namespace their Application's project doesn't permit."""
+    owners = ClusterState(read_neighbors(cluster.input.argo_objects if cluster.added else ()))
+    scopes = dict.fromkeys(CLUSTER_SCOPED, True)
+    scopes |= read_crd_scopes(crd.value for crd in cluster.after.list_kind(CRD))
+    for application in owners.list_kind(APPLICATION):
+        if (project := _find_project(owners, application)) is None:
+            continue
+        refused: dict[str, list[ClusterObject]] = {}
+        for item in cluster.added:
+            if item.release and item.release.owner == application.identity.title:
+                is_global = scopes.get(item.identity.group_kind, False)
+                if reason := _find_refusal(project, application, item, is_global=is_global):
+                    refused.setdefault(reason, []).append(item)
+        for reason, items in refused.items():
+            message = f"{project} doesn't permit {reason}, so {application} can't deploy "
+            message += join_objects(items)
+            yield items[0].report(Severity.BREAKS, Check.NOT_PERMITTED, (), message)
+
+
+def _find_refusal(
+    project: ClusterObject, application: ClusterObject, item: ClusterObject, *, is_global: bool
+) -> str:
+    """Return what the project doesn't permit of an object, or ""."""
+    spec, scope = get_map(project.value, "spec"), "cluster" if is_global else "namespace"
+    allowed, denied = (get_maps(spec, f"{scope}Resource{x}list") for x in ("White", "Black"))
+    is_allowed = _lists_kind(allowed, item) or not (allowed or is_global)
+    if not is_allowed or _lists_kind(denied, item):
+        return f"the kind `{item.identity.kind}`"
+    # `find_unpermitted_applications` judges the Application's own namespace.
+    own = get_field(application.value, "spec", "destination", "namespace")
+    namespace = "" if is_global or item.identity.namespace == own else item.identity.namespace
+    is_permitted = not namespace or _permits_namespace(project, application, namespace)
+    return "" if is_permitted else f"the namespace `{namespace}`"
+
+
+def _find_project(state: ClusterState, application: ClusterObject) -> ClusterObject | None:
+    name = get_field(application.value, "spec", "project")
+    projects = [item for item in state.list_kind(PROJECT) if item.identity.name == name]
+    is_known = len(projects) == 1 and not is_unresolved(projects[0].value.get("spec"))
+    return projects[0] if is_known else None
+
+
+def _lists_kind(entries: Iterable[KubeObject], item: ClusterObject) -> bool:
+    return any(
+        matches_glob(item.identity.group, str(entry.get("group") or ""))
+        and matches_glob(item.identity.kind, str(entry.get("kind")))
+        and matches_glob(item.identity.name, str(entry.get("name") or "*"))
+        for entry in entries
+    )
+
+
+def _permits_namespace(project: ClusterObject, application: ClusterObject, namespace: str) -> bool:
+    """A cluster's name can't be compared with a URL, so such an entry counts too."""
+    destination = get_map(application.value, "spec", "destination")
+    patterns = [
+        str(entry.get("namespace") or "")
+        for entry in get_maps(project.value, "spec", "destinations")
+        if all(
+            _is_permitted(str(destination[key]), [str(entry[key])])
+            for key in ("server", "name")
+            if destination.get(key) and entry.get(key)
+        )
+    ]
+    return _is_permitted(namespace, patterns)
+
+
+def _is_permitted(text: str, patterns: Sequence[str]) -> bool:
+    """Match the globs of a project. `!` denies what follows it, and permits all else."""
+    if is_unresolved(text) or any("{" in pattern for pattern in patterns):
+        return True
+    if denied := [pattern[1:] for pattern in patterns if pattern.startswith("!")]:
+        return not any(matches_glob(text, pattern) for pattern in denied)
+    return any(matches_glob(text, pattern) for pattern in patterns)

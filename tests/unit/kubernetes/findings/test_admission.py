@@ -1,0 +1,80 @@
+"""What Gateways and Argo CD's projects admit."""
+
+from typing import Any
+
+import pytest
+
+from foretell.kubernetes.diff.identity import KubeObject
+from foretell.kubernetes.diff.releases import Deployer, DeployTool, ReleaseObjects
+from foretell.kubernetes.findings.cluster import ClusterInput
+from foretell.kubernetes.findings.table import run_checks
+from tests.unit.kubernetes.findings.objects import compare_row, find, make, summarize
+
+API, EDGE, BREAKS = "gateway.networking.k8s.io/v1", {"namespace": "edge"}, ["breaks not-permitted"]
+NAMESPACE = make("v1/Namespace", "app", {"labels": {"tier": "public"}})
+ALL = {"namespaces": {"from": "All"}}
+
+
+def selecting(tier: str) -> KubeObject:
+    return {"namespaces": {"from": "Selector", "selector": {"matchLabels": {"tier": tier}}}}
+
+
+@pytest.mark.parametrize(
+    ("listener", "expected"),
+    [
+        ({}, BREAKS),
+        ({"allowedRoutes": ALL}, []),
+        ({"allowedRoutes": ALL | {"kinds": [{"kind": "GRPCRoute"}]}}, BREAKS),
+        ({"allowedRoutes": selecting("public")}, []),
+        ({"allowedRoutes": selecting("internal")}, BREAKS),
+    ],
+)
+def test_route(listener: KubeObject, expected: list[str]) -> None:
+    known = [NAMESPACE, make(f"{API}/Gateway", "front", EDGE, spec={"listeners": [listener]})]
+    spec = {"parentRefs": [{"name": "front", **EDGE}]}
+    assert summarize(find(known, [*known, make(f"{API}/HTTPRoute", "shop", spec=spec)])) == expected
+
+
+@pytest.mark.parametrize(("namespace", "expected"), [("app", []), ("other", BREAKS)])
+def test_reference_grant(namespace: str, expected: list[str]) -> None:
+    spec = {"from": [{"kind": "HTTPRoute", "namespace": namespace}], "to": [{"kind": "Service"}]}
+    known = [make("v1/Service", "sso", EDGE), make(f"{API}/ReferenceGrant", "sso", EDGE, spec=spec)]
+    rules = [{"backendRefs": [{"name": "sso", **EDGE}]}]
+    route = make(f"{API}/HTTPRoute", "shop", spec={"rules": rules})
+    assert summarize(find(known, [*known, route])) == expected
+
+
+def project(*namespaces: str, **spec: Any) -> KubeObject:
+    spec["destinations"] = [{"server": "*", "namespace": name} for name in namespaces]
+    return make("argoproj.io/v1alpha1/AppProject", "team", spec=spec)
+
+
+def application(namespace: str = "app", **spec: Any) -> KubeObject:
+    spec["destination"] = {"server": "https://kubernetes.default.svc", "namespace": namespace}
+    return make("argoproj.io/v1alpha1/Application", "shop", spec={"project": "team", **spec})
+
+
+@pytest.mark.parametrize(
+    ("permitted", "expected"),
+    [(["app"], BREAKS), (["app", "team-*"], []), (["*", "!team-b"], BREAKS), (["!edge"], [])],
+)
+def test_destination(permitted: list[str], expected: list[str]) -> None:
+    team = project(*permitted)
+    assert summarize(find([team, application()], [team, application("team-b")])) == expected
+
+
+@pytest.mark.parametrize(
+    ("added", "spec", "expected"),
+    [
+        (NAMESPACE, {}, BREAKS),
+        (NAMESPACE, {"clusterResourceWhitelist": [{"group": "", "kind": "Namespace"}]}, []),
+        (make("v1/Secret", "a"), {}, []),
+        (make("v1/Secret", "a"), {"namespaceResourceBlacklist": [{"kind": "Secret"}]}, BREAKS),
+        (make("v1/Secret", "a", EDGE), {}, BREAKS),
+    ],
+)
+def test_new_object(added: KubeObject, spec: KubeObject, expected: list[str]) -> None:
+    release = ReleaseObjects(Deployer(DeployTool.ARGO_CD), owner="Application/shop")
+    row = compare_row([], [added], releases=[release])
+    cluster = ClusterInput([row], argo_objects=[project("app", **spec), application()])
+    assert summarize(run_checks(cluster).get("", ())) == expected
