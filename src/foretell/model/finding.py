@@ -144,7 +144,14 @@ class Check(StrEnum):
     """Two applications deploy the same object, and overwrite each other. Remove it from one."""
     UNKNOWN_VALUES = "unknown-values"
     """You set a Helm value that the old chart's `values.yaml` has, and the new one's doesn't. It
-    probably has no effect any more: read the chart's upgrade notes."""
+    probably has no effect any more: read the chart's upgrade notes. Or no template reads a value
+    that you add: check its spelling and its indentation."""
+    REPEATED_KEY = "repeated-key"
+    """A values file, or a YAML file in a ConfigMap, has a key twice. The second replaces all of the
+    first. Merge them."""
+    LARGE_NUMBER = "large-number"
+    """Helm prints a number such as `2097152` as `2.097152e+06`, in a ConfigMap, an argument, a
+    variable or an annotation. Quote the value, or use `int64` in the template."""
     ASKS_CLUSTER = "asks-cluster"
     """A chart has a new use of `lookup` or `.Capabilities.APIVersions`, so it may deploy other
     objects than the plan shows. Read its templates."""

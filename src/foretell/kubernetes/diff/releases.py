@@ -108,12 +108,25 @@ APPLY = Deployer(DeployTool.APPLY)
 
 
 @dataclass(frozen=True, slots=True)
+class UnreadValue:
+    """The path of a value that no template names. `meant` is a similar one that they do, or "".
+
+    `may_be_read` means that a template uses a map around it as a whole.
+    """
+
+    path: str
+    meant: str
+    may_be_read: bool
+
+
+@dataclass(frozen=True, slots=True)
 class ChartVersion:
     """A release's chart. Only `name` is known of a chart that couldn't be pulled.
 
     Of the paths of the values that the release sets, `known_values` are those that the chart has a
     default for, and `unknown_values` the others. `cluster_reads` names what its templates ask the
-    cluster, which a plan can't answer.
+    cluster, which a plan can't answer. `value_paths` also has those of a chart in git, and
+    `unread_values` are among them. `repeated_keys` has pairs of a values file and a path.
     """
 
     name: str = ""
@@ -123,6 +136,9 @@ class ChartVersion:
     unknown_values: tuple[str, ...] = field(default=(), repr=False, compare=False)
     templates_digest: str = field(default="", compare=False)
     cluster_reads: tuple[str, ...] = field(default=(), compare=False)
+    value_paths: tuple[str, ...] = field(default=(), repr=False, compare=False)
+    unread_values: tuple[UnreadValue, ...] = field(default=(), repr=False)
+    repeated_keys: tuple[tuple[str, str], ...] = ()
 
     def reads_more_than(self, other: "ChartVersion") -> bool:
         """Return whether it asks the cluster something that the `other` version doesn't."""
@@ -136,7 +152,8 @@ class ReleaseObjects:
     `text` is a YAML stream. It's needed if `deployer` runs Helm, or if the side has several owners
     and `members` isn't set. Objects of `crds/` are either marked by helm's `# Source:` comments, or
     passed in `crds_folder`. `namespace` is the default namespace. `name` is `NAMESPACE/NAME` of a
-    Helm release, if known.
+    Helm release, if known. `chart` is set only if Helm installs it. `charts` has all that are
+    rendered, also by Argo CD or kustomize.
     """
 
     deployer: Deployer
@@ -148,6 +165,7 @@ class ReleaseObjects:
     members: tuple[Identity, ...] | None = field(default=None, repr=False)
     storage_namespace: str = ""
     chart: ChartVersion = ChartVersion()
+    charts: tuple[ChartVersion, ...] = ()
 
     # Facts about the change that the compared objects don't show:
     hold: str = ""

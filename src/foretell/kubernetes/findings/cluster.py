@@ -55,9 +55,9 @@ class ComparedRow:
 
     @property
     def changes_owners(self) -> bool:
-        """Whether a release gets another chart or other objects, even if no object changes."""
+        """Whether a release gets other charts, values or objects, even if no object changes."""
         before, after = (
-            [(release.chart, release.members) for release in side]
+            [(release.charts, release.members) for release in side]
             for side in (self.current_releases, self.releases)
         )
         return before != after

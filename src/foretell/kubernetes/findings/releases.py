@@ -8,7 +8,6 @@ from foretell.kubernetes.diff.releases import ReleaseObjects
 from foretell.kubernetes.findings.cluster import RawFinding, Transition
 from foretell.model.finding import Check, Severity
 from foretell.model.result import Effect, Impact
-from foretell.text.wording import join_names
 
 
 def check_recreated_data(cluster: Transition) -> Iterator[RawFinding]:
@@ -33,23 +32,6 @@ def check_several_owners(cluster: Transition) -> Iterator[RawFinding]:
                 names = " and ".join(sorted(owners))
                 message = f"{item} is deployed by {names}, which overwrite each other"
                 yield item.report(Severity.NOTE, Check.SEVERAL_OWNERS, (), message)
-
-
-def check_new_charts(cluster: Transition) -> Iterator[RawFinding]:
-    """Find Helm values that lose their default, and charts that start to read the cluster."""
-    for row in cluster.input.rows:
-        charts = {release.owner: release.chart for release in row.current_releases}
-        for release in (release for release in row.releases if release.owner in charts):
-            chart, old = release.chart, charts[release.owner]
-            name = f"The chart {chart.name} {chart.version}"
-            if lost := [f"`{path}`" for path in chart.unknown_values if path in old.known_values]:
-                message = f"{name} no longer has the value {join_names(lost)}"
-                yield RawFinding(
-                    Severity.NOTE, Check.UNKNOWN_VALUES, None, "", message, row=row.name
-                )
-            if old.version and chart.reads_more_than(old):
-                message = f"{name} starts to ask the cluster what to render"
-                yield RawFinding(Severity.NOTE, Check.ASKS_CLUSTER, None, "", message, row=row.name)
 
 
 def _map_owners(releases: Sequence[ReleaseObjects]) -> Mapping[Identity, set[str]]:

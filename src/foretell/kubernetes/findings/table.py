@@ -20,6 +20,7 @@ from foretell.kubernetes.findings import (
     scaling,
     selectors,
     texts,
+    values,
 )
 from foretell.kubernetes.findings.cluster import ClusterInput, ClusterState, RawFinding, Transition
 from foretell.kubernetes.findings.validation.trial import Validation
@@ -113,7 +114,10 @@ CHECKS: Sequence[CheckFunction] = (
     texts.check_embedded_files,
     releases.check_recreated_data,
     releases.check_several_owners,
-    releases.check_new_charts,
+    values.check_new_charts,
+    values.check_unread_values,
+    values.check_repeated_keys,
+    values.check_large_numbers,
     rollouts.check_restarts,
     rollouts.check_stale_config,
 )

@@ -77,8 +77,8 @@ class ObjectTree:
     synced_by: str = ""
     variants: Sequence[RenderedObject] = ()
     nodes: dict[tuple[str, str], "Node"] = field(default_factory=dict, repr=False)
-    chart: ChartVersion | None = None
-    """The chart of one node's Helm release."""
+    charts: tuple[ChartVersion, ...] = ()
+    """The charts that one node renders."""
     deleted_scopes: Mapping[str, tuple[DeletedScope, ...]] = field(default_factory=dict)
     notes: set[str] = field(default_factory=set)
     remotes: dict[str, frozenset[RemoteVersion]] = field(default_factory=dict)
@@ -161,11 +161,12 @@ class Node:
 
     def without_tree(self) -> "Node":
         """Return the node with the chart that its tree or else its spec names."""
-        chart = self.tree.chart if self.tree else None
-        source = self.helm_release
+        charts = self.tree.charts if self.tree else ()
+        chart, source = next(iter(charts), None), self.helm_release
         if source and not chart and isinstance(source.chart, RemoteChart):
             chart = ChartVersion(source.chart.name.rpartition("/")[2])
-        release = replace(self.release, chart=chart) if source and chart else self.release
+        release = replace(self.release, charts=charts)
+        release = replace(release, chart=chart) if source and chart else release
         gaps = [self.spec] if isinstance(self.spec, RenderGap) else []
         gaps += self.tree.gaps if self.tree else ()
         return Node(self.owner, self.spec, release, has_gaps=any(x.lacks_objects for x in gaps))
@@ -257,9 +258,9 @@ async def render_spec(
         tree.remove_objects({item.key for item in objects})  # in Argo CD, the last source wins
         part = ObjectTree(objects, second_render, gaps, values, generators, notes=notes)
         tree.extend(replace(part, remotes={title: output.remotes}))
-        tree.chart = output.chart
-        if output.chart and (placeholders := deploy_spec.placeholders):
-            inputs = digest("chart", output.chart.templates_digest, output.values)
+        tree.charts += output.charts
+        if output.charts and (placeholders := deploy_spec.placeholders):
+            inputs = digest("chart", output.charts[0].templates_digest, output.values)
             tree.placeholder_charts[cluster, title] = placeholders, inputs
             sources = {item.source for item in placeholders if item.text}
             tree.notes |= {f"a chart gets a placeholder for a value from {x}" for x in sources}

@@ -584,11 +584,11 @@ def _prepare_comparison(side: ChartRender | None) -> ChartRender | None:
     release = ReleaseObjects(side.deployer, side.text, namespace=side.namespace)
     if side.inputs is None:
         return replace(side, releases=(release,))
-    release = replace(
-        release,
-        name=f"{side.inputs.namespace}/{side.inputs.release_name}",
-        chart=side.inputs.describe_chart(),
+    chart, name = (
+        side.inputs.describe_chart(),
+        f"{side.inputs.namespace}/{side.inputs.release_name}",
     )
+    release = replace(release, name=name, chart=chart, charts=(chart,))
     values = [side.values, *side.inputs.chart.info.dependency_values]
     return replace(
         side, releases=(release,), values=values, kube_version=side.inputs.kube_version or ""

@@ -21,6 +21,7 @@ from typing import Any
 from foretell.errors import AgentRejected, InvalidRequest
 from foretell.kubernetes.helm.config import ChartReference, HelmConfig, make_chart_reference
 from foretell.kubernetes.helm.helmignore import HELMIGNORE, list_chart_files
+from foretell.kubernetes.helm.value_reads import ReadsCollector, ValueReads
 from foretell.kubernetes.helm.version_ranges import EXACT_VERSION, is_in_range
 from foretell.model.context import Source
 from foretell.system.sandbox import Isolation
@@ -94,7 +95,7 @@ METADATA_FILES = (
     "requirements.lock",
 )
 _DEPENDENCY_FIELDS = ("dependencies", "name", "repository", "version")
-_DEPENDENCY_FILE = re.compile(r"(?:charts/[^/]+/)+(?:values|Chart)\.yaml")
+_DEPENDENCY_FILE = re.compile(r"(?:charts/[^/]+/)+(?:values|Chart|requirements)\.yaml")
 _CHANGED_BY_PACKING = re.compile(r"(?:Chart|requirements)\.(?:yaml|lock)|charts/.*")
 _PACKED_DEPENDENCY = re.compile(r"(?:^|/)charts/[^/]+\.tgz\Z")
 
@@ -150,6 +151,9 @@ class ChartInfo:
     """Covers all files but values.yaml."""
     values_by_dependency: Mapping[str, dict[str, Any]] = field(default_factory=dict)
     """The defaults of each direct dependency, under its name or alias."""
+    value_reads: ValueReads = field(default_factory=ValueReads)
+    repeated_keys: tuple[str, ...] = ()
+    """The paths that its own values.yaml has twice."""
 
     @property
     def missing_dependencies(self) -> tuple[Dependency, ...]:
@@ -277,12 +281,13 @@ def read_chart(path: Path, reader: "_ChartReader | None" = None) -> ChartInfo:
     metadata: dict[str, bytes] = {}
     vendored_names: set[str] = set()
     matched: set[re.Pattern[bytes]] = set()
-    reader = reader or _ChartReader()
+    reader, reads = reader or _ChartReader(), ReadsCollector()
     for name, data in reader.read_files(path):
         _hash_unless_values(digest, name, data)
         for inner_name, content in reader.unpack_nested(name, data):
             if inner_name in METADATA_FILES or _DEPENDENCY_FILE.fullmatch(inner_name):
                 metadata[inner_name] = content
+            reads.add(inner_name, content)
             matched |= _search_file(inner_name, content, _TEMPLATE_PATTERNS - matched)
         if name.startswith("charts/"):
             vendored_names.update(_list_vendored_names(name, data))
@@ -310,7 +315,25 @@ def read_chart(path: Path, reader: "_ChartReader | None" = None) -> ChartInfo:
         reads_revision=RELEASE_REVISION in matched,
         reads_is_upgrade=_RELEASE_ACTION in matched,
         has_source_comment_in_crds=_SOURCE_COMMENT in matched,
+        value_reads=reads.finish(dict(_read_definitions(metadata))),
+        repeated_keys=list_repeated_keys(metadata.get("values.yaml", b"")),
     )
+
+
+def list_repeated_keys(content: bytes) -> tuple[str, ...]:
+    """Return the paths that a valid values file has twice."""
+    documents = load_documents(content, source="the values")
+    return tuple(key.path for document in documents for key in document.duplicate_keys)
+
+
+def _read_definitions(metadata: dict[str, bytes]) -> Iterator[tuple[str, dict[str, Any]]]:
+    """Yield the folder of the chart and of each dependency, with its Chart.yaml."""
+    for name in (name for name in metadata if name.endswith("Chart.yaml")):
+        folder, definition = name.removesuffix("Chart.yaml"), dict[str, Any]()
+        with suppress(AgentRejected):  # helm reports an invalid file when it renders the chart
+            for file in (f"{folder}requirements.yaml", name):
+                definition |= _parse_yaml_map(metadata.get(file, b""), file)
+        yield folder, definition
 
 
 def _search_file(

@@ -25,6 +25,7 @@ from foretell.kubernetes.helm.chart import (
     RELEASE_REVISION,
     Chart,
     check_value_count,
+    list_repeated_keys,
 )
 from foretell.kubernetes.helm.client import (
     RENDER_TIMEOUT,
@@ -35,6 +36,7 @@ from foretell.kubernetes.helm.client import (
 )
 from foretell.kubernetes.helm.config import HelmConfig
 from foretell.kubernetes.helm.revision import copy_with_revision
+from foretell.kubernetes.helm.value_reads import ValueMatcher
 from foretell.model.context import merge_config
 from foretell.model.digest import digest
 from foretell.model.inventory import CompareSettings
@@ -78,6 +80,8 @@ class HelmInputs:
     is_upgrade: bool = False
     known_apis: tuple[str, ...] = ()
     """The APIs that Foretell has found itself. The cluster may have more."""
+    repeated_keys: tuple[tuple[str, str], ...] = ()
+    """Pairs of a values file and a path that it has twice."""
 
     @property
     def computed_values(self) -> dict[str, Any]:
@@ -101,6 +105,11 @@ class HelmInputs:
             "lookup": info.uses_lookup,
             "APIs": info.uses_capabilities and not self.api_versions,
         }
+        # The values.yaml of a chart in git is often where its user sets values.
+        is_own = self.chart.root is not None and self.chart.path.suffix != ".tgz"
+        matcher = ValueMatcher(self.computed_values if is_own else self.values, info.value_reads)
+        file = f"values.yaml of the chart {info.name}"
+        repeated = tuple((file, key) for key in info.repeated_keys if is_own)
         return ChartVersion(
             info.name,
             info.version,
@@ -109,6 +118,9 @@ class HelmInputs:
             unknown,
             info.templates_digest,
             cluster_reads=tuple(name for name, is_used in reads.items() if is_used),
+            value_paths=tuple(matcher.paths),
+            unread_values=tuple(matcher.unread),
+            repeated_keys=repeated + self.repeated_keys,
         )
 
     def digest(self, binary: HelmBinary) -> str:
@@ -150,13 +162,21 @@ class HelmOutput:
     notes: tuple[str, ...] = ()
 
 
+@dataclass(frozen=True, slots=True)
+class ValuesFile:
+    """One layer of values. `repeated_keys` is as in `HelmInputs`."""
+
+    values: dict[str, Any] = field(repr=False)
+    repeated_keys: tuple[tuple[str, str], ...] = ()
+
+
 def make_helm_inputs(
-    config: HelmConfig, chart: Chart, release_name: str, values_files: Sequence[dict[str, Any]]
+    config: HelmConfig, chart: Chart, release_name: str, values_files: Sequence[ValuesFile]
 ) -> HelmInputs:
     """Return the inputs, with the contents of the values files merged."""
     values: dict[str, Any] = {}
-    for content in values_files:
-        values = merge_values(values, content)
+    for file in values_files:
+        values = merge_values(values, file.values)
     return HelmInputs(
         chart=chart,
         release_name=release_name,
@@ -166,6 +186,7 @@ def make_helm_inputs(
         values=merge_values(values, config.values),
         timeout=config.timeout,
         known_apis=list_built_in_apis(config.kube_version),
+        repeated_keys=tuple(key for file in values_files for key in file.repeated_keys),
     )
 
 
@@ -184,7 +205,7 @@ def merge_values(base: dict[str, Any], override: dict[str, Any]) -> dict[str, An
     return merged
 
 
-def read_values_file(chart: Chart, name: str) -> dict[str, Any]:
+def read_values_file(chart: Chart, name: str) -> ValuesFile:
     """Parse a values file. Raises AgentRejected if the file doesn't exist or isn't a map."""
     if chart.root is None:
         raise AgentRejected(
@@ -197,9 +218,10 @@ def read_values_file(chart: Chart, name: str) -> dict[str, Any]:
         )
     if path.stat().st_size > MAX_VALUES_BYTES:
         raise AgentRejected(f"values file {name} is over {MAX_VALUES_BYTES // 1024**2} MB")
-    value = _parse_single_map(path.read_bytes(), f"values file {name}")
+    content = path.read_bytes()
+    value = _parse_single_map(content, f"values file {name}")
     check_value_count(value, f"values file {name}")
-    return value
+    return ValuesFile(value, tuple((name, key) for key in list_repeated_keys(content)))
 
 
 class HelmRenderer:

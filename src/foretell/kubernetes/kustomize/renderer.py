@@ -129,7 +129,7 @@ async def run_build(context: RenderContext, build: KustomizeBuild) -> RenderResu
         tuple(build.generators),
         tuple(build.name_affixes),
         tuple(note for chart in charts.values() for note in chart.notes),
-        next((chart.chart for chart in charts.values()), None),
+        tuple(version for chart in charts.values() for version in chart.charts),
     )
 
 

@@ -50,7 +50,7 @@ def build_chart(chart: Chart, release: Release, cache: Path) -> Chart:
     }
     if release.default_values:
         if chart.root:
-            layers = {name: read_values_file(chart, name) for name in names}
+            layers = {name: read_values_file(chart, name).values for name in names}
         else:
             layers = _read_packed_values(files, release)
         files["values.yaml"] = dump(_merge_default_values(layers, release)).encode()

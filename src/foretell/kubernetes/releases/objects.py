@@ -11,7 +11,12 @@ from foretell.kubernetes.diff.identity import CRD, read_hook_phases
 from foretell.kubernetes.diff.releases import split_crds_folder
 from foretell.kubernetes.helm.chart import Chart, check_value_count
 from foretell.kubernetes.helm.config import HelmConfig
-from foretell.kubernetes.helm.render import HelmInputs, make_helm_inputs, read_values_file
+from foretell.kubernetes.helm.render import (
+    HelmInputs,
+    ValuesFile,
+    make_helm_inputs,
+    read_values_file,
+)
 from foretell.kubernetes.helm.template_files import find_template_files
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.objects import YamlDocument, parse_objects
@@ -34,7 +39,7 @@ def read_inputs(
     layers = []
     for layer in release.values:
         if not isinstance(layer, GitPath):
-            layers.append(dict(layer))
+            layers.append(ValuesFile(dict(layer)))
         elif safe_join(checkouts[layer], layer.path).exists() or not release.ignores_missing_files:
             layers.append(read_values_file(replace(chart, root=checkouts[layer]), layer.path))
     inputs = make_helm_inputs(config, chart, release.name, layers)

@@ -77,7 +77,7 @@ class ReleaseRenderer(Renderer[Release]):
         # Flux gives the chart another version if the list of its values files changes.
         version = replace(version, version="+".join((version.version, *source.default_values)))
         return RenderResult(
-            documents, second_render, gaps, values, notes=tuple(notes), chart=version
+            documents, second_render, gaps, values, notes=tuple(notes), charts=(version,)
         )
 
 

@@ -51,7 +51,7 @@ class RenderResult:
     generators: tuple[str, ...] = ()
     name_affixes: tuple[str, ...] = ()
     notes: tuple[str, ...] = ()
-    chart: ChartVersion | None = None
+    charts: tuple[ChartVersion, ...] = ()
     remotes: frozenset[RemoteVersion] = frozenset()
 
 

@@ -26,6 +26,7 @@ def config(name: str, text: str) -> KubeObject:
         (BROKEN, "breaks"),
         ('up{job="api" == 0', "breaks"),
         ('up{job=~"a|(b"}', "breaks"),
+        ("rate(sum(errors)[1m])", "note"),
         ("rat(errors[1m])", "note"),
         (r'up{job=~"[\\w-.]+", pod=~`\d+`} > 1_000', ""),
         ("errors > ${LIMIT}", ""),
@@ -73,3 +74,24 @@ def test_an_invalid_file_is_not_quoted() -> None:
     (finding,) = find([config("a.yml", "a: 1")], [config("a.yml", "a: 1\nb: *canary-7Qx2v9")])
     assert finding.message.endswith("at its line 2")
     assert_absent("canary-7Qx2v9", finding.message)
+
+
+def test_repeated_key_in_inline_values() -> None:
+    before, after = (
+        make("argoproj.io/v1alpha1/Application", "a", spec={"source": {"helm": {"values": text}}})
+        for text in ("a: 1\n", "a: 1\na: 2\n")
+    )
+    assert summarize(find([before], [after])) == ["note repeated-key"]
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "expected"),
+    [
+        ("size=1024", "size=2.097152e+06", ["note large-number"]),
+        ("size=1e+06", "size=1e+06 -v", []),
+        ("", "rate=1.2345678e+06", []),
+        ("", "expr: bytes > 1e+06", []),
+    ],
+)
+def test_large_number(before: str, after: str, expected: list[str]) -> None:
+    assert summarize(find([config("flags", before)], [config("flags", after)])) == expected
