@@ -4,7 +4,7 @@ import asyncio
 import base64
 import json
 import socket
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
@@ -15,6 +15,8 @@ from foretell.kubernetes.diff import CompareOptions, compare
 from foretell.kubernetes.diff.releases import HELM, Deployer, DeployTool, ReleaseObjects
 from foretell.kubernetes.findings.cluster import ClusterInput, ComparedRow
 from foretell.kubernetes.findings.collect import collect_findings
+from foretell.kubernetes.helm.config import ChartReference
+from foretell.kubernetes.sources.rendering import RenderContext
 from foretell.model.finding import Check, Finding
 from foretell.model.result import Done
 from foretell.system.api_server import ApiServer, ApiServers
@@ -22,7 +24,7 @@ from foretell.system.programs import Programs
 from foretell.system.sandbox import FunctionSandbox, Isolation, ThreadIsolation
 from foretell.system.settings import Settings
 from foretell.testing.agents import agent_tools
-from tests.real.gitops import CANARY, URL, Planner, manifest
+from tests.real.gitops import CANARY, URL, Planner, manifest, write_files
 
 Object = dict[str, Any]
 CHECKS = (Check.REFUSED, Check.REFUSED_PODS, Check.NOT_CHECKED, Check.IMMUTABLE_FIELD)
@@ -480,3 +482,52 @@ def test_the_server_overrules_the_table_of_immutable_fields(judge: Judge) -> Non
     review = judge.runner.run(collect_findings(cluster, ThreadIsolation(), judge.servers))
     assert not review.findings
     assert not review.correct(comparison.changes)[0].is_refused
+
+
+def test_the_kinds_of_deployers_need_no_crd(judge: Judge) -> None:
+    release = make("helm.toolkit.fluxcd.io/v2", "HelmRelease", "web")
+    judge.expect([], [release, make("argoproj.io/v1alpha1", "AppProject", "zoo")], [])
+
+
+@pytest.mark.parametrize(("spec", "pulls"), [({"size": 9}, ["zoo-keeper"]), ({"image": "b"}, [])])
+def test_a_remote_chart_provides_the_crd(
+    judge: Judge,
+    real_program: Callable[[str], Path],
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    spec: Object,
+    pulls: list[str],
+) -> None:
+    chart = {"Chart.yaml": "{apiVersion: v2, name: keeper, version: 1.0.0}"}
+    schema = SIZE | {"image": {"type": "string"}}
+    write_files(tmp_path / "chart", chart | {"crds/cage.yaml": json.dumps(crd(schema))})
+    pulled = []
+
+    async def pull(context: RenderContext, reference: ChartReference) -> Path:
+        pulled.append(next(name for name in ("zoo-keeper", "web") if name in reference.name))
+        return tmp_path / "chart"
+
+    monkeypatch.setattr(RenderContext, "pull", pull)
+    sources = {
+        name: {"repoURL": "https://charts.test", "chart": name, "targetRevision": "1.0.0"}
+        for name in ("web", "zoo-keeper")
+    }
+    sources["cages"] = {"repoURL": URL, "path": "cages"}
+    applications = (
+        manifest("Application", name, source=source, destination={"name": "in-cluster"})
+        for name, source in sources.items()
+    )
+    place = {"metadata": {"name": "lions", "namespace": "savanna"}}
+    before, after = (
+        {"cages/a.yaml": json.dumps(x | place)} for x in (cage(image="a"), cage(**spec))
+    )
+
+    async def plan() -> Done:
+        settings = Settings(cache_dir=tmp_path / "cache", helm=real_program("helm4"))
+        async with agent_tools(settings) as tools:
+            planner = Planner(replace(tools, api_servers=judge.servers), tmp_path)
+            return await planner.commit(before | {"cluster/a.yaml": "".join(applications)}, after)
+
+    findings = judge.runner.run(plan()).results[0].findings
+    assert sorted(set(pulled)) == pulls
+    assert any(item.severity == "fails" for item in findings) == bool(pulls)

@@ -2,6 +2,7 @@
 
 from collections.abc import Collection, Iterator
 
+from foretell.kubernetes.diff.identity import GroupKind
 from foretell.kubernetes.findings.cluster import Address, ClusterObject, Transition
 from foretell.kubernetes.findings.links import LINKING_KINDS
 from foretell.kubernetes.findings.pods import is_unresolved
@@ -13,6 +14,7 @@ _DEPLOYING_KINDS = ("HelmRelease", "Kustomization", "Application")
 _OBSERVING_KINDS = ("ServiceMonitor", "PodMonitor", "PrometheusRule")
 _FILLING_ANNOTATIONS = ("generator", "replicate", "reflect", "inject", "service-account.name")
 """Words in the annotations that ask a controller to add keys to a ConfigMap or Secret."""
+_ADD_ONS = ("gateway.", "snapshot.", "autoscaling.", "externaldns.")
 _CHART_NAMES = {"coreos": "prometheus", "cnpg": "cloudnative", "bitnami": "sealed"}
 
 
@@ -50,6 +52,14 @@ def is_deployer(item: ClusterObject) -> bool:
     """Return whether it's an object of Flux or Argo CD that says what to deploy."""
     group, kind = item.identity.group_kind
     return "fluxcd" in group or (group == "argoproj.io" and kind.startswith("Application"))
+
+
+def needs_crd(kind: GroupKind) -> bool:
+    """Return whether only a CRD describes a kind. Foretell reads those of its deployers itself."""
+    group, name = kind
+    is_built_in = "." not in group or (group.endswith(".k8s.io") and not group.startswith(_ADD_ONS))
+    is_argo = group == "argoproj.io" and name.startswith("App")
+    return not (is_built_in or is_argo or "fluxcd" in group)
 
 
 def guess_chart_names(group: str) -> list[str]:

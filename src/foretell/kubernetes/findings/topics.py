@@ -10,7 +10,7 @@ from foretell.kubernetes.diff.identity import KUSTOMIZE_HASH, NAMESPACE, KubeObj
 from foretell.kubernetes.findings.cluster import ClusterObject, ClusterState, read_neighbors
 from foretell.kubernetes.findings.links import list_links, list_middlewares
 from foretell.kubernetes.findings.new_references import LOCAL_KINDS, PROVIDED_KINDS
-from foretell.kubernetes.findings.operators import is_deployer
+from foretell.kubernetes.findings.operators import is_deployer, needs_crd
 from foretell.kubernetes.findings.projects import PROJECT
 from foretell.kubernetes.findings.refusals import DEFAULT_MARKS
 from foretell.kubernetes.findings.validation.trial import CLAIM, POLICIES, POLICY
@@ -50,6 +50,20 @@ def list_topics(
             if any(link.target in shared for link in list_links(item)):
                 topics.update(_list_surroundings(item))
     return topics
+
+
+def list_groups_without_crd(
+    current: Sequence[KubeObject], proposed: Sequence[KubeObject]
+) -> set[str]:
+    """Return the API groups of the custom resources that change in more than their images."""
+    before, after = (ClusterState(read_neighbors(side)) for side in (current, proposed))
+    defined, groups = read_crd_scopes(proposed), set()
+    for identity, new in after.objects.items():
+        old = before.objects.get(identity)
+        is_unknown = needs_crd(identity.group_kind) and identity.group_kind not in defined
+        if is_unknown and not (old and _is_self_contained(old, new)):
+            groups.add(identity.group)
+    return groups
 
 
 def _is_self_contained(old: ClusterObject, new: ClusterObject) -> bool:

@@ -12,8 +12,9 @@ from typing import Any
 
 from foretell.errors import AgentRejected
 from foretell.kubernetes.argocd.clusters import may_use_clusters
+from foretell.kubernetes.findings.operators import guess_chart_names, needs_crd
 from foretell.kubernetes.findings.projects import PROJECT_TOPIC
-from foretell.kubernetes.findings.topics import Topic, list_topics
+from foretell.kubernetes.findings.topics import Topic, list_groups_without_crd, list_topics
 from foretell.kubernetes.flux.references import FluxReference
 from foretell.kubernetes.gitops.apis import CRD_TOPIC, asks_for_apis
 from foretell.kubernetes.gitops.applications import is_application_title
@@ -27,6 +28,7 @@ from foretell.kubernetes.gitops.skipped import (
     may_define_clusters,
     may_deploy_files,
     may_generate_secrets,
+    may_install_chart,
     may_provide_any,
     read_possible_secrets,
 )
@@ -43,6 +45,9 @@ from foretell.text.paths import list_parents
 
 MAX_INPUT_BYTES = 1024**3
 """The limit for the `Inputs` of all sources, which the worker's own process keeps."""
+_MAX_GUESSED_SOURCES = 20
+"""How many sources one guess may select, if each may pull a chart."""
+_OPERATOR_WORDS = ("operator", "controller", "installCRDs")
 
 
 async def render_affected(
@@ -227,7 +232,26 @@ class _JointWalk:
         if self._context.needs_all_objects:
             rows = {_find_row(entry) for entry in self._entries if entry.key in self._affected}
             self._mark_needed(entry.key for entry in self._entries if _find_row(entry) in rows)
-        return len(self._needed) > count
+        return len(self._needed) > count or await self._find_crds(trees, changed)
+
+    async def _find_crds(
+        self, trees: Sequence[ObjectTree], changed: Iterable[RenderedObject]
+    ) -> bool:
+        """Select the charts that may have a missing CRD, the likeliest first.
+
+        Only a render shows what a remote chart has. Return whether one is new.
+        """
+        custom = (item for item in changed if needs_crd(item.identity.group_kind))
+        for cluster in sorted({item.cluster for item in custom if self._finder.validates}):
+            sides = [_list_values(tree.objects, cluster) for tree in (trees[0], trees[-1])]
+            groups = await self._finder.isolation.run(list_groups_without_crd, *sides)
+            likely = [name for group in groups for name in guess_chart_names(group)]
+            entries = [entry for entry in self._entries if entry.node.cluster == cluster]
+            for names in (likely, _OPERATOR_WORDS, [""]) if groups else ():
+                keys = await self._select(partial(may_install_chart, names), entries)
+                if len(keys) <= _MAX_GUESSED_SOURCES and self._mark_needed(keys):
+                    return True
+        return False
 
     async def _list_topics(
         self, trees: Sequence[ObjectTree], clusters: Collection[str]
@@ -260,13 +284,19 @@ class _JointWalk:
     async def _search(
         self, matches: Callable[[Vocabulary], bool], entries: Iterable[_Entry]
     ) -> bool:
-        """Select the entries whose words match. An unaffected one has the same on both sides."""
+        """Mark the entries whose words match as needed. Return whether there are any."""
+        return self._mark_needed(await self._select(matches, entries))
+
+    async def _select(
+        self, matches: Callable[[Vocabulary], bool], entries: Iterable[_Entry]
+    ) -> list[str]:
+        """Return the keys of skipped entries that match. They have the same words on both sides."""
         sources = {
             entry.key: entry.inputs
             for entry in entries
             if entry.key not in self._needed and isinstance(entry.node.spec, DeploySpec)
         }
-        return self._mark_needed(await self._finder.select(self._changes.head, sources, matches))
+        return await self._finder.select(self._changes.head, sources, matches)
 
     async def _search_clusters(
         self, matches: Callable[[Any, Vocabulary], bool], wanted: Mapping[str, object]

@@ -52,6 +52,17 @@ def may_define_clusters(source: Vocabulary) -> bool:
     return has_label or source.mentions("clusterCredentials")
 
 
+def may_install_chart(names: Iterable[str], source: Vocabulary) -> bool:
+    """Return whether a source may lead to a remote chart, and its settings or paths have a name.
+
+    The content of its files doesn't count, because each user of an operator names it there.
+    """
+    inputs = source.inputs
+    return any(name in text for name in names for text in (inputs.settings, *inputs.paths)) and (
+        inputs.has_remote_charts or inputs.has_remote_files or source.mentions("HelmRelease")
+    )
+
+
 def may_generate_secrets(source: Vocabulary) -> bool:
     """Return whether a source may have a `secretGenerator` of Kustomize."""
     return source.has_match(_SECRET_GENERATOR, KUSTOMIZATION_FILES)

@@ -20,7 +20,9 @@ from foretell.kubernetes.findings.cluster import (
     join_objects,
     report_unchecked,
 )
+from foretell.kubernetes.findings.operators import is_deployer
 from foretell.kubernetes.findings.pods import format_field
+from foretell.kubernetes.findings.projects import PROJECT
 from foretell.kubernetes.findings.refusals import ASSIGNED_FIELDS
 from foretell.kubernetes.findings.validation.errors import (
     UNKNOWN_FIELD,
@@ -183,7 +185,8 @@ class _Judge:
     ) -> tuple[list[RawFinding], str]:
         item, api_version = candidate.after, candidate.after.value["apiVersion"]
         if answer is Answer.NO_CRD:
-            return [], "no CRD in the manifests"
+            is_owner = is_deployer(item) or item.identity.group_kind == PROJECT
+            return [], "" if is_owner else "no CRD in the manifests"
         peers = self.cluster.before.list_kind(item.identity.group_kind)
         is_in_use = any(peer.value["apiVersion"] == api_version for peer in peers)
         server = f"kube-apiserver {self.result.version}"
