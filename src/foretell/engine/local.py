@@ -45,6 +45,7 @@ def make_tools(  # noqa: PLR0913
     )
     is_local = agent_settings.is_local
     programs = Programs(settings, on_server=not is_local)
+    api_servers = ApiServers(programs, settings.crd_schemas) if settings.validate_objects else None
     return AgentTools(
         clock=clock or SystemClock(),
         secrets=SecretResolver(os.environ, None if is_local else settings.secret_roots),
@@ -55,7 +56,7 @@ def make_tools(  # noqa: PLR0913
         rate_limiter=rate_limiter,
         secret_key=secret_key,
         settings=agent_settings,
-        api_servers=ApiServers(programs) if settings.validate_objects else None,
+        api_servers=api_servers,
     )
 
 

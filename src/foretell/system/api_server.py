@@ -22,6 +22,7 @@ from foretell.system.memory_cache import MemoryCache
 from foretell.system.output import tail
 from foretell.system.process import CompletedProcess, Limits, run
 from foretell.system.programs import ETCD, KUBE_APISERVER, Programs
+from foretell.system.schema_catalog import SchemaCatalog
 from foretell.system.scratch import get_scratch_folder
 from foretell.text.versions import KUBE_VERSION, read_minor_version
 
@@ -132,10 +133,11 @@ class ApiServer:
 class ApiServers:
     """Starts a server when it's first needed, and lends it to one user at a time.
 
-    `results` is a cache for what users found out.
+    `results` is a cache for what users found out. `catalog` has schemas in place of missing CRDs.
     """
 
-    def __init__(self, programs: Programs) -> None:
+    def __init__(self, programs: Programs, crd_schemas: str | None = None) -> None:
+        self.catalog = SchemaCatalog(crd_schemas) if crd_schemas else None
         self.results = MemoryCache(max_results=4096)
         self._programs = programs
         self._lock = asyncio.Lock()

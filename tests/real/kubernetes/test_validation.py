@@ -22,6 +22,7 @@ from foretell.model.result import Done
 from foretell.system.api_server import ApiServer, ApiServers
 from foretell.system.programs import Programs
 from foretell.system.sandbox import FunctionSandbox, Isolation, ThreadIsolation
+from foretell.system.schema_catalog import SchemaCatalog
 from foretell.system.settings import Settings
 from foretell.testing.agents import agent_tools
 from tests.real.gitops import CANARY, URL, Planner, manifest, write_files
@@ -531,3 +532,19 @@ def test_a_remote_chart_provides_the_crd(
     findings = judge.runner.run(plan()).results[0].findings
     assert sorted(set(pulled)) == pulls
     assert any(item.severity == "fails" for item in findings) == bool(pulls)
+
+
+def test_a_catalog_stands_in_for_a_crd(
+    judge: Judge, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    port = {"oneOf": [{"type": "string"}, {"type": "integer"}]}
+    properties = SIZE | {"port": port, "extra": {"type": "object"}}
+    spec = {"type": "object", "properties": properties, "additionalProperties": False}
+    write_files(tmp_path, {"zoo.test/cage_v1.json": json.dumps({"properties": {"spec": spec}})})
+    monkeypatch.setattr(judge.servers, "catalog", SchemaCatalog(str(tmp_path)))
+    judge.expect([], [cage(size=1, port="web", extra={"a": 1})], [])
+    judge.expect([], [cage(size=9)], ["note may describe another version"])
+    judge.expect([], [cage(sise=1)], ["note `spec.sise`: unknown field"])
+    judge.expect([], [cage("v2")], ["note no CRD"])
+    monkeypatch.setattr(judge.servers, "catalog", SchemaCatalog(str(tmp_path / "missing")))
+    judge.expect([], [cage()], ["note no CRD", "note FORETELL_CRD_SCHEMAS can't be read"])

@@ -310,7 +310,8 @@ def _make_api_servers() -> ApiServers | None:
     from foretell.system.settings import read_settings  # slow to import
 
     settings = read_settings()
-    return ApiServers(Programs(settings)) if settings.validate_objects else None
+    programs = Programs(settings)
+    return ApiServers(programs, settings.crd_schemas) if settings.validate_objects else None
 
 
 async def _read_sides(request: DiffRequest) -> tuple[DiffSide, DiffSide]:

@@ -80,7 +80,8 @@ class ClusterInput:
     that may change couldn't be rendered. `kube_version` is "" if unknown. `placeholders` stand for
     secrets. `rendered_owners` has the titles of the Flux and Argo CD objects whose objects are
     known, as far as they share a topic with the change. `argo_objects` are the proposed
-    Applications and projects, which can be in another cluster.
+    Applications and projects, which can be in another cluster. `catalog_crds` stand in for missing
+    CRDs, and may describe another version.
     """
 
     rows: Sequence[ComparedRow]
@@ -91,6 +92,7 @@ class ClusterInput:
     placeholders: frozenset[str] = frozenset()
     rendered_owners: Collection[str] = ()
     argo_objects: Sequence[KubeObject] = field(default=(), repr=False)
+    catalog_crds: Sequence[KubeObject] = field(default=(), repr=False)
 
 
 class Address(NamedTuple):

@@ -5,9 +5,10 @@ from dataclasses import dataclass, field, replace
 
 from msgspec import structs
 
-from foretell.errors import Unavailable
+from foretell.errors import InvalidRequest, Unavailable
 from foretell.kubernetes.findings.cluster import ClusterInput
 from foretell.kubernetes.findings.table import run_checks
+from foretell.kubernetes.findings.validation.catalog import list_types_without_crd, make_crds
 from foretell.kubernetes.findings.validation.selection import plan_baseline, plan_trial
 from foretell.kubernetes.findings.validation.trial import Validation
 from foretell.kubernetes.findings.validation.verdicts import find_accepted_updates
@@ -16,6 +17,9 @@ from foretell.model.impact import assess_change
 from foretell.model.result import KindResult, ResourceChange
 from foretell.system.api_server import ApiServers, CannotStart
 from foretell.system.sandbox import Isolation
+from foretell.system.schema_catalog import SchemaCatalog
+
+_MAX_SCHEMAS = 50
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,15 +53,32 @@ async def collect_findings(
     """Check the change of one cluster. Without `servers`, only the built-in checks run."""
     if not any(row.changes or row.changes_owners for row in cluster.rows):
         return Review()
-    validation = await _validate(cluster, isolation, servers) if servers else None
+    if servers is None:
+        return Review(await isolation.run(run_checks, cluster))
+    cluster, problem = await _add_catalog(cluster, isolation, servers.catalog)
+    validation = replace(await _validate(cluster, isolation, servers), catalog_problem=problem)
     review = Review()
     changes = (change for row in cluster.rows for change in row.changes)
-    if validation and validation.result and any(change.is_refused for change in changes):
+    if validation.result and any(change.is_refused for change in changes):
         accepted = await isolation.run(find_accepted_updates, cluster, validation.result)
         review = Review(accepted=accepted)
         rows = [replace(row, changes=review.correct(row.changes)) for row in cluster.rows]
         cluster = replace(cluster, rows=rows)
     return replace(review, findings=await isolation.run(run_checks, cluster, validation))
+
+
+async def _add_catalog(
+    cluster: ClusterInput, isolation: Isolation, catalog: SchemaCatalog | None
+) -> tuple[ClusterInput, str]:
+    """Return the cluster with the CRDs that the catalog provides, or else why it can't be read."""
+    if catalog is None:
+        return cluster, ""
+    try:
+        types = await isolation.run(list_types_without_crd, cluster)
+        schemas = {type_: await catalog.read(*type_) for type_ in sorted(types)[:_MAX_SCHEMAS]}
+        return replace(cluster, catalog_crds=await isolation.run(make_crds, schemas)), ""
+    except (InvalidRequest, Unavailable) as error:
+        return cluster, error.message
 
 
 async def _validate(cluster: ClusterInput, isolation: Isolation, servers: ApiServers) -> Validation:

@@ -20,6 +20,7 @@ from foretell.kubernetes.findings.cluster import (
     ClusterObject,
     ClusterState,
     Transition,
+    read_neighbors,
 )
 from foretell.kubernetes.findings.pods import POD_PATHS
 from foretell.kubernetes.findings.refusals import asks_for_recreation
@@ -163,6 +164,7 @@ def _make_trial(
     judged = [item for _, item in pairs]
     known = set(judged)
     context = [item for item in dict.fromkeys(_list_context(judged, after)) if item not in known]
+    context += read_neighbors(cluster.input.catalog_crds) if judged else ()
     rivals = _list_rival_services(judged, cluster) if after is cluster.after else []
     # Unless a rule can read it, a namespace's name doesn't matter. Targets then share trials.
     stand_ins = StandIns(

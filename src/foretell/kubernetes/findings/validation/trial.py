@@ -95,3 +95,4 @@ class Validation:
     baseline: TrialResult | None = None
     problem: str = ""
     has_crashed: bool = False
+    catalog_problem: str = ""

@@ -10,7 +10,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 
-from foretell.kubernetes.diff.identity import NAMESPACE
+from foretell.kubernetes.diff.identity import NAMESPACE, read_crd_scopes
 from foretell.kubernetes.diff.releases import DeployTool
 from foretell.kubernetes.findings.cluster import (
     ClusterInput,
@@ -96,6 +96,8 @@ def list_verdicts(
         yield report_unchecked(f"only the built-in checks ran, because {validation.problem}")
     elif validation.result:
         yield from _Judge(cluster, validation.result, validation.baseline).run(built_in)
+    if validation.catalog_problem:
+        yield report_unchecked(f"FORETELL_CRD_SCHEMAS can't be read: {validation.catalog_problem}")
     changed = (change.after for change in cluster.changes)
     for item in (item for item in changed if item and is_encrypted(item)):
         yield report_unchecked(f"{item} is encrypted", item.identity)
@@ -266,7 +268,9 @@ class _Judge:
         is_patch = "Validate=false" in str(item.annotations.get(_ARGO_OPTIONS)) or (
             str(item.annotations.get("kustomize.toolkit.fluxcd.io/ssa")).lower() == "merge"
         )
+        is_guessed = item.identity.group_kind in read_crd_scopes(self.cluster.input.catalog_crds)
         doubts = {
+            "The catalog's schema may describe another version": is_guessed,
             "Its deployer may accept that": problem.is_strict and not _is_strict(refusal),
             f"The current {peer} has this problem too": peer not in (None, candidate.before),
             "Your cluster is newer, and may accept it": self._version_gap > 0 and is_new_feature,
