@@ -40,6 +40,8 @@ _PROVIDED_NAMES = re.compile(
     r"(?:kube-root|openshift-service)-ca\.crt|istio-ca-root-cert|system-\w++-critical|flux-system"
     r"|kubernetes|.*@\w++"
 )
+_DEPLOYED_WITH_USERS = ("ServiceAccount", "PersistentVolumeClaim", "Service", "Role")
+"""If git has their namespace, it has these too."""
 _TRAEFIK_KINDS = (("traefik.io", "Middleware"), ("traefik.containo.us", "Middleware"))
 
 
@@ -57,7 +59,11 @@ def check_new_references(cluster: Transition) -> Iterator[RawFinding]:
             continue
         defined = _list_defined(cluster.after, target.kind)
         meant = next((other for other in defined if _is_similar(other, target)), None)
-        if not (meant or _are_all_in_git(target, defined, used)):
+        meant = meant or _find_unused(cluster, target)
+        # People often create Secrets by hand, beside those in git.
+        has_siblings = target.kind != "Secret" and any(x[:2] == target[:2] for x in defined)
+        has_namespace = cluster.after.find(Address("Namespace", "", target.namespace))
+        if not (meant or has_siblings or (has_namespace and target.kind in _DEPLOYED_WITH_USERS)):
             continue
         message = f"{item} {link.verb} {target}, which the manifests don't have"
         if meant:
@@ -68,44 +74,43 @@ def check_new_references(cluster: Transition) -> Iterator[RawFinding]:
         yield item.report(severity, Check.MISSING_OBJECT, link.path, message)
 
 
+def find_missing_secret_keys(state: ClusterState) -> Iterator[RawFinding]:
+    """Find references to a key that a SealedSecret or an ExternalSecret doesn't create."""
+    makers = {name: x for x in state.objects.values() if (name := operators.find_owned_secret(x))}
+    for item in state.objects.values() if makers else ():
+        for link in () if item.is_idle else filter(is_checkable, list_links(item)):
+            maker = makers.get(link.target) if link.part and not link.is_implied else None
+            if maker and (keys := operators.list_secret_keys(maker)) and link.part not in keys:
+                message = f"{item} {link.verb} key `{link.part}`, which {maker} doesn't create"
+                check = Check.MISSING_KEY_OR_PORT
+                yield item.report(Severity.BREAKS, check, link.path, message, maker)
+
+
 def check_middlewares(cluster: Transition) -> Iterator[RawFinding]:
     """Find Ingresses whose annotation misses its Middleware, so that Traefik drops their routes.
 
     Source: Traefik's docs, "Provider Namespace". It calls one `NAMESPACE-NAME@kubernetescrd`.
     """
     before, after = _name_middlewares(cluster.before), _name_middlewares(cluster.after)
+    namespaces = tuple(f"{item.identity.namespace}-" for item in after.values())
+    is_unknown = "-" in namespaces or is_unresolved(list(after))
     for item in cluster.after.list_kind(("networking.k8s.io", "Ingress")):
         old = cluster.before.objects.get(item.identity)
         for name in list_middlewares(item):
             was_missing = old and name in list_middlewares(old) and name not in before
-            if name in after or was_missing or is_unresolved([name, *after]):
+            if name in after or was_missing or is_unknown or is_unresolved(name):
                 continue
-            message = f"{item} uses the middleware `{name}`, which "
-            similar = (
-                full_name
-                for full_name, other in after.items()
-                if f"-{name.removesuffix(CRD_PROVIDER)}".endswith(f"-{other.identity.name}")
-                or is_typo(name, full_name)
+            cause, bare = before.get(name), name.removesuffix(CRD_PROVIDER)
+            meant = [x for x in after if f"-{x}".endswith(f"-{bare}{CRD_PROVIDER}")]
+            is_certain = cause or meant or bare == name  # without a provider, it's never found
+            if not (is_certain or name.startswith(namespaces)):
+                continue
+            message = f"{item} uses the middleware `{name}`, which the manifests don't have"
+            message += f". Did you mean `{meant[0]}`?" if meant else ""
+            severity = (
+                Severity.BREAKS if is_certain and not cluster.input.has_gaps else Severity.NOTE
             )
-            if cause := before.get(name):
-                message += "this change removes"
-            elif meant := next(similar, None):
-                message += f"the manifests don't have. Did you mean `{meant}`?"
-            elif not name.endswith(CRD_PROVIDER):
-                message += f"must be written as `NAMESPACE-NAME{CRD_PROVIDER}`"
-            elif any(name.startswith(f"{other.identity.namespace}-") for other in after.values()):
-                message += "the manifests don't have"
-            else:
-                continue
-            is_certain = not cluster.input.has_gaps and (cause or _lacks_a_part(name, after))
-            severity = Severity.BREAKS if is_certain else Severity.NOTE
             yield item.report(severity, Check.MISSING_OBJECT, MIDDLEWARES, message, cause)
-
-
-def _lacks_a_part(name: str, known: dict[str, ClusterObject]) -> bool:
-    """Return whether the name has no provider, or no namespace."""
-    bare_names = (item.identity.name + CRD_PROVIDER for item in known.values())
-    return not name.endswith(CRD_PROVIDER) or name in bare_names
 
 
 def _name_middlewares(state: ClusterState) -> dict[str, ClusterObject]:
@@ -143,11 +148,9 @@ def _is_similar(known: Address, target: Address) -> bool:
     return known.name == target.name and target.kind not in LOCAL_KINDS
 
 
-def _are_all_in_git(target: Address, defined: list[Address], used: set[Address]) -> bool:
-    """Return whether git seems to have all objects of the target's kind in its namespace."""
-    siblings = {address for address in defined if address[:2] == target[:2]}
-    if target.kind != "Secret":
-        return bool(siblings)
-    # People often create Secrets by hand, so these need more evidence.
-    needed = {address for address in used if address[:2] == target[:2]}
-    return len(needed) > 1 and needed <= siblings
+def _find_unused(cluster: Transition, target: Address) -> Address | None:
+    """Return an object of the target's kind and namespace that is new, and that nothing uses."""
+    used = {link.target for item in cluster.after.objects.values() for link in list_links(item)}
+    added = _list_defined(ClusterState(cluster.added), target.kind)
+    unused = (item for item in added if item[:2] == target[:2] and item not in used)
+    return next(unused, None) if target.kind in ("Secret", "ConfigMap") else None

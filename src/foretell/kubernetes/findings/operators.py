@@ -6,7 +6,7 @@ from foretell.kubernetes.diff.identity import GroupKind
 from foretell.kubernetes.findings.cluster import Address, ClusterObject, Transition
 from foretell.kubernetes.findings.links import LINKING_KINDS
 from foretell.kubernetes.findings.pods import is_unresolved
-from foretell.text.nested import find_strings, get_field, get_map
+from foretell.text.nested import find_strings, get_field, get_map, get_maps
 
 _SECRET_MAKERS = ("Secret", "Certificate", "OnePasswordItem")
 """The ends of kinds such as ExternalSecret, whose purpose is to create a Secret."""
@@ -89,6 +89,16 @@ def find_owned_secret(item: ClusterObject) -> Address | None:
             return None
     name = str(get_field(target, "name") or item.identity.name)
     return Address("Secret", item.identity.namespace, name) if is_owner else None
+
+
+def list_secret_keys(item: ClusterObject) -> set[str]:
+    """Return the keys that a SealedSecret or ExternalSecret may create, or none if unknown."""
+    spec = get_map(item.value, "spec")
+    template = get_map(spec, "template") or get_map(spec, "target", "template")
+    keys = {*get_map(spec, "encryptedData"), *get_map(template, "data")}
+    keys |= {str(entry.get("secretKey")) for entry in get_maps(spec, "data")}
+    is_open = spec.get("dataFrom") or template.get("templateFrom") or is_unresolved(list(keys))
+    return set() if is_open else keys
 
 
 def _list_nearby(cluster: Transition, namespace: str) -> Iterator[ClusterObject]:

@@ -64,6 +64,7 @@ CHECKS: Sequence[CheckFunction] = (
     new_references.check_middlewares,
     references.check_new_namespaces,
     references.check_missing_parts,
+    _only_new(new_references.find_missing_secret_keys),
     references.check_dependency_cycles,
     order.check_early_workloads,
     order.check_early_custom_resources,

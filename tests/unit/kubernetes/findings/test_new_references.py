@@ -7,7 +7,7 @@ from foretell.kubernetes.diff.releases import Deployer, DeployTool, ReleaseObjec
 from foretell.kubernetes.findings.cluster import ClusterInput
 from foretell.kubernetes.findings.table import run_checks
 from foretell.kubernetes.findings.topics import list_topics
-from tests.unit.kubernetes.findings.objects import compare_row, find, make, summarize
+from tests.unit.kubernetes.findings.objects import compare_row, find, make, summarize, workload
 from tests.unit.kubernetes.findings.test_references import CONFIG, EXTERNAL, FLUX, SECRET, reader
 
 NOTE, BREAKS = ["note missing-object"], ["breaks missing-object"]
@@ -33,6 +33,7 @@ def guarded(middlewares: str) -> KubeObject:
         ([CONFIG], reader("kube-root-ca.crt"), []),
         ([CONFIG, DATABASE], reader("orders-ca"), []),
         ([CONFIG, reader("limits") | {"kind": "DaemonSet"}], reader("limits"), []),
+        ([make("v1/Namespace", "app")], workload(pod={"serviceAccountName": "bot"}), NOTE),
         ([SECRET], reader("token", "secretRef"), []),
         ([EXTERNAL], reader("db", "secretRef"), []),
         ([make("v1/Secret", "tokens")], reader("token", "secretRef"), NOTE),
@@ -73,3 +74,23 @@ def test_renamed_address_pool() -> None:
         for name in ("lan", "office")
     )
     assert summarize(find([old, user], [new, user])) == BREAKS
+
+
+def test_a_new_secret_that_nothing_uses_was_meant() -> None:
+    (finding,) = find([], [EXTERNAL, reader("database", "secretRef")])
+    assert finding.message.endswith("They have Secret/app/db")
+
+
+@pytest.mark.parametrize(
+    ("type_", "spec", "is_missing"),
+    [
+        ("bitnami.com/v1alpha1/SealedSecret", {"encryptedData": {"USER": "x"}}, True),
+        ("bitnami.com/v1alpha1/SealedSecret", {"encryptedData": {"user": "x"}}, False),
+        ("external-secrets.io/v1/ExternalSecret", {"data": [{"secretKey": "USER"}]}, True),
+        ("external-secrets.io/v1/ExternalSecret", {"dataFrom": [{"extract": {}}]}, False),
+    ],
+)
+def test_key_of_a_generated_secret(type_: str, spec: KubeObject, is_missing: bool) -> None:
+    maker, source = make(type_, "db", spec=spec), {"secretKeyRef": {"name": "db", "key": "user"}}
+    user = workload(container={"env": [{"name": "A", "valueFrom": source}]})
+    assert summarize(find([maker], [maker, user])) == ["breaks missing-key-or-port"] * is_missing
