@@ -181,6 +181,13 @@ def test_terraform_covers_its_modules_and_variable_files(path: str, is_covered: 
     assert file.coverage is (Coverage.PLANNED if is_covered else Coverage.NOT_COVERED)
 
 
+def test_a_failed_helmfile_does_not_hide_an_unlisted_manifest() -> None:
+    path, failed = "apps/web/new.yaml", make_invocation(status=Status.ERRORED)
+    files = Files({path: MANIFEST, "apps/web/kustomization.yaml": ""})
+    file = account(path, ("helmfile", "{}"), replace(failed, changed_files=(path,)), files)
+    assert file.is_unread
+
+
 def test_a_target_that_is_turned_off_covers_nothing() -> None:
     turned_off = make_invocation(status=Status.UNSUPPORTED)
     file = account("live/eu/main.tf", TERRAFORM, turned_off, Files({"live/eu/main.tf": ""}))

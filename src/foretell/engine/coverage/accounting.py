@@ -87,10 +87,13 @@ class _Reader:
             return any(paths.contains(path) for paths in self.config_paths)
         return any(paths.may_contain(path) for paths in self.config_paths)
 
-    def only_loads(self, path: str) -> bool:
-        """Return whether Helm loads a values file with its chart, but doesn't use its values."""
-        return (
-            self.agent.invocation.agent.type == "helm"
+    def uses(self, path: str, input_type: str | None) -> bool:
+        """Return False if a failed helmfile has only guessed a file, or Helm only loads it."""
+        agent_type = self.agent.invocation.agent.type
+        if agent_type == "helmfile" and self.agent.has_changes is None:
+            return input_type is not InputType.KUSTOMIZE
+        return not (
+            agent_type == "helm"
             and self.agent.has_changes is False
             and bool(_OTHER_VALUES_FILE.fullmatch(posixpath.basename(path)))
             and not any(path in paths.paths for paths in self.config_paths)
@@ -137,14 +140,14 @@ class FileAccounting:
         return tuple(map(self._account_for_file, sorted(paths)))
 
     def _account_for_file(self, path: str) -> ChangedFile:
-        readers = [item for item in self._readers_by_path[path] if not item.only_loads(path)]
+        input_type = classify_file(path, self._files)
+        readers = [item for item in self._readers_by_path[path] if item.uses(path, input_type)]
         if opaque_type := classify_opaque_file(path, self._files, is_read=bool(readers)):
             return ChangedFile(
                 path, Coverage.NOT_COVERED, note=str(opaque_type), may_have_objects=True
             )
         if not readers and self._is_configuration(path):
             return ChangedFile(path, Coverage.CONFIGURATION)
-        input_type = classify_file(path, self._files)
         if input_type:
             readers += (reader for reader in self._untracked if reader.may_read(path))
         charts = tuple(self._list_new_charts(path))
