@@ -8,11 +8,10 @@ import re
 from pathlib import Path
 
 from foretell.errors import InvalidRequest, Unavailable
-from foretell.system.http import HttpClient, HttpOptions, RetryPolicy
 from foretell.system.memory_cache import MemoryCache
 
 _FILE = re.compile(r"[a-z0-9][a-z0-9.-]*+/[a-z0-9]++_[a-z0-9]++\.json")
-_OPTIONS = HttpOptions(retry_policy=RetryPolicy(attempts=2), max_bytes=8 * 1024**2)
+_MAX_BYTES = 8 * 1024**2
 
 
 class SchemaCatalog:
@@ -32,7 +31,10 @@ class SchemaCatalog:
     async def _read(self, name: str) -> bytes:
         if "://" not in self._location:
             return await asyncio.to_thread(_read_file, Path(self._location), name)
-        async with HttpClient(self._location, _OPTIONS) as http:
+        from foretell.system.http import HttpClient, HttpOptions, RetryPolicy  # slow to import
+
+        options = HttpOptions(retry_policy=RetryPolicy(attempts=2), max_bytes=_MAX_BYTES)
+        async with HttpClient(self._location, options) as http:
             response = await http.request("GET", f"/{name}")
         if response.status not in (200, 404):
             raise Unavailable(f"the response has the status {response.status}")
