@@ -132,6 +132,12 @@ def test_a_file_is_classified_by_name_neighbors_and_content(path: str, expected:
     assert classify_file(path, Files(files, base={path: content})) == expected
 
 
+@pytest.mark.parametrize(("more", "expected"), [("", None), (MANIFEST, "Kubernetes manifest")])
+def test_the_index_of_a_helm_repository_deploys_nothing(more: str, expected: str | None) -> None:
+    index = f"apiVersion: v1\nentries: {{}}\ngenerated: 2026-01-01T00:00:00Z\n---\n{more}"
+    assert classify_file("index.yaml", Files({"index.yaml": index})) == expected
+
+
 @pytest.mark.parametrize(
     ("path", "coverage"),
     [

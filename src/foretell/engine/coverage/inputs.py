@@ -157,6 +157,12 @@ def _is_for_other_api(path: str, files: ComparedFiles) -> bool:
     return bool(versions) and all(map(_OTHER_API.match, versions))
 
 
+def _is_chart_index(path: str, files: ComparedFiles) -> bool:
+    """Return whether a file lists the charts of a Helm repository, and has no object."""
+    text = "\n".join(("", *files.read(path)))
+    return "\nentries:" in text and "\ngenerated:" in text and "\nkind:" not in text
+
+
 def _is_chart_test(path: str, files: ComparedFiles) -> bool:
     """Return whether a file is in a chart's folder for helm-unittest or chart-testing."""
     return any(
@@ -188,6 +194,8 @@ def _classify_content(path: str, files: ComparedFiles) -> InputType | None:
         return InputType.ENV
     if files.is_submodule(path):
         return InputType.SUBMODULE
+    if posixpath.basename(path) == "index.yaml" and _is_chart_index(path, files):
+        return None
     if any(map(_API_VERSION.search, files.read(path))):
         return None if _is_for_other_api(path, files) else InputType.MANIFEST
     is_yaml = {"yaml", "yml"}.intersection(posixpath.basename(path).split(".")[1:])
