@@ -5,7 +5,7 @@ branding: {icon: eye, color: blue}
 
 inputs:
   command:
-    description: plan, apply or drift. By default, a pull request is planned, a push or a comment applies, and a schedule detects drift.
+    description: plan, apply or drift. By default, a pull request or a merge group is planned, a push or a comment applies, and a schedule detects drift.
     default: ""
   file:
     description: The inventory, a file or a folder. By default, inventory.yaml if it exists.
@@ -50,7 +50,7 @@ runs:
       run: |
         # Apply and drift need the tip of the branch, also when an old job is run again.
         case "${COMMAND:-$GITHUB_EVENT_NAME}" in
-          plan | pull_request*) command=plan depth=2 ref= ;;
+          plan | pull_request* | merge_group) command=plan depth=2 ref= ;;
           apply | push | issue_comment) command=apply depth=0 ref=$GITHUB_REF ;;
           drift | schedule) command=drift depth=1 ref=$GITHUB_REF ;;
           *)
@@ -59,6 +59,8 @@ runs:
         esac
         # Gitea and Forgejo have no merge commit, so the merge base needs the history.
         if [ -n "${GITEA_ACTIONS:-}" ] && [ "$command" = plan ]; then depth=0; fi
+        # So does a merge group, which can contain several pull requests.
+        if [ "${GITHUB_EVENT_NAME:-}" = merge_group ]; then depth=0; fi
         # actions/checkout would delete the files of earlier steps.
         if [ -n "$(ls -A)" ]; then checkout=false; else checkout=true; fi
         # A job that ran Terraform could have written to the cache.

@@ -47,6 +47,8 @@ class CiJob:
     """The commit that a GitLab pipeline runs on: the head, or the result of merging it."""
     refused_write: str = ""
     """What the job probably can't do, such as "comment", because a fork's token is read-only."""
+    is_queued: bool = False
+    """Whether `ref` has the commit of a merge queue, which needs a check and gets no comment."""
 
 
 class PullRequestClient(Protocol):
@@ -135,7 +137,8 @@ async def publish_report(
     """
 
     async def write_if_head_unchanged(write: Callable[[], Awaitable[object]]) -> bool:
-        is_head_unchanged = await client.get_head_sha() == client.job.ref.sha
+        job = client.job
+        is_head_unchanged = job.is_queued or await client.get_head_sha() == job.ref.sha
         if is_head_unchanged:
             await write()
         return is_head_unchanged
@@ -164,6 +167,8 @@ async def publish_report(
 async def _write_comment(
     client: PullRequestClient, report: CommitReport, report_id: str, attach: AttachRecord | None
 ) -> None:
+    if client.job.is_queued:
+        return  # the pull request's comment is what people approved
     ref = client.job.ref
     location = ReportLocation(DeploymentId(report_id), ref.owner, ref.repo, ref.pr_number, ref.sha)
     # CI jobs share no signing key. With an empty key, the next job computes the same marker, and so

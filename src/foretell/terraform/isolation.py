@@ -33,7 +33,9 @@ _TMP, _SHARED_MEMORY = Path("/tmp").resolve(), Path("/dev/shm").resolve()
 _PYTHON_PREFIXES: Final = Path(sys.prefix), Path(sys.base_prefix)
 _TOOL_FOLDERS: Final = (".aws", ".azure", ".config/gcloud", ".kube", ".terraform.d")
 """The folders below HOME in which credential helpers and Terraform keep their caches."""
-_JOB_FILE_VARIABLES: Final = ("GITHUB_ENV", "GITHUB_PATH", "GITHUB_OUTPUT", "GITHUB_STATE")
+_JOB_FILE_VARIABLES: Final = tuple(
+    f"GITHUB_{name}" for name in ("ENV", "PATH", "OUTPUT", "STATE", "STEP_SUMMARY")
+)
 _RUNNER_FILES: Final = ("git-credentials-*", "*.sh", "_runner_file_commands")
 """The token of actions/checkout, the steps' scripts, and the variables for later steps."""
 

@@ -1,6 +1,7 @@
 """`foretell plan --local --comment` in jobs of GitHub Actions and GitLab CI/CD."""
 
 import asyncio
+import json
 import os
 from collections.abc import AsyncIterator, Iterator
 from contextlib import nullcontext
@@ -328,3 +329,25 @@ async def test_the_step_has_the_risk_and_the_commit(github, branches, tmp_path, 
     await run_plan("-d", "web")
     lines = [f"risk={risk}\ncommit={branches.head}\n" for risk in ("blocked", "unknown")]
     assert (tmp_path / "outputs").read_text() == "".join(lines)
+
+
+async def test_a_fork_gets_its_report_in_the_summary(github, branches, tmp_path, monkeypatch):
+    monkeypatch.setenv("GITHUB_STEP_SUMMARY", str(tmp_path / "summary"))
+    github.add_token(GITHUB_TOKEN, "bot", {"pull_requests": "read"})
+    write_event(tmp_path / "event.json", branches.head, source="someone/shop")
+    assert await run_plan("-d", "web") == 0
+    assert list_comments(github) == []
+    assert f"+version: {branches.merge}" in (tmp_path / "summary").read_text()
+
+
+async def test_a_merge_queue_gets_the_check_and_no_comment(github, branches, tmp_path) -> None:
+    group = {
+        "head_sha": branches.merge,
+        "head_ref": f"refs/heads/gh-readonly-queue/main/pr-7-{branches.main}",
+        "base_ref": "refs/heads/main",
+    }
+    (tmp_path / "event.json").write_text(json.dumps({"merge_group": group}))
+    assert await run_plan() == 1
+    [check] = github.list_checks("acme/shop", branches.merge)
+    assert (check.name, check.conclusion) == ("foretell / plan", "failure")
+    assert list_comments(github) == []

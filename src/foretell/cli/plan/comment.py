@@ -18,6 +18,7 @@ from foretell.forges.registry import open_pull_request, read_job
 from foretell.gate.pull_request import PullRequestFiles, read_pull_request
 from foretell.model.commit import CommitReport
 from foretell.model.context import Source
+from foretell.report.markdown.comment import format_commit_comment
 from foretell.system.git import Checkouts
 from foretell.system.git.changes import find_default_branch, find_merge_base, has_ref, read_parents
 from foretell.system.sandbox import FunctionSandbox, Isolation, reject_expensive_input
@@ -163,16 +164,19 @@ async def _choose_newest(root: Path, commits: list[str]) -> str:
 async def comment_on_pull_request(
     report: CommitReport, options: LocalPlanOptions, *, passed: bool
 ) -> None:
-    """Write the comment, the check and the step's outputs. Raises ForetellError if that fails.
+    """Write the job's summary, the comment, the check and the step's outputs.
 
-    For a pull request from a fork, whose token is read-only, it prints a warning instead.
+    Raises ForetellError if that fails. For a pull request from a fork, whose token is read-only, it
+    prints a warning instead.
     """
+    _append_to_job_file("GITHUB_STEP_SUMMARY", f"{format_commit_comment(report)}\n")
     settings, scope = read_settings(), describe_scope(options.inventory, options.deployment)
     async with open_pull_request(settings, os.environ) as client:
         attach = _prepare_record(report, client.job, scope, settings, passed=passed)
         try:
             if await publish_report(client, report, scope, passed=passed, attach_record=attach):
-                message = f"Updated pull request {client.job.ref.pr_number}."
+                queue = "the merge queue's check for " if client.job.is_queued else ""
+                message = f"Updated {queue}pull request {client.job.ref.pr_number}."
             else:
                 message = "warning: not commenting, because the pull request has a newer commit"
         except Forbidden:
@@ -180,9 +184,13 @@ async def comment_on_pull_request(
                 raise
             message = f"warning: cannot {write}, because jobs for forks have a read-only token"
     typer.echo(message, err=True)
-    if outputs := os.environ.get("GITHUB_OUTPUT"):
-        with open(outputs, "a") as file:
-            file.write(f"risk={report.risk}\ncommit={client.job.ref.sha}\n")
+    _append_to_job_file("GITHUB_OUTPUT", f"risk={report.risk}\ncommit={client.job.ref.sha}\n")
+
+
+def _append_to_job_file(variable: str, text: str) -> None:
+    if path := os.environ.get(variable):
+        with open(path, "a", encoding="utf-8") as file:
+            file.write(text)
 
 
 def _prepare_record(

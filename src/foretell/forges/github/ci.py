@@ -4,6 +4,7 @@ Source: GitHub Actions docs, "Variables reference" and "Events that trigger work
 """
 
 import json
+import re
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, replace
@@ -29,6 +30,9 @@ from foretell.report.markdown.check import CheckContent
 from foretell.system.clock import SystemClock
 from foretell.system.rate_limit import InMemoryRateLimiter
 from foretell.system.settings import Settings
+
+_QUEUE_BRANCH = re.compile(r"/pr-(\d+)-[0-9a-f]+\Z")
+"""The end of `gh-readonly-queue/BRANCH/pr-NUMBER-SHA`."""
 
 
 def read_event(environ: Mapping[str, str]) -> Any:
@@ -59,8 +63,11 @@ def read_workflow_job(environ: Mapping[str, str]) -> CiJob:
     pull request on `pull_request_target`, where the fork's code could read the job's secrets.
     """
     getenv = partial(require_env, environ)
-    pull, repository = read_event_pull_request(environ), getenv("GITHUB_REPOSITORY")
+    repository = getenv("GITHUB_REPOSITORY")
     owner, _, name = repository.partition("/")
+    if group := read_event(environ).get("merge_group"):
+        return _read_queued_job(group, GithubRepository(owner, name), _read_job_url(environ))
+    pull = read_event_pull_request(environ)
     is_fork = (pull["head"].get("repo") or {}).get("full_name") != repository
     # On Gitea, every reader can open a pull request that has no branch (Gitea docs, "AGit").
     is_fork |= pull["head"].get("ref", "").startswith("refs/pull/")
@@ -76,6 +83,16 @@ def read_workflow_job(environ: Mapping[str, str]) -> CiJob:
         url=_read_job_url(environ),
         refused_write="comment" if is_fork else "",
     )
+
+
+def _read_queued_job(group: Any, repository: GithubRepository, url: str) -> CiJob:
+    """Return a job that plans a pull request together with those ahead of it in a merge queue."""
+    number = _QUEUE_BRANCH.search(group["head_ref"])
+    if not number:
+        raise InvalidRequest(f"the merge queue's branch {group['head_ref']} names no pull request")
+    ref = CommitRef(repository.owner, repository.name, group["head_sha"], int(number[1]))
+    branch = group["base_ref"].removeprefix("refs/heads/")
+    return CiJob(ref, f"refs/remotes/origin/{branch}", url, is_queued=True)
 
 
 def _read_job_url(environ: Mapping[str, str]) -> str:
