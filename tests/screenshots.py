@@ -5,6 +5,7 @@ Needs Chromium, and the fonts Inter and JetBrains Mono.
 
 import asyncio
 import json
+import re
 import shutil
 import subprocess
 import sys
@@ -50,6 +51,11 @@ p, ul, table, blockquote { margin: 10px 0 }
 blockquote { padding: 0 14px; border-left: 4px solid #cf222e }
 .caution { color: #cf222e; font-weight: 500 }
 code { font: 12px "JetBrains Mono"; background: #eff1f3; padding: 2px 4px; border-radius: 6px }
+pre { background: #f6f8fa; padding: 12px; border-radius: 6px; overflow: hidden }
+pre code { background: none; padding: 0 }
+.hunk { color: #8250df }
+.added { color: #116329; background: #dafbe1 }
+.removed { color: #82071e; background: #ffebe9 }
 table { border-collapse: collapse }
 th, td { border: 1px solid #d1d9e0; padding: 5px 12px }
 """
@@ -118,9 +124,12 @@ def plan_fleet(folder: Path) -> str:
     }
     rename = {"op": "replace", "path": "/spec/template/spec/containers/0/ports/0/name"}
     patch = {"target": {"kind": "Deployment"}, "patch": json.dumps([rename | {"value": "web"}])}
+    labels = {"tier": "edge"}
+    spec = {"selector": {"matchLabels": labels}, "template": {"metadata": {"labels": labels}}}
+    relabel = {"patch": json.dumps(yaml.safe_load(WEB.split("---")[0]) | {"spec": spec})}
     edits = {
         "base/web.yaml": WEB.replace("1.8.2", "1.9.0"),
-        "overlays/edge/kustomization.yaml": overlay + "commonLabels: {tier: edge}\n",
+        "overlays/edge/kustomization.yaml": overlay + yaml.safe_dump({"patches": [relabel]}),
         "overlays/staging/kustomization.yaml": overlay + yaml.safe_dump({"patches": [patch]}),
     }
     git(folder, "init")
@@ -139,6 +148,10 @@ async def photograph_comment(folder: Path) -> None:
     """Render Foretell's Markdown in the style of a forge."""
     html = MarkdownIt().enable("table").render(plan_fleet(folder))
     html = html.replace("[!CAUTION]", '<span class="caution">Caution</span>')
+    for start, style in (("@@", "hunk"), (r"\+", "added"), ("-", "removed")):
+        html = re.sub(
+            rf'(?m)(^|"language-diff">)({start}.*)', rf'\1<span class="{style}">\2</span>', html
+        )
     async with async_playwright() as playwright:
         browser = await playwright.chromium.launch(executable_path=shutil.which("chromium"))
         page = await browser.new_page(viewport={"width": 980, "height": 400}, device_scale_factor=2)

@@ -26,7 +26,7 @@ def write_report(report: CommitReport, output: Output) -> None:
             documents = make_commit_documents(report)
             write_json(documents[0] if len(documents) == 1 else documents)
         case Output.MARKDOWN:
-            from foretell.report.markdown.comment import format_commit_comment
+            from foretell.report.markdown.commit import format_commit_comment
 
             write(format_commit_comment(report).rstrip("\n"))
         case Output.HTML:

@@ -15,6 +15,7 @@ from foretell.inventory.load.schema import DiscoveryModel
 from foretell.kubernetes.sources.files import RepositoryFiles
 from foretell.kubernetes.sources.remotes import is_pinned
 from foretell.model.result import SourceUse
+from foretell.model.rollup import ASSUMED
 from foretell.text.paths import matches_any
 from foretell.text.wording import join_names
 
@@ -127,7 +128,7 @@ def _with_values(graph: SourceGraph, target: DiscoveredTarget, use: SourceUse) -
 def _make_source(target: DiscoveredTarget, owners: Sequence[SourceUse]) -> LoneSource:
     path = target.path or "."
     tool = Tool.APP_OF_APPS if target.tool is Tool.HELM else target.tool
-    environment = shorten(target.environment or "assumed")
+    environment = shorten(target.environment or ASSUMED)
     resource = f"{path} ({environment})" if target.files else path
     namespaces = {use.namespace for use in owners if _NAMESPACE.fullmatch(use.namespace)}
     return LoneSource(

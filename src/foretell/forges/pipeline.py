@@ -21,7 +21,8 @@ from foretell.model.commit import CommitReport
 from foretell.model.digest import digest
 from foretell.model.plan import CommitRef, DeploymentId
 from foretell.report.markdown.check import CheckContent, make_commit_check
-from foretell.report.markdown.comment import MARKER_LENGTH, format_commit_comment
+from foretell.report.markdown.comment import MARKER_LENGTH
+from foretell.report.markdown.commit import format_commit_comment
 from foretell.system.settings import Settings
 
 _ID_DIGITS = 32

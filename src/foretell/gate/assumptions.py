@@ -19,13 +19,12 @@ from foretell.model.commit import ChangedFile, Coverage
 from foretell.model.context import Source
 from foretell.model.inventory import Policy
 from foretell.model.result import SourceUse, Status
-from foretell.model.rollup import InvocationState, TargetRollup, aggregate_target
+from foretell.model.rollup import ASSUMED, InvocationState, TargetRollup, aggregate_target
 from foretell.model.summary import PlanReport, summarize
 from foretell.model.verdict import list_rules, require_complete_input
 from foretell.system.sandbox import Isolation
 from foretell.text.paths import matches_any
 
-_NAME = "assumed"
 _UNLISTED = "no kustomization lists it: add it to one, if it should be deployed"
 
 RunPlans = Callable[[Sequence[PlanInputs], bool], Awaitable[list[PlanReport]]]
@@ -143,7 +142,7 @@ class Assumer:
             if rollup.is_affected
         ]
         if shown := list(filter(is_shown, tried)):
-            own = replace(reports[0], deployment_slug=_NAME, deployment_name=_NAME, targets=())
+            own = replace(reports[0], deployment_slug=ASSUMED, deployment_name=ASSUMED, targets=())
             # Scripts expect one plan for one deployment.
             self._add(self.reports[0] if len(self.reports) == 1 else own, shown)
         return lone, tried

@@ -30,6 +30,8 @@ from foretell.model.result import (
 )
 from foretell.model.verdict import Verdict
 
+ASSUMED = "assumed"
+"""The deployment or environment of a source that is rendered on its own, and has none."""
 _STATUSES_BY_SEVERITY = (Status.COMPLETED, Status.UNSUPPORTED, Status.COMPUTING, Status.ERRORED)
 
 
@@ -168,6 +170,7 @@ class TargetRollup:
 
     `is_stopped` means that the plan failed or was canceled before this target had settled.
     `deployment` is the name of its deployment in a report on several deployments, else "".
+    `label` is a shorter name, if a report has chosen one.
     """
 
     target: TargetState
@@ -179,6 +182,7 @@ class TargetRollup:
     message: str = ""
     is_stopped: bool = False
     deployment: str = ""
+    label: str = ""
 
     @property
     def is_affected(self) -> bool:

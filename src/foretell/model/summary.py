@@ -12,7 +12,7 @@ from foretell.model.digest import digest
 from foretell.model.override import list_overriders
 from foretell.model.plan import CommitRef, Plan, PlanId, PlanReason, PlanStatus
 from foretell.model.result import Action, ResourceChange, Status
-from foretell.model.rollup import ResultState, TargetRollup
+from foretell.model.rollup import ASSUMED, ResultState, TargetRollup
 from foretell.model.target import is_target_list
 from foretell.model.verdict import Verdict, VerdictStatus
 from foretell.text.diff.fields import FieldChange
@@ -538,6 +538,10 @@ def describe_overrides(verdict: Verdict) -> str:
 
 def format_target_name(rollup: TargetRollup) -> str:
     """Return the name of a target in reports, such as `production / us-east-1`, not escaped."""
+    if rollup.label:
+        return rollup.label
+    if rollup.target.assumptions and ASSUMED in (rollup.deployment, rollup.target.environment_name):
+        return rollup.target.resource_name
     if rollup.deployment and rollup.deployment == rollup.target.resource_name:
         return f"{rollup.deployment} / {rollup.target.environment_name}"
     name = f"{rollup.target.environment_name} / {rollup.target.resource_name}"

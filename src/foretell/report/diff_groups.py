@@ -1,8 +1,9 @@
 """Choose the diffs of a report: each distinct change once, ranked, with repetition collapsed."""
 
+import re
 from collections import Counter
-from collections.abc import Hashable, Iterable, Iterator, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Hashable, Iterator, Sequence
+from dataclasses import dataclass
 from functools import cached_property
 
 from foretell.model.impact import (
@@ -13,11 +14,10 @@ from foretell.model.impact import (
     get_impact,
     rank_by_risk,
 )
-from foretell.model.result import Action, Impact, ResourceChange
+from foretell.model.result import Action, Effect, Impact, ResourceChange
 from foretell.model.summary import TargetCategory, format_target_name
 from foretell.report.edits import MANY_TARGETS, Edit, SharedChange, is_blocked, list_shared_changes
 from foretell.report.hunks import sort_hunks
-from foretell.report.rows import abbreviate_names
 from foretell.report.versions import (
     CollapsedChange,
     collapse_version_bumps,
@@ -33,6 +33,8 @@ _MAX_UNMERGED_DIFFS = 3
 If the change affects only metadata, such as labels, the objects always share one diff.
 """
 _MAX_LISTED_NAMES = 10
+_CONTAINER = re.compile(r"\bspec\.[\w.]{0,60}?containers\[[\w-]+\]")
+_OWNER_KINDS = ("HelmRelease", "Application", "Kustomization")
 _MAX_OUTLIER_CANDIDATES = 200
 """Only this many diffs are searched for objects that change more than their group."""
 
@@ -45,6 +47,7 @@ class DiffGroup:
     omitted parts. `ranks` has the risk rank of each hunk (lower is more dangerous); the last rank
     applies to all remaining hunks. Collapsed diffs are shown only on request. `is_helm_values`
     marks a diff of Helm values, which is collapsed because the objects' diffs show its effect.
+    `is_secondary` marks a diff that says little more than its title or the other diffs.
     """
 
     title: str
@@ -54,6 +57,7 @@ class DiffGroup:
     ranks: tuple[float, ...] = (0,)
     is_collapsed: bool = False
     is_helm_values: bool = False
+    is_secondary: bool = False
 
 
 @dataclass(frozen=True)
@@ -72,40 +76,46 @@ class _RankedChange:
     rank: float
 
     @cached_property
+    def content_key(self) -> tuple[str, ...]:
+        """The changed fields, without the names of containers."""
+        change = self.collapsed.change
+        return tuple(
+            change.make_field_key(field).replace(field.path, _CONTAINER.sub("", field.path), 1)
+            for field in change.fields
+        ) or (change.content_key,)
+
+    @cached_property
     def changed_paths(self) -> set[str]:
         return {field.path for field in self.collapsed.change.fields}
 
 
-def group_diffs(edits: Sequence[Edit]) -> list[DiffGroup]:
+def group_diffs(edits: Sequence[Edit], *, is_brief: bool = False) -> list[DiffGroup]:
     """Return each distinct change once, the most dangerous first.
 
     Objects that change in the same way on the same targets share one diff. In a plan with many
     targets, if an object changes differently than in the common edit, its diff shows only the
     hunks that the common edit doesn't have.
+
+    With `is_brief`, even two objects with the same change share a diff, on whichever targets.
     """
     entries_by_key: dict[Hashable, list[_RankedChange]] = {}
     api_versions: dict[str, set[str]] = {}
     for entry in _rank_changes(edits):
-        key = (entry.target_names, entry.rank, _make_similarity_key(entry))
+        key: Hashable = (entry.target_names, entry.rank, _make_similarity_key(entry))
+        if is_brief and entry.rank < MINOR_RANK and entry.change.is_object_update:
+            key = (entry.rank, entry.change.tags, entry.content_key) if entry.change.fields else key
         entries_by_key.setdefault(key, []).append(entry)
         api_versions.setdefault(entry.change.title, set()).add(entry.change.api_version)
     groups: list[list[_RankedChange]] = []
     for entries in sorted(entries_by_key.values(), key=_rank_group):
         changes_only_metadata = get_impact(entries[0].change) is Impact.METADATA
-        share_one_diff = changes_only_metadata or len(entries) > _MAX_UNMERGED_DIFFS
+        share_one_diff = is_brief or changes_only_metadata or len(entries) > _MAX_UNMERGED_DIFFS
         groups += [entries] if share_one_diff else [[entry] for entry in entries]
     ambiguous_titles = {title for title, versions in api_versions.items() if len(versions) > 1}
     ungrouped = [entries[0] for entries in groups[:_MAX_OUTLIER_CANDIDATES] if len(entries) == 1]
     return [
         _make_group(entries, _format_title(entries[0].original, ambiguous_titles), ungrouped)
         for entries in groups
-    ]
-
-
-def abbreviate_groups(groups: Iterable[DiffGroup], total: int) -> list[DiffGroup]:
-    """Return the groups with `abbreviate_names` applied to each."""
-    return [
-        replace(item, target_names=abbreviate_names(item.target_names, total)) for item in groups
     ]
 
 
@@ -167,13 +177,20 @@ def _make_group(
     impact = get_impact(change)
     is_helm_values = not change.is_object and impact is Impact.NONE
     diff, ranks = sort_hunks(change) if change.is_object else (change.diff, [])
+    is_collapsed = is_helm_values or (impact is Impact.SCHEMA and len(entries) > 1)
+    is_repetition = (
+        change.kind in _OWNER_KINDS
+        and change.is_object_update
+        and any(other.kind not in _OWNER_KINDS for other in first.original.targets[0].resources)
+    )
     return DiffGroup(
         title=title,
         diff=change.plan_text or diff,
-        target_names=first.target_names,
+        target_names=tuple(dict.fromkeys(name for x in entries for name in x.target_names)),
         note=" ".join(_format_notes(entries, ungrouped)),
         ranks=(first.rank, *(max(rank, first.rank) for rank in ranks[1:])),
-        is_collapsed=is_helm_values or (impact is Impact.SCHEMA and len(entries) > 1),
+        is_collapsed=is_collapsed,
+        is_secondary=is_collapsed or is_repetition or change.effect is Effect.DELETED,
         is_helm_values=is_helm_values,
     )
 
@@ -240,7 +257,7 @@ def _describe_similarity(entries: Sequence[_RankedChange]) -> str:
     """Return the start of a sentence that says what the grouped changes have in common."""
     if entries[0].collapsed.changes_only_versions:
         return "Only versions change"
-    if len({entry.collapsed.change.content_key for entry in entries}) == 1:
+    if len({entry.content_key for entry in entries}) == 1:
         return "The same"
     if get_impact(entries[0].change) is Impact.SCHEMA:
         return "Other schema changes"

@@ -20,6 +20,7 @@ from foretell.model.impact import (
     name_fields,
     rank_by_risk,
 )
+from foretell.model.places import get_subject
 from foretell.model.result import UNRENDERED, VALUES, Action, Impact, ResourceChange
 from foretell.model.rollup import TargetRollup
 from foretell.model.summary import (
@@ -37,7 +38,7 @@ from foretell.report.hunks import keep_hunks, list_hunks
 from foretell.report.input_diffs import list_input_changes
 from foretell.text.diff.fields import FieldChange
 from foretell.text.diff.hunks import Hunk, has_hunks
-from foretell.text.wording import join_names, pluralize
+from foretell.text.wording import abbreviate_hashes, join_names, pluralize
 
 MANY_TARGETS = 20
 """With more targets, reports have a row for each edit instead of each target."""
@@ -238,7 +239,7 @@ class _Difference(NamedTuple):
 
 
 def _describe_differences(differences: Sequence[_Difference]) -> str:
-    """Describe the first change and count the rest: `web: replicas 2 → 3; 2 more objects`.
+    """Describe the first change and count the other changed objects: `web: …; 2 more objects`.
 
     Objects with the same summary as the first are listed with it: `web, api: replicas 2 → 3`.
     """
@@ -248,10 +249,10 @@ def _describe_differences(differences: Sequence[_Difference]) -> str:
         for other in others
         if other.change.summary == change.summary and other.is_missing == is_missing
     ]
-    more_count = len(others)
+    more_count = sum(not other.is_missing for other in others)
     if change.summary and not change.hook_phases:
         change = replace(change, name=_join_object_names([change.name, *names_with_same_change]))
-        more_count -= len(names_with_same_change)
+        more_count -= 0 if is_missing else len(names_with_same_change)
     text = _describe_missing_change(change) if is_missing else describe_change(change)
     return f"{text}; {pluralize(more_count, 'more object')}" if more_count else text
 
@@ -284,7 +285,7 @@ def group_edits(targets: Sequence[TargetRollup]) -> tuple[Edit, ...]:
         if key not in groups:
             groups[key] = _TargetGroup(classify_target(rollup), [], changes, set())
         groups[key].targets.append(rollup)
-        groups[key].subjects.add(_get_subject(rollup))
+        groups[key].subjects.add(get_subject(rollup))
     by_size = sorted(groups.values(), key=lambda group: -len(group.targets))
     changed_groups = (group for group in by_size if group.category is TargetCategory.CHANGED)
     common = min(changed_groups, key=_rank_as_common_edit, default=None)
@@ -293,12 +294,6 @@ def group_edits(targets: Sequence[TargetRollup]) -> tuple[Edit, ...]:
     if common:
         edits.insert(0, Edit(tuple(common.targets), _sort_by_risk(common.changes), is_common=True))
     return tuple(edits)
-
-
-def _get_subject(rollup: TargetRollup) -> tuple[str, str]:
-    """Return what is deployed to a target: its deployment, and for a part, its application."""
-    target = rollup.target
-    return rollup.deployment, target.resource_name.rpartition("/")[2] if target.parent_id else ""
 
 
 def _rank_as_common_edit(group: _TargetGroup) -> tuple[int, list[float], bool]:
@@ -341,6 +336,27 @@ def count_artifacts(edits: Sequence[Edit]) -> Counter[str]:
     return _count_targets(edits, list_new_artifacts)
 
 
+def list_versions(edits: Sequence[Edit], files: Iterable[ChangedFile] = ()) -> list[str]:
+    """Return the new versions of charts, artifacts and images. In each, the commonest is first."""
+    counts = count_charts(edits, files), count_artifacts(edits), count_images(edits)
+    return list(dict.fromkeys(text for count in counts for text, _ in count.most_common()))
+
+
+def describe_all_edits(edits: Sequence[Edit], files: Iterable[ChangedFile] = ()) -> str:
+    """Name the new versions, or else the most dangerous change. Return "" if there is none."""
+    changes = sorted((entry.change for entry in list_shared_changes(edits)), key=rank_by_risk)
+    if versions := list_versions(edits, files):
+        more = f" and {pluralize(len(versions) - 1, 'more update')}" if versions[1:] else ""
+        return abbreviate_hashes(versions[0]) + more
+    changes = [item for item in changes if get_impact(item) is not Impact.NONE] or changes
+    if changes and changes[0].action is Action.ADD:  # a workload stands for a new application
+        changes.sort(key=lambda x: (x.action, get_impact(x)) != (Action.ADD, Impact.WORKLOAD))
+    objects: dict[str, _Difference] = {}
+    for change in changes:
+        objects.setdefault(change.short_title, _Difference(change, is_missing=False))
+    return _describe_differences(list(objects.values())) if objects else ""
+
+
 def _count_targets(
     edits: Sequence[Edit], describe: Callable[[ResourceChange], Iterable[str]]
 ) -> Counter[str]:
@@ -368,9 +384,14 @@ def is_partly_unknown(rollup: TargetRollup) -> bool:
     )
 
 
+def is_unknown(rollup: TargetRollup) -> bool:
+    """Return whether a target's result is unknown, in whole or in part."""
+    return classify_target(rollup) is TargetCategory.UNKNOWN or is_partly_unknown(rollup)
+
+
 def point_to_unknown_reasons(targets: Iterable[TargetRollup]) -> str:
     """Name the page that explains unknown results. Return "" if no target has one."""
-    if any(classify_target(t) is TargetCategory.UNKNOWN or is_partly_unknown(t) for t in targets):
+    if any(map(is_unknown, targets)):
         return "For what to do about Unknown, see Foretell's docs/reference/unknown.md."
     return ""
 

@@ -1,14 +1,14 @@
 """Describe how a report accounts for the changed files, in all output formats."""
 
 from collections import defaultdict
-from collections.abc import Sequence
-from typing import NamedTuple
+from collections.abc import Iterator, Sequence
 
 from foretell.model.commit import ChangedFile, CommitReport, Coverage
-from foretell.report.rows import CellPart, Style
+from foretell.model.finding import Severity
+from foretell.model.plan import PlanStatus
+from foretell.report.findings import FindingLine
 from foretell.text.wording import format_count, join_names
 
-QUESTIONS = "Questions"
 _LABELS = {
     Coverage.PLANNED: "read by targets",
     Coverage.CONFIGURATION: "of the inventory or rules",
@@ -18,40 +18,39 @@ _LABELS = {
 }
 
 
-class CommitWarning(NamedTuple):
-    """A list of changes that no target shows."""
-
-    title: str
-    hint: str
-    items: list[CellPart]
-    blocks: bool = False
-
-
-def list_commit_warnings(report: CommitReport) -> list[CommitWarning]:
-    """Return the lists at the top of a report. None of them is empty."""
-    files = defaultdict[bool, list[CellPart]](list)
+def list_commit_notices(report: CommitReport) -> Iterator[FindingLine]:
+    """Yield what no target shows: failed plans, the inventory, uncovered files and questions."""
+    for plan, message in report.list_plan_messages():
+        if plan.status is PlanStatus.FAILED:
+            yield FindingLine(Severity.FAILS, "Failed", f": {message}")
+        else:
+            yield FindingLine(Severity.BREAKS, "Warning", f": {message}")
+    files = defaultdict[bool, list[str]](list)
     for file in report.uncovered_files:
-        files[file.blocks].append(CellPart(file.path, Style.NAME, file.note))
-    warnings = (
-        CommitWarning(
+        files[file.blocks].append(f"`{file.path}` ({file.note})" if file.note else f"`{file.path}`")
+    lists = (
+        FindingLine(
+            Severity.BREAKS,
             "Inventory and rules",
-            "The target branch's version judges this change. After the merge, these apply",
-            list(map(CellPart, report.inventory_changes)),
+            ". The target branch's version judges this change. After the merge, these apply:",
+            items=report.inventory_changes,
         ),
-        CommitWarning(
+        FindingLine(
+            Severity.FAILS,
             "Not covered, and blocked",
-            "No target reads these changed files, so mandatory rules can't see their effect. Add a "
-            "target for them, or list them in the policy's undeployedPaths on the target branch",
-            files[True],
-            blocks=True,
+            ". No target reads these changed files, so mandatory rules can't see their effect. Add "
+            "a target for them, or list them in the policy's undeployedPaths on the target branch:",
+            items=tuple(files[True]),
         ),
-        CommitWarning(
+        FindingLine(
+            Severity.BREAKS,
             "Not covered",
-            "These changed files look like deployment input, but no plan shows their effect",
-            files[False],
+            ". These changed files look like deployment input, but no plan shows their effect:",
+            items=tuple(files[False]),
         ),
     )
-    return [warning for warning in warnings if warning.items]
+    yield from (line for line in lists if line.items)
+    yield from (FindingLine(Severity.NOTE, "Question", f": {text}") for text in report.questions)
 
 
 def describe_files(files: Sequence[ChangedFile]) -> str:

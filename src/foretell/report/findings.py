@@ -6,15 +6,15 @@ from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from foretell.model.finding import Check, Finding, Severity
+from foretell.model.places import describe_place
 from foretell.model.result import ResourceChange
 from foretell.model.rollup import TargetRollup
-from foretell.model.summary import format_denial_note, format_target_name
-from foretell.text.wording import format_count
+from foretell.model.summary import format_denial_note
 
 MAX_LINES = {Severity.FAILS: 20, Severity.BREAKS: 20, Severity.NOTE: 8}
 """How many findings of each severity a report lists. JSON has all of them."""
 _Targets = dict[str, TargetRollup]
-_MAX_NAMED_TARGETS = 2
+RESTARTS = "Restarts"
 _JUDGE = re.compile(r" \((kube-apiserver [^()]++)\)$")
 LABELS = {Severity.FAILS: "Will fail", Severity.BREAKS: "Breaks", Severity.NOTE: "Note"}
 _TONES = {Severity.FAILS: "denied", Severity.BREAKS: "warning", Severity.NOTE: "note"}
@@ -29,6 +29,8 @@ class FindingLine(NamedTuple):
     note: str = ""
     block: str = ""
     """Code to paste."""
+    items: tuple[str, ...] = ()
+    """A list that follows the line."""
 
     @property
     def tone(self) -> str:
@@ -53,19 +55,21 @@ def list_finding_lines(
     With `is_named`, the reader knows the targets. A line then only names them if it lacks some.
     """
 
-    def describe_place(places: _Targets) -> str:
+    def locate(places: _Targets) -> str:
         is_known = is_named and len(places) == len(targets)
-        return "" if is_known else _describe_place(list(places.values()))
+        # The target of `foretell diff` has no name.
+        is_nameless = not targets[0].target.resource_name
+        return "" if is_known or is_nameless else f" on {describe_place(list(places.values()))}"
 
     groups, restarts, restarted = _group_findings(targets)
     lines = []
     for severity, limit in MAX_LINES.items():
         if severity is Severity.NOTE and restarts:
-            lines.append(_describe_restarts(restarts, describe_place(restarted)))
+            lines.append(_describe_restarts(restarts, locate(restarted)))
         # What wasn't checked comes last.
         keys = [key for key in groups if key[0] is severity]
         keys.sort(key=lambda key: key[1] == Check.NOT_CHECKED)
-        lines += (_describe_finding(*key, describe_place(groups[key])) for key in keys[:limit])
+        lines += (_describe_finding(*key, locate(groups[key])) for key in keys[:limit])
         if count := len(keys[limit:]):
             lines.append(FindingLine(severity, LABELS[severity], f": and {count:,} more"))
     return lines
@@ -115,14 +119,15 @@ def _merge_unchecked(targets: Sequence[TargetRollup]) -> Mapping[str, str]:
     merged: dict[str, str] = {}
     for reason, findings in by_reason.items():
         if len(findings) > 1:
-            name = _remove_namespace(next(iter(findings.values())).object)
+            name = remove_namespace(next(iter(findings.values())).object)
             merged |= dict.fromkeys(findings, f"{name} and other objects: {reason}")
     return merged
 
 
-def _remove_namespace(title: str) -> str:
+def remove_namespace(title: str) -> str:
+    """Return the kind and name in an object's title."""
     parts = title.split("/")
-    return f"{parts[0]}/{parts[-1]}"
+    return f"{parts[0]}/{parts[-1]}" if parts[1:] else title
 
 
 def _get_note(finding: Finding, rollup: TargetRollup) -> str:
@@ -150,28 +155,9 @@ def describe_findings(findings: Sequence[Finding]) -> list[FindingLine]:
 
 def _describe_restarts(restarts: Sequence[Finding], place: str) -> FindingLine:
     # Environments often have a namespace of their own, so it doesn't count.
-    names = list(dict.fromkeys(_remove_namespace(finding.object) for finding in restarts))
+    names = list(dict.fromkeys(remove_namespace(finding.object) for finding in restarts))
     names.sort(key=lambda name: not name.startswith("StatefulSet/"))
     text = f" {' and '.join(names)}{place}"
     if len(names) > 2:
         text = f" {len(names):,} workloads{place}, among them {names[0]}"
-    return FindingLine(Severity.NOTE, "Restarts", text)
-
-
-def _describe_place(targets: Sequence[TargetRollup]) -> str:
-    """Name the targets, or count their clusters. The target of `foretell diff` has no name."""
-    if not targets[0].target.resource_name:
-        return ""
-    if len(targets) <= _MAX_NAMED_TARGETS:
-        first, *others = map(format_target_name, targets)
-        prefix = "".join(first.rpartition(" / ")[:2])
-        return f" on {' and '.join([first, *(name.removeprefix(prefix) for name in others)])}"
-    clusters = {
-        item.cluster or item.parent_id or item.resource_identifier
-        for item in (rollup.target for rollup in targets)
-    }
-    is_one_cluster = len(clusters) == 1
-    count = (
-        format_count(len(targets), "target") if is_one_cluster else f"{len(clusters):,} clusters"
-    )
-    return f" on {count}"
+    return FindingLine(Severity.NOTE, RESTARTS, text)

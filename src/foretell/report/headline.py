@@ -1,18 +1,26 @@
 """Summarize a plan or a commit in one sentence, with its risks first."""
 
-from collections.abc import Iterator, Sequence
+import re
+from collections.abc import Callable, Iterator, Sequence
 from enum import StrEnum
 from typing import NamedTuple
 
-from foretell.model.commit import CommitReport
+from foretell.model.commit import ChangedFile, CommitReport
+from foretell.model.finding import Check, Severity
 from foretell.model.impact import is_destructive, rank_by_risk, rank_fields, scales_to_zero
+from foretell.model.places import describe_place, shorten_names
 from foretell.model.plan import PlanReason, PlanStatus
 from foretell.model.result import Action
 from foretell.model.rollup import TargetRollup
-from foretell.model.summary import Summary
+from foretell.model.summary import Summary, TargetCategory, classify_target
 from foretell.model.verdict import VerdictStatus
-from foretell.report.edits import is_partly_unknown
-from foretell.report.findings import is_breaking, is_failing, list_changes_without_failure
+from foretell.report.edits import describe_all_edits, group_edits, is_unknown
+from foretell.report.findings import (
+    is_breaking,
+    is_failing,
+    list_changes_without_failure,
+    remove_namespace,
+)
 from foretell.text.wording import format_count, join_names
 
 
@@ -36,7 +44,7 @@ class DisplayStatus(StrEnum):
 
 
 class Clause(NamedTuple):
-    """A part of the headline, such as "2 targets have errors".
+    """A part of the headline, such as "the plan fails for staging".
 
     If `is_problem` is True, the page links the text to the targets that have this `status`.
     """
@@ -61,7 +69,7 @@ def build_headline(
 ) -> list[Clause]:
     """Return the clauses of a plan's headline, the worst first.
 
-    With `targets`, the clauses are more precise: "2 targets delete a Service" instead of
+    With `targets`, the clauses have names: "Service/web is deleted on staging" instead of
     "2 objects are deleted or replaced".
     """
     if status is PlanStatus.FAILED:
@@ -71,50 +79,46 @@ def build_headline(
     if status is PlanStatus.COMPUTING:
         planned_count = sum(target.settled for target in targets)
         return [Clause(f"{planned_count:,} of {summary.total:,} planned", DisplayStatus.COMPUTING)]
-    problems = [
-        Clause(text, display_status, is_problem=True)
-        for text, display_status in _list_problems(summary, targets)
-    ]
-    return problems or [_describe_result(summary)]
+    targets = shorten_names(targets)
+    return _capitalize([*_list_problems(summary, targets)] or [_describe_result(summary, targets)])
 
 
 def build_commit_headline(report: CommitReport) -> list[Clause]:
-    """Return the clauses of the headline over all deployments: the risks, then the result."""
-    summary = report.summary
+    """Return what blocks a commit and its worst risk, or else its change. Doubts follow."""
+    summary, targets = report.summary, shorten_names(report.targets)
     if len(report.plans) == 1 and (plan := report.plans[0]).status is not PlanStatus.COMPLETED:
         return build_headline(plan.status, plan.reason, plan.summary, plan.targets)
     if report.is_computing:
         return build_headline(PlanStatus.COMPUTING, None, summary, report.targets)
-    clauses = [
-        Clause(text, status, is_problem=True)
-        for text, status in _list_problems(summary, report.targets)
-    ]
-    if count := len(report.failed_plans):
-        text = f"{format_count(count, 'deployment')} can't be planned"
-        clauses.insert(0, Clause(text, DisplayStatus.ERRORED))
-    if count := sum(map(is_partly_unknown, report.targets)):
-        text = format_count(count, "target is partly unknown", "targets are partly unknown")
-        clauses.append(Clause(text, DisplayStatus.UNKNOWN))
-    blocked, uncovered = _describe_files(report)
-    clauses = [*blocked, *clauses, *uncovered]
+    problems = [*_list_commit_problems(report), *_list_problems(summary, targets)]
+    doubts = [clause for clause in problems if clause.status is DisplayStatus.UNKNOWN]
+    blockers = [clause for clause in problems if clause.status is DisplayStatus.BLOCKED]
+    clauses = blockers[:1] + [item for item in problems if item not in blockers + doubts][:1]
+    if summary.changed and not clauses:
+        clauses.append(_describe_result(summary, targets, report.files))
+    clauses += doubts
     if report.inventory_changes:
-        text = "the inventory changes" if clauses else "The inventory changes"
-        clauses.append(Clause(text, DisplayStatus.CHANGED))
-    if not report.plans:
-        return clauses or [Clause("There is no deployment to plan", DisplayStatus.UNKNOWN)]
-    return [*clauses, _describe_result(summary)] if summary.changed or not clauses else clauses
+        clauses.append(Clause("the inventory changes", DisplayStatus.CHANGED))
+    if not (clauses or report.plans):
+        return [Clause("There is no deployment to plan", DisplayStatus.UNKNOWN)]
+    return _capitalize(clauses or [_describe_result(summary, targets)])
 
 
-def _describe_files(report: CommitReport) -> tuple[list[Clause], list[Clause]]:
-    """Return a clause about the files that block, and one about the others that aren't covered."""
-    blocked, uncovered = [], []
+def _capitalize(clauses: list[Clause]) -> list[Clause]:
+    """Capitalize the first word, unless it's a name."""
+    first, *others = clauses
+    return [first._replace(text=re.sub("^the ", "The ", first.text)), *others]
+
+
+def _list_commit_problems(report: CommitReport) -> Iterator[Clause]:
+    if names := [plan.deployment_name for plan in report.failed_plans]:
+        yield Clause(f"{join_names(names, 2)} can't be planned", DisplayStatus.ERRORED)
     if count := len(report.blocking_files):
         text = format_count(count, "file blocks this", "files block this")
-        blocked.append(Clause(text, DisplayStatus.BLOCKED))
-    if count := len(report.uncovered_files) - count:
-        text = format_count(count, "changed file is not covered", "changed files are not covered")
-        uncovered.append(Clause(text, DisplayStatus.UNKNOWN))
-    return blocked, uncovered
+        yield Clause(text, DisplayStatus.BLOCKED)
+    if paths := [file.path for file in report.uncovered_files if not file.blocks]:
+        verb = "are" if paths[1:] else "is"
+        yield Clause(f"{join_names(paths, 1)} {verb} not covered", DisplayStatus.UNKNOWN)
 
 
 def format_headline(clauses: Sequence[Clause]) -> str:
@@ -128,60 +132,68 @@ def changes_immutable_field(target: TargetRollup) -> bool:
     return any(change.is_refused for change in list_changes_without_failure(target))
 
 
-def _list_problems(
-    summary: Summary, targets: Sequence[TargetRollup]
-) -> Iterator[tuple[str, DisplayStatus]]:
-    yield from _list_findings(targets)
-    if summary.blocking and (denials := _describe_denials(summary, targets)):
-        yield denials, DisplayStatus.BLOCKED
-    if summary.validation_errors:
-        text = f"{format_count(summary.validation_errors, 'rule evaluation')} failed"
-        yield text, DisplayStatus.BLOCKED
-    if summary.resource_changes.delete and (deletions := _describe_deletions(summary, targets)):
-        yield deletions, DisplayStatus.DELETES
-    if stopped := _describe_stopped_workloads(targets):
-        yield stopped, DisplayStatus.DELETES
-    if summary.errored:
-        text = format_count(summary.errored, "target has an error", "targets have errors")
-        yield text, DisplayStatus.ERRORED
-    if count := sum(map(changes_immutable_field, targets)):
-        yield f"{format_count(count, 'target')} can't be updated in place", DisplayStatus.IMMUTABLE
-    if summary.unknown:
-        text = format_count(summary.unknown, "target is unknown", "targets are unknown")
-        yield text, DisplayStatus.UNKNOWN
+def _list_problems(summary: Summary, targets: Sequence[TargetRollup]) -> Iterator[Clause]:
+    def locate(predicate: Callable[[TargetRollup], bool], count: int = 0) -> str:
+        """Name the matching targets. Without targets, return the summary's count."""
+        if found := list(filter(predicate, targets)):
+            return describe_place(found)
+        return format_count(count, "target") if count else ""
 
+    def name(severity: Severity, verb: str) -> str:
+        findings = [x for target in targets for x in target.findings if x.severity is severity]
+        subject = next((remove_namespace(x.object) for x in findings if x.object), "the change")
+        is_loss = findings and findings[0].check == Check.LOST_DATA
+        return f"{subject} {'loses data' if is_loss else verb}"
 
-def _list_findings(targets: Sequence[TargetRollup]) -> Iterator[tuple[str, DisplayStatus]]:
-    if count := sum(map(is_failing, targets)):
-        yield f"{format_count(count, 'target')} will fail", DisplayStatus.BLOCKED
-    if count := sum(map(is_breaking, targets)):
-        text = format_count(count, "target breaks something", "targets break something")
-        yield text, DisplayStatus.DELETES
+    failing, breaking = locate(is_failing), locate(is_breaking)
+    errored = locate(lambda x: classify_target(x) is TargetCategory.ERRORED, summary.errored)
+    immutable, unknown = locate(changes_immutable_field), locate(is_unknown, summary.unknown)
+    rules = summary.validation_errors and format_count(summary.validation_errors, "rule evaluation")
+    problems = (
+        (failing and f"{name(Severity.FAILS, 'will fail')} on {failing}", DisplayStatus.BLOCKED),
+        (summary.blocking and _describe_denials(summary, targets), DisplayStatus.BLOCKED),
+        (rules and f"{rules} failed", DisplayStatus.BLOCKED),
+        (errored and f"the plan fails for {errored}", DisplayStatus.ERRORED),
+        (breaking and f"{name(Severity.BREAKS, 'breaks')} on {breaking}", DisplayStatus.DELETES),
+        (
+            summary.resource_changes.delete and _describe_deletions(summary, targets),
+            DisplayStatus.DELETES,
+        ),
+        (_describe_stopped_workloads(targets), DisplayStatus.DELETES),
+        (immutable and f"{immutable} can't be updated in place", DisplayStatus.IMMUTABLE),
+        (unknown and f"the effect on {unknown} is unknown", DisplayStatus.UNKNOWN),
+    )
+    return (Clause(text, status, is_problem=True) for text, status in problems if text)
 
 
 def _describe_denials(summary: Summary, targets: Sequence[TargetRollup]) -> str:
     rules = {
-        (verdict.policy, verdict.rule)
+        verdict.rule
         for target in targets
         for verdict in target.verdicts
         if verdict.blocks and verdict.status is VerdictStatus.DENIED and not verdict.is_finding
     }
     if rules:
-        return format_count(len(rules), "rule denies this", "rules deny this")
+        return (
+            f"{len(rules):,} rules deny this"
+            if len(rules) > 1
+            else f"the {rules.pop()} rule denies this"
+        )
     if any(map(is_failing, targets)):
         return ""
     return format_count(summary.blocking, "violation blocks this", "violations block this")
 
 
 def _describe_deletions(summary: Summary, targets: Sequence[TargetRollup]) -> str:
-    """Describe the most dangerous deletion: `2 targets delete a Service (+3 more)`.
+    """Describe the most dangerous deletion: `Service/web is deleted on staging (+3 more)`.
 
-    If `targets` is empty, return only a count. If none of their changes is destructive, return "".
+    If `targets` is empty, return only a count. Jobs don't count: releases routinely replace them.
     """
     deletions = [
-        (target.target.id, change)
+        (target, change)
         for target in targets
         for change in filter(is_destructive, target.resources)
+        if change.kind != "Job"
     ]
     if not deletions:
         objects = format_count(summary.resource_changes.delete, "object is", "objects are")
@@ -190,15 +202,12 @@ def _describe_deletions(summary: Summary, targets: Sequence[TargetRollup]) -> st
         (change for _, change in deletions),
         key=lambda change: (rank_by_risk(change), rank_fields(change.kind, ())),
     )
-    target_ids = {
-        id for id, other in deletions if (other.kind, other.action) == (worst.kind, worst.action)
-    }
-    verb = "replace" if worst.action is Action.REPLACE else "delete"
-    subject = format_count(len(target_ids), f"target {verb}s", f"targets {verb}")
-    article = "an" if worst.kind.lower().startswith(tuple("aeio")) else "a"
-    other_count = len(deletions) - len(target_ids)
+    key = worst.short_title, worst.action
+    places = {x.target.id: x for x, other in deletions if (other.short_title, other.action) == key}
+    verb = "replaced" if worst.action is Action.REPLACE else "deleted"
+    other_count = len(deletions) - len(places)
     suffix = f" (+{other_count:,} more)" if other_count else ""
-    return f"{subject} {article} {worst.kind}{suffix}"
+    return f"{worst.short_title} is {verb} on {describe_place(list(places.values()))}{suffix}"
 
 
 def _describe_stopped_workloads(targets: Sequence[TargetRollup]) -> str:
@@ -215,13 +224,16 @@ def _describe_stopped_workloads(targets: Sequence[TargetRollup]) -> str:
     return f"{subject} scaled to 0 in {join_names(sorted(set(environments)))}"
 
 
-def _describe_result(summary: Summary) -> Clause:
+def _describe_result(
+    summary: Summary, targets: Sequence[TargetRollup], files: Sequence[ChangedFile] = ()
+) -> Clause:
     if not summary.total:
         return Clause("No target is selected", DisplayStatus.UNKNOWN)
     of_total = f"of {format_count(summary.total, 'target')}"
     if summary.changed:
         text = format_count(summary.changed, f"{of_total} changes", f"{of_total} change")
-        return Clause(text, DisplayStatus.CHANGED)
+        edits = group_edits([target for target in targets if target.has_changes])
+        return Clause(describe_all_edits(edits, files) or text, DisplayStatus.CHANGED)
     if summary.unchanged < summary.total:
         return Clause(
             f"{summary.unsupported:,} {of_total} can't be planned", DisplayStatus.UNSUPPORTED

@@ -8,6 +8,7 @@ from collections import Counter
 from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from enum import StrEnum
+from functools import partial
 from typing import Generic, NamedTuple, TypeVar
 
 from foretell.model.impact import (
@@ -17,6 +18,7 @@ from foretell.model.impact import (
     rank_by_risk,
     scales_to_zero,
 )
+from foretell.model.places import describe_place
 from foretell.model.result import (
     PLAN_KIND,
     Action,
@@ -50,11 +52,10 @@ from foretell.text.wording import format_count
 MAX_NAMES_PER_ROW = 4
 """The maximum number of objects named in one row. The diffs below the table show all."""
 MAX_HIGHLIGHTS = 10
-MAX_LIST_ITEMS = 20
-"""The maximum length of other lists, such as the files that aren't covered."""
+MAX_LISTED_TARGETS = 10
+"""The maximum number of targets listed for a diff or remark. The others are only counted."""
 MAX_ROW_MESSAGE_LENGTH = 100
 """The maximum length of a message in a row. The remarks show it in full."""
-_MAX_REPEATED_NAMES = 2
 
 VIOLATIONS = "Violations"
 DESTRUCTIVE_ACTIONS = frozenset({Action.DELETE, Action.REPLACE})
@@ -199,6 +200,14 @@ EDIT_COLUMNS: tuple[Column[Edit], ...] = (
     Column("Details", _make_edit_details_cell),
 )
 """The columns of the table that has a row for each edit."""
+
+
+def list_edit_columns(edits: Sequence[Edit]) -> list[Column[Edit]]:
+    """Return a column that says where each edit applies, and those in which the edits differ."""
+    where: Column[Edit] = Column(
+        "Where", lambda edit: Cell([CellPart(describe_place(edit.targets))])
+    )
+    return [where, *(x for x in EDIT_COLUMNS[1:] if len({str(x.cell(edit)) for edit in edits}) > 1)]
 
 
 class ChangeRow(NamedTuple):
@@ -418,10 +427,11 @@ class Section(NamedTuple):
     """A section of a report, such as "Warnings".
 
     `remarks` maps each remark to the names of its targets. `template`, such as `denied by {}`,
-    formats a remark's subject.
+    formats a remark's subject. `label` starts a remark that is shown without the section's title.
     """
 
     title: str
+    label: str
     template: str
     remarks: dict[Remark, tuple[str, ...]]
 
@@ -432,40 +442,27 @@ class Section(NamedTuple):
         return ": ".join(part for part in (subject, remark.message) if part)
 
 
-def abbreviate_names(target_names: tuple[str, ...], total: int) -> tuple[str, ...]:
-    """Return one phrase in place of many names, if they are all `total` targets of the table."""
-    is_all = len(target_names) == total > _MAX_REPEATED_NAMES
-    return (f"all {total:,} targets of the table",) if is_all else target_names
-
-
-def abbreviate_remarks(sections: Iterable[Section], total: int) -> list[Section]:
-    """Return the sections with `abbreviate_names` applied to each remark."""
-    return [
-        section._replace(
-            remarks={
-                item: abbreviate_names(names, total) for item, names in section.remarks.items()
-            }
-        )
-        for section in sections
-    ]
-
-
 def collect_remarks(targets: Sequence[TargetRollup]) -> list[Section]:
     """Return all errors, denials, warnings and deletions, the worst first, without duplicates."""
     sections = (
-        ("Deleted or replaced", "{}", _find_destructive_changes),
-        ("Scaled to 0", "{}", _find_stopped_workloads),
-        ("Can't be updated in place", "{}", _find_immutable_updates),
-        (VIOLATIONS, "denied by {}", _find_denials),
-        ("Rules that failed to evaluate", "{} failed to evaluate", _find_errored_rules),
-        ("Errors", "", lambda rollup: _find_messages(rollup, Status.ERRORED, "errored")),
-        ("Not supported", "", lambda rollup: _find_messages(rollup, Status.UNSUPPORTED, "note")),
-        ("Warnings", "warning from {}", _find_warnings),
-        ("Notes", "", _find_notes),
+        ("Deleted or replaced", "Deletes", "{}", _find_destructive_changes),
+        ("Scaled to 0", "Scales to 0", "{}", _find_stopped_workloads),
+        ("Can't be updated in place", "Can't update in place", "{}", _find_immutable_updates),
+        (VIOLATIONS, "Denied by", "denied by {}", _find_denials),
+        (
+            "Rules that failed to evaluate",
+            "Cannot evaluate",
+            "{} failed to evaluate",
+            _find_errored_rules,
+        ),
+        ("Errors", "Error", "", partial(_find_messages, Status.ERRORED, "errored")),
+        ("Not supported", "Not supported", "", partial(_find_messages, Status.UNSUPPORTED, "note")),
+        ("Warnings", "Warning from", "warning from {}", _find_warnings),
+        ("Notes", "Note", "", _find_notes),
     )
     return [
-        Section(title, template, targets_by_remark)
-        for title, template, find in sections
+        Section(title, label, template, targets_by_remark)
+        for title, label, template, find in sections
         if (targets_by_remark := _group_targets_by_remark(targets, find))
     ]
 
@@ -528,11 +525,11 @@ def _find_immutable_updates(rollup: TargetRollup) -> Iterator[Remark]:
 def _find_notes(rollup: TargetRollup) -> Iterator[Remark]:
     """Yield a remark for each assumption, and each line of the agents that completed."""
     yield from (Remark("", line, "note") for line in rollup.target.assumptions)
-    for remark in _find_messages(rollup, Status.COMPLETED, "note"):
+    for remark in _find_messages(Status.COMPLETED, "note", rollup):
         yield from (remark._replace(message=line) for line in remark.message.split("\n") if line)
 
 
-def _find_messages(rollup: TargetRollup, status: Status, severity: str) -> Iterator[Remark]:
+def _find_messages(status: Status, severity: str, rollup: TargetRollup) -> Iterator[Remark]:
     """Yield the messages of the target's agents with this status."""
     for agent in rollup.agents:
         if agent.status is status and agent.invocation.message:

@@ -1,57 +1,40 @@
 """Print reports, tables and diffs in a terminal."""
 
 from collections.abc import Iterable, Sequence
-from itertools import groupby
 from typing import TypeVar
 
 from rich.console import Console
 from rich.table import Table
 from rich.text import Text
 
-from foretell.model.commit import ChangedFile, CommitReport
+from foretell.model.commit import CommitReport
 from foretell.model.finding import Severity
-from foretell.model.plan import PlanStatus
-from foretell.model.rollup import TargetRollup, select_affected
-from foretell.model.summary import describe_unaffected
+from foretell.model.rollup import select_affected
 from foretell.report.approvals import APPROVALS, list_approvals
-from foretell.report.diff_groups import DiffGroup, abbreviate_groups, group_diffs
+from foretell.report.diff_groups import DiffGroup
 from foretell.report.diff_lines import DiffLine, format_diff_lines
 from foretell.report.edits import (
-    MANY_TARGETS,
     Edit,
     count_charts,
-    describe_edits,
-    group_edits,
     point_to_unknown_reasons,
 )
-from foretell.report.files import (
-    QUESTIONS,
-    describe_files,
-    list_commit_warnings,
-)
-from foretell.report.findings import FindingLine, list_finding_lines
+from foretell.report.findings import FindingLine
 from foretell.report.headline import build_commit_headline, format_headline
+from foretell.report.outline import Outline
 from foretell.report.rows import (
-    EDIT_COLUMNS,
-    MAX_LIST_ITEMS,
+    MAX_LISTED_TARGETS,
     Cell,
-    CellPart,
     Column,
-    Section,
-    abbreviate_remarks,
-    collect_remarks,
-    limit_parts,
+    list_edit_columns,
     list_highlights,
-    list_target_columns,
 )
+from foretell.text.diff.hunks import sort_hunks_by_line
 from foretell.text.invisible import escape_invisible
-from foretell.text.wording import format_count
+from foretell.text.wording import format_count, join_names
 
 R = TypeVar("R")
 MAX_DIFF_LINES = 500
 """The maximum number of lines per diff that `--output table` prints."""
-MAX_LISTED_TARGETS = 10
-"""The maximum number of targets listed for a diff or remark. The others are only counted."""
 PIPE_WIDTH = 160
 """Width of tables outside a terminal. Rich's default, 80, would wrap names."""
 _STYLE_BY_STATUS = {
@@ -83,56 +66,49 @@ def make_console(*, stderr: bool = False) -> Console:
 
 
 def print_report(console: Console, report: CommitReport) -> None:
-    """Print the headline and the risks, then the affected targets and their diffs."""
-    console.print(Text(escape_invisible(f"{report.title}  {report.tag}"), style="bold"))
-    headline = build_commit_headline(report)
+    """Print the headline and the alerts, then the edits and their diffs."""
+    headline, outline = build_commit_headline(report), Outline(report)
     style = f"bold {_STYLE_BY_STATUS.get(headline[0].status, 'red')}"
-    console.print(Text(f"{escape_invisible(format_headline(headline))}.\n", style=style))
+    _print_wrapped(console, Text(escape_invisible(format_headline(headline)), style=style))
     if not (report.plans or report.questions):
         console.print(Text("To see what Foretell finds here, run `foretell inventory discover`."))
-    print_findings(console, list_finding_lines(report.targets))
-    _print_notices(console, report)
-    targets = select_affected(report.targets)
-    edits = group_edits(targets)
-    print_highlights(console, edits, report.files)
-    if len(targets) > MANY_TARGETS:
-        print_table(console, EDIT_COLUMNS, edits)
-        console.print(Text(f"\n{describe_edits(edits)}. --output json lists each target"))
-    elif targets:
-        print_table(console, list_target_columns(targets), targets)
-    for line in filter(None, (describe_unaffected(report.summary), describe_files(report.files))):
-        console.print(Text(escape_invisible(line), style="dim"))
-    _print_remarks(console, targets)
-    print_diffs(console, abbreviate_groups(group_diffs(edits), len(targets)), "json")
-    if any(plan.summary for plan in report.plans):
-        line = escape_invisible(report.format_summary_line())
-        console.print(Text(f"\nSummary: {line}", style="bold"))
-    _print_approvals(console, list_approvals(targets))
+    if lines := [*outline.alerts, *outline.list_effects()]:
+        console.print()
+        _print_lines(console, lines)
+    if pointer := point_to_unknown_reasons(outline.targets):
+        console.print(Text(pointer, style="dim"))
+    if outline.rows:
+        console.print()
+        print_table(console, list_edit_columns(outline.rows), outline.rows)
+    print_diffs(console, outline.diffs, "json")
+    console.print(Text(f"\n{escape_invisible(outline.format_footer())}", style="dim"))
+    _print_approvals(console, list_approvals(select_affected(report.targets)))
     for url in filter(None, (plan.url for plan in report.plans)):
         console.print(Text(f"In a browser: {url}"))
 
 
-def _print_notices(console: Console, report: CommitReport) -> None:
-    for plan, message in report.list_plan_messages():
-        is_failed = plan.status is PlanStatus.FAILED
-        label, style = ("Failed", "bold red") if is_failed else ("Warning", "yellow")
-        console.print(Text(f"{label}: {escape_invisible(message)}\n", style=style))
-    for warning in list_commit_warnings(report):
-        _print_list(console, f"{warning.title}. {warning.hint}", warning.items)
-    _print_list(console, QUESTIONS, list(map(CellPart, report.questions)))
+def _print_wrapped(console: Console, text: Text) -> None:
+    """Wrap at words in a terminal. In a pipe, a message stays on one line for `grep`."""
+    for line in text.wrap(console, console.width) if console.is_terminal else [text]:
+        line.rstrip()
+        console.print(line)
 
 
 def print_findings(console: Console, lines: Sequence[FindingLine]) -> None:
     """Print the findings, followed by an empty line if there are any."""
+    _print_lines(console, lines)
+    if lines:
+        console.print()
+
+
+def _print_lines(console: Console, lines: Sequence[FindingLine]) -> None:
     for line in lines:
         style = "" if line.severity is Severity.NOTE else _STYLE_BY_STATUS[line.tone]
         text = Text(escape_invisible(str(line)), style=style)
         text.stylize("bold", 0, len(line.label))
-        console.print(text)
-        for code in line.block.splitlines():
-            console.print(Text(f"    {escape_invisible(code)}"))
-    if lines:
-        console.print()
+        _print_wrapped(console, text)
+        for item in (*line.items, *line.block.splitlines()):
+            console.print(Text(f"    {escape_invisible(item)}"))
 
 
 def _print_approvals(console: Console, approvals: Sequence[tuple[str, str]]) -> None:
@@ -142,19 +118,11 @@ def _print_approvals(console: Console, approvals: Sequence[tuple[str, str]]) -> 
         console.print(Text(f"  {escape_invisible(name)}: {approval}"))
 
 
-def print_highlights(
-    console: Console, edits: Sequence[Edit], files: Sequence[ChangedFile] = ()
-) -> None:
+def print_highlights(console: Console, edits: Sequence[Edit]) -> None:
     """Print the lists of replaced resources, new images and new versions of charts."""
-    for title, items in list_highlights(edits, count_charts(edits, files)).items():
-        _print_list(console, title, items)
-
-
-def _print_list(console: Console, title: str, items: list[CellPart]) -> None:
-    if items:
+    for title, items in list_highlights(edits, count_charts(edits)).items():
         console.print(Text(title, style="bold"))
-        lines = (escape_invisible(str(item)) for item in limit_parts(items, MAX_LIST_ITEMS))
-        console.print(Text("".join(f"  {line}\n" for line in lines)))
+        console.print(Text("".join(f"  {escape_invisible(str(item))}\n" for item in items)))
 
 
 def print_table(console: Console, columns: Sequence[Column[R]], rows: Iterable[R]) -> None:
@@ -164,7 +132,10 @@ def print_table(console: Console, columns: Sequence[Column[R]], rows: Iterable[R
         table.add_column(column.title, overflow="fold")
     for row in rows:
         table.add_row(*(_format_cell(column.cell(row)) for column in columns))
-    console.print(table)
+    for segments in console.render_lines(table, pad=False):
+        line = Text.assemble(*((segment.text, segment.style or "") for segment in segments))
+        line.rstrip()
+        console.print(line)
 
 
 def _format_cell(cell: Cell) -> Text:
@@ -172,23 +143,6 @@ def _format_cell(cell: Cell) -> Text:
     return Text(
         escape_invisible(", ".join(parts)) or "—", style=_STYLE_BY_STATUS.get(cell.status, "")
     )
-
-
-def _print_remarks(console: Console, targets: Sequence[TargetRollup]) -> None:
-    for section in abbreviate_remarks(collect_remarks(targets), len(targets)):
-        _print_section(console, section)
-    if pointer := point_to_unknown_reasons(targets):
-        console.print(Text(pointer, style="dim"))
-
-
-def _print_section(console: Console, section: Section) -> None:
-    console.print(Text(f"\n{section.title}", style="bold"))
-    for remark in section.remarks:
-        text = Text(
-            escape_invisible(section.format_remark(remark)),
-            style=_STYLE_BY_STATUS[remark.severity],
-        )
-        console.print(text + Text(_format_target_suffix(section.remarks[remark]), style="dim"))
 
 
 def print_diffs(console: Console, groups: Sequence[DiffGroup], untruncated_format: str) -> None:
@@ -201,9 +155,13 @@ def print_diffs(console: Console, groups: Sequence[DiffGroup], untruncated_forma
             continue
         title = Text(f"\n{escape_invisible(group.title)}", style="bold underline")
         if group.target_names:
-            title += Text(_format_target_suffix(group.target_names), style="dim not underline")
+            names = escape_invisible(join_names(group.target_names, MAX_LISTED_TARGETS))
+            title += Text(f"  in {names}", style="dim not underline")
         console.print(title)
-        lines, omitted = format_diff_lines(group.diff, 0 if group.is_collapsed else MAX_DIFF_LINES)
+        # A diff that is cut keeps its most dangerous hunks first.
+        is_cut = group.diff.count("\n") > MAX_DIFF_LINES
+        diff = group.diff if is_cut else sort_hunks_by_line(group.diff)
+        lines, omitted = format_diff_lines(diff, 0 if group.is_collapsed else MAX_DIFF_LINES)
         for line in lines:
             console.print(_format_line(line))
         if group.is_collapsed:
@@ -235,18 +193,3 @@ def print_omitted_line_count(console: Console, count: int, untruncated_format: s
         console.print(
             Text(f"… {count:,} more lines; --output {untruncated_format} shows all", style="bold")
         )
-
-
-def _format_target_suffix(target_names: Sequence[str]) -> str:
-    """List targets grouped by environment, such as `  in production / eu, us; staging / eu`."""
-    omitted = len(target_names) - MAX_LISTED_TARGETS
-    names_by_prefix = groupby(
-        target_names[:MAX_LISTED_TARGETS], key=lambda name: "".join(name.rpartition(" / ")[:2])
-    )
-    listing = "; ".join(
-        prefix + ", ".join(name.removeprefix(prefix) for name in names)
-        for prefix, names in names_by_prefix
-    )
-    return escape_invisible(
-        f"  in {listing} and {omitted} more" if omitted > 0 else f"  in {listing}"
-    )

@@ -1,6 +1,9 @@
 """Format counts, lists and long values in messages."""
 
+import re
 from collections.abc import Sequence
+
+_HASH = re.compile(r"\b(?!\d{20})([0-9a-f]{7})[0-9a-f]{13,57}\b…?")
 
 
 def pluralize(count: int, singular: str, plural: str = "") -> str:
@@ -26,6 +29,11 @@ def join_names(names: Sequence[str], limit: int = 3) -> str:
 def shorten(text: str, limit: int) -> str:
     """Replace everything after `limit` characters with an ellipsis."""
     return text if len(text) <= limit else f"{text[:limit]}…"
+
+
+def abbreviate_hashes(text: str) -> str:
+    """Cut each commit or digest in `text` to seven characters, as Git does."""
+    return _HASH.sub(r"\1", text)
 
 
 def truncate(text: str, max_bytes: int) -> str:

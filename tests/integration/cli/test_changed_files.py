@@ -44,9 +44,9 @@ def test_documentation_affects_nothing(capsys: pytest.CaptureFixture[str]) -> No
     Path("README.md").write_text("The shop")
     assert plan() == 0
     output = capsys.readouterr().out
-    assert "\nNo changes.\n" in output
-    assert "2 targets are unaffected" in output
-    assert "1 changed file: 1 not deployment input." in output
+    assert output.startswith("No changes\n")
+    assert "2 applications unaffected" in output
+    assert "1 changed file: 1 not deployment input" in output
 
 
 def test_each_file_is_accounted_for(capsys: pytest.CaptureFixture[str]) -> None:
@@ -89,7 +89,7 @@ def test_a_submodule_counts_only_if_it_changes(capsys: pytest.CaptureFixture[str
     for digit in "12":
         point_to(digit)
         assert plan() == 2
-        assert "vendor (submodule;" in capsys.readouterr().out
+        assert "`vendor` (submodule;" in capsys.readouterr().out
         run_git(Path(), "commit", "-m", "Update the submodule")
         assert plan() == 0
         assert "changed file" not in capsys.readouterr().out

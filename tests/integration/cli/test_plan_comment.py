@@ -95,10 +95,10 @@ def list_comments(github: FakeGithub) -> list[str]:
 async def test_all_deployments_share_one_comment_and_one_check(github, branches) -> None:
     assert await run_plan() == 1
     [web] = list_comments(github)
-    assert "**1 target has an error, and 1 of 2 targets changes.**" in web
-    assert "| Broken | production | eu-1 | Error | the test runner failed" in web
+    assert "### Foretell: The plan fails for Broken\n" in web
+    assert "**Error** on Broken: the test runner failed" in web
     assert f"-version: {branches.main}\n+version: {branches.merge}" in web
-    assert f"**Commit:** `{branches.head[:7]}`" in web
+    assert f" · {branches.head[:7]}</sub>" in web
     checks = github.list_checks("acme/shop", branches.head)
     assert {check.name: check.conclusion for check in checks} == {"foretell / plan": "failure"}
 
@@ -132,7 +132,7 @@ async def test_without_changes_the_comment_is_only_updated(github, branches) -> 
         await run_plan()
         await publish_report(client, report, passed=True)
     [comment] = list_comments(github)
-    assert "**No changes.**" in comment
+    assert "### Foretell: No changes\n" in comment
 
 
 async def test_a_job_for_one_deployment_has_its_own_comment_and_check(github, branches) -> None:
@@ -274,7 +274,7 @@ async def test_a_note_runs_no_quick_actions(gitlab) -> None:
 
 async def test_a_note_refers_to_no_merge_request(gitlab) -> None:
     await run_plan("-d", "web", "--tag", "!12")
-    assert "**Version:** !\u200b12" in gitlab.notes[1]["body"]
+    assert " · !\u200b12 · " in gitlab.notes[1]["body"]
 
 
 @pytest.mark.parametrize(("seconds", "code"), [("0", 0), ("3600", 1)])
@@ -318,7 +318,7 @@ async def test_a_file_that_is_not_covered_gets_a_comment_and_no_success(github, 
     async with open_pull_request(read_settings(), os.environ) as client:
         await publish_report(client, report, passed=True)
     [comment] = list_comments(github)
-    assert "> - `main.jsonnet` (Jsonnet)" in comment
+    assert ">   - `main.jsonnet` (Jsonnet)" in comment
     [check] = github.list_checks("acme/shop", branches.head)
     assert check.conclusion == "neutral"
 

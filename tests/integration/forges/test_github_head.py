@@ -113,8 +113,8 @@ async def test_all_deployments_share_one_comment_and_one_check(head: HeadHarness
     head.outcomes = {"api": BROKEN, "web": CHANGED}
     await head.process(head.pull.event("opened"))
     (comment,) = head.comments
-    assert "| api | production | r00 | Error" in comment
-    assert "| web | production | r00 | Changed" in comment
+    assert "**Error** on api" in comment
+    assert "**Changes** api and web" in comment
     assert head.list_checks() == {"foretell / plan": "failure"}
 
 
@@ -146,7 +146,7 @@ async def test_without_changes_a_comment_is_only_updated_or_requested(head: Head
     await head.process(head.pull.event("opened"))
     assert (head.comments, head.list_checks()) == ([], {"foretell / plan": "success"})
     await head.comment("foretell plan -d api")
-    assert "0 of 2 targets" in head.comments[0]
+    assert "### Foretell: No changes" in head.comments[0]
     await head.process(head.pull.push(1))
     (comment,) = head.comments
     assert head.pull.sha[:7] in comment
@@ -173,7 +173,7 @@ async def test_a_comment_is_updated_after_a_lost_response(head: HeadHarness) -> 
     head.outcomes = {}
     await head.process(head.pull.push(1))
     (comment,) = head.comments
-    assert "0 of 2 targets" in comment
+    assert "### Foretell: No changes" in comment
 
 
 async def test_there_is_no_check_until_every_deployment_has_a_plan(head: HeadHarness) -> None:

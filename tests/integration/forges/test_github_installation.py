@@ -1,6 +1,7 @@
 """A complete installation reports a plan on a pull request over HTTP."""
 
 import asyncio
+import re
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field, replace
@@ -66,9 +67,11 @@ class InstallationHarness:
         """Return whether all checks have ended and the comment has the result."""
         comments = "".join(comment.body for comment in self.fake.comments.values())
         completed = [check for check in self.fake.list_checks("acme/shop", sha) if check.conclusion]
-        return (
-            len(completed) == checks and sha[:7] in comments and "of 2 targets affected" in comments
+        has_result = "of 2 targets affected" in comments or "### Foretell: " in comments
+        is_final = has_result and not re.search(
+            r"Foretell: (Computing|\d+ of \d+ planned)", comments
         )
+        return len(completed) == checks and sha[:7] in comments and is_final
 
 
 @asynccontextmanager

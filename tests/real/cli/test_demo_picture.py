@@ -16,7 +16,7 @@ from rich.text import Text
 
 PICTURE = Path(__file__).parents[3] / "docs" / "assets" / "demo.svg"
 FORETELL = Path(sys.executable).with_name("foretell")
-DIFF_HEADING = re.compile(r"\S+ \w+  in \S+ / ")
+DIFF_HEADING = re.compile(r"\S+/\S+ \w+.*  in \S+")
 
 
 def run_demo(helm: Path, data_folder: str) -> list[Text]:
@@ -41,10 +41,10 @@ def run_demo(helm: Path, data_folder: str) -> list[Text]:
 
 
 def select_excerpt(lines: Sequence[Text]) -> list[Text]:
-    """Return everything up to the second diff, and the summary."""
+    """Return everything up to the second diff, and the footer."""
     headings = [index for index, line in enumerate(lines) if DIFF_HEADING.match(line.plain)]
-    summary = next(index for index, line in enumerate(lines) if line.plain.startswith("Summary: "))
-    return [Text("$ make demo"), *lines[: headings[1]], Text("…"), lines[summary]]
+    footer = next(line for line in lines if line.plain.startswith("Blocked · "))
+    return [Text("$ make demo"), *lines[: headings[1]], Text("…"), footer]
 
 
 def render_svg(lines: Sequence[Text]) -> str:

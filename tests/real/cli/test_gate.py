@@ -20,7 +20,7 @@ from foretell.forges.pipeline import CiJob
 from foretell.model.commit import CommitReport
 from foretell.model.plan import CommitRef
 from foretell.model.summary import Conclusion
-from foretell.report.markdown.comment import format_commit_comment
+from foretell.report.markdown.commit import format_commit_comment
 from foretell.system.sandbox import ThreadIsolation
 from foretell.system.settings import read_settings
 from tests.canary import assert_absent
@@ -401,13 +401,13 @@ LEGITIMATE = {
     ),
     "new-cluster": Case(
         listed(web(values=SECRET), resources=[EU, {"identifier": "us"}]),
-        ("resource us added", "1 of 2 targets changes"),
+        ("resource us added", "Pod/web added"),
         files=CHART | listed(web(values=SECRET)),
     ),
-    "new-app": Case(CHART | listed(app(), web()), ("deployment web added", "1 added")),
+    "new-app": Case(CHART | listed(app(), web()), ("deployment web added", "Pod/web added")),
     "removed-app": Case(
         {"web": None} | listed(),
-        ("deployment web deleted", "1 deleted"),
+        ("deployment web deleted", "Pod/web is deleted"),
         files=APP | CHART | listed(app(), web()),
     ),
     "repaired-chart": Case(
@@ -427,9 +427,11 @@ LEGITIMATE = {
         ("more",),
         files=CHART | render_if(".Release.IsInstall") | listed(web()),
     ),
-    "removed-discovered-app": Case({"web": None}, ("1 deleted",), files=CHART | discovered()),
+    "removed-discovered-app": Case(
+        {"web": None}, ("Pod/web is deleted",), files=CHART | discovered()
+    ),
     "moved-app": Case(
-        {"app": None, "new/pod.yaml": GOOD} | listed(app(path="new")), ("0 of 1 target",)
+        {"app": None, "new/pod.yaml": GOOD} | listed(app(path="new")), ("**Unchanged**",)
     ),
     "deleted-policies": Case(listed(policies=[]), ("The inventory changes", "guard deleted")),
     "new-rule-is-not-run": Case(
@@ -554,7 +556,7 @@ async def test_the_head_gets_no_secret_url_or_program(
         app("code", "terraform", repository={"url": "."}, bin=str(program)),
     )
     changes = listed(app(), *hostile, resources=resources)
-    texts = ("use of repoURL", "use of the agent terraform", "2 blocking violations")
+    texts = ("use of repoURL", "use of the agent terraform", "`host` on code and url")
     await plan(Case(changes, texts, files=APP | listed(resources=resources)))
     assert not paths
     assert not (tmp_path / "ran").exists()
@@ -642,7 +644,7 @@ async def test_a_job_has_limits_one_check_and_runs_no_file_of_the_head(
             monkeypatch.setenv(name, value)
         assert await asyncio.to_thread(run, ["plan", "--local", "--comment"]) == 1
     (comment,) = github.comments.values()
-    assert "1 rule denies this" in comment.body
+    assert " rule denies this" in comment.body
     assert "bytes of memory" in comment.body
     checks = github.list_checks("acme/shop", branches.head)
     assert [(check.name, check.conclusion) for check in checks] == [("foretell / plan", "failure")]

@@ -43,7 +43,7 @@ def test_init_writes_questions_that_can_be_answered_by_removing_comment_signs(ca
     assert "web    helm             base, harbor, summit" in capsys.readouterr().out
     write_files(Path(), {"charts/web/values-base.yaml": "a: c"})
     report = plan(capsys)
-    assert ("1 of 3 targets affected" in report, "The guess is no" in report) == (True, True)
+    assert ("2 other clusters unaffected" in report, "The guess is no" in report) == (True, True)
     inventory = Path("inventory.yaml")
     modeline, _, schema = inventory.read_text().splitlines()[0].partition("=")
     assert modeline == "# yaml-language-server: $schema"
@@ -60,11 +60,11 @@ def test_init_writes_questions_that_can_be_answered_by_removing_comment_signs(ca
 def test_the_full_inventory_gives_the_same_plan(capsys) -> None:
     commit_files(Path(), CHART | OVERLAY | {"tools/a.yaml": DEPLOYMENT}, "first")
     write_files(Path(), SCALED | {"charts/web/values.yaml": "a: b"})
-    rows = re.findall(r"(?m)^\|.*", plan(capsys))
+    report, _ = plan(capsys).split("<sub>")
     assert run(["inventory", "discover", "--output=yaml"]) == 0
     write_files(Path(), {"inventory.yaml": capsys.readouterr().out})
-    assert rows
-    assert re.findall(r"(?m)^\|.*", plan(capsys)) == rows
+    assert "+  replicas: 2" in report
+    assert plan(capsys).startswith(report)
 
 
 def test_policy_check_lists_the_discovered_targets(real_program, monkeypatch, capsys) -> None:
@@ -107,15 +107,16 @@ def test_a_chart_of_applications_is_followed_with_one_row_for_each(url: str, cap
     }
     commit_files(Path(), CHART | OVERLAY | files, "first")
     write_files(Path(), SCALED)
-    rows = dict(re.findall(r"\| prod \| (\w+) \| ([^|]+) \|", plan(capsys)))
-    assert rows == {"web": "1 modified"}
+    report = plan(capsys)
+    assert report.startswith("### Foretell: web: replicas 1 → 2\n")
+    assert ("** on web: " in report, "2 other applications unaffected" in report) == (True, True)
 
 
 def test_a_past_commit_is_planned_with_an_ignored_inventory(capsys) -> None:
     commit_files(Path(), OVERLAY | {".gitignore": "inventory.yaml"}, "first")
     commit_files(Path(), SCALED, "second")
     assert run(["init"]) == 0
-    assert "1 modified" in plan(capsys, "--local", "--base=HEAD^", "--head=HEAD")
+    assert "+  replicas: 2" in plan(capsys, "--local", "--base=HEAD^", "--head=HEAD")
 
 
 def test_editing_the_rows_neither_hides_nor_invents_a_change(capsys) -> None:
@@ -143,8 +144,9 @@ def test_editing_the_rows_neither_hides_nor_invents_a_change(capsys) -> None:
     files = {"root.yaml": root, "base/web.yaml": DEPLOYMENT, "db/a.yaml": manifest("Service", "db")}
     commit_files(Path(), {**files, **make_inventory("eu", "web")}, "first")
     write_files(Path(), SCALED)
-    rows = re.findall(r"\| prod \| (\w+) \| ([^|]+) \|", plan_with("eu", "db"))
-    assert dict(rows) == {"eu": "1 modified"}
+    report = plan_with("eu", "db")
+    assert report.startswith("### Foretell: web: replicas 1 → 2\n")
+    assert ("** on eu: " in report, "1 other target unaffected" in report) == (True, True)
     assert "isn't a target" in plan_with("web", "db")
     commit_files(Path(), make_inventory("eu", "web", label="other"), "second")
     assert "becomes a part" in plan_with("eu", "web")

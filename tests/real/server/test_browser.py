@@ -115,7 +115,12 @@ async def test_a_review_by_mouse(fleet: Fleet, page: Page) -> None:
     await fleet.plan()
     dialog = page.get_by_role("dialog")
     await page.goto("/")
-    for name in ("shop", "Storefront", "1 violation blocks this", "1 rule denies this"):
+    for name in (
+        "shop",
+        "Storefront",
+        "1 violation blocks this",
+        "The memory-limits rule denies this",
+    ):
         await page.get_by_role("link", name=name).click()
         await page.wait_for_load_state()
     await page.get_by_role("cell", name="eu-central-02").click()

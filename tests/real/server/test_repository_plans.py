@@ -137,7 +137,7 @@ async def test_the_comment_is_that_of_a_pipeline(
     comment, conclusion = await server.plan(branches)
     assert sorted(rendered) == ["apps/app3", "apps/app3", "clusters/eu"]
     assert conclusion == "neutral"
-    assert all(text in comment for text in ("| app3 |", "web:2", "edited", "infra/main.tf"))
+    assert all(text in comment for text in ("app3", "web:2", "edited", "infra/main.tf"))
     assert "web:9" not in comment
     assert "changed, but not covered: infra/main.tf" in dump_database(database)
 
@@ -152,7 +152,7 @@ async def test_the_comment_is_that_of_a_pipeline(
     revisions = ["--head", branches.head]
     assert await asyncio.to_thread(run, ["plan", "--local", "--comment", *revisions]) == 0
     _, from_pipeline = server.github.comments.values()
-    assert from_pipeline.body.partition("\n")[2] == comment
+    assert from_pipeline.body.partition("\n")[2].replace("<sub>Unknown · ", "<sub>") == comment
 
 
 async def test_it_plans_a_helmfile(server: Server, tmp_path) -> None:
@@ -199,7 +199,7 @@ async def test_a_repository_chooses_no_url_secret_program_or_rule(server: Server
         "can't use this agent",
     ):
         assert text in comment
-    assert "violation" not in comment
+    assert "Denied by" not in comment
     assert "evaluate the policy freeze" in comment
 
 
@@ -245,7 +245,7 @@ async def test_the_target_branch_decides_and_rules_need_complete_input(
     comment, conclusion = await server.plan(branches, policies)
     assert conclusion == "failure"
     assert "web:2" in comment
-    assert "**2 blocking violations** on off / prod / eu, unknown / prod / eu" in comment
+    assert "**Denied by** `never` on off and unknown: " in comment
     assert "1 file blocks this" in comment
 
 

@@ -26,7 +26,7 @@ from tests.unit.kubernetes.diff.manifests import config_map, diff
 from tests.unit.report.golden_plans import SCENARIOS
 
 
-def test_a_long_error_is_truncated_in_the_table_and_complete_below_it(
+def test_a_long_error_is_printed_once_with_its_targets(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     message = f"the chart needs {'this and ' * 20}that"
@@ -42,10 +42,8 @@ def test_a_long_error_is_truncated_in_the_table_and_complete_below_it(
         RandomValues(1).report(), deployment_name="Web", tag="1", status=PlanStatus.COMPLETED
     )
     write_stored_plan(replace(report, targets=aggregate_targets(targets)), Output.TABLE)
-    _, table, below = capsys.readouterr().out.split("\n\n", maxsplit=2)
-    rows = [line for line in table.splitlines() if "Error" in line or line.startswith(" ")]
-    assert [row.count("the chart needs this") for row in rows] == [1, 1, 1]
-    assert below.count(message) == 1
+    output = capsys.readouterr().out
+    assert output.count("the chart needs") == output.count(f"{message} (ap, eu, us)") == 1
 
 
 @pytest.mark.parametrize("output", Output)
@@ -84,8 +82,8 @@ def test_a_note_of_several_deployments_is_printed_once(capsys: pytest.CaptureFix
     )
     output = capsys.readouterr().out
     assert output.count("not synced") == 1
-    assert "not synced  in web / prod / eu; api / prod / eu" in output
-    assert "renamed  in db / prod / eu" in output
+    assert "on web and api: not synced" in output
+    assert "on db: renamed" in output
 
 
 @pytest.mark.parametrize(
@@ -101,4 +99,4 @@ def test_a_configmap_with_a_new_hash_is_not_listed_as_deleted(
 ) -> None:
     old, new = (config_map(name, a=name) | {"kind": kind} for name in ("web-hkmtbcdfgh", new_name))
     write_stored_plan(make_report("web", "", *diff([old], [new]).changes), Output.TABLE)
-    assert ("Deleted or replaced" in capsys.readouterr().out) == is_listed
+    assert ("Deletes" in capsys.readouterr().out) == is_listed

@@ -1,6 +1,7 @@
 """One report for all deployments of a commit."""
 
 import json
+import re
 from dataclasses import replace
 from pathlib import Path
 
@@ -18,7 +19,7 @@ from foretell.model.summary import Conclusion, PlanReport, format_target_name
 from foretell.report.document import encode_report, read_report
 from foretell.report.edits import group_edits
 from foretell.report.markdown.check import make_commit_check, make_plan_check
-from foretell.report.markdown.comment import format_commit_comment
+from foretell.report.markdown.commit import format_commit_comment
 from foretell.secrets.names import SecretNames
 from tests.random_reports import HOSTILE_TEXTS, RandomValues
 from tests.unit.report.golden_plans import (
@@ -61,21 +62,21 @@ def show(report: CommitReport, output: Output, capsys: pytest.CaptureFixture[str
 def test_unaffected_targets_are_one_line(output: Output, capsys) -> None:
     plan = make_plan("web", CHANGED, UNAFFECTED)
     text = show(CommitReport("1", (plan, make_plan("idle", UNAFFECTED))), output, capsys)
-    assert text.count("2 other targets are unaffected") == 1
+    assert len(re.findall("2 other (?:targets are|applications) unaffected", text)) == 1
     assert "web0" in text
     assert "web1" not in text
     assert "idle0" not in text
     write_stored_plan(plan, output)
     for text in (capsys.readouterr().out, make_plan_check(plan).summary):
-        assert "1 other target is unaffected" in text
+        assert re.search("1 other target (is )?unaffected", text)
         assert "web1" not in text
 
 
-@pytest.mark.parametrize(("tag", "names_commit"), [("a" * 40, False), ("1.9.0", True)])
-def test_a_commit_that_is_the_version_is_named_once(tag: str, names_commit: bool) -> None:
+@pytest.mark.parametrize(("tag", "footer"), [("a" * 40, "aaaaaaa"), ("v2", "v2 · aaaaaaa")])
+def test_a_commit_that_is_the_version_is_named_once(tag: str, footer: str) -> None:
     ref = CommitRef("acme", "shop", "a" * 40, 7)
     comment = format_commit_comment(CommitReport(tag, (make_plan("web", CHANGED),), github=ref))
-    assert ("**Commit:**" in comment) == names_commit
+    assert comment.endswith(f"<sub>{footer}</sub>\n")
 
 
 def test_json_tells_which_targets_are_affected() -> None:
@@ -93,7 +94,7 @@ def test_a_commit_that_affects_nothing_succeeds() -> None:
     report = CommitReport("1", (make_plan("web", UNAFFECTED),), (readme,))
     check = make_commit_check(report)
     assert (check.title, check.conclusion) == ("No changes", Conclusion.SUCCESS)
-    assert "1 changed file: 1 not deployment input." in check.summary
+    assert "1 changed file: 1 not deployment input" in check.summary
     assert report.choose_exit_code(detailed=True) == 0
     assert not report.needs_comment
 
@@ -104,7 +105,7 @@ def test_a_file_that_is_not_covered_is_never_no_changes(output: Output, capsys) 
     text = show(report, output, capsys)
     assert JSONNET.path in text
     assert "Is eu a site?" in text
-    assert output is Output.JSON or "1 changed file is not covered" in text
+    assert output is Output.JSON or "envs/main.jsonnet is not covered" in text
     assert output is Output.JSON or "No changes" not in text
     assert report.conclusion is Conclusion.NEUTRAL
     assert (report.choose_exit_code(), report.choose_exit_code(detailed=True)) == (0, 2)
@@ -144,10 +145,10 @@ def test_checksums_of_each_target_share_an_edit(name: str, edit_count: int) -> N
 def test_the_headline_of_a_removed_app_names_its_workload() -> None:
     deletions = map(make_deletion, ("ConfigMap/a/web", "Deployment/a/web"))
     title = make_commit_check(CommitReport("1", (make_plan("web", invoke(*deletions)),))).title
-    assert title.startswith("1 target deletes a Deployment (+1 more)")
+    assert title == "Deployment/web is deleted on prod / web0 (+1 more)"
 
 
-def test_the_headline_has_the_risks_of_all_deployments_first() -> None:
+def test_the_headline_has_the_worst_risk_of_all_deployments() -> None:
     stopped = [update(f"Deployment/a/{name}", "spec:\n  replicas: %s\n", 2, 0) for name in "ab"]
     plans = (
         make_plan("web", invoke(update_image("web", "v2"), *stopped)),
@@ -156,14 +157,17 @@ def test_the_headline_has_the_risks_of_all_deployments_first() -> None:
         Scenario(status=PlanStatus.FAILED, message="bad selector", name="dns").report(),
     )
     report = CommitReport("1", plans)
-    assert make_commit_check(report).title == (
-        "1 deployment can't be planned, 1 target deletes a PersistentVolumeClaim, 2 workloads are"
-        " scaled to 0 in prod, 1 target has an error, and 2 of 3 targets change"
-    )
+    titles = [make_commit_check(CommitReport("1", plans[:count])).title for count in (1, 2, 3, 4)]
+    assert titles == [
+        "2 workloads are scaled to 0 in prod",
+        "PersistentVolumeClaim/data is deleted on db / db0",
+        "The plan fails for api / api0",
+        "dns can't be planned",
+    ]
     comment = format_commit_comment(report)
-    assert "Failed: dns: internal: bad selector" in comment
-    diffs = [comment.index(text) for text in ("/data deleted", "/a modified", "/web modified")]
-    assert diffs == sorted(diffs)
+    texts = ("`PersistentVolumeClaim/a/data`", "**Error** on api", "dns: internal: bad selector")
+    assert all(text in comment.partition("[!WARNING]")[0] for text in texts)
+    assert comment.index("/a modified") < comment.index("/web modified")
     assert (report.conclusion, report.choose_exit_code()) == (Conclusion.FAILURE, 1)
 
 
@@ -171,8 +175,8 @@ def test_the_headline_has_the_risks_of_all_deployments_first() -> None:
 def test_a_change_of_several_deployments_is_shown_once(output: Output, capsys) -> None:
     report = CommitReport("1", (make_plan("web", CHANGED), make_plan("api", CHANGED)))
     text = show(report, output, capsys)
-    assert text.count("+  image: payment-api:v1.2.4") == text.count("Environment") == 1
-    assert "web / prod / web0" in text
+    assert text.count("+  image: payment-api:v1.2.4") == 1
+    assert "web / web0 and api / api0" in text
 
 
 @pytest.mark.parametrize(
@@ -192,7 +196,7 @@ def test_new_chart_versions_are_listed(kind, template, old, expected, output, ca
     text = show(CommitReport("1", (plan,), (file,)), output, capsys)
     assert (f"redis {old} → 2.0.0" in text) is expected
     assert "db 1.0 → 1.1" in text
-    assert ("OCI artifacts" in text) is (kind == "OCIRepository")
+    assert ("OCI artifacts" in text) is (kind == "OCIRepository" and output is Output.HTML)
 
 
 def test_another_deployment_does_not_lack_the_common_edit() -> None:
@@ -213,10 +217,9 @@ def test_an_unknown_target_shows_each_changed_input(output: Output, tmp_path: Pa
     unknown = make_invocation(ResultState.from_result(ResultId("r"), result), message="no chart")
     report = CommitReport("1", (make_plan("web", *[replace(unknown, changed_files=paths)] * 3),))
     text = show(report, output, capsys)
-    assert "web 1 → 2 (in a changed input)" in text.replace("`", "")
-    assert text.count("changed: a.yaml and 1 more") == 3
+    assert "+image: web:2" in text
     assert text.count("a.yaml (changed input)") == text.count("b.txt (changed input)") == 1
-    assert text.count("all 3 targets of the table") == 3
+    assert text.count("no chart (web0, web1, web2)") == 1
     assert text.count("docs/reference/unknown.md") == 1
     assert "canary" not in text + show(report, Output.JSON, capsys)
 
@@ -239,8 +242,7 @@ def test_a_change_does_not_hide_that_a_chart_was_not_rendered() -> None:
     gap = replace(make_result("unrendered"), has_changes=None)
     report = CommitReport("1", (make_plan("web", make_invocation(*CHANGED.results, gap)),))
     check = make_commit_check(report)
-    assert check.title == "1 target is partly unknown, and 1 of 1 target changes"
-    assert "`Deployment/payment-api`, partly unknown |" in check.summary
+    assert check.title == "payment-api v1.2.3 → v1.2.4, and the effect on prod / web0 is unknown"
 
 
 def test_a_file_shows_the_most_dangerous_edit_first(capsys) -> None:
@@ -269,4 +271,4 @@ def test_the_comment_and_the_check_fit_and_are_well_formed(seed: int, limit: int
     check = make_commit_check(report, limit)
     for text in (format_commit_comment(report, limit), check.summary, check.text):
         assert len(text) <= limit
-        assert_well_formed(text)
+        assert_well_formed(re.sub(r"(?m)^<sub>(.*)</sub>$", r"\1", text, count=1), max_depth=2)

@@ -27,7 +27,8 @@ from foretell.report.markdown.check import (
     make_plan_check,
     make_target_check,
 )
-from foretell.report.markdown.comment import format_comment, format_commit_comment
+from foretell.report.markdown.comment import format_comment
+from foretell.report.markdown.commit import format_commit_comment
 from foretell.report.terminal import print_report
 from tests.unit.report.golden_plans import Scenario, make_invocation, make_target
 
@@ -71,7 +72,7 @@ def print_to_text(report: CommitReport) -> str:
 
 def test_lines_are_grouped_and_the_worst_come_first() -> None:
     assert list(map(str, list_finding_lines(make_plan().targets))) == [
-        "Will fail on 3 clusters: Job/seed: `spec` is fixed (immutable-field)",
+        "Will fail on 3 clusters in prod: Job/seed: `spec` is fixed (immutable-field)",
         "Breaks on prod / eu: Ingress/edge is lost (missing-object)",
         "Restarts 3 workloads on prod / eu, among them StatefulSet/db",
     ]

@@ -121,7 +121,7 @@ def test_images_are_listed_before_the_targets(
 ) -> None:
     write_stored_plan(make_report(make_update("web", IMAGE)), output)
     text = capsys.readouterr().out
-    first_row = {Output.JSON: "edits", Output.HTML: "web: pod.image"}.get(output, "Deployment/web")
+    first_row = {Output.JSON: "edits", Output.HTML: "web: pod.image"}.get(output, "/web")
     assert text.index("web 2.30.4 → 2.31.0") < text.index(first_row)
 
 

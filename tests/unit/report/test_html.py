@@ -23,6 +23,7 @@ from foretell.report.rows import Cell, CellPart, Column
 from foretell.text.diff.unified import diff_texts
 from foretell.text.invisible import INVISIBLE
 from tests.random_reports import RandomValues
+from tests.unit.report.golden_plans import Scenario, make_invocation, make_result, make_target
 
 ALLOWED_TAG = re.compile(
     r"/?(a|article|b|code|del|details|div|h1|h2|ins|mark|p|progress|section|small|span|summary"
@@ -75,18 +76,22 @@ def test_the_headline_says_no_changes_only_if_proven(summary: Summary, text: str
 @pytest.mark.parametrize(
     ("action", "facts", "text"),
     [
-        (Action.REPLACE, {}, "1 target replaces an Ingress"),
-        (Action.DELETE, {"is_kept": True}, "1 of 1 target changes"),
+        (Action.REPLACE, {}, "Ingress/web is replaced on prod / eu"),
+        (Action.DELETE, {"is_kept": True}, "Ingress/web no longer managed"),
         (
             Action.MODIFY,
             {"immutable_fields": ("spec.selector",)},
-            "1 target can't be updated in place",
+            "prod / eu can't be updated in place",
         ),
     ],
 )
 def test_the_headline_names_the_risk(action: Action, facts: dict[str, Any], text: str) -> None:
     changes = (ResourceChange("Ingress", "web", action, **facts),)
-    targets = [make_target_report(Comparison("", "", changes)).target]
+    targets = (
+        Scenario([make_target("prod", "eu", make_invocation(make_result("manifest", *changes)))])
+        .report()
+        .targets
+    )
     assert build_headline(PlanStatus.COMPLETED, None, summarize(targets), targets)[0].text == text
 
 

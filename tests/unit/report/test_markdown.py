@@ -65,7 +65,7 @@ def parse_tokens(text: str) -> Iterator[Token]:
         yield from token.children or ()
 
 
-def assert_well_formed(text: str) -> None:
+def assert_well_formed(text: str, max_depth: int = 1) -> None:
     """Assert that all blocks are closed, and that there is no injected HTML, link or mention."""
     depth = 0
     lines = re.split("\r\n|\r|\n", text)
@@ -76,7 +76,7 @@ def assert_well_formed(text: str) -> None:
                 token
             )
             depth += 1 if token.content.startswith("<details>") else -1
-            assert depth in (0, 1)
+            assert 0 <= depth <= max_depth
             assert not GITHUB_SYNTAX.search(token.content)
         elif token.type == "fence":
             assert token.map is not None
@@ -198,8 +198,8 @@ def test_many_violations_leave_room_for_deleted_objects() -> None:
         )
     rows = aggregate_targets(targets)
     text = format_comment(replace(report, targets=rows, summary=summarize(rows)))
-    assert re.search(r"\n- … and \d+ more\n", text)
-    assert "**Deleted or replaced**\n\n- `Namespace/payments` on production / cluster-0000" in text
+    assert re.search(r"\n> - … and \d+ more\n", text)
+    assert re.search(r"Deletes\*\* `Namespace/payments` on .*production / cluster-0000", text)
     assert len(text) <= COMMENT_LIMIT
 
 
@@ -223,8 +223,8 @@ def test_a_comment_names_rules_that_deny_without_reason_or_fail() -> None:
     invocation = replace(RandomValues(1).invocation(), verdicts=verdicts)
     targets = aggregate_targets([replace(target, invocations=(invocation,))])
     text = format_comment(replace(report, targets=targets, summary=summarize(targets)))
-    assert "**silent** on production / cluster-0000: no reason given" in text
-    assert "**broken** on production / cluster-0000: too slow" in text
+    assert "`silent` on production / cluster-0000: no reason given" in text
+    assert "`broken` on production / cluster-0000: too slow" in text
 
 
 @given(hostile_texts)
@@ -299,7 +299,7 @@ def test_warnings_and_advisory_denials_are_marked() -> None:
     changed_report = replace(report, targets=targets, summary=summarize(targets))
     text = format_comment(changed_report)
     assert ": please (advisory)" in text
-    assert text.index("**Violations**") < text.index("**Warnings**")
+    assert text.index("**Denied by**") < text.index("**Warning from**")
     assert "&lt;look&gt; at \\*it\\*" in text
     html = render_plan_file(CommitReport.from_plan(changed_report))
     assert "denied by soft: please (advisory)" in html
@@ -355,7 +355,7 @@ def test_equal_notes_of_agents_are_listed_once_with_their_targets() -> None:
         for state, results in zip(states[:2], (states[0].invocations[0].results, ()), strict=True)
     ]
     text = format_comment(replace(report, targets=aggregate_targets([*with_notes, states[2]])))
-    assert f"**Notes**\n\n- production / cluster-0000, production / cluster-0001: {note}\n" in text
+    assert f"**Note** on production / cluster-0000 and cluster-0001: {note}\n" in text
     assert text.count(note) == text.count("cluster-0001: second note\n") == 1
 
 

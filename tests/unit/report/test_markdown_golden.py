@@ -144,14 +144,13 @@ def test_a_rendered_comment_has_the_expected_structure(name: str) -> None:
 
 def test_the_alert_is_above_the_table() -> None:
     for name, expected in (
-        ("violations", "2 blocking violations"),
-        ("errors", "3 targets errored"),
-        ("destructive", "2 resources deleted or replaced"),
-        ("everything_deleted", "5 resources deleted or replaced"),
+        ("violations", "> [!CAUTION]\n> - **Denied by** `no-fridays`"),
+        ("errors", "> [!CAUTION]\n> - **Error**"),
+        ("destructive", "> [!CAUTION]\n> - **Deletes** `PersistentVolumeClaim/"),
+        ("everything_deleted", "> [!WARNING]\n> - **Deletes** `Deployment/"),
     ):
         above = format_comment(SCENARIOS[name]().report()).partition("\n| Environment")[0]
-        assert "> [!CAUTION]\n" in above
-        assert f"**{expected}** on production / " in above
+        assert expected in above
     for name in ("rfc", "no_changes", "unsupported", "computing"):
         assert "CAUTION" not in format_comment(SCENARIOS[name]().report())
 
@@ -165,8 +164,7 @@ def test_updates_that_a_cluster_refuses_are_listed() -> None:
         [make_target("production", "eu", make_invocation(make_result("manifest", change)))]
     )
     text = format_comment(replace(report, targets=rows, summary=summarize(rows)))
-    assert "**1 resource that can't be updated in place** on production / eu" in text
-    assert "**Can't be updated in place**\n\n- `x/a` (spec.a) on production / eu\n" in text
+    assert "[!CAUTION]\n> - **Can't update in place** `x/a` on production / eu (spec.a)" in text
 
 
 def test_an_errored_row_shows_the_error_and_no_objects() -> None:

@@ -18,7 +18,7 @@ from foretell.forges.registry import open_pull_request, read_job
 from foretell.gate.pull_request import PullRequestFiles, read_pull_request
 from foretell.model.commit import CommitReport
 from foretell.model.context import Source
-from foretell.report.markdown.comment import format_commit_comment
+from foretell.report.markdown.commit import format_commit_comment
 from foretell.system.git import Checkouts
 from foretell.system.git.changes import find_default_branch, find_merge_base, has_ref, read_parents
 from foretell.system.sandbox import FunctionSandbox, Isolation, reject_expensive_input

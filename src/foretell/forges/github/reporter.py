@@ -47,8 +47,8 @@ from foretell.report.markdown.comment import (
     COMMENT_LIMIT,
     MARKER_LENGTH,
     format_comment,
-    format_commit_comment,
 )
+from foretell.report.markdown.commit import format_commit_comment
 from foretell.system.ids import new_id
 
 LEASE_TIMEOUT = timedelta(minutes=3)

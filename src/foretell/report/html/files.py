@@ -3,7 +3,7 @@
 from foretell.model.commit import CommitReport
 from foretell.report.comparison import TargetReport
 from foretell.report.edits import MANY_TARGETS, count_charts
-from foretell.report.files import describe_files, list_commit_warnings
+from foretell.report.files import describe_files, list_commit_notices
 from foretell.report.headline import build_commit_headline
 from foretell.report.html.edit_view import ObjectView, list_objects
 from foretell.report.html.plan_view import EditRow, Query, TargetsView
@@ -53,7 +53,7 @@ def render_plan_file(report: CommitReport) -> str:
         "plans.html",
         plan=_CommitView(report),
         query=Query(),
-        commit_warnings=list_commit_warnings(report),
+        notices=list_commit_notices(report),
         file_counts=describe_files(report.files),
     )
 

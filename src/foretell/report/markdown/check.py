@@ -40,11 +40,12 @@ from foretell.model.summary import (
     summarize,
 )
 from foretell.model.verdict import Verdict
+from foretell.report.alerts import list_alerts
 from foretell.report.comparison import list_object_diffs
-from foretell.report.edits import MANY_TARGETS, Edit, count_charts, group_edits
+from foretell.report.edits import MANY_TARGETS, Edit, group_edits
 from foretell.report.findings import LABELS, is_breaking, is_failing
 from foretell.report.headline import build_commit_headline, format_headline
-from foretell.report.markdown.comment import format_commit_introduction, format_commit_totals
+from foretell.report.markdown.commit import format_footer, format_overview
 from foretell.report.markdown.escape import (
     escape_inline,
     replace_invisible,
@@ -52,10 +53,9 @@ from foretell.report.markdown.escape import (
     truncate_lines,
 )
 from foretell.report.markdown.excerpts import RankedDiff, select_hunks
-from foretell.report.markdown.findings import format_findings
+from foretell.report.markdown.findings import format_finding_lines
 from foretell.report.markdown.table import (
     format_highlights,
-    format_remark_lists,
     format_target_table,
     join_target_names,
 )
@@ -63,7 +63,8 @@ from foretell.report.markdown.truncation import (
     format_truncated_diff,
     render_within_budget,
 )
-from foretell.report.rows import collect_remarks, count_violations
+from foretell.report.outline import Outline
+from foretell.report.rows import count_violations
 from foretell.text.wording import format_count, join_names, pluralize
 
 CHECK_LIMIT = 65_535
@@ -122,9 +123,7 @@ def make_target_check(
     summary = summarize([rollup])
     return CheckContent(
         title=_format_target_title(rollup, summary),
-        summary=_format_summary(
-            report, [rollup], group_edits([rollup]), [_format_message(rollup)], limit
-        ),
+        summary=_format_summary(report, [rollup], group_edits([rollup]), [], limit),
         text=_format_sections([_AgentSection((), agent) for agent in rollup.agents], limit),
         conclusion=_choose_conclusion(report, summary, settled=rollup.settled),
         annotations=make_annotations([rollup]),
@@ -157,20 +156,14 @@ def make_plan_check(report: PlanReport, limit: int = CHECK_LIMIT) -> CheckConten
 
 def make_commit_check(report: CommitReport, limit: int = CHECK_LIMIT) -> CheckContent:
     """Return the one check for all deployments. Its title is the headline."""
-    affected = select_affected(report.targets)
-    edits = group_edits(affected)
-    paragraphs = [
-        *format_commit_introduction(report, limit // 8),
-        format_highlights(edits, limit // 8, count_charts(edits, report.files)),
-        format_target_table(affected, edits, limit // 3) if affected else "",
-        *format_commit_totals(report, limit // 8),
-    ]
+    outline = Outline(report)
+    footer = f"\n\n{format_footer(outline)}"
     return CheckContent(
         title=truncate_with_hash(format_headline(build_commit_headline(report)), NAME_LIMIT),
-        summary=_append_remarks(paragraphs, affected, limit),
-        text=_format_sections(list(_list_sections(edits)), limit),
+        summary=(format_overview(outline, limit - len(footer)) + footer).lstrip(),
+        text=_format_sections(list(_list_sections(outline.edits)), limit),
         conclusion=report.conclusion,
-        annotations=make_annotations(affected, report.files),
+        annotations=make_annotations(outline.targets, report.files),
     )
 
 
@@ -217,13 +210,6 @@ def _choose_conclusion(
     return choose_conclusion(report.status, report.reason, summary)
 
 
-def _format_message(rollup: TargetRollup) -> str:
-    """Return the message of a target that didn't complete, as Markdown, or ""."""
-    if rollup.status is Status.COMPLETED or not rollup.message:
-        return ""
-    return f"**{describe_changes(rollup)}:** {escape_inline(rollup.message)}"
-
-
 def _format_summary(
     report: PlanReport,
     targets: Sequence[TargetRollup],
@@ -237,20 +223,10 @@ def _format_summary(
     summary = summarize(targets)
     line = format_summary_line(targets, summary) if report.summary else report.status
     highlights = format_highlights(edits, limit // 8)
-    is_named = len(targets) == 1
-    findings = format_findings(targets, limit // 8, is_named=is_named)
-    paragraphs = [title, findings, f"**Summary:** {line}", highlights, *extra_paragraphs]
-    return _append_remarks([*paragraphs, describe_unaffected(summary)], targets, limit)
-
-
-def _append_remarks(paragraphs: Sequence[str], targets: Sequence[TargetRollup], limit: int) -> str:
-    """Join the paragraphs that aren't empty, and the remarks that fit in `limit` characters."""
-    paragraphs = list(filter(None, paragraphs))
-    remarks_budget = limit - len("\n\n".join(paragraphs)) - len("\n\n")
-    return truncate_lines(
-        "\n\n".join([*paragraphs, *format_remark_lists(collect_remarks(targets), remarks_budget)]),
-        limit,
-    )
+    alerts = format_finding_lines(list_alerts(targets, is_named=len(targets) == 1), limit // 2)
+    paragraphs = [title, alerts, f"**Summary:** {line}", highlights, *extra_paragraphs]
+    paragraphs.append(describe_unaffected(summary))
+    return truncate_lines("\n\n".join(filter(None, paragraphs)), limit)
 
 
 def _list_sections(edits: Sequence[Edit]) -> Iterator["_AgentSection"]:

@@ -1,45 +1,60 @@
 """Format findings in Markdown."""
 
-from collections.abc import Sequence
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from itertools import count
 
 from foretell.model.finding import Severity
-from foretell.model.rollup import TargetRollup
-from foretell.report.findings import FindingLine, list_finding_lines, split_code
+from foretell.report.findings import FindingLine, split_code
 from foretell.report.markdown.escape import (
     escape_inline,
     format_code,
     format_code_block,
     to_single_line,
 )
+from foretell.report.markdown.excerpts import compute_fair_share
 from foretell.report.markdown.truncation import join_lines_within_limit
 
-
-def format_findings(targets: Sequence[TargetRollup], budget: int, *, is_named: bool = False) -> str:
-    """Return a box with the findings that fit in `budget` characters, or "" if there are none."""
-    return format_finding_lines(list_finding_lines(targets, is_named=is_named), budget)
+_BOXES = {Severity.FAILS: "CAUTION", Severity.BREAKS: "WARNING", Severity.NOTE: "NOTE"}
 
 
 def format_finding_lines(lines: Sequence[FindingLine], budget: int) -> str:
-    """Like `format_findings`, for lines."""
-    if not lines:
-        return ""
-    box = {Severity.FAILS: "CAUTION", Severity.BREAKS: "WARNING", Severity.NOTE: "NOTE"}
+    """Return a box for each severity, in `budget` characters together, or "" if none fits."""
+    groups = [found for key in _BOXES if (found := [x for x in lines if x.severity is key])]
+    lengths = [len(_format_box(group, budget)) + len("\n\n") for group in groups]
+    share = compute_fair_share(lengths, budget) - len("\n\n")
+    return "\n\n".join(filter(None, (_format_box(group, share) for group in groups)))
+
+
+def _format_box(lines: Sequence[FindingLine], budget: int) -> str:
+    # The labels take turns, so that a thousand denials can't displace the one error.
+    counters = defaultdict[str, Iterator[int]](count)
+    order = sorted(range(len(lines)), key=lambda index: next(counters[lines[index].label]))
     return join_lines_within_limit(
-        f"> [!{box[lines[0].severity]}]",
-        dict(enumerate(map(_format_line, lines))),
+        f"> [!{_BOXES[lines[0].severity]}]",
+        {index: _format_item(lines[index]) for index in order},
         budget,
         len(lines),
-        lambda count: f"> - … and {count} more",
+        lambda omitted: f"> - … and {omitted} more",
     )
 
 
-def _format_line(line: FindingLine) -> str:
+def _format_item(line: FindingLine) -> str:
+    items = (f"- {_format_text(item)}" for item in line.items)
+    block = format_code_block(line.block, "hcl").split("\n") if line.block else ()
+    return "\n>   ".join((f"> - {format_finding_line(line)}", *items, *block))
+
+
+def format_finding_line(line: FindingLine) -> str:
+    """Return the label in bold, the text and the note."""
     note = f" ({escape_inline(line.note)})" if line.note else ""
     space = " " if line.text.startswith(" ") else ""
-    parts = split_code(to_single_line(line.text))
-    text = "".join(format_code(part) if is_code else _escape(part) for part, is_code in parts)
-    block = format_code_block(line.block, "hcl").split("\n") if line.block else ()
-    return "\n>   ".join((f"> - **{line.label}**{space}{text.strip()}{note}", *block))
+    return f"**{line.label}**{space}{_format_text(line.text)}{note}"
+
+
+def _format_text(text: str) -> str:
+    parts = split_code(to_single_line(text))
+    return "".join(format_code(x) if is_code else _escape(x) for x, is_code in parts).strip()
 
 
 def _escape(text: str) -> str:

@@ -1,7 +1,7 @@
-"""Format tables and lists of remarks in Markdown, with as many rows as fit."""
+"""Format tables and lists in Markdown, with as many rows as fit."""
 
 from collections import Counter
-from collections.abc import Container, Iterable, Iterator, Sequence
+from collections.abc import Iterable, Sequence
 from itertools import islice
 from typing import TypeVar
 
@@ -10,20 +10,17 @@ from foretell.model.summary import TargetCategory, classify_target
 from foretell.report.edits import MANY_TARGETS, Edit, describe_edits
 from foretell.report.findings import is_breaking, is_failing
 from foretell.report.markdown.escape import escape_inline, format_code
-from foretell.report.markdown.excerpts import compute_fair_share
 from foretell.report.markdown.truncation import join_lines_within_limit
 from foretell.report.rows import (
     CHANGE_COLUMNS,
     DESTRUCTIVE_ACTIONS,
     EDIT_COLUMNS,
-    MAX_LIST_ITEMS,
     CellPart,
     ChangeRow,
     Column,
-    Remark,
-    Section,
     Style,
     count_violations,
+    list_edit_columns,
     list_highlights,
     list_target_columns,
 )
@@ -34,12 +31,10 @@ MAX_CHANGE_ROWS = 200
 """The maximum number of rows in a table of changes, which leaves room for the diffs."""
 MAX_EDIT_ROWS = 20
 MAX_LISTED_TARGETS = 20
-"""The maximum number of targets listed for one remark. The table lists all of them."""
+"""The maximum number of targets listed for one diff. The table lists all of them."""
 MIN_ROW_LENGTH = 16
 """No row of a target has fewer characters. This limits how many rows are worth formatting."""
 
-_DETAILS_START = "\n\n<details>\n<summary>All {:,} targets</summary>\n\n"
-_DETAILS_END = "\n\n</details>"
 _URGENCY_ORDER = (
     TargetCategory.ERRORED,
     TargetCategory.CHANGED,
@@ -77,39 +72,15 @@ def _format_part(part: CellPart) -> str:
 
 
 def format_highlights(
-    edits: Sequence[Edit],
-    budget: int,
-    charts: Counter[str] | None = None,
-    already_named: Container[str] = (),
+    edits: Sequence[Edit], budget: int, charts: Counter[str] | None = None
 ) -> str:
-    """Return the lists of `list_highlights`, or "" if they exceed `budget`.
-
-    A list is left out if all of its items are in `already_named`.
-    """
+    """Return the lists of `list_highlights`, or "" if they exceed `budget`."""
     text = "\n\n".join(
         "\n".join([f"**{title}**\n", *(f"- {_format_part(part)}" for part in parts)])
         for title, parts in list_highlights(edits, charts).items()
-        if not all(part.text in already_named for part in parts)
+        if charts is not None or title != "Replaced"  # a plan's alerts name these
     )
     return text if len(text) <= budget else ""
-
-
-def format_list_within_limit(
-    heading: str, parts: Sequence[CellPart], budget: int, prefix: str = ""
-) -> str:
-    """Return `heading` and the first parts as a list of at most `budget` characters.
-
-    `prefix` starts each item's line. Returns "" if there is no part, or none fits.
-    """
-    lines = {
-        index: f"{prefix}- {_format_part(part)}"
-        for index, part in enumerate(parts[:MAX_LIST_ITEMS])
-    }
-    if not lines:
-        return ""
-    return join_lines_within_limit(
-        heading, lines, budget, len(parts), lambda count: f"{prefix}- … and {count} more"
-    )
 
 
 def format_target_table(
@@ -123,26 +94,40 @@ def format_target_table(
     If not all targets fit, the least urgent are left out, and a last row counts them. In that case,
     `reserved` characters of the budget stay free for the diffs.
     """
+    if len(targets) <= MANY_TARGETS:
+        return _format_targets(targets, budget, reserved)
+    intro = f"{describe_edits(edits)}:\n\n"
+    prefix = _format_table(EDIT_COLUMNS, edits[:MAX_EDIT_ROWS], len(edits), budget // 2, intro)
+    table = format_folded_targets(targets, budget - len(prefix) - len("\n\n"), reserved)
+    return f"{prefix}\n\n{table}" if table else ""
+
+
+def format_folded_targets(targets: Sequence[TargetRollup], budget: int, reserved: int = 0) -> str:
+    """Like `format_target_table`, but always folded, and without the edits."""
+    start, end = f"<details>\n<summary>All {len(targets):,} targets</summary>\n\n", "\n\n</details>"
+    table = _format_targets(targets, budget - len(start + end), reserved)
+    return f"{start}{table}{end}" if table else ""
+
+
+def _format_targets(targets: Sequence[TargetRollup], budget: int, reserved: int) -> str:
     columns = list_target_columns(targets)
 
     def format_omission(count: int) -> str:
         return f"| … | and {pluralize(count, 'more target')} {'| ' * (len(columns) - 2)}|"
 
-    prefix, suffix = "", ""
-    if len(targets) > MANY_TARGETS:
-        intro = f"{describe_edits(edits)}:\n\n"
-        prefix = _format_table(EDIT_COLUMNS, edits[:MAX_EDIT_ROWS], len(edits), budget // 2, intro)
-        prefix += _DETAILS_START.format(len(targets))
-        suffix = _DETAILS_END
-        budget -= len(prefix) + len(suffix)
     ranked_indexes = sorted(range(len(targets)), key=lambda index: _rank_urgency(targets[index]))
     max_rows = max(budget, 0) // MIN_ROW_LENGTH + 1
     rows = {i: format_table_row(columns, targets[i]) for i in ranked_indexes[:max_rows]}
     header = format_table_header(columns)
     if len(rows) < len(targets) or len("\n".join([header, *rows.values()])) > budget:
         budget -= reserved
-    table = join_lines_within_limit(header, rows, budget, len(targets), format_omission)
-    return f"{prefix}{table}{suffix}" if table else ""
+    return join_lines_within_limit(header, rows, budget, len(targets), format_omission)
+
+
+def format_edit_table(edits: Sequence[Edit], budget: int) -> str:
+    """Return a table that compares the edits, or "" if there are none."""
+    rows = edits[:MAX_EDIT_ROWS]
+    return _format_table(list_edit_columns(rows), rows, len(edits), budget) if edits else ""
 
 
 def _format_table(
@@ -170,40 +155,6 @@ def _rank_urgency(rollup: TargetRollup) -> tuple[bool, int]:
         is_destructive or count_violations(rollup) > 0 or is_failing(rollup) or is_breaking(rollup)
     )
     return (not is_urgent, _URGENCY_ORDER.index(classify_target(rollup)))
-
-
-def format_remark_lists(sections: Sequence[Section], budget: int) -> Iterator[str]:
-    """Yield each section with as many of its lines as fit, and a count of the others.
-
-    Each section gets a fair share of `budget` characters, so a long list can't crowd out the rest.
-    """
-    lists = {
-        f"**{section.title}**\n": [_format_remark_line(*item) for item in section.remarks.items()]
-        for section in sections
-    }
-    lengths = [len("\n".join([header, *lines]) + "\n\n") for header, lines in lists.items()]
-    limit = compute_fair_share(lengths, budget) - len("\n\n")
-    for header, lines in lists.items():
-        if text := join_lines_within_limit(
-            header, dict(enumerate(lines)), limit, len(lines), lambda count: f"- … and {count} more"
-        ):
-            yield text
-
-
-def _format_remark_line(remark: Remark, target_names: Sequence[str]) -> str:
-    """Format a remark as a list item: `- **rule** on production / eu: message`."""
-    label = join_target_names(target_names)
-    if remark.subject:
-        note = f" ({escape_inline(remark.note)})" if remark.note else ""
-        label = f"{format_subject(remark)}{note} on {label}"
-    return f"- {label}: {escape_inline(remark.message)}" if remark.message else f"- {label}"
-
-
-def format_subject(remark: Remark) -> str:
-    """Return the name of a remark's object as code, or that of its rule in bold."""
-    if remark.is_object:
-        return format_code(remark.subject)
-    return f"**{escape_inline(remark.subject)}**"
 
 
 def join_target_names(target_names: Sequence[str], limit: int = MAX_LISTED_TARGETS) -> str:

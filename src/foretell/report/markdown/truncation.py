@@ -104,16 +104,27 @@ def _format_diff_block(diff: str) -> str:
 
 
 def append_diffs_within_limit(
-    header: str, sections: Sequence[CollapsibleDiff], limit: int, footer: str = ""
+    header: str,
+    sections: Sequence[CollapsibleDiff],
+    limit: int,
+    footer: str = "",
+    *,
+    is_grouped: bool = False,
 ) -> str:
     """Return `header` with as many of `sections` as fit, and a count of the others.
 
-    If anything is omitted, `footer` follows, which says where to find the full plan.
+    If anything is omitted, `footer` follows, which says where to find the full plan. With
+    `is_grouped`, the sections are folded into one line.
     """
-    budget = limit - len(header) - len("\n")
+    start = f"<details>\n<summary>{format_count(len(sections), 'diff')}</summary>"
+
+    def group(parts: list[str]) -> list[str]:
+        return [start, *parts, "</details>"] if is_grouped and parts else parts
+
+    budget = limit - len("\n\n".join(group([header]))) - len("\n")
     diff_length = sum(len(section.diff) for section in sections)  # much faster than `measure`
     if diff_length <= budget and sum(section.measure() for section in sections) <= budget:
-        return "\n\n".join([header, *map(format_collapsible, sections)]) + "\n"
+        return "\n\n".join([header, *group(list(map(format_collapsible, sections)))]) + "\n"
     budget -= len(describe_omitted_diffs(len(sections))) + len(footer) + 2 * _SEPARATOR_LENGTH
     diffs = (
         RankedDiff(section.diff, section.ranks, section.measure_markup() + _NOTE_LENGTH)
@@ -127,7 +138,7 @@ def append_diffs_within_limit(
     omitted = len(sections) - len(parts)
     notes = [describe_omitted_diffs(omitted)] if omitted else []
     notes += [footer] if footer else []
-    return truncate_lines("\n\n".join([header, *parts, *notes]) + "\n", limit)
+    return truncate_lines("\n\n".join([header, *group(parts), *notes]) + "\n", limit)
 
 
 def render_within_budget(

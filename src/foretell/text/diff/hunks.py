@@ -29,6 +29,13 @@ def split_hunks(diff: str) -> tuple[str, list[str]]:
     return f"{header}\n", [*(f"@@ {hunk}\n" for hunk in hunks[:-1]), f"@@ {hunks[-1]}"]
 
 
+def sort_hunks_by_line(diff: str) -> str:
+    """Return the diff of one file with its hunks in the order of that file."""
+    header, hunks = split_hunks(diff)
+    is_one_file = not any("\n+++ " in hunk for hunk in hunks)
+    return header + "".join(sorted(hunks, key=_read_starts)) if is_one_file else diff
+
+
 def has_hunks(diff: str) -> bool:
     """Return whether a diff has at least one `@@` hunk after its header."""
     return "\n@@ " in diff

@@ -41,9 +41,9 @@ async def find_target(client: AsyncClient, path: str, name: str) -> str:
 async def test_the_three_views_and_their_filters(fleet: Fleet) -> None:
     client, path = await fleet.sign_in(), await fleet.plan()
     expected = {
-        "": "1 rule denies this, 1 target deletes a PersistentVolumeClaim, and 2 targets have",
+        "": "The memory-limits rule denies this, the plan fails for ",
         "show=blocked": "eu-central-02 Blocked +8 \N{MINUS SIGN}10 2 memory-limits payments:",
-        "view=targets": "errors. Denied by memory-limits: payments has no memory limit",
+        "view=targets": "Denied by memory-limits: payments has no memory limit",
         "view=edits&show=deletes": "sessions deleted may lose data ap-south-01",
         "show=changed": "Edits 4 Targets 9",
         "show=errored": "af-south-01 Error Unknown",
@@ -272,7 +272,7 @@ async def test_a_pull_request_can_be_planned_with_a_long_selector(fleet: Fleet) 
         format_comment(report),
         await read_page(await fleet.sign_in(), get_page_path(plan)),
     ):
-        assert "1 of 1 target" in text
+        assert "2.30.4 → 2.31.0" in text
         assert names[10] not in text
 
 

@@ -32,12 +32,14 @@ async def test_a_retry_plans_the_errored_targets_and_reports_all_targets(fleet: 
     client, path = await fleet.sign_in(), await fleet.plan(github=PULL_REQUEST)
     first = await retry(fleet, path, await find_target(client, path, "af-south-01"))
     assert fleet.planned == ["af-south-01"]
-    assert "and 1 target has an error" in await read_page(client, get_page_path(first))
+    assert "the plan fails for production / me-central-01," in await read_page(
+        client, get_page_path(first)
+    )
 
     second, reporter = await retry(fleet, get_page_path(first)), RecordingReporter()
     assert fleet.planned == ["me-central-01"]
     text = await read_page(client, get_page_path(second))
-    assert "1 rule denies this, and 1 target deletes a PersistentVolumeClaim." in text
+    assert "rule denies this, and PersistentVolumeClaim/sessions is deleted on " in text
     assert "Of 9 targets, 5 get the same edit" in text
     await report(fleet.api.store, [reporter], second.id)
     assert len(reporter.calls) == 1

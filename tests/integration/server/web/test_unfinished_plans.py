@@ -76,7 +76,7 @@ async def test_no_report_says_that_a_canceled_plan_is_computing(
         capsys.readouterr().out,
     ):
         assert not re.search("computing|pending", text.lower())
-        assert re.search("5 (are )?unfinished", text)
+        assert re.search("5 (are )?unfinished|Not planned on 5 clusters", text)
         assert "Not planned" in text
 
 
