@@ -1,6 +1,6 @@
 """The report of a commit: the plans of all deployments, and an account of each changed file."""
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from functools import cached_property
@@ -68,6 +68,17 @@ class ChangedFile:
     blocks: bool = False
     finding_lines: tuple[tuple[str, str, int], ...] = ()
     """The object, the field and the line in this file of each finding that is annotated here."""
+    causes: tuple[tuple[str, int], ...] = ()
+    """The message of each finding that a line of this file caused, and that line."""
+
+
+def find_causes(files: Iterable[ChangedFile]) -> dict[str, list[tuple[str, int]]]:
+    """Map the message of a finding to the files and lines that caused it."""
+    causes: dict[str, list[tuple[str, int]]] = {}
+    for file in files:
+        for message, line in file.causes:
+            causes.setdefault(message, []).append((file.path, line))
+    return causes
 
 
 @dataclass(frozen=True)

@@ -6,6 +6,7 @@ The severity of a line is its urgency: `fails` needs action, and `breaks` needs 
 from collections import defaultdict
 from collections.abc import Sequence
 
+from foretell.model.commit import ChangedFile
 from foretell.model.finding import Check, Severity
 from foretell.model.impact import get_impact
 from foretell.model.places import MAX_NAMED_TARGETS, describe_place
@@ -19,11 +20,13 @@ from foretell.text.wording import join_names
 _SEVERITIES = {"denied": Severity.FAILS, "errored": Severity.FAILS, "warning": Severity.BREAKS}
 
 
-def list_alerts(targets: Sequence[TargetRollup], *, is_named: bool = False) -> list[FindingLine]:
+def list_alerts(
+    targets: Sequence[TargetRollup], files: Sequence[ChangedFile] = (), *, is_named: bool = False
+) -> list[FindingLine]:
     """Return the lines of `list_finding_lines` and the remarks. Objects share a remark's line."""
     lines = [
         line._replace(severity=Severity.FAILS) if line.severity is Severity.BREAKS else line
-        for line in list_finding_lines(targets, is_named=is_named)
+        for line in list_finding_lines(targets, files, is_named=is_named)
     ]
     by_name = {format_target_name(rollup): rollup for rollup in targets}
     changes = (change for rollup in targets for change in rollup.resources)

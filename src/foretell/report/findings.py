@@ -5,11 +5,13 @@ from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
+from foretell.model.commit import ChangedFile, find_causes
 from foretell.model.finding import Check, Finding, Severity
 from foretell.model.places import describe_place
 from foretell.model.result import ResourceChange
 from foretell.model.rollup import TargetRollup
 from foretell.model.summary import format_denial_note
+from foretell.text.wording import join_names
 
 MAX_LINES = {Severity.FAILS: 20, Severity.BREAKS: 20, Severity.NOTE: 8}
 """How many findings of each severity a report lists. JSON has all of them."""
@@ -48,11 +50,12 @@ def split_code(text: str) -> list[tuple[str, bool]]:
 
 
 def list_finding_lines(
-    targets: Sequence[TargetRollup], *, is_named: bool = False
+    targets: Sequence[TargetRollup], files: Sequence[ChangedFile] = (), *, is_named: bool = False
 ) -> list[FindingLine]:
     """Return a line for each distinct finding, the worst first. All restarts share one line.
 
     With `is_named`, the reader knows the targets. A line then only names them if it lacks some.
+    A line ends with its causes in `files`.
     """
 
     def locate(places: _Targets) -> str:
@@ -61,7 +64,7 @@ def list_finding_lines(
         is_nameless = not targets[0].target.resource_name
         return "" if is_known or is_nameless else f" on {describe_place(list(places.values()))}"
 
-    groups, restarts, restarted = _group_findings(targets)
+    groups, restarts, restarted = _group_findings(targets, files)
     lines = []
     for severity, limit in MAX_LINES.items():
         if severity is Severity.NOTE and restarts:
@@ -76,11 +79,12 @@ def list_finding_lines(
 
 
 def _group_findings(
-    targets: Sequence[TargetRollup],
+    targets: Sequence[TargetRollup], files: Sequence[ChangedFile]
 ) -> tuple[Mapping[tuple[Severity, str, str, str], _Targets], list[Finding], _Targets]:
     """Return the targets by severity, check, message and note, and the restarts with theirs."""
     groups = defaultdict[tuple[Severity, str, str, str], _Targets](dict)
     restarts, restarted, shared_messages = [], _Targets(), _merge_unchecked(targets)
+    causes = find_causes(files)
     for rollup in targets:
         for finding in rollup.findings:
             if (finding.severity, finding.check) == (Severity.NOTE, Check.RESTART):
@@ -88,8 +92,9 @@ def _group_findings(
                 restarted[rollup.target.id] = rollup
             else:
                 message = shared_messages.get(finding.message, finding.message)
-                key = finding.severity, finding.check, message, _get_note(finding, rollup)
-                groups[key][rollup.target.id] = rollup
+                places = [f"{path}:{line}" for path, line in causes.get(finding.message, ())]
+                note = _get_note(finding, rollup) + (f", {join_names(places, 2)}" if places else "")
+                groups[finding.severity, finding.check, message, note][rollup.target.id] = rollup
     return groups, restarts, restarted
 
 

@@ -14,9 +14,7 @@ from foretell.report.diff_groups import group_diffs
 from foretell.report.edits import Edit, describe_inputs, group_edits, list_versions
 from foretell.report.files import describe_files, list_commit_notices
 from foretell.report.findings import RESTARTS, FindingLine
-from foretell.report.rows import (
-    MAX_HIGHLIGHTS,
-)
+from foretell.report.rows import MAX_HIGHLIGHTS
 from foretell.text.wording import abbreviate_hashes, join_names
 
 MAX_ITEMS = 20
@@ -32,7 +30,7 @@ class Outline:
         self._by_name = {format_target_name(rollup): rollup for rollup in self.targets}
         self.edits = group_edits(self.targets)
         self.diffs = group_diffs(self.edits, is_brief=True)
-        lines = list_alerts(self.targets)
+        lines = list_alerts(self.targets, report.files)
         self._restarts = [line for line in lines if line.label == RESTARTS]
         lines = [*(line for line in lines if line.label != RESTARTS), *self._list_notices()]
         self.alerts = sorted(lines, key=lambda line: list(Severity).index(line.severity))

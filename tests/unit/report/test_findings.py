@@ -30,6 +30,7 @@ from foretell.report.markdown.check import (
 from foretell.report.markdown.comment import format_comment
 from foretell.report.markdown.commit import format_commit_comment
 from foretell.report.terminal import print_report
+from foretell.text.diff.fields import FieldAction, FieldChange
 from tests.unit.report.golden_plans import Scenario, make_invocation, make_target
 
 FAILS = Finding(
@@ -42,8 +43,8 @@ def restart(title: str) -> Finding:
     return Finding(Severity.NOTE, "restart", title, "", f"{title} restarts")
 
 
-def target_with(name: str, *findings: Finding) -> TargetState:
-    change = ResourceChange("Job", "seed", Action.MODIFY, "ns", file="seed.yaml")
+def target_with(name: str, *findings: Finding, fields: tuple[FieldChange, ...] = ()) -> TargetState:
+    change = ResourceChange("Job", "seed", Action.MODIFY, "ns", file="seed.yaml", fields=fields)
     result = ResultState(
         ResultId(name),
         Kind("manifest"),
@@ -212,3 +213,37 @@ def test_an_annotation_is_at_the_field_or_else_at_the_first_changed_line(
     files = locate_findings(changed, plan.targets, tmp_path / "base", tmp_path / "head")
     first = make_commit_check(CommitReport("1", (plan,), files)).annotations[0]
     assert (first.line, first.end_line) == (line, line)
+
+
+@pytest.mark.parametrize(
+    ("values", "cause"),
+    [
+        ("replicas: 3\nlabels:\n  tier: edge\n", "edge.yaml:3"),
+        ("replicas: 2\nzone: edge\n", "edge.yaml:2"),
+        ("zone: edge\nlabels: {tier: edge}\n", "edge.yaml:2"),
+        ("zone: edge\nregion: edge\n", ""),
+        ("replicas: 3\n", ""),
+    ],
+)
+def test_a_finding_names_its_cause_if_that_is_clear(values: str, cause: str, tmp_path: Path):
+    """`other.yaml` has the same edit, but the target doesn't read it."""
+    sides = {"base": ("replicas: 2\n", ""), "head": (values, "tier: edge\n")}
+    for side, texts in sides.items():
+        (tmp_path / side).mkdir()
+        for name, text in zip(("edge.yaml", "other.yaml"), texts, strict=True):
+            (tmp_path / side / name).write_text(text)
+    fields = (
+        FieldChange("spec.selector.tier", FieldAction.MODIFY, "web", "edge"),
+        FieldChange("metadata.labels.replicas", FieldAction.MODIFY, 2, 3),
+    )
+    plan = Scenario([target_with("eu", FAILS, fields=fields)]).report()
+    changed = [
+        ChangedFile("edge.yaml", Coverage.PLANNED, (plan.targets[0].target.id,)),
+        ChangedFile("other.yaml", Coverage.PLANNED),
+    ]
+    files = locate_findings(changed, plan.targets, tmp_path / "base", tmp_path / "head")
+    report = CommitReport("1", (plan,), files)
+    note = f"(immutable-field, {cause})" if cause else "(immutable-field)"
+    assert note in format_commit_comment(report)
+    first = make_commit_check(report).annotations[0]
+    assert f"{first.path}:{first.line}" == (cause or "seed.yaml:1")

@@ -15,7 +15,7 @@ from enum import StrEnum
 from itertools import chain
 from typing import Any
 
-from foretell.model.commit import ChangedFile, CommitReport, describe_failure
+from foretell.model.commit import ChangedFile, CommitReport, describe_failure, find_causes
 from foretell.model.finding import Severity
 from foretell.model.impact import PAST_TENSE
 from foretell.model.plan import PlanStatus
@@ -435,10 +435,11 @@ def make_annotations(
         for file in files
         for title, field, line in file.finding_lines
     }
+    causes = find_causes(files)
     targets_by_annotation: dict[Annotation, list[str]] = {}
     for rollup in targets:
         denials = map(_make_denial_annotations, rollup.verdicts)
-        for annotation in chain(_make_finding_annotations(rollup, lines), *denials):
+        for annotation in chain(_make_finding_annotations(rollup, lines, causes), *denials):
             targets_by_annotation.setdefault(annotation, []).append(format_target_name(rollup))
     for rollup in targets:
         for change in rollup.resources:
@@ -451,18 +452,23 @@ def make_annotations(
 
 
 def _make_finding_annotations(
-    rollup: TargetRollup, lines: Mapping[tuple[str, str, str], int]
+    rollup: TargetRollup,
+    lines: Mapping[tuple[str, str, str], int],
+    causes: Mapping[str, Sequence[tuple[str, int]]],
 ) -> Iterator[Annotation]:
     blocking = {
         verdict.rule for verdict in rollup.verdicts if verdict.is_finding and verdict.blocks
     }
-    for finding, file in pair_findings_with_files(rollup):
-        if path := _parse_repository_path(file):
+    files = dict(pair_findings_with_files(rollup))
+    for finding in rollup.findings:
+        places = [x for x in causes.get(finding.message, ()) if _parse_repository_path(x[0])]
+        if not places and (path := _parse_repository_path(files.get(finding))):
+            places = [(path, lines.get((path, finding.object, finding.field), 1))]
+        for path, line in places:
             level = Level.NOTICE if finding.severity is Severity.NOTE else Level.WARNING
             if finding.severity is Severity.FAILS and finding.check in blocking:
                 level = Level.FAILURE
             title = f"{LABELS[finding.severity]}: {finding.check}"
-            line = lines.get((path, finding.object, finding.field), 1)
             yield Annotation(path, line, line, level, title, finding.message)
 
 
