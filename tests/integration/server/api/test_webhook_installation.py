@@ -85,7 +85,7 @@ class InstallationHarness:
         return (
             bool(completed_checks)
             and len(bodies) == 1
-            and "of 1 target" in bodies[0]
+            and "Foretell: Target/eu modified" in bodies[0]
             and sha[:7] in bodies[0]
         )
 
