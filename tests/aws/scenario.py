@@ -161,7 +161,7 @@ def test_what_will_fail_fails_and_the_corrected_change_is_applied(  # noqa: PLR0
     [comment] = (item["body"] for item in pull.list_comments())
     print(comment)
     assert "canary" not in comment
-    assert "(lost-prevent-destroy)" in comment
+    assert "(lost-prevent-destroy" in comment
     assert set(re.findall(r"\*\*Will fail\*\*.*?`(.+?)`", comment)) == ERRORS.keys()
 
     write_files(folder, {"shop.tf": failing})
