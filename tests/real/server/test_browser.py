@@ -265,7 +265,7 @@ async def test_failed_requests_and_the_end_of_the_session(fleet: Fleet, page: Pa
     await page.goto(path)
     await page.route("**/dialog*", lambda route: route.fulfill(status=503), times=1)
     await page.route("**/reviews", lambda route: route.abort())
-    await page.get_by_role("link", name="ap-south-01").click()
+    await page.get_by_role("link", name="ap-south-01", exact=True).click()
     await dialog.get_by_text("Try again").click()
     await dialog.get_by_label("Reviewed").click()
     await expect(page.get_by_text("Cannot save the mark")).to_be_visible()

@@ -264,7 +264,7 @@ def test_a_value_that_is_known_only_after_apply_cannot_change(repo: Repository) 
 
 
 def test_terraform_cannot_read_a_file_that_the_approval_misses(repo: Repository) -> None:
-    hidden_path = 'try(file(join("", [".", "./secret"])), "missing")'
+    hidden_path = 'try(file(base64decode("Li4vc2VjcmV0")), "missing")'  # ../secret
     repo.commit({"infra/main.tf": LATE_VALUE % f"${{{hidden_path}}}", "secret": "good"})
     plan_hash = repo.approve()
     repo.commit({"secret": "evil"})
