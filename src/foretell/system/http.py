@@ -4,13 +4,17 @@ Use one client per server. An error status, such as 404 or 500, doesn't raise an
 """
 
 import asyncio
+import os
 import random
 import ssl
+import string
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field, replace
 from datetime import timedelta
+from functools import lru_cache
 from typing import Any, Self
+from urllib.parse import quote
 
 import httpx
 import msgspec
@@ -254,10 +258,9 @@ class HttpClient:
         return f"{self._url}/{path.lstrip('/')}"
 
     def _format_masked_url(self, path: str) -> str:
-        # Omit the query, which can contain a signature.
-        return mask_credentials(
-            str(replace(self._url, path=f"/{path.partition('?')[0].lstrip('/')}"))
-        )
+        # Omit the query, which can contain a signature. httpx has decoded the path.
+        path = quote(path.partition("?")[0].lstrip("/"), safe=string.punctuation)
+        return mask_credentials(str(replace(self._url, path=f"/{path}")))
 
     def _convert_error(self, method: str, path: str, error: httpx.TransportError) -> Unavailable:
         reason = self.mask(str(error)) or type(error).__name__
@@ -313,9 +316,16 @@ def make_default_tls_context() -> ssl.SSLContext:
     return httpx.create_ssl_context()
 
 
-def _make_verify_option(ca_file: str) -> Any:
-    """Return httpx's `verify` argument: a context for `ca_file`, or True for the default CAs."""
+@lru_cache(maxsize=4)
+def _load_shared_tls_context(*_variables: str | None) -> ssl.SSLContext:
+    return make_default_tls_context()
+
+
+def _make_verify_option(ca_file: str) -> ssl.SSLContext:
+    """Return a context for `ca_file`. The default CAs are loaded once, because that is slow."""
+    if not ca_file:
+        return _load_shared_tls_context(os.getenv("SSL_CERT_FILE"), os.getenv("SSL_CERT_DIR"))
     try:
-        return ssl.create_default_context(cafile=ca_file) if ca_file else True
+        return ssl.create_default_context(cafile=ca_file)
     except (OSError, ssl.SSLError) as error:
         raise InvalidRequest(f"cannot read the CA file {ca_file}: {error}") from error
