@@ -387,14 +387,13 @@ class _Child:
     async def _terminate(self, process: asyncio.subprocess.Process) -> None:
         """Send the stop signal, then SIGKILL. A second cancellation kills at once."""
         process_tree.send_signal(process.pid, self.limits.stop_signal)
+        exit_task = asyncio.ensure_future(process.wait())
         try:
-            async with asyncio.timeout(self.limits.grace_period.total_seconds()):
-                await process.wait()
-        except TimeoutError:
-            pass
+            # In a canceled task, `asyncio.timeout` of Python 3.11.2 raises CancelledError.
+            await asyncio.wait([exit_task], timeout=self.limits.grace_period.total_seconds())
         finally:
             process_tree.kill_session(process.pid)
-        await process.wait()
+        await exit_task
 
 
 class _Output(asyncio.Protocol):

@@ -117,6 +117,24 @@ async def test_a_cancellation_kills_grandchildren_too(fifo: Path) -> None:
         await wait_for_exit(child)
 
 
+async def test_a_canceled_run_waits_until_a_killed_program_has_ended(fifo: Path) -> None:
+    script = """
+import os, signal, sys, time
+signal.signal(signal.SIGTERM, signal.SIG_IGN)
+held = bytearray(b"x") * 50_000_000  # so that the exit takes a moment
+open(sys.argv[1], "w").write(str(os.getpid()))
+time.sleep(100)
+"""
+    limits = replace(LIMITS, grace_period=timedelta(0))
+    task = asyncio.ensure_future(run(python_argv(script, str(fifo)), limits=limits))
+    pid = int(await read_fifo(fifo))
+    task.cancel()
+    with pytest.raises(asyncio.CancelledError):
+        await task
+    with pytest.raises(ProcessLookupError):
+        os.kill(pid, 0)
+
+
 async def test_the_stop_signal_is_sent_before_sigkill(fifo: Path, tmp_path: Path) -> None:
     script = """
 import signal, sys, time
