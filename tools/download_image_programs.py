@@ -7,6 +7,7 @@ import asyncio
 import sys
 from pathlib import Path
 
+from foretell.system.conda import Channel
 from foretell.system.programs import (
     ETCD,
     HELM,
@@ -18,8 +19,8 @@ from foretell.system.programs import (
 )
 
 
-async def main(channel: str, folder: str) -> None:
-    pins = read_pins()
+async def main(location: str, folder: str) -> None:
+    pins, channel = read_pins(), Channel(location)
     for name in (HELM.name, KUSTOMIZE.name, OPA.name, KUBE_APISERVER.name, ETCD.name):
         archive = await pins[name].find_archive(channel)
         await download_executable(channel, archive, Path(folder, name))

@@ -13,14 +13,17 @@ from pathlib import Path
 
 import msgspec
 
+from foretell.system.conda import Channel
 from foretell.system.programs import PLATFORMS, Pin, read_pins
+
+CHANNEL = Channel("conda-forge")
 
 
 async def update_pin(pin: Pin) -> Pin:
     kept = {archive.platform: archive for archive in pin.archives if not archive.is_in_channel}
     archives = []
     for platform in PLATFORMS.values():
-        if archive := kept.get(platform) or await pin.search_index("conda-forge", platform):
+        if archive := kept.get(platform) or await pin.search_index(CHANNEL, platform):
             archives.append(archive)
         else:
             print(f"{pin.package} {pin.version}: no package for {platform}", file=sys.stderr)

@@ -16,6 +16,10 @@ ROOT = Path(__file__).parents[2]
 UV = shutil.which("uv") or str(ROOT / ".uv" / "bin" / "uv")
 NAME = f"foretell-{version('foretell')}"
 WHEEL, SOURCE_ARCHIVE = f"{NAME}-py3-none-any.whl", f"{NAME}.tar.gz"
+NEED_EXTRA = tuple(
+    f"foretell.{name}"
+    for name in ("server", "operator.endpoints", "operator.setup", "system.http_server", "testing")
+)
 
 
 @pytest.fixture(scope="module")
@@ -57,10 +61,30 @@ def test_the_documented_command_installs_foretell_with_bytecode(
     foretell = tmp_path / "bin" / "foretell"
     assert version("foretell") in subprocess.check_output([foretell, "--version"], text=True)
     assert "argo-cd" in subprocess.check_output([foretell, "agents"], text=True)
+    if installer == "uv tool":
+        assert sum(x.stat().st_size for x in packages.rglob("*") if x.is_file()) < 130_000_000
+        check_commands_without_extra(foretell)
+
+
+def check_commands_without_extra(foretell: Path) -> None:
+    """Only the server and the operator need the extra, and they say so."""
+    script = f"""
+import importlib, pkgutil, foretell
+for module in pkgutil.walk_packages(foretell.__path__, "foretell.", onerror=lambda name: None):
+    if not module.name.startswith({NEED_EXTRA}) and not module.name.endswith(("__", "child")):
+        importlib.import_module(module.name)
+"""
+    subprocess.run([foretell.resolve().with_name("python"), "-c", script], check=True)
+    env = os.environ | {"FORETELL_DATABASE_URL": "postgresql:///none"}
+    for command in ("serve", "worker", "migrate", "token list", "operator --runner-image x"):
+        process = subprocess.run([foretell, *command.split()], env=env, capture_output=True)
+        assert process.returncode == 1
+        assert b"uv tool install --compile-bytecode '.[server]'" in process.stderr
 
 
 @pytest.mark.parametrize("platform", ["aarch64-apple-darwin", "aarch64-manylinux_2_28"])
 def test_the_dependencies_need_no_compiler_on_other_platforms(platform: str) -> None:
     options = [f"--python-platform={platform}", "--only-binary=:all:", "--system-certs"]
+    options.append("--extra=server")
     command = [UV, "pip", "compile", "pyproject.toml", "--constraints=requirements.lock", *options]
     subprocess.run(command, cwd=ROOT, check=True)

@@ -70,7 +70,7 @@ def test_stripped_libraries_still_work(image: Image) -> None:
 
 def test_it_stays_small(image: Image) -> None:
     usage = subprocess.check_output(["du", "--summarize", "--bytes", image.root], text=True)
-    assert int(usage.split()[0]) < 591_000_000
+    assert int(usage.split()[0]) < 588_000_000
 
 
 def test_the_runner_has_every_library_that_it_may_import(image: Image) -> None:

@@ -21,7 +21,6 @@ from foretell.system.network import UNRESTRICTED, Network
 from foretell.text.urls import Url, parse_url
 
 _MAX_REDIRECTS = 5
-_TIMEOUT = timedelta(minutes=2)
 _RETRIES = RetryPolicy(
     attempts=3, max_delay=timedelta(seconds=10), statuses=UNAVAILABLE_STATUSES | {408, 429, 500}
 )
@@ -48,6 +47,7 @@ class Downloader:
     max_bytes: int
     authorization: str = field(default="", repr=False)
     tls: TlsFiles = TlsFiles()
+    timeout: timedelta = timedelta(minutes=2)
 
     async def read(self, url: Url) -> bytes:
         """Return a file. Raises AgentUnavailable if a retry may help, else AgentRejected."""
@@ -60,7 +60,7 @@ class Downloader:
         """Return the response. Raises as `read` does, except for a status below 500."""
         name = str(url).partition("?")[0]  # the query may have a signature
         try:
-            async with asyncio.timeout(_TIMEOUT.total_seconds()):
+            async with asyncio.timeout(self.timeout.total_seconds()):
                 response = await self._follow_redirects(url, accept)
         except TimeoutError:
             raise AgentUnavailable(f"cannot download {name}: timed out") from None

@@ -9,15 +9,11 @@ import asyncio
 import hashlib
 import os
 import platform
-import re
-import shutil
 import sys
-import tarfile
-import tempfile
-from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import suppress
 from dataclasses import dataclass
 from datetime import timedelta
+from functools import cached_property
 from pathlib import Path
 from time import monotonic
 from typing import TYPE_CHECKING, Final
@@ -29,6 +25,7 @@ from foretell.system.process import Limits, ProcessError, run, search_path
 from foretell.system.scratch import make_staging_dir
 
 if TYPE_CHECKING:
+    from foretell.system.conda import Channel
     from foretell.system.settings import Settings
 
 PINS_FILE: Final = Path(__file__).with_suffix(".json")
@@ -39,7 +36,6 @@ PLATFORMS: Final = {
     "Darwin arm64": "osx-arm64",
 }
 """The channel's name for each system and processor."""
-_DOWNLOAD_TIMEOUT_SECONDS: Final = 300
 _RETRY_SECONDS: Final = 60.0
 """How long a failed download isn't repeated. Otherwise, each target of a plan would wait for it."""
 _NO_DEPENDENCIES: Final = {
@@ -48,7 +44,6 @@ _NO_DEPENDENCIES: Final = {
 }
 """Only one executable is unpacked. It may need what every system has, and other executables."""
 _SHIM_LIMITS: Final = Limits(timedelta(seconds=30), 1024**3, 65_536, network=True)
-_URL: Final = re.compile(r"\b\w++://[^\s)]+")
 
 
 @dataclass(frozen=True, slots=True)
@@ -106,7 +101,7 @@ class Pin:
     version: str
     archives: tuple[PackageFile, ...]
 
-    async def find_archive(self, channel: str) -> PackageFile:
+    async def find_archive(self, channel: "Channel") -> PackageFile:
         """Return this machine's pinned archive, or else the channel's. Raises Unavailable."""
         machine = f"{platform.system()} {platform.machine()}"
         if name := PLATFORMS.get(machine):
@@ -115,20 +110,14 @@ class Pin:
                 return archive
         raise Unavailable(f"no package of {self.package} {self.version} exists for {machine}")
 
-    async def search_index(self, channel: str, platform_name: str) -> PackageFile | None:
+    async def search_index(self, channel: "Channel", platform_name: str) -> PackageFile | None:
         """Return the channel's latest build that needs no other package. Raises Unavailable."""
-        with _report_failure(self.package), tempfile.TemporaryDirectory() as cache_dir:
-            from rattler import Gateway, Subdir
-
-            spec = f"{self.package} =={self.version}"
-            gateway = Gateway(Path(cache_dir))
-            query = gateway.query([channel], [Subdir(platform_name)], [spec], recursive=False)
-            builds = [
-                (record.build_number, record.file_name, record.sha256.hex())
-                for records in await query
-                for record in records
-                if record.sha256 and {x.split()[0] for x in record.depends} <= _NO_DEPENDENCIES
-            ]
+        records = await channel.find_builds(platform_name, self.package, self.version)
+        builds = [
+            (build.build_number, file, build.sha256)
+            for file, build in records.items()
+            if build.sha256 and {x.partition(" ")[0] for x in build.depends} <= _NO_DEPENDENCIES
+        ]
         return PackageFile(platform_name, *max(builds)[1:]) if builds else None
 
 
@@ -202,6 +191,12 @@ class Programs:
                     await self._download(program, pin, path)
         return path
 
+    @cached_property
+    def _channel(self) -> "Channel":
+        from foretell.system.conda import Channel  # slow to import
+
+        return Channel(self._settings.program_channel)
+
     async def _download(self, program: Program, pin: Pin, path: Path) -> None:
         if not self._settings.download_programs:
             raise _make_missing_error(program, "FORETELL_DOWNLOAD_PROGRAMS is false")
@@ -209,10 +204,10 @@ class Programs:
         if monotonic() < retry_at:
             raise _make_missing_error(program, reason)
         try:
-            archive = await pin.find_archive(self._settings.program_channel)
+            archive = await pin.find_archive(self._channel)
             version = pin.version if archive.is_in_channel else f"from {Path(archive.file).name}"
             self._announce_download(program.name, version, path)
-            await download_executable(self._settings.program_channel, archive, path)
+            await download_executable(self._channel, archive, path)
         except Unavailable as error:
             self._failures[program] = (monotonic() + _RETRY_SECONDS, error.message)
             raise _make_missing_error(program, error.message) from error
@@ -232,54 +227,31 @@ def _make_missing_error(program: Program, reason: str) -> ProgramUnusable:
     )
 
 
-async def download_executable(channel: str, archive: PackageFile, destination: Path) -> None:
+async def download_executable(channel: "Channel", archive: PackageFile, destination: Path) -> None:
     """Download a package, and atomically move its executable of that name to `destination`.
 
-    `channel` is a name or a URL. No conda configuration is read. Raises Unavailable.
+    Raises Unavailable.
     """
-    name = Path(archive.file).name
-    with _report_failure(name), make_staging_dir(destination.parent) as folder:
-        from rattler import Channel, Client
-        from rattler.package_streaming import download_to_path, extract
+    from foretell.system.conda import download, unpack_file
 
-        prefix = f"{Channel(channel).base_url}{archive.platform}/" if archive.is_in_channel else ""
-        file, executable = folder / name, folder / "package" / "bin" / destination.name
-        client = Client(timeout=_DOWNLOAD_TIMEOUT_SECONDS)
-        await download_to_path(client, prefix + archive.file, file)
-        await asyncio.to_thread(_verify_checksum, file, archive.checksum)
-        if archive.is_in_channel:
-            await asyncio.to_thread(extract, file, folder / "package")
-        else:
-            await asyncio.to_thread(_unpack_envtest, file, executable)
-        executable.chmod(0o755)
-        executable.replace(destination)
-
-
-@contextmanager
-def _report_failure(name: str) -> Iterator[None]:
-    """Turn the errors of a download into Unavailable."""
+    if archive.is_in_channel:
+        url, folder = channel.locate(archive.platform, archive.file), "bin"
+    else:
+        url, folder = archive.file, "controller-tools/envtest"
+    content = await download(url)
+    await asyncio.to_thread(_verify_checksum, content, archive)
     try:
-        from rattler import exceptions  # slow to import, and missing from the container image
-    except ImportError as error:
-        raise Unavailable("the package py-rattler isn't installed") from error
-    errors = (exceptions.ExtractError, exceptions.GatewayError, exceptions.InvalidChannelError)
-    try:
-        yield
-    except (*errors, KeyError, OSError, RuntimeError, tarfile.TarError) as error:
-        # The URL of a mirror can have a token in its path.
-        raise Unavailable(_URL.sub(name, str(error))) from None
+        with make_staging_dir(destination.parent) as staging_dir:
+            executable = staging_dir / destination.name
+            await asyncio.to_thread(unpack_file, content, f"{folder}/{executable.name}", executable)
+            executable.chmod(0o755)
+            executable.replace(destination)
+    except OSError as error:
+        raise Unavailable(f"cannot write {destination}: {error.strerror}") from error
 
 
-def _unpack_envtest(file: Path, executable: Path) -> None:
-    executable.parent.mkdir(parents=True)
-    with tarfile.open(file) as archive, executable.open("wb") as output:
-        if content := archive.extractfile(f"controller-tools/envtest/{executable.name}"):
-            shutil.copyfileobj(content, output)
-
-
-def _verify_checksum(path: Path, expected: str) -> None:
-    bits = len(expected) * 4
-    with path.open("rb") as file:
-        actual = hashlib.file_digest(file, f"sha{bits}").hexdigest()
-    if actual != expected:
-        raise Unavailable(f"{path.name} has the SHA-{bits} {actual}, expected {expected}")
+def _verify_checksum(content: bytes, archive: PackageFile) -> None:
+    name, bits = Path(archive.file).name, len(archive.checksum) * 4
+    actual = hashlib.new(f"sha{bits}", content).hexdigest()
+    if actual != archive.checksum:
+        raise Unavailable(f"{name} has the SHA-{bits} {actual}, expected {archive.checksum}")

@@ -1,10 +1,13 @@
 """Programs are found by setting, then on PATH, and are otherwise downloaded from a mirror."""
 
 import asyncio
+import base64
 import hashlib
 import io
 import platform
+import sys
 import tarfile
+import zipfile
 from collections.abc import AsyncIterator
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -32,13 +35,18 @@ from foretell.system.programs import (
 )
 from foretell.system.settings import Settings
 
+if sys.version_info >= (3, 14):
+    from compression import zstd
+else:
+    from backports import zstd
+
 CANARY = "c4n4ry-t0ken"
 FILE = "kustomize-1.2.3-0.tar.bz2"
 
 
-def make_package(content: bytes, folder: str = "bin") -> bytes:
+def make_package(content: bytes, folder: str = "bin", compression: Any = "w:bz2") -> bytes:
     package = io.BytesIO()
-    with tarfile.open(fileobj=package, mode="w:bz2") as archive:
+    with tarfile.open(fileobj=package, mode=compression) as archive:
         member = tarfile.TarInfo(f"{folder}/kustomize")
         member.size = len(content)
         archive.addfile(member, io.BytesIO(content))
@@ -63,11 +71,14 @@ class Mirror:
     url: str = ""
     requests: list[str] = field(default_factory=list)
     index: bytes = b""
+    index_name: str = "repodata.json"
+    heads: list[str] = field(default_factory=list)
 
     async def respond(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        self.requests.append((await reader.readuntil(b"\r\n\r\n")).decode().split()[1])
+        self.heads.append((await reader.readuntil(b"\r\n\r\n")).decode())
+        self.requests.append(self.heads[-1].split()[1])
         name = self.requests[-1].rpartition("/")[2]
-        body = {FILE: self.package, "repodata.json": self.index}.get(name, b"")
+        body = {FILE: self.package, self.index_name: self.index}.get(name, b"")
         head = f"HTTP/1.1 {200 if body else 404} X\r\nConnection: close\r\n"
         writer.write(f"{head}Content-Length: {len(body)}\r\n\r\n".encode() + body)
         writer.close()
@@ -167,6 +178,41 @@ async def test_without_a_checksum_the_index_provides_one(mirror: Mirror, content
     else:
         with pytest.raises(InvalidRequest, match="has the SHA-256"):
             await programs.find(KUSTOMIZE)
+
+
+async def test_a_conda_package_is_found_in_a_compressed_index(mirror: Mirror) -> None:
+    package = io.BytesIO()
+    with zipfile.ZipFile(package, "w") as archive:
+        for part, content in (("info", b"other"), ("pkg", b"pinned")):
+            files = zstd.compress(make_package(content, compression="w"))
+            archive.writestr(f"{part}-kustomize-1.2.3-0.tar.zst", files)
+    mirror.package, mirror.index_name = package.getvalue(), "repodata.json.zst"
+    checksum = hashlib.sha256(mirror.package).hexdigest()
+    record = {"name": "kustomize", "version": "1.2.3", "sha256": checksum}
+    mirror.index = zstd.compress(msgspec.json.encode({"packages.conda": {FILE: record}}))
+    assert (await mirror.make_programs(pin=()).find(KUSTOMIZE)).read_bytes() == b"pinned"
+    login = base64.b64encode(f"user:{CANARY}".encode()).decode()
+    assert [f"Basic {login}" in head for head in mirror.heads] == [True, True]
+
+
+@pytest.mark.parametrize("package", [make_package(b"pinned", "lib"), b"PK", b"text"])
+async def test_a_package_without_the_program_is_an_error(mirror: Mirror, package: bytes) -> None:
+    mirror.package, pin = package, (FILE, hashlib.sha256(package).hexdigest())
+    with pytest.raises(InvalidRequest, match=r"the package (has no file|is invalid)"):
+        await mirror.make_programs(pin=pin).find(KUSTOMIZE)
+    assert mirror.list_cached_files() == []
+
+
+@pytest.mark.parametrize(
+    ("scheme", "reason"), [("http://", "127.0.0.1:1: no response"), ("", "expected a name or")]
+)
+async def test_the_error_for_a_wrong_mirror_has_no_token(
+    mirror: Mirror, scheme: str, reason: str
+) -> None:
+    mirror.url = f"{scheme}user:{CANARY}@127.0.0.1:1/my%20feed/{CANARY}"
+    with pytest.raises(InvalidRequest, match=reason) as raised:
+        await mirror.make_programs().find(KUSTOMIZE)
+    assert CANARY not in raised.value.message
 
 
 async def test_an_archive_of_envtest_is_unpacked(mirror: Mirror) -> None:

@@ -21,6 +21,7 @@ from pathlib import Path
 from typing import assert_never
 
 from foretell.errors import Unavailable
+from foretell.system.conda import Channel
 from foretell.system.programs import Pin, download_executable, read_pins
 from foretell.system.settings import read_settings
 
@@ -318,7 +319,7 @@ def _copy_from_module(path: Path, recipe: FromGoModule) -> None:
 
 def _download(path: Path, recipe: FromChannel) -> None:
     try:
-        channel = read_settings().program_channel
+        channel = Channel(read_settings().program_channel)
         archive = asyncio.run(recipe.pin.find_archive(channel))
         asyncio.run(download_executable(channel, archive, path))
     except Unavailable as error:
