@@ -25,7 +25,10 @@ from foretell.terraform.local.running_plans import WorkingDirectory
 
 
 class ProviderCache:
-    """Downloaded providers below `folder`, in a folder for each lock file."""
+    """Downloaded providers below `folder`, in a folder for each lock file.
+
+    A provider of several lock files is stored once, with hard links.
+    """
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
@@ -95,16 +98,32 @@ def _cache_providers(folder: WorkingDirectory, cache_entry: Path, lock_text: str
     with make_staging_dir(cache_entry.parent) as staging_dir:
         content = staging_dir / "providers"
         try:
-            if not packages or any(
-                f'"{_hash_package(path)}"' not in lock_text for path in packages
-            ):
+            checksums = {path.relative_to(providers): _hash_package(path) for path in packages}
+            if not packages or any(f'"{x}"' not in lock_text for x in checksums.values()):
                 return False
-            for package in packages:  # through a hard link, the plan could still change the files
-                shutil.copytree(package, content / package.relative_to(providers))
+            for name, checksum in checksums.items():
+                copies = (entry / name for entry in cache_entry.parent.iterdir())
+                equal = (x for x in copies if _is_copy(x, providers / name, checksum))
+                if copy := next(equal, None):
+                    shutil.copytree(copy, content / name, copy_function=tree.link_or_copy)
+                else:  # through a hard link, the plan could still change the files
+                    shutil.copytree(providers / name, content / name)
         except OSError:
             return False
         tree.publish_read_only(content, cache_entry)
     return True
+
+
+def _is_copy(copy: Path, package: Path, checksum: str) -> bool:
+    """Compare the modes too. The checksum lacks them, so code of a plan could change them."""
+    return (
+        copy.is_dir()
+        and _hash_package(copy) == checksum
+        and not any(
+            ((copy / name).stat().st_mode ^ (package / name).stat().st_mode) & 0o500
+            for name in tree.list_entries(package, "")
+        )
+    )
 
 
 def _hash_package(package: Path) -> str:

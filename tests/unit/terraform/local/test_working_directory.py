@@ -123,6 +123,22 @@ async def test_providers_are_downloaded_once_and_shared_read_only(
     remove_read_only(linked)
 
 
+@pytest.mark.parametrize("mode", [0o400, 0o500])
+async def test_two_lock_files_store_an_equal_provider_once(
+    tmp_path: Path, tree: Path, mode: int
+) -> None:
+    providers = ProviderCache(tmp_path / "providers")
+    for name in ("1", "2"):
+        (tree / "infra" / LOCK_FILE).write_text(f"{LOCKED}\n# {name}")
+        with create_working_directory(tmp_path / "work", name, read_stack(tree, "infra")) as folder:
+            await _init(providers, folder, [])
+        if name == "1":
+            next(providers.folder.glob(f"*/{PROVIDER}")).chmod(mode)
+    first, second = providers.folder.glob(f"*/{PROVIDER}")
+    assert first.samefile(second) == (mode == 0o400)
+    assert providers.prune(-1) == 2
+
+
 @pytest.mark.parametrize("reason", ["no lock file", "incomplete lock file"])
 async def test_providers_without_a_lock_file_are_not_shared(
     tmp_path: Path, tree: Path, reason: str
