@@ -5,7 +5,7 @@ branding: {icon: eye, color: blue}
 
 inputs:
   command:
-    description: plan, apply or drift. By default, a pull request or a merge group is planned, a push or a comment applies, and a schedule detects drift.
+    description: plan, apply or drift. By default, a pull request or a merge group is planned, a push or a comment applies, and a schedule detects drift. On the default branch, plan only fills the cache.
     default: ""
   file:
     description: The inventory, a file or a folder. By default, inventory.yaml if it exists.
@@ -28,6 +28,9 @@ inputs:
   load-terraform:
     description: A folder with the plans of an earlier job. Terraform doesn't run in this one.
     default: ""
+  cache:
+    description: If false, the action neither restores nor saves its cache.
+    default: "true"
 
 outputs:
   risk:
@@ -47,6 +50,8 @@ runs:
       env:
         COMMAND: ${{ inputs.command }}
         LOAD_TERRAFORM: ${{ inputs.load-terraform }}
+        USES_CACHE: ${{ inputs.cache }}
+        MAIN: refs/heads/${{ github.event.repository.default_branch || github.ref_name }}
       run: |
         # Apply and drift need the tip of the branch, also when an old job is run again.
         case "${COMMAND:-$GITHUB_EVENT_NAME}" in
@@ -63,8 +68,19 @@ runs:
         if [ "${GITHUB_EVENT_NAME:-}" = merge_group ]; then depth=0; fi
         # actions/checkout would delete the files of earlier steps.
         if [ -n "$(ls -A)" ]; then checkout=false; else checkout=true; fi
-        # A job that ran Terraform could have written to the cache.
-        if [ "$command" = apply ] || [ -n "$LOAD_TERRAFORM" ]; then cache=false; else cache=true; fi
+        # An apply has the credentials that write, so it trusts no cache.
+        case "$command $GITHUB_EVENT_NAME $GITHUB_REF" in
+          apply*) cache=none ;;
+          *" push $MAIN" | *" schedule $MAIN" | *" workflow_dispatch $MAIN") cache=save ;;
+          plan*) cache=restore ;;
+          *) cache=none ;;
+        esac
+        if [ "$command $cache" = "plan save" ]; then
+          command=none
+          echo "This job has no pull request to plan. It only keeps the cache up to date."
+        fi
+        # Gitea doesn't say who saved a cache. Terraform without isolation could have saved one.
+        if [ "$USES_CACHE" != true ] || [ -n "${GITEA_ACTIONS:-}$LOAD_TERRAFORM" ]; then cache=none; fi
         printf '%s\n' "command=$command" "depth=$depth" "ref=$ref" "checkout=$checkout" \
           "cache=$cache" >> "$GITHUB_OUTPUT"
 
@@ -91,49 +107,61 @@ runs:
         python-version: "3.13"
         update-environment: false
 
-    # hashFiles() can't read the action's own files.
-    - id: key
-      name: Compute the cache key
-      shell: bash
-      working-directory: ${{ github.action_path }}
-      env:
-        PYTHON: ${{ steps.python.outputs.python-path }}
-      run: |
-        files=$(find action.yml pyproject.toml requirements.lock src -type f -exec cksum {} + | sort)
-        hash=$(git hash-object --stdin <<< "$PYTHON $files")
-        echo "key=foretell-${ImageOS:-$RUNNER_OS}-$RUNNER_ARCH-$hash" >> "$GITHUB_OUTPUT"
-
     - id: cache
-      if: steps.job.outputs.cache == 'true'
-      uses: actions/cache/restore@27d5ce7f107fe9357f9df03efb73ab90386fccae # v5.0.5
-      with:
-        path: ${{ runner.temp }}/foretell
-        key: ${{ steps.key.outputs.key }}
-
-    - name: Install Foretell
-      if: steps.cache.outputs.cache-hit != 'true'
+      name: Find the cache
+      if: steps.job.outputs.cache != 'none'
       shell: bash
       working-directory: ${{ github.action_path }}
       env:
         PYTHON: ${{ steps.python.outputs.python-path }}
+        MODE: ${{ steps.job.outputs.cache }}
+        COMMAND: ${{ steps.job.outputs.command }}
+        MAIN: refs/heads/${{ github.event.repository.default_branch || github.ref_name }}
+        FOLDER: ${{ inputs.working-directory }}
+        FILE: ${{ inputs.file }}
+        DEPLOYMENT: ${{ inputs.deployment }}
+        GITHUB_TOKEN: ${{ inputs.token }}
+      run: '"$PYTHON" -I tools/action_cache.py find'
+
+    # A forged cache could write any file. So tar writes only this one, which the next step checks.
+    - uses: actions/cache/restore@27d5ce7f107fe9357f9df03efb73ab90386fccae # v5.0.5
+      if: steps.cache.outputs.key
+      env:
+        TAR_OPTIONS: --to-command=cat>$RUNNER_TEMP/foretell.tar # quotes crash tar 1.35
+      with:
+        path: ${{ runner.temp }}/foretell.tar
+        key: ${{ steps.cache.outputs.key }}
+
+    - id: unpack
+      name: Unpack the cache
+      if: steps.cache.outputs.key
+      shell: bash
+      working-directory: ${{ github.action_path }}
+      env:
+        PYTHON: ${{ steps.python.outputs.python-path }}
+        KEY: ${{ steps.cache.outputs.key }}
+      run: '"$PYTHON" -I tools/action_cache.py unpack'
+
+    - id: install
+      name: Install Foretell
+      if: steps.unpack.outputs.installed != 'true' && (steps.job.outputs.command != 'none' || steps.cache.outputs.prefix)
+      shell: bash
+      working-directory: ${{ github.action_path }}
+      env:
+        PYTHON: ${{ steps.python.outputs.python-path }}
+        INSTALLER: ${{ runner.temp }}/foretell-installer
         VIRTUAL_ENV: ${{ runner.temp }}/foretell
         UV_SYSTEM_CERTS: "1"
       run: |
-        "$PYTHON" -I -m venv --clear "$VIRTUAL_ENV"
-        "$VIRTUAL_ENV/bin/pip" install --quiet --disable-pip-version-check uv==0.13.9
-        "$VIRTUAL_ENV/bin/uv" pip install --quiet --no-cache --python "$VIRTUAL_ENV" \
-          --constraints requirements.lock .
-
-    # Save before the plan, which can fail, and can run code of the pull request.
-    - uses: actions/cache/save@27d5ce7f107fe9357f9df03efb73ab90386fccae # v5.0.5
-      if: steps.job.outputs.cache == 'true' && steps.cache.outputs.cache-hit != 'true'
-      with:
-        path: ${{ runner.temp }}/foretell
-        key: ${{ steps.key.outputs.key }}
+        "$PYTHON" -I -m venv --clear "$INSTALLER"
+        "$INSTALLER/bin/pip" install --quiet --disable-pip-version-check uv==0.13.9
+        "$PYTHON" -I -m venv --clear --without-pip "$VIRTUAL_ENV"
+        "$INSTALLER/bin/uv" pip install --quiet --no-cache --compile-bytecode \
+          --python "$VIRTUAL_ENV" --constraints requirements.lock .
 
     # By default, actions/checkout fetches the merge commit without its parents.
     - name: Fetch the base
-      if: steps.job.outputs.command != 'drift'
+      if: steps.job.outputs.command == 'plan' || steps.job.outputs.command == 'apply'
       shell: bash
       working-directory: ${{ inputs.working-directory }}
       env:
@@ -153,10 +181,12 @@ runs:
 
     - id: foretell
       name: Run Foretell
+      if: steps.job.outputs.command != 'none'
       shell: bash
       working-directory: .
       env:
         COMMAND: ${{ steps.job.outputs.command }}
+        CACHE_KEY: ${{ steps.cache.outputs.key || steps.cache.outputs.prefix }}
         ALLOW_PROVISIONERS: ${{ inputs.allow-provisioners }}
         FOLDER: ${{ inputs.working-directory }}
         FILE: ${{ inputs.file }}
@@ -172,6 +202,9 @@ runs:
         # Unlike `working-directory`, this keeps the folder's name if it has become a link.
         cd -- "$FOLDER"
         foretell=$RUNNER_TEMP/foretell/bin/foretell
+        if [ -n "$CACHE_KEY" ]; then
+          export FORETELL_CACHE_DIR=${FORETELL_CACHE_DIR:-$RUNNER_TEMP/foretell-downloads}
+        fi
         set -- ${FILE:+--file "$FILE"} --deployment "$DEPLOYMENT"
         case $COMMAND in
           plan) "$foretell" plan --local --comment "$@" 2>&1 ;;
@@ -181,3 +214,23 @@ runs:
             # With exec, the signal of a canceled job reaches Foretell, which lets Terraform save its state.
             exec "$foretell" apply "$@" 2>&1 ;;
         esac
+
+    # A stack that can't be checked fails the job for drift, but the other downloads still help.
+    - id: fill
+      name: Fill the cache
+      if: ${{ !cancelled() && steps.cache.outputs.prefix && steps.install.outcome == 'success' }}
+      shell: bash
+      working-directory: ${{ inputs.working-directory }}
+      env:
+        PYTHON: ${{ steps.python.outputs.python-path }}
+        ACTION: ${{ github.action_path }}
+        PREFIX: ${{ steps.cache.outputs.prefix }}
+        FILE: ${{ inputs.file }}
+        DEPLOYMENT: ${{ inputs.deployment }}
+      run: '"$PYTHON" -I "$ACTION/tools/action_cache.py" fill'
+
+    - uses: actions/cache/save@27d5ce7f107fe9357f9df03efb73ab90386fccae # v5.0.5
+      if: ${{ !cancelled() && steps.fill.outputs.key }}
+      with:
+        path: ${{ runner.temp }}/foretell.tar
+        key: ${{ steps.fill.outputs.key }}

@@ -74,7 +74,7 @@ def make_github(head: str) -> FakeGithub:
     fake.add_repository("acme/shop")
     fake.add_pull("acme/shop", 7, head)
     permissions = {"checks": "write", "issues": "write", "pull_requests": "write"}
-    permissions |= {"contents": "read", "metadata": "read", "statuses": "write"}
+    permissions |= {"actions": "read", "contents": "read", "metadata": "read", "statuses": "write"}
     fake.add_token(GITHUB_TOKEN, "github-actions[bot]", permissions)
     return fake
 

@@ -1,12 +1,15 @@
 """Run the steps of `action.yml` in a copy of a minimal Debian, as an unprivileged user.
 
-The scripts run unchanged. Debian's Python stands in for actions/setup-python, and a folder for
+The scripts run unchanged. Debian's Python stands in for actions/setup-python, and tar for
 actions/cache.
 """
 
+import io
+import json
 import re
 import shutil
 import subprocess
+import tarfile
 from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from pathlib import Path
@@ -14,10 +17,16 @@ from typing import Any
 
 import yaml
 
+from tests.ci_jobs import GITHUB_TOKEN
+from tests.integration.kubernetes.helm.test_pull import Server
+from tests.services.github import FakeGithub
+
 PROJECT = Path(__file__).parents[2]
 ACTION = yaml.safe_load((PROJECT / "action.yml").read_text())
 HOME = "/home/runner"
-_ACTION_FILES = ("action.yml", "pyproject.toml", "requirements.lock", "README.md", "LICENSE", "src")
+_ACTION_FILES = ("action.yml", "pyproject.toml", "requirements.lock", "README.md", "LICENSE")
+RESTORE_SCRIPT = 'tar -xf "$entry" -P -C .'
+"""How actions/cache unpacks an entry: with absolute paths."""
 _ENTER = """
 mount --types proc proc "$0/proc"
 mount --rbind /dev "$0/dev"
@@ -47,12 +56,13 @@ class Runner:
         for name in ("hosts", "resolv.conf"):
             shutil.copy(f"/etc/{name}", root / "etc")
         (self.home / "action").mkdir(parents=True)
-        subprocess.run(["cp", "-r", *_ACTION_FILES, self.home / "action"], cwd=PROJECT, check=True)
+        copy = ["cp", "-r", *_ACTION_FILES, "src", "tools", f"{self.home}/action"]
+        subprocess.run(copy, cwd=PROJECT, check=True)
         install = "apt-get install --yes --no-install-recommends python3-venv"
         self._run_script(f"apt-get update; {install}", {}, user=0)
 
     def run_job(
-        self, variables: Mapping[str, str], token: str, *, checks_out: bool, **inputs: str
+        self, variables: Mapping[str, str], github: FakeGithub, *, checks_out: bool, **inputs: str
     ) -> None:
         """Run the action for `~/origin`, after actions/checkout if `checks_out` is true.
 
@@ -64,16 +74,23 @@ class Runner:
             self._run_stand_in("actions/checkout", {"fetch-depth": "1"})
         context = {
             "github.action_path": f"{HOME}/action",
-            "github.token": token,
+            "github.event.repository.default_branch": "main",
+            "github.ref_name": "",
+            "github.token": GITHUB_TOKEN,
             "runner.environment": "github-hosted",
             "runner.temp": _VARIABLES["RUNNER_TEMP"],
         }
         self.steps.clear()
-        run_steps(ACTION["runs"]["steps"], context, inputs, partial(self._run_step, variables))
+        run_step = partial(self._run_step, variables, github)
+        run_steps(ACTION["runs"]["steps"], context, inputs, run_step)
 
-    def _run_step(self, variables: Mapping[str, str], step: Mapping[str, Any]) -> dict[str, str]:
-        if "uses" in step:
-            return self._run_stand_in(step["uses"].partition("@")[0], step["with"])
+    def _run_step(
+        self, variables: Mapping[str, str], github: FakeGithub, step: Mapping[str, Any]
+    ) -> dict[str, str]:
+        if action := step.get("uses", "").partition("@")[0]:
+            if action == "actions/cache/save":
+                github.add_cache(variables["GITHUB_REF"], step["with"]["key"])
+            return self._run_stand_in(action, step["with"] | step.get("env", {}))
         self.steps.append(step["name"])
         self._run_script(": > output", {})
         folder = Path(HOME, "checkout", step["working-directory"])
@@ -89,13 +106,11 @@ class Runner:
             case "actions/setup-python":
                 return {"python-path": f"/usr/bin/python{inputs['python-version']}"}
             case "actions/cache/save":
-                self._run_script('cp -al "$path" "$key"', inputs)
+                self._run_script('tar -cf "$key" -P "$path"', inputs)
                 return {}
-            case "actions/cache/restore" if (self.home / inputs["key"]).exists():
-                self._run_script('cp -al "$key" "$path"', inputs)
-                return {"cache-hit": "true"}
             case "actions/cache/restore":
-                return {"cache-hit": ""}
+                self._run_script(RESTORE_SCRIPT, {"entry": inputs["key"], **inputs})
+                return {}
         raise AssertionError(f"{action} has no stand-in")
 
     def _run_script(
@@ -115,22 +130,26 @@ def run_steps(
     run_step: Callable[[Mapping[str, Any]], Mapping[str, str]],
 ) -> None:
     """Call `run_step`, which returns outputs, for each of the action's steps whose `if` is true."""
-    context = {"steps.cache.outputs.cache-hit": "", **context}
+    context = dict(context)
     for name, spec in ACTION["inputs"].items():
         context[f"inputs.{name}"] = inputs.get(name, expand_expressions(spec["default"], context))
     for step in steps:
-        if evaluate(step.get("if", "'always'"), context):
-            outputs = run_step(expand_expressions(step, context))
+        condition = step.get("if", "'always'").removeprefix("${{ !cancelled() && ").rstrip("} ")
+        if evaluate(condition, context):
+            outputs = run_step(expand_expressions({**step, "if": ""}, context))
+            context[f"steps.{step.get('id')}.outcome"] = "success"
             context |= {f"steps.{step['id']}.outputs.{key}": outputs[key] for key in outputs}
 
 
 def evaluate(expression: str, context: Mapping[str, str]) -> Any:
-    """Evaluate an expression of GitHub Actions. Raises KeyError for an unknown name."""
+    """Evaluate an expression of GitHub Actions. Raises KeyError, except for a missing output."""
 
     def translate(match: re.Match[str]) -> str:
         token = match[0]
         if token.startswith("'"):
             return token
+        if token.startswith("steps."):
+            return repr(context.get(token, ""))
         return {"&&": "and", "||": "or"}.get(token) or repr(context[token])
 
     python = re.sub(r"'[^']*'|&&|\|\||[a-z]+\.[\w.-]+", translate, expression)
@@ -142,6 +161,20 @@ def expand_expressions(value: Any, context: Mapping[str, str]) -> Any:
     if isinstance(value, dict):
         return {key: expand_expressions(item, context) for key, item in value.items()}
     return re.sub(r"\$\{\{ (.+?) \}\}", lambda match: evaluate(match[1], context), str(value))
+
+
+def publish_chart(server: Server, name: str) -> dict[str, str]:
+    """Serve a chart `part`, and return the files of a chart in the folder `name` that needs it."""
+    package, text = io.BytesIO(), f"{{apiVersion: v2, name: part, version: 1.0.0}} # {name}"
+    with tarfile.open(fileobj=package, mode="w:gz") as archive:
+        member = tarfile.TarInfo("part/Chart.yaml")
+        member.size = len(text)
+        archive.addfile(member, io.BytesIO(text.encode()))
+    index = {"entries": {"part": [{"version": "1.0.0", "urls": ["part.tgz"]}]}}
+    server.pages |= {"/index.yaml": json.dumps(index).encode(), "/part.tgz": package.getvalue()}
+    dependency = {"name": "part", "version": "1.0.0", "repository": server.url}
+    chart = {"apiVersion": "v2", "name": name, "version": "1.0.0", "dependencies": [dependency]}
+    return {f"{name}/Chart.yaml": yaml.safe_dump(chart), f"{name}/templates/NOTES.txt": ""}
 
 
 def read_documented_workflow(heading: str) -> str:

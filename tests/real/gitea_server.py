@@ -263,8 +263,9 @@ class GiteaJob:
             processes.append(self._run_step(step))
             return dict(line.split("=", 1) for line in output.read_text().splitlines())
 
-        choose, checkout, *_, fetch, run = ACTION["runs"]["steps"]
-        context = {"github.token": self.context["token"]}
+        choose, checkout, *_, fetch, run, _, _ = ACTION["runs"]["steps"]
+        context = {"github.token": self.context["token"], "github.ref_name": ""}
+        context["github.event.repository.default_branch"] = "main"
         run_steps((choose, checkout, fetch, run), context, inputs, run_step)
         return processes[-1]
 

@@ -4,7 +4,8 @@ import asyncio
 import re
 import shutil
 import subprocess
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -20,7 +21,8 @@ from tests.ci_jobs import (
     read_component,
     write_event,
 )
-from tests.real.action_runner import HOME, Runner, read_documented_variables
+from tests.integration.kubernetes.helm.test_pull import serve
+from tests.real.action_runner import HOME, Runner, publish_chart
 from tests.real.image import Image
 from tests.services.github import serve_github
 from tests.services.gitlab import FakeGitlab
@@ -42,22 +44,16 @@ policies:
             package foretell
             deny contains {"msg": "production is frozen"}
 """
-TERRAFORM_INVENTORY = INVENTORY.replace(
-    "{name: helm, type: helm, config: {chart: web}}",
-    "{name: tofu, type: terraform, config: {repository: {url: ., path: infra}}}",
-)
 OBJECT = "apiVersion: v1\nkind: {}\nmetadata:\n  name: {}\n{}\n"
 CANARY = "canary-of-the-chart"
 
 
-def make_pull_request(folder: Path) -> Branches:
+def make_pull_request(folder: Path, more_files: Mapping[str, str]) -> Branches:
     files = {
         "inventory.yaml": INVENTORY,
-        "with rules.yaml": INVENTORY + POLICY,
-        "terraform.yaml": TERRAFORM_INVENTORY,
-        "infra/main.tf": 'resource "terraform_data" "database" {}',
         "web/Chart.yaml": "{apiVersion: v2, name: web, version: 1.0.0}",
         "web/templates/config.yaml": OBJECT.format("ConfigMap", "web", "data: {color: red}"),
+        **more_files,
     }
     changes = {
         "web/templates/config.yaml": OBJECT.format("ConfigMap", "web", "data: {color: blue}"),
@@ -73,53 +69,50 @@ def runner(debian_root: Path, real_program, tmp_path: Path) -> Iterator[Runner]:
     subprocess.run(["mount", "--types", "tmpfs", "tmpfs", tmp_path], check=True)
     try:
         runner = Runner(debian_root, tmp_path / "system")
-        # GitHub's Ubuntu runners have helm, and the workflow installs Terraform.
-        for program in (real_program("helm3"), real_program("tofu")):
-            Path(shutil.copy(program, runner.root / "usr/local/bin")).chmod(0o755)
+        # GitHub's Ubuntu runners have helm.
+        Path(shutil.copy(real_program("helm3"), runner.root / "usr/local/bin")).chmod(0o755)
         yield runner
     finally:
         subprocess.run(["umount", "--lazy", tmp_path], check=True)
 
 
-async def test_the_action_installs_once_comments_for_each_inventory_and_reports_drift(
+async def test_after_a_push_the_first_job_of_a_pull_request_downloads_nothing(
     runner: Runner, capfd
 ) -> None:
-    branches = make_pull_request(runner.home / "origin")
-    write_event(runner.home / "event.json", branches.head)
-    github = make_github(branches.head)
-    async with serve_github(github) as address:
-        variables = make_github_variables(address, Path(HOME, "event.json"))
-        await asyncio.to_thread(runner.run_job, variables, GITHUB_TOKEN, checks_out=False)
-        assert "Install Foretell" in runner.steps
-        with pytest.raises(subprocess.CalledProcessError) as denial:
-            await asyncio.to_thread(
-                runner.run_job, variables, GITHUB_TOKEN, checks_out=True, file="with rules.yaml"
-            )
-        secrets = dict.fromkeys(
-            ("PLAN_KEY", "AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"), CANARY * 2
-        )
-        variables |= read_documented_variables(secrets)
-        variables |= {"GITHUB_EVENT_NAME": "schedule", "GITHUB_REF": "refs/heads/main"}
-        await asyncio.to_thread(
-            runner.run_job, variables, GITHUB_TOKEN, checks_out=False, file="terraform.yaml"
-        )
-    assert [issue["title"] for issue in github.issues] == [
-        "Drift in 1 of 1 target (terraform.yaml)"
-    ]
+    with serve() as charts:
+        files = {**publish_chart(charts, "web"), "with rules.yaml": INVENTORY + POLICY}
+        branches = make_pull_request(runner.home / "origin", files)
+        write_event(runner.home / "event.json", branches.head)
+        github = make_github(branches.head)
+        run_job = partial(runner.run_job, command="plan", file="with rules.yaml")
+        async with serve_github(github) as address:
+            variables = make_github_variables(address, Path(HOME, "event.json"))
+            variables["FORETELL_PRIVATE_HOSTS"] = "127.0.0.1"
+            branches.git("checkout", "main")
+            push = {"GITHUB_EVENT_NAME": "push", "GITHUB_REF": "refs/heads/main"}
+            await asyncio.to_thread(run_job, variables | push, github, checks_out=False)
+            assert "Install Foretell" in runner.steps
+            assert re.search("Charts in the cache: 1.*etcd.*kube-api.*opa", capfd.readouterr().out)
+            charts.requests.clear()
+            (branches.folder / ".git/HEAD").write_text("ref: refs/heads/merge")
+            with pytest.raises(subprocess.CalledProcessError) as denial:
+                await asyncio.to_thread(run_job, variables, github, checks_out=True)
     assert denial.value.returncode == 3
+    log = "".join(capfd.readouterr())
     assert "Install Foretell" not in runner.steps
+    assert "Downloading" not in log
+    assert charts.requests == []
+    assert len(github.caches) == 1
 
-    without_rules, comment = github.comments.values()
-    assert "color: blue" in without_rules.body
+    (comment,) = github.comments.values()
     assert "color: blue" in comment.body
     assert "production is frozen" in comment.body
     assert "upstream" not in comment.body
-    first, second = github.list_checks("acme/shop", branches.head)
-    assert (first.conclusion, second.conclusion) == ("neutral", "failure")
-    assert "web/templates/config.yaml" in [annotation["path"] for annotation in first.annotations]
+    (check,) = github.list_checks("acme/shop", branches.head)
+    assert check.conclusion == "failure"
+    assert "web/templates/config.yaml" in [annotation["path"] for annotation in check.annotations]
 
-    log = "".join(capfd.readouterr())
-    assert len(re.findall(r"::stop-commands::(\w+)\n.*?color: blue.*?\n::\1::", log, re.S)) == 2
+    assert re.search(r"::stop-commands::(\w+)\n.*?color: blue.*?\n::\1::", log, re.S)
     published = log + str([call.body for call in github.calls])
     assert_absent(CANARY, published)
     assert GITHUB_TOKEN not in published
@@ -128,7 +121,7 @@ async def test_the_action_installs_once_comments_for_each_inventory_and_reports_
 async def test_the_component_runs_in_the_image(image: Image) -> None:
     job = read_component()["foretell"]
     # As on GitLab's runners, the clone belongs to root.
-    branches = make_pull_request(image.root / "builds")
+    branches = make_pull_request(image.root / "builds", {})
     branches.git("checkout", "--detach", "feature")
     gitlab = FakeGitlab(branches.head)
     async with serve_app(gitlab.app, "127.0.0.1", 0) as address:

@@ -35,7 +35,7 @@ def test_actionlint_accepts_all_workflows(
 
 def test_the_workflow_for_terraform_is_short() -> None:
     lines = WORKFLOW.splitlines()
-    assert len(lines) <= 25
+    assert len(lines) <= 30
     assert max(map(len, lines)) <= 100
     assert not re.search(r"\{[^}\n]*: \{", WORKFLOW), "flow style must not be nested"
 

@@ -38,6 +38,7 @@ class GithubState:
         self.comments: dict[int, Comment] = {}
         self.issues: list[dict[str, Any]] = []
         """As the API shows them. All repositories share them."""
+        self.caches: list[dict[str, str]] = []
         self.checks: dict[int, Check] = {}
         self.statuses: list[CommitStatus] = []
         self.apps: dict[int, App] = {}
@@ -51,6 +52,11 @@ class GithubState:
         repo = Repo(next(self.ids), owner, name, self.clock.now(), fork_of=fork_of)
         self.repos[full_name.lower()] = repo
         return repo
+
+    def add_cache(self, ref: str, key: str, age: timedelta = timedelta()) -> None:
+        """Add an entry to the cache of Actions, as a job of that branch does."""
+        created_at = (self.clock.now() - age).strftime("%Y-%m-%dT%H:%M:%S.%f000Z")
+        self.caches.append({"ref": ref, "key": key, "created_at": created_at})
 
     def rename(self, full_name: str, to: str) -> None:
         """Rename a repository. The old name redirects to the new one."""

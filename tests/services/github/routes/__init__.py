@@ -1,5 +1,7 @@
 """All routes of the stand-in."""
 
-from tests.services.github.routes import apps, checks, comments, issues, pulls
+from tests.services.github.routes import apps, caches, checks, comments, issues, pulls
 
-ROUTES = (*apps.ROUTES, *checks.ROUTES, *comments.ROUTES, *issues.ROUTES, *pulls.ROUTES)
+ROUTES = tuple(
+    route for module in (apps, caches, checks, comments, issues, pulls) for route in module.ROUTES
+)
