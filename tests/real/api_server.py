@@ -100,6 +100,9 @@ def start_kubernetes(
         "--authorization-mode=RBAC",
         # The controller that creates service accounts doesn't run here.
         "--disable-admission-plugins=ServiceAccount",
+        # These save CPU time.
+        "--enable-priority-and-fairness=false",
+        "--etcd-count-metric-poll-period=0",
     )
     processes.start("kube-apiserver", [*command, *options], GO_ENVIRONMENT | variables)
     address = f"https://127.0.0.1:{port}"

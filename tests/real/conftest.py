@@ -2,10 +2,10 @@
 
 import os
 import tempfile
-from collections.abc import AsyncIterator, Callable, Iterator
-from contextlib import closing
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from contextlib import AbstractContextManager, ExitStack, closing, contextmanager
 from pathlib import Path
-from typing import NoReturn
+from typing import Any, NoReturn, TypeVar
 
 import pytest
 from xdist.remote import Producer
@@ -14,6 +14,7 @@ from xdist.scheduler import LoadFileScheduling
 from foretell.kubernetes.helm import client as helm_client
 from foretell.system.http import HttpClient, HttpOptions
 from foretell.system.settings import make_settings
+from foretell.terraform import cli as terraform_cli
 from foretell.testing.agents import agent_tools
 from tests.real.api_server import Kubernetes, start_kubernetes
 from tests.real.argo_server import ArgoCd, start_argo_cd
@@ -32,8 +33,14 @@ _SLOW_FIXTURE_BY_FILE = {
     **dict.fromkeys(("test_argo_import", "test_argo_server", "test_argocd_agent"), "argo_cd"),
     **dict.fromkeys(("test_chart", "test_ci_templates", "test_image"), "image"),
     **dict.fromkeys(("test_plans", "test_exports", "test_jobs", "test_replicas"), "cluster"),
+    "test_pages": "cluster",
+    **dict.fromkeys(("test_api_server", "test_flux_and_argo_files"), "kubernetes"),
+    "test_helm_upgrade": "kubernetes",
     **dict.fromkeys(("test_installation", "test_tutorial"), "cluster_with_operator"),
 }
+_shared: dict[str, Any] = {}
+_shared_servers = ExitStack()
+T = TypeVar("T")
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
@@ -51,9 +58,30 @@ class _Scheduling(LoadFileScheduling):  # type: ignore[misc]
     """
 
     def _split_scope(self, nodeid: str) -> str:
-        file = super()._split_scope(nodeid)
-        name = Path(file).stem
-        return nodeid if name == "test_gate" else _SLOW_FIXTURE_BY_FILE.get(name, file)
+        return nodeid if "/test_gate.py" in nodeid else _find_group(nodeid)
+
+
+def _find_group(nodeid: str) -> str:
+    file = nodeid.partition("::")[0]
+    return _SLOW_FIXTURE_BY_FILE.get(Path(file).stem, file)
+
+
+def _share(name: str, start: Callable[[], AbstractContextManager[T]]) -> T:
+    """Start a server for a group of files, unless it runs."""
+    if name not in _shared:
+        _shared[name] = _shared_servers.enter_context(start())
+    return _shared[name]
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_teardown(item: pytest.Item, nextitem: pytest.Item | None) -> Iterator[None]:
+    """Stop a group's servers after its last test. An idle API server takes 3% of a core."""
+    try:
+        yield
+    finally:
+        if nextitem is None or _find_group(nextitem.nodeid) != _find_group(item.nodeid):
+            _shared.clear()
+            _shared_servers.close()
 
 
 def pytest_xdist_make_scheduler(config: pytest.Config, log: Producer) -> _Scheduling:
@@ -107,17 +135,22 @@ def find_real_program() -> Callable[[str], Path]:
 
 
 @pytest.fixture(scope="session", autouse=True)
-def _inspect_helm_once() -> Iterator[None]:
-    """Ask each real helm for its version once. That takes as long as rendering a small chart."""
-    inspect, binaries = helm_client.inspect_helm, {}
+def _inspect_programs_once() -> Iterator[None]:
+    """Ask each real helm and OpenTofu for its version once. That takes as long as a small plan."""
 
-    async def inspect_once(path: Path) -> helm_client.HelmBinary:
-        if path not in binaries or not path.is_relative_to(get_cache_folder()):
-            binaries[path] = await inspect(path)
-        return binaries[path]
+    def remember(inspect: Callable[[Path], Awaitable[T]]) -> Callable[[Path], Awaitable[T]]:
+        results: dict[Path, T] = {}
+
+        async def inspect_once(path: Path) -> T:
+            if path not in results or not path.is_relative_to(get_cache_folder()):
+                results[path] = await inspect(path)
+            return results[path]
+
+        return inspect_once
 
     with pytest.MonkeyPatch.context() as monkeypatch:
-        monkeypatch.setattr(helm_client, "inspect_helm", inspect_once)
+        for module, name in ((helm_client, "inspect_helm"), (terraform_cli, "_inspect_executable")):
+            monkeypatch.setattr(module, name, remember(getattr(module, name)))
         yield
 
 
@@ -174,9 +207,14 @@ ACCOUNTS = {
 """Accounts of the real Argo CD, with their RBAC policy lines."""
 
 
-@pytest.fixture(scope="session")
-def argo_cd() -> Iterator[ArgoCd]:
-    """Start a real Argo CD for this session, with a token for each of `ACCOUNTS`."""
+@pytest.fixture(scope="module")
+def argo_cd() -> ArgoCd:
+    """Return a real Argo CD, with a token for each of `ACCOUNTS`."""
+    return _share("argo_cd", _start_argo_cd)
+
+
+@contextmanager
+def _start_argo_cd() -> Iterator[ArgoCd]:
     with (
         tempfile.TemporaryDirectory(prefix="foretell-argo-cd-") as folder,
         start_argo_cd(lambda name: _find(name, None), Path(folder), ACCOUNTS) as started,
@@ -191,9 +229,14 @@ def gitea() -> Iterator[Gitea]:
         yield started
 
 
-@pytest.fixture(scope="session")
-def kubernetes() -> Iterator[Kubernetes]:
-    """Start a real API server without Argo CD for this session."""
+@pytest.fixture(scope="module")
+def kubernetes() -> Kubernetes:
+    """Return a real API server without Argo CD."""
+    return _share("kubernetes", _start_kubernetes)
+
+
+@contextmanager
+def _start_kubernetes() -> Iterator[Kubernetes]:
     with tempfile.TemporaryDirectory(prefix="foretell-kubernetes-") as folder:
         processes = Processes(Path(folder))
         try:
@@ -213,18 +256,16 @@ def api_server_programs(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return folder
 
 
-@pytest.fixture(scope="session")
-def cluster() -> Iterator[Cluster]:
+@pytest.fixture(scope="module")
+def cluster(find_real_program: Callable[[str], Path]) -> Cluster:
     """Start an API server and the Job controller. The operator is installed, but doesn't run."""
-    with start_cluster(lambda name: _find(name, None)) as started:
-        yield started
+    return _share("cluster", lambda: start_cluster(find_real_program))
 
 
-@pytest.fixture(scope="session")
-def cluster_with_operator() -> Iterator[Cluster]:
+@pytest.fixture(scope="module")
+def cluster_with_operator(find_real_program: Callable[[str], Path]) -> Cluster:
     """Start an API server and `foretell operator`."""
-    with start_cluster(lambda name: _find(name, None), has_operator=True) as started:
-        yield started
+    return _share("operator", lambda: start_cluster(find_real_program, has_operator=True))
 
 
 @pytest.fixture

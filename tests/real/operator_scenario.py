@@ -111,7 +111,8 @@ class Scenario:
     async def provision(self, **spec: Any) -> None:
         """Create a target that is applied. To save time, its state and record are copies."""
         kind = self.target.kind
-        if (original := self._provisioned.get(kind)) is None:
+        original = self._provisioned.get(kind)
+        if original is None or original.cluster is not self.cluster:
             original = Scenario(self.cluster, self.client, kind)
             await original.create()
             await original.run_job()

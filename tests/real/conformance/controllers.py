@@ -15,7 +15,7 @@ import yaml
 
 from foretell.text.nested import get_field, get_map, get_maps
 from tests.real.conformance.objects import TIMEOUT_SECONDS, LiveObjects, is_terminating
-from tests.real.conformance.scenario import ROOT, Json
+from tests.real.conformance.scenario import ROOT, Json, Scenario
 from tests.real.conformance.servers import Servers
 
 _MAX_STEPS = 30
@@ -27,9 +27,9 @@ class Controller(ABC):
     owner_kinds: ClassVar[tuple[str, ...]]
     field_manager: ClassVar[str]
 
-    def __init__(self, servers: Servers, namespace: str) -> None:
+    def __init__(self, servers: Servers, namespace: str, scenario: Scenario) -> None:
         self.servers = servers
-        self.objects = LiveObjects(servers.kubernetes, namespace)
+        self.objects = LiveObjects(servers.kubernetes, namespace, repr(scenario))
         self.repository = servers.folder / namespace
         self.url = f"{servers.git_url}/{namespace}"
 
@@ -138,8 +138,8 @@ class FluxController(Controller):
     owner_kinds = ("Kustomization",)
     field_manager = "kustomize-controller"
 
-    def __init__(self, servers: Servers, namespace: str) -> None:
-        super().__init__(servers, namespace)
+    def __init__(self, servers: Servers, namespace: str, scenario: Scenario) -> None:
+        super().__init__(servers, namespace, scenario)
         self._requests = count()
         self._releases: set[str] = set()
 

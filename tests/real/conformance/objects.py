@@ -12,6 +12,8 @@ from tests.real.conformance.scenario import KINDS, LABEL, Json
 TIMEOUT_SECONDS = 120
 _LABELED = ("Application", "ApplicationSet", "CustomResourceDefinition", "Namespace", "Secret")
 """The kinds that are cluster-scoped, or in Argo CD's namespace."""
+_LARGE = ("Application", "CustomResourceDefinition")
+"""The API server decodes all scenarios' objects for one list, which is slow for these kinds."""
 
 
 def format_title(item: Json) -> str:
@@ -31,13 +33,16 @@ def _format_collection(kind: str, namespace: str = "") -> str:
 
 @dataclass(frozen=True, slots=True)
 class LiveObjects:
-    """The objects in a scenario's namespaces, and those with its label."""
+    """The objects in a scenario's namespaces, and those with its label. `text` has its files."""
 
     kubernetes: Kubernetes
     namespace: str
+    text: str
 
     def list_kind(self, kind: str, namespace: str = "") -> list[Json]:
         """Return the objects of a kind, sorted by name."""
+        if kind.startswith(_LARGE) and kind not in self.text:
+            return []
         if kind in _LABELED:
             path, selector = _format_collection(kind), f"{LABEL}={self.namespace}"
         else:

@@ -141,7 +141,7 @@ def runs(
         futures = {}
         for name in selected:
             controller, scenario = SCENARIOS[name]
-            futures[name] = pool.submit(run_scenario, controller(servers, name), scenario)
+            futures[name] = pool.submit(run_scenario, controller(servers, name, scenario), scenario)
         yield futures
         pool.shutdown(cancel_futures=True)
 

@@ -103,6 +103,10 @@ def charts(tmp_path: Path) -> Charts:
     return charts
 
 
+HELM_4_ONLY = pytest.mark.parametrize("tools", ["helm4"], indirect=True)
+"""For tests of Foretell's own logic, which the other program would only repeat."""
+
+
 @pytest.fixture(params=["helm4", "helm3"])
 async def tools(
     request: pytest.FixtureRequest, real_program: Callable[[str], Path], tmp_path: Path
@@ -150,6 +154,7 @@ def index_by_kind(outcome: Done) -> dict[str, KindResult]:
     return {str(result.kind): result for result in outcome.results}
 
 
+@HELM_4_ONLY
 class TestContract(AgentContract):
     @pytest.fixture
     def case(self, tools: AgentTools, charts: Charts) -> AgentCase:
@@ -178,6 +183,7 @@ async def test_a_new_tag_changes_one_object_and_one_value(
     assert "+tag: v2" in (results["values"].diff or "")
 
 
+@HELM_4_ONLY
 async def test_ignored_differences_are_no_change_and_masked_values_are_in_no_result(
     tools: AgentTools, charts: Charts
 ) -> None:
@@ -224,6 +230,7 @@ async def test_two_revisions_of_a_chart_are_compared(tools: AgentTools, charts: 
     }
 
 
+@HELM_4_ONLY
 async def test_an_unknown_current_side_is_a_new_target(tools: AgentTools, charts: Charts) -> None:
     outcome = await run_plan(tools, source=charts.commit())
     changes = index_by_kind(outcome)["manifest"].resources
@@ -232,6 +239,7 @@ async def test_an_unknown_current_side_is_a_new_target(tools: AgentTools, charts
     assert "deployed version is unknown" in outcome.message
 
 
+@HELM_4_ONLY
 async def test_a_removed_target_deletes_everything(tools: AgentTools, charts: Charts) -> None:
     side = make_side(CONFIG, source=charts.commit())
     outcome = await HelmAgent(tools).plan(make_context("helm", current=side, proposed=None), None)
@@ -339,6 +347,7 @@ async def test_a_server_and_a_command_line_give_the_same_result(
     assert "env: TOKEN" in text
 
 
+@HELM_4_ONLY
 async def test_the_config_of_a_version_cannot_reference_a_secret(
     tools: AgentTools, charts: Charts
 ) -> None:
@@ -518,6 +527,7 @@ async def test_random_values_are_no_change(tools: AgentTools, charts: Charts) ->
     assert index_by_kind(outcome)["manifest"].has_changes is False
 
 
+@HELM_4_ONLY
 async def test_the_same_inputs_are_rendered_once_for_all_targets(
     tools: AgentTools, charts: Charts
 ) -> None:
@@ -557,6 +567,7 @@ INVALID_CONFIGS: list[tuple[JsonObject, str]] = [
 
 
 @pytest.mark.parametrize(("config", "message"), INVALID_CONFIGS)
+@HELM_4_ONLY
 async def test_the_error_for_an_invalid_config_names_the_key(
     tools: AgentTools, charts: Charts, config: JsonObject, message: str
 ) -> None:
@@ -565,6 +576,7 @@ async def test_the_error_for_an_invalid_config_names_the_key(
     assert message in error.message
 
 
+@HELM_4_ONLY
 async def test_a_missing_revision_is_named(tools: AgentTools, charts: Charts) -> None:
     charts.commit()
     error = await get_plan_error(tools, Source(str(charts.folder), "no-such-branch"), CONFIG)
@@ -598,6 +610,7 @@ async def test_a_password_in_a_template_error_is_masked(tools: AgentTools, chart
     assert "from-the-chart" not in error.message
 
 
+@HELM_4_ONLY
 async def test_an_endless_template_is_a_timeout(tools: AgentTools, charts: Charts) -> None:
     charts.write(
         "charts/web/templates/endless.yaml",
@@ -608,6 +621,7 @@ async def test_an_endless_template_is_a_timeout(tools: AgentTools, charts: Chart
     assert "did not finish within 2 s" in error.message or "memory" in error.message
 
 
+@HELM_4_ONLY
 async def test_more_than_20_megabytes_of_output_are_refused(
     tools: AgentTools, charts: Charts
 ) -> None:
@@ -677,6 +691,7 @@ async def test_a_missing_helm_is_a_one_line_error(charts: Charts, tmp_path: Path
     assert "\n" not in error.message
 
 
+@HELM_4_ONLY
 async def test_a_change_names_its_template_in_the_pull_requests_repository(
     tools: AgentTools, charts: Charts, tmp_path: Path
 ) -> None:
@@ -699,6 +714,7 @@ async def test_a_change_names_its_template_in_the_pull_requests_repository(
             assert files["Deployment"] == file
 
 
+@HELM_4_ONLY
 async def test_head_and_its_branch_are_one_commit_in_a_plan(
     tools: AgentTools, charts: Charts
 ) -> None:

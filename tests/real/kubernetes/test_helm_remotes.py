@@ -108,6 +108,10 @@ def pack_chart(tmp_path: Path, template: str) -> Path:
     return path
 
 
+HELM_4_ONLY = pytest.mark.parametrize("tools", ["helm4"], indirect=True)
+"""For tests of Foretell's own logic, which the other program would only repeat."""
+
+
 @pytest.fixture(params=["helm4", "helm3"])
 async def tools(
     request: pytest.FixtureRequest,
@@ -192,6 +196,7 @@ async def test_a_chart_comes_from_a_registry(
     assert "a: given" in get_manifest(outcome).proposed
 
 
+@HELM_4_ONLY
 async def test_a_missing_version_in_a_registry_is_named(
     tools: AgentTools, remote: FakeRemote, archive: Path
 ) -> None:
@@ -254,6 +259,7 @@ async def test_a_chart_repository_cannot_lead_helm_to_a_private_server(
     assert "a: packed" in get_manifest(await run_plan(tools, config)).proposed
 
 
+@HELM_4_ONLY
 async def test_a_missing_version_in_a_repository_is_named(
     tools: AgentTools, remote: FakeRemote, archive: Path
 ) -> None:
@@ -269,6 +275,7 @@ async def test_a_missing_version_in_a_repository_is_named(
         {"chart": "oci://127.0.0.1:9/charts/web", "revision": "1.0.0"},
     ],
 )
+@HELM_4_ONLY
 async def test_an_unreachable_server_is_retryable(tools: AgentTools, config: JsonObject) -> None:
     with pytest.raises(AgentUnavailable, match="cannot pull chart"):
         await run_plan(tools, config)
@@ -417,6 +424,7 @@ async def test_a_kubeconfig_that_runs_programs_or_reads_files_is_refused(
         await run_plan(tools, make_live_config(archive, reference))
 
 
+@HELM_4_ONLY
 async def test_two_versions_without_a_revision_are_rendered_from_one_chart(
     tools: AgentTools, archive: Path
 ) -> None:
@@ -479,6 +487,7 @@ async def test_a_server_pulls_no_dependencies(
 
 
 @pytest.mark.parametrize("is_dependency", [False, True])
+@HELM_4_ONLY
 async def test_a_version_range_is_resolved_once_for_both_sides(
     tools: AgentTools, remote: FakeRemote, archive: Path, tmp_path: Path, is_dependency: bool
 ) -> None:

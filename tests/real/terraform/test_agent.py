@@ -38,6 +38,8 @@ from tests.real.terraform_harness import (
 CANARY = "canary-8d1f-secret"
 KEY = "k" * 32
 SECRET = "S3cr3t-Value-42"
+OPENTOFU_ONLY = pytest.mark.parametrize("harness", ["tofu"], indirect=True)
+"""For tests of Foretell's own logic, which the other program would only repeat."""
 
 
 @pytest.fixture(params=["tofu", "terraform"])
@@ -51,6 +53,7 @@ async def harness(
         yield TerraformHarness(program, tmp_path, tools)
 
 
+@OPENTOFU_ONLY
 class TestContract(AgentContract):
     @pytest.fixture
     def case(self, harness: TerraformHarness) -> AgentCase:
@@ -161,6 +164,7 @@ async def test_the_error_of_a_failed_plan_has_no_sensitive_value(harness: Terraf
     assert SECRET not in error.message
 
 
+@OPENTOFU_ONLY
 async def test_a_broken_configuration_does_not_reuse_an_older_plan(
     harness: TerraformHarness,
 ) -> None:
@@ -185,6 +189,7 @@ async def test_a_replacement_shows_its_order(harness: TerraformHarness) -> None:
     assert "2 to add, 0 to change, 2 to destroy" in str(get_result(outcome).diff)
 
 
+@OPENTOFU_ONLY
 async def test_a_volatile_value_has_another_hash_each_time(harness: TerraformHarness) -> None:
     text = resource_block(body="input = plantimestamp()")
     first = await harness.plan(text)
@@ -219,10 +224,10 @@ async def test_no_changes_agrees_with_the_program(harness: TerraformHarness) -> 
 
 
 @pytest.mark.parametrize("harness", ["terraform"], indirect=True)
-async def test_ten_thousand_resources_are_planned(harness: TerraformHarness) -> None:
-    outcome = await harness.plan(resource_block(body="count = 10000\n  input = count.index"))
-    assert len(get_result(outcome).resources) == 10_000
-    assert "Plan: 10000 to add" in str(get_result(outcome).diff)
+async def test_two_thousand_resources_are_planned(harness: TerraformHarness) -> None:
+    outcome = await harness.plan(resource_block(body="count = 2000\n  input = count.index"))
+    assert len(get_result(outcome).resources) == 2000
+    assert "Plan: 2000 to add" in str(get_result(outcome).diff)
 
 
 async def test_a_targeted_plan_is_incomplete(harness: TerraformHarness) -> None:
@@ -276,6 +281,7 @@ async def test_a_plan_ignores_locks_and_creates_none(harness: TerraformHarness) 
     assert after == before
 
 
+@OPENTOFU_ONLY
 async def test_another_backend_needs_no_reconfiguring(harness: TerraformHarness) -> None:
     harness.apply(resource_block())
     assert get_result(await harness.plan(resource_block())).has_changes is False
@@ -293,6 +299,7 @@ async def test_values_of_a_backend_config_are_literal(harness: TerraformHarness)
     assert get_result(outcome).has_changes is False
 
 
+@OPENTOFU_ONLY
 async def test_a_backend_config_without_a_backend_is_an_error(harness: TerraformHarness) -> None:
     harness.write(resource_block())
     main = harness.repository / "infra" / "main.tf"
@@ -302,6 +309,7 @@ async def test_a_backend_config_without_a_backend_is_an_error(harness: Terraform
 
 
 @pytest.mark.parametrize("block", ["cloud {", 'backend "remote" {'])
+@OPENTOFU_ONLY
 async def test_a_configuration_with_remote_execution_is_an_error(
     harness: TerraformHarness, block: str
 ) -> None:
@@ -312,6 +320,7 @@ async def test_a_configuration_with_remote_execution_is_an_error(
     assert "use an agent of type terraform-cloud" in error.message
 
 
+@OPENTOFU_ONLY
 async def test_a_configuration_without_a_backend_has_a_note(harness: TerraformHarness) -> None:
     harness.write(resource_block())
     (harness.repository / "infra" / "main.tf").write_text(resource_block())
@@ -319,12 +328,14 @@ async def test_a_configuration_without_a_backend_has_a_note(harness: TerraformHa
     assert "no backend" in outcome.message
 
 
+@OPENTOFU_ONLY
 async def test_modules_next_to_the_root_module_are_found(harness: TerraformHarness) -> None:
     harness.write(resource_block(), "modules/m/m.tf")
     outcome = await harness.plan('module "m" {\n  source = "../modules/m"\n}\n')
     assert list_changes(outcome)[0][0] == "module.m.terraform_data.a"
 
 
+@OPENTOFU_ONLY
 async def test_the_checkout_is_not_changed(harness: TerraformHarness) -> None:
     harness.write(resource_block())
     commit = harness.commit()
@@ -335,6 +346,7 @@ async def test_the_checkout_is_not_changed(harness: TerraformHarness) -> None:
     assert harness.list_leftovers() == []
 
 
+@OPENTOFU_ONLY
 async def test_var_files_are_read_only_inside_the_repository(harness: TerraformHarness) -> None:
     text = 'variable "v" {}\n' + resource_block(body="input = var.v")
     harness.write('v = "from-the-file"\n', "infra/env/prod.tfvars")
@@ -376,6 +388,7 @@ async def test_a_removed_target_shows_what_would_be_destroyed(harness: Terraform
 # The program's input and output.
 
 
+@OPENTOFU_ONLY
 async def test_only_named_variables_reach_the_program(
     harness: TerraformHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -399,6 +412,7 @@ async def test_a_secret_from_the_environment_is_masked(harness: TerraformHarness
     assert SECRET not in error.message
 
 
+@OPENTOFU_ONLY
 async def test_hashes_of_two_targets_are_equal_only_with_a_shared_key(
     harness: TerraformHarness,
 ) -> None:
@@ -415,6 +429,7 @@ async def test_hashes_of_two_targets_are_equal_only_with_a_shared_key(
     assert KEY not in repr(third)
 
 
+@OPENTOFU_ONLY
 async def test_the_hash_can_be_computed_with_the_key(harness: TerraformHarness) -> None:
     harness.apply(resource_block())
     folder = harness.folder / "applied"

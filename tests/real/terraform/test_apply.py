@@ -37,6 +37,8 @@ APPLY = 'exec foretell apply infra --expect-plan "$HASH" --key-env PLAN_KEY'
 MODULE, STATE = Path("infra/main.tf"), Path("infra/terraform.tfstate")
 DIFFERENCE = "  terraform_data.database: different values for input\n"
 Foretell = Callable[..., str]
+OPENTOFU_ONLY = pytest.mark.parametrize("foretell", ["tofu"], indirect=True)
+"""For tests of Foretell's own logic, which the other program would only repeat."""
 
 
 @pytest.fixture(params=["tofu", "terraform"])
@@ -103,6 +105,7 @@ async def plan_pull_request(head: str) -> str:
     return comment.body
 
 
+@OPENTOFU_ONLY
 def test_the_hash_on_the_pull_request_approves_exactly_its_plan(foretell: Foretell) -> None:
     Path("inventory.yaml").write_text(INVENTORY)
     run_shell(
@@ -142,6 +145,7 @@ def test_an_ephemeral_variable_reaches_the_apply(foretell: Foretell) -> None:
     assert "1 added" in foretell(f"apply infra --var-file login.tfvars --expect-plan {approved}")
 
 
+@OPENTOFU_ONLY
 def test_a_refusal_says_why_it_cannot_list_differences(foretell: Foretell, monkeypatch) -> None:
     command = f"apply infra --expect-plan {hash_plan(foretell)}"
     monkeypatch.setenv("PLAN_KEY", "x" * 32)
@@ -152,6 +156,7 @@ def test_a_refusal_says_why_it_cannot_list_differences(foretell: Foretell, monke
     assert '"small"' in refusal
 
 
+@OPENTOFU_ONLY
 def test_the_program_does_not_get_the_key(foretell: Foretell) -> None:
     dump = 'provisioner local-exec { command = "env > ../environment; env; false" }'
     MODULE.write_text(f"resource terraform_data a {{\n{dump}\n}}")
@@ -177,6 +182,7 @@ def test_closing_the_terminal_keeps_the_state(foretell: Foretell) -> None:
     assert "small" in STATE.read_text()
 
 
+@OPENTOFU_ONLY
 def test_nothing_runs_without_a_hash_or_beside_an_unsaved_state(foretell: Foretell) -> None:
     assert "expected p2:" in foretell("apply infra --expect-plan=", 1)
     Path("infra/errored.tfstate").touch()
@@ -184,6 +190,7 @@ def test_nothing_runs_without_a_hash_or_beside_an_unsaved_state(foretell: Forete
     assert not STATE.exists()
 
 
+@OPENTOFU_ONLY
 def test_a_provisioner_added_after_the_approval_does_not_run(foretell: Foretell) -> None:
     MODULE.write_text('module m {\nsource = "../child"\nfor_each = { "a\\"]" = 1 }\n}')
     child = Path("child/main.tf")
@@ -207,6 +214,7 @@ def test_a_provisioner_added_after_the_approval_does_not_run(foretell: Foretell)
     assert not Path("ran").exists()
 
 
+@OPENTOFU_ONLY
 def test_a_wrapper_that_hides_exit_code_2_does_not_hide_changes(foretell: Foretell) -> None:
     wrapper = Path("wrapper")
     wrapper.write_text(f'#!/bin/sh\n"{os.environ["FORETELL_TERRAFORM"]}" "$@" || [ $? = 2 ]')
@@ -231,6 +239,7 @@ def test_errors_do_not_quote_variables_files(foretell: Foretell) -> None:
         assert "canary" not in output
 
 
+@OPENTOFU_ONLY
 def test_a_refusal_applies_the_masking_options(foretell: Foretell, monkeypatch) -> None:
     values = '["pear", "plum", { c = "lime", d = "fig-42" }, "kiwi"]'
     MODULE.write_text(f"resource terraform_data a {{ input = {values} }}")

@@ -41,6 +41,10 @@ resource "terraform_data" "password" {
 """
 
 
+OPENTOFU_ONLY = pytest.mark.parametrize("repository", ["tofu"], indirect=True)
+"""For tests of Foretell's own logic, which the other program would only repeat."""
+
+
 @pytest.fixture(params=["tofu", "terraform"])
 def repository(
     request: pytest.FixtureRequest,
@@ -120,6 +124,7 @@ def test_a_local_plan_shows_the_changes_of_the_program(
     assert "everything looks new" in target["message"]
 
 
+@OPENTOFU_ONLY
 def test_applied_resources_are_no_changes(
     repository: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -139,6 +144,7 @@ def test_applied_resources_are_no_changes(
     assert result["approval"] == result["contentHash"]
 
 
+@OPENTOFU_ONLY
 def test_a_failed_plan_is_an_errored_target(
     repository: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -151,6 +157,7 @@ def test_a_failed_plan_is_an_errored_target(
     assert "terraform_data" in target["message"]
 
 
+@OPENTOFU_ONLY
 def test_a_rule_can_read_the_plan_and_its_messages_are_masked(
     repository: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -26,6 +26,10 @@ def provisioner(command: str) -> str:
     return f'provisioner local-exec {{ command = "{command}" }}'
 
 
+OPENTOFU_ONLY = pytest.mark.parametrize("pod", ["tofu"], indirect=True)
+"""For tests of Foretell's own logic, which the other program would only repeat."""
+
+
 @pytest.fixture(params=["tofu", "terraform"])
 def pod(request, real_program, tmp_path: Path, capfd) -> FakePod:
     return FakePod(tmp_path, real_program(request.param), capfd)
@@ -74,6 +78,7 @@ def test_without_changes_a_run_ends_after_the_plan(pod: FakePod) -> None:
         assert (result.error, result.changes) == (None, ApplyCounts(0, 0, 0))
 
 
+@OPENTOFU_ONLY
 def test_the_guard_blocks_deletions_until_they_are_approved(pod: FakePod) -> None:
     pod.write_module("".join(map(resource, "abcd")))
     assert pod.run("apply", "--guard-deletes").changes == ApplyCounts(4, 0, 0)
@@ -98,6 +103,7 @@ def test_the_guard_blocks_deletions_until_they_are_approved(pod: FakePod) -> Non
     assert pod.run("apply", *flags, "--allow-deletes-hash=h2:a").changes == ApplyCounts(1, 0, 1)
 
 
+@OPENTOFU_ONLY
 def test_unguarded_operations_need_no_key(pod: FakePod) -> None:
     (pod.folder / "plan-key-file").unlink()
     pod.write_module(resource("a"))
@@ -113,6 +119,7 @@ def test_unguarded_operations_need_no_key(pod: FakePod) -> None:
     assert (list_steps(destroyed), destroyed.changes) == ("init destroy", ApplyCounts(0, 0, 1))
 
 
+@OPENTOFU_ONLY
 def test_an_output_alone_needs_approval(pod: FakePod) -> None:
     pod.write_root(output={"size": {"value": "${var.size}"}})
     plan = pod.run("plan").plan
@@ -164,6 +171,7 @@ def test_imports_moves_and_forgotten_objects_are_counted_but_are_not_drift(pod: 
     assert pod.run("drift").drift == NO_DRIFT
 
 
+@OPENTOFU_ONLY
 def test_a_large_plan_keeps_its_hash_and_counts(pod: FakePod) -> None:
     pod.write_module(resource("long" * 20, "count = 55"))
     plan = pod.run("plan").plan
@@ -210,6 +218,7 @@ def test_sigterm_interrupts_the_apply_and_keeps_the_state(pod: FakePod) -> None:
     assert SECRET in pod.state.read_text()
 
 
+@OPENTOFU_ONLY
 def test_a_runtime_that_hangs_is_killed(pod: FakePod) -> None:
     pod.write_module(resource("a", provisioner(f"kill -STOP $PPID; kill {os.getpid()}")))
     result = pod.run("apply", "--stop-timeout=1s")
@@ -219,12 +228,14 @@ def test_a_runtime_that_hangs_is_killed(pod: FakePod) -> None:
     )
 
 
+@OPENTOFU_ONLY
 def test_a_crash_of_the_runtime_is_not_a_usage_error(pod: FakePod) -> None:
     pod.write_module(resource("a", provisioner("kill -ABRT $PPID; exec sleep 600")))
     result = pod.run("apply")
     assert (get_error_kind_and_step(result), result.steps[-1].exit) == (("step", "apply"), 2)
 
 
+@OPENTOFU_ONLY
 def test_without_a_valid_key_nothing_is_planned_or_applied(pod: FakePod) -> None:
     pod.write_module(resource("a"))
     (pod.folder / "short").write_text(SECRET)
