@@ -67,13 +67,14 @@ class Channel:
 
     async def find_builds(self, platform: str, name: str, version: str) -> dict[str, IndexRecord]:
         """Return the builds of a version by file name. Downloads each platform's index once."""
-        if platform not in self._indexes:
+        if not (index := self._indexes.get(platform)):
             try:
                 index = await download(self.locate(platform, "repodata.json.zst"))
             except Unavailable:  # some mirrors have no compressed index
                 index = await download(self.locate(platform, "repodata.json"))
-            self._indexes[platform] = index
-        return await asyncio.to_thread(_read_builds, self._indexes[platform], name, version)
+        builds = await asyncio.to_thread(_read_builds, index, name, version)
+        self._indexes[platform] = index
+        return builds
 
     def locate(self, platform: str, file: str) -> str:
         """Return the URL of a file in a platform's folder, such as `osx-arm64`."""

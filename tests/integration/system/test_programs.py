@@ -10,6 +10,7 @@ import tarfile
 import zipfile
 from collections.abc import AsyncIterator
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -17,7 +18,8 @@ import msgspec
 import pytest
 from structlog.testing import capture_logs
 
-from foretell.errors import InvalidRequest
+from foretell.errors import InvalidRequest, Unavailable
+from foretell.system.conda import Channel
 from foretell.system.programs import (
     ETCD,
     HELM,
@@ -193,6 +195,18 @@ async def test_a_conda_package_is_found_in_a_compressed_index(mirror: Mirror) ->
     assert (await mirror.make_programs(pin=()).find(KUSTOMIZE)).read_bytes() == b"pinned"
     login = base64.b64encode(f"user:{CANARY}".encode()).decode()
     assert [f"Basic {login}" in head for head in mirror.heads] == [True, True]
+
+
+async def test_only_a_valid_index_is_remembered(mirror: Mirror) -> None:
+    find_builds = partial(Channel(mirror.url).find_builds, "osx-arm64", "kustomize", "1.2.3")
+    mirror.index = b"<html>The proxy is starting</html>"
+    with pytest.raises(Unavailable, match="index is invalid"):
+        await find_builds()
+    record = {"name": "kustomize", "version": "1.2.3"}
+    mirror.index = msgspec.json.encode({"packages": {FILE: record}})
+    assert list(await find_builds()) == [FILE]
+    mirror.index = b""
+    assert list(await find_builds()) == [FILE]
 
 
 @pytest.mark.parametrize("package", [make_package(b"pinned", "lib"), b"PK", b"text"])
