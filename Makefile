@@ -41,8 +41,8 @@ test: setup ## run the unit, contract and integration tests
 # Regular expressions, pickles and asyncio differ between versions of Python.
 test-python: setup ## run a short selection of tests with another Python: PYTHON=/usr/bin/python3
 	$(UV) venv --quiet --clear --python $(PYTHON) .venv/other
-	$(UV) pip install --quiet --python .venv/other/bin/python --constraints requirements.lock \
-		--editable '.[server]' hypothesis pytest pytest-asyncio pytest-xdist
+	$(UV) pip sync --quiet --require-hashes --python .venv/other/bin/python requirements.lock
+	$(UV) pip install --quiet --no-deps --python .venv/other/bin/python --editable .
 	.venv/other/bin/pytest -q -n 2 tests/unit/secrets tests/unit/kubernetes/test_variables.py \
 		tests/unit/forges/test_github_auth.py tests/integration/system/test_sandbox.py
 
