@@ -88,6 +88,7 @@ async def test_after_a_push_the_first_job_of_a_pull_request_downloads_nothing(
         async with serve_github(github) as address:
             variables = make_github_variables(address, Path(HOME, "event.json"))
             variables["FORETELL_PRIVATE_HOSTS"] = "127.0.0.1"
+            variables["GITHUB_STEP_SUMMARY"] = f"{HOME}/summary"
             branches.git("checkout", "main")
             push = {"GITHUB_EVENT_NAME": "push", "GITHUB_REF": "refs/heads/main"}
             await asyncio.to_thread(run_job, variables | push, github, checks_out=False)
@@ -113,7 +114,9 @@ async def test_after_a_push_the_first_job_of_a_pull_request_downloads_nothing(
     assert "web/templates/config.yaml" in [annotation["path"] for annotation in check.annotations]
 
     assert re.search(r"::stop-commands::(\w+)\n.*?color: blue.*?\n::\1::", log, re.S)
-    published = log + str([call.body for call in github.calls])
+    summary = (runner.home / "summary").read_text()
+    assert "Secret/default/web" in summary
+    published = log + summary + str([call.body for call in github.calls])
     assert_absent(CANARY, published)
     assert GITHUB_TOKEN not in published
 
