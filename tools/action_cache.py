@@ -18,6 +18,7 @@ import tempfile
 from contextlib import suppress
 from datetime import datetime, timedelta
 from email.utils import parsedate_to_datetime
+from http.client import HTTPException
 from pathlib import Path
 from urllib.parse import urlencode
 from urllib.request import Request, urlopen
@@ -28,16 +29,11 @@ ARCHIVE, ENVIRONMENT, DOWNLOADS = (TEMP / f"foretell{end}" for end in (".tar", "
 MAX_AGE = timedelta(days=2)
 """Longer than the time between two jobs for drift, whose cache also has the providers."""
 FILL_SECONDS = 900
-PUBLIC_VARIABLES = ("PATH", "LANG", "SSL_CERT_FILE", "SSL_CERT_DIR", "KUBEBUILDER_ASSETS")
-PUBLIC_VARIABLES += (
-    "HTTPS_PROXY",
-    "HTTP_PROXY",
-    "NO_PROXY",
-    "https_proxy",
-    "http_proxy",
-    "no_proxy",
+PUBLIC_VARIABLES = (
+    *("PATH", "LANG", "SSL_CERT_FILE", "SSL_CERT_DIR", "KUBEBUILDER_ASSETS"),
+    *("HTTPS_PROXY", "HTTP_PROXY", "NO_PROXY", "https_proxy", "http_proxy", "no_proxy"),
+    *("FORETELL_DOWNLOAD_PROGRAMS", "FORETELL_PROGRAM_CHANNEL"),
 )
-PUBLIC_VARIABLES += ("FORETELL_DOWNLOAD_PROGRAMS", "FORETELL_PROGRAM_CHANNEL")
 
 
 def find() -> dict[str, str]:
@@ -48,7 +44,7 @@ def find() -> dict[str, str]:
     prefix = make_prefix()
     try:
         key, age = find_newest(prefix, os.environ["MAIN"])
-    except (OSError, ValueError, KeyError) as error:
+    except (OSError, HTTPException, ValueError, KeyError) as error:
         print(f"Not using the cache, which needs the permission `actions: read`: {error}")
         return {}
     if os.environ["MODE"] == "restore":

@@ -17,7 +17,7 @@ import pytest
 from tests.ci_jobs import GITHUB_TOKEN, Branches, make_github, make_github_variables
 from tests.integration.kubernetes.helm.test_pull import BASIC, CANARY, serve
 from tests.real.action_runner import ACTION, PROJECT, RESTORE_SCRIPT, publish_chart
-from tests.services.github import FakeGithub, serve_github
+from tests.services.github import FakeGithub, Fault, serve_github
 
 STEPS = {
     step.get("id") or step.get("uses", "").split("@")[0]: step for step in ACTION["runs"]["steps"]
@@ -90,6 +90,12 @@ async def test_the_key_comes_from_the_default_branch(job: Job) -> None:
     assert await job.run("find", MODE="restore", FILE="other.yaml") == {"key": ""}
     job.github.add_token("weak", "github-actions[bot]", {"contents": "read"})
     assert await job.run("find", MODE="restore", GITHUB_TOKEN="weak") == {}
+
+
+@pytest.mark.parametrize("status", [0, 502], ids=["broken connection", "error"])
+async def test_a_job_goes_on_if_the_caches_cannot_be_listed(job: Job, status: int) -> None:
+    job.github.faults.append(Fault(status=status))
+    assert await job.run("find", MODE="restore") == {}
 
 
 async def test_a_forged_cache_writes_no_file_and_is_ignored(job: Job) -> None:
