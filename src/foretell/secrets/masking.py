@@ -3,6 +3,7 @@
 import re
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
+from functools import cached_property
 from typing import Any, Final
 
 from foretell.errors import InvalidRequest
@@ -36,6 +37,10 @@ MASKED_VALUE: Final = "(sensitive value)"
 """Replaces a whole value."""
 MASKED_VALUE_PATTERN: Final = re.compile(r"\(sensitive value(?:[,:]? [a-z0-9 ]+)?\)")
 """Matches the mask of a whole value, including variants such as `(sensitive value, changed)`."""
+_MIN_EXPONENT_NUMBER: Final = 1_000_000
+_LARGE_NUMBER: Final = re.compile(
+    r"(?<![\w.])-?\d(?:(?:\.\d++)?e\+\d++|\d{6,}+)(?![\w.])", re.ASCII
+)
 _INSTANCE_KEY: Final = re.compile(r'(\["(?>[^"\\]|\\.)*+"\])')
 
 
@@ -157,10 +162,24 @@ class _Masker(Walker):
         return masked
 
     def visit_number(self, number: Any) -> Any:
-        is_collected = type(number) is int and str(number) in self._collector.secrets
-        if is_collected or (self._patterns and self._matches_pattern(format_json_literal(number))):
+        if self._is_secret_number(number) or (
+            self._patterns and self._matches_pattern(format_json_literal(number))
+        ):
             return MASKED_VALUE
         return number
+
+    def _is_secret_number(self, number: Any) -> bool:
+        """Return whether a secret is this number, also as Helm prints it: `1.234567e+06`."""
+        if type(number) is int and str(number) in self._collector.secrets:
+            return True
+        is_large = type(number) in (int, float) and _MIN_EXPONENT_NUMBER <= abs(number) < 1e308
+        return is_large and float(number) in self._secret_numbers
+
+    @cached_property
+    def _secret_numbers(self) -> set[float]:
+        """The large numbers in the secrets. Helm rounds each number of its values to a float."""
+        secrets = self._collector.secrets
+        return {float(text) for secret in secrets for text in _LARGE_NUMBER.findall(secret)}
 
     def visit_address(self, address: str) -> str:
         """Mask a Terraform address.

@@ -9,6 +9,7 @@ from foretell.text.yaml.parser import (
     ParseError,
     PositionedScalar,
     YamlLimits,
+    find_entry_lines,
     parse_yaml,
 )
 from foretell.text.yaml.plain import check_key_case, load_plain_documents, load_plain_values
@@ -25,6 +26,7 @@ __all__ = [
     "check_key_case",
     "decode_text",
     "dump",
+    "find_entry_lines",
     "load_documents",
     "load_plain_documents",
     "load_plain_values",

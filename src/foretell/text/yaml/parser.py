@@ -7,7 +7,7 @@ import base64
 import binascii
 import math
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
@@ -89,6 +89,52 @@ class PositionedScalar(str):
     __slots__ = ("end", "start")
     start: int
     end: int
+
+
+def find_entry_lines(text: str, path: Sequence[str]) -> range | None:
+    """Return the lines of the entry at `path` in nested block maps, counted from 0.
+
+    It builds no values, so it's fast for a large text. Returns None if the text is invalid, has no
+    such entry or several, or has flow style, an alias or a merge key on the way there.
+    """
+    parser: Any = CParser(text)
+    try:
+        parser.get_event()  # the start of the stream
+        parser.get_event()  # the start of the document
+        return _find_in_map(parser, path)
+    except (yaml.YAMLError, ValueError):
+        return None
+
+
+def _find_in_map(parser: Any, path: Sequence[str]) -> range | None:
+    """Read the next node to its end. Raises ValueError unless it's a plain block map."""
+    start = parser.get_event()
+    if type(start) is not yaml.MappingStartEvent or start.flow_style:
+        raise ValueError("expected a block map")
+    found: list[range | None] = []
+    while type(key := parser.get_event()) is not yaml.MappingEndEvent:
+        first_line = key.start_mark.line
+        if type(key) is not yaml.ScalarEvent or key.tag or key.value == "<<":
+            raise ValueError("expected a plain key")
+        if key.value == path[0] and len(path) > 1:
+            found.append(_find_in_map(parser, path[1:]))
+            continue
+        _skip_node(parser)
+        if key.value == path[0]:
+            found.append(range(first_line, parser.peek_event().start_mark.line))
+    return found[0] if len(found) == 1 else None
+
+
+def _skip_node(parser: Any) -> None:
+    depth = 0
+    while True:
+        event = parser.get_event()
+        if isinstance(event, yaml.CollectionStartEvent):
+            depth += 1
+        elif isinstance(event, yaml.CollectionEndEvent):
+            depth -= 1
+        if depth == 0:
+            return
 
 
 def parse_yaml(

@@ -20,7 +20,8 @@ from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentError, AgentRejected, AgentUnavailable, VersionNotFound
 from foretell.kubernetes.helm.config import ChartReference, OciChoice, PulledChart
 from foretell.kubernetes.helm.pull.index import IndexEntry, read_versions
-from foretell.kubernetes.helm.pull.puller import pull_chart
+from foretell.kubernetes.helm.pull.logins import list_named_sources
+from foretell.kubernetes.helm.pull.puller import _choose_tag, pull_chart
 from foretell.kubernetes.sources.config import make_config_reader
 from foretell.model.context import Source
 from foretell.model.plan import WorkspaceId
@@ -31,6 +32,7 @@ from foretell.system.sources import Sources
 from foretell.testing.agents import agent_tools, make_side
 from foretell.text.urls import Url, parse_url_or_path
 from tests.integration.kubernetes.argocd.test_tls import certificate
+from tests.real.gitops import write_files
 
 __all__ = ["certificate"]
 CANARY = "canary-90d2-secret"
@@ -301,10 +303,37 @@ async def test_a_listed_source_without_its_secret_is_left_out(tools) -> None:
 @pytest.mark.parametrize(
     "index",
     [
-        "entries:\n  db:\n  - {broken\n  web:\n  - version: 1.0.0\n\n    urls: [a]\n  x:\n  - {",
+        "entries:\n  db:\n  - !!odd {}\n  web:\n  - version: 1.0.0\n\n    urls: [a]\n  x: []",
+        'entries:\n  db:\n  - description: "\n  web:\n  - {version: 1.0.0, urls: [decoy]}\n  x: "\n'
+        "  web:\n  - {version: 1.0.0, urls: [a]}",
+        "x:\n  web:\n  - {version: 1.0.0, urls: [decoy]}\n"
+        "entries: {web: [{version: 1.0.0, urls: [a]}]}",
+        "entries:\n  web:\n  - {version: 1.0.0, urls: [b]}\n"
+        "  - {name: web, version: 1.0.0, urls: [a]}",
         "entries:\n    db:\n        - urls: &u [a]\n    web:\n        - {version: 1.0.0, urls: *u}",
         'entries:\r\n  "web":\r\n  - {version: 1.0.0, urls: [a]}\r\n',
     ],
 )
-def test_only_the_needed_part_of_an_index_is_parsed(index: str) -> None:
+def test_an_index_gives_the_entry_that_helm_takes(index: str) -> None:
     assert read_versions(index.encode(), "web") == {"1.0.0": IndexEntry("a", "")}
+
+
+@pytest.mark.parametrize(
+    ("path", "text"),
+    [
+        ("a.yaml", "url: oci://host.test/${{ vars.TEAM }}"),
+        ("a.yaml", "url: oci://host.test/{{ .Values.team }}"),
+        ("a.yaml", "run: helm push a.tgz oci://host.test/$TEAM"),
+        ("a.jsonnet", '{url: "oci://host.test/" + team}'),
+        (".github/workflows/a.yml", "run: helm push a.tgz oci://host.test"),
+    ],
+)
+def test_a_part_of_a_url_names_no_source(tmp_path: Path, path: str, text: str) -> None:
+    write_files(tmp_path, {path: text, "b.yaml": "url: 'oci://host.test/team/' # ours"})
+    assert list_named_sources(tmp_path) == {"oci://host.test/team"}
+
+
+def test_a_filter_of_tags_takes_linear_time() -> None:
+    """With backtracking, this test would never end."""
+    tags = [f"1.0.0-{'a' * 100}", "1.0.0-aab"]
+    assert _choose_tag(tags, ">=0.0.0-0", "(a+)+b") == "1.0.0-aab"

@@ -8,7 +8,11 @@ from typing import Any
 
 from foretell.errors import AgentRejected, InvalidRequest
 from foretell.text.nested import find_strings, get_map, get_maps
-from foretell.text.yaml import load_documents
+from foretell.text.yaml import check_key_case, find_entry_lines, load_documents
+
+_ENTRY_FIELDS = ("name", "version", "urls", "digest")
+_LINE_BREAK = re.compile("\r\n|[\r\n\x85\u2028\u2029]")
+"""What the YAML parser counts as the end of a line."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -22,23 +26,28 @@ class IndexEntry:
 def read_versions(index: bytes, chart: str) -> dict[str, IndexEntry]:
     """Return a chart's entries by version. Raises AgentRejected if the text isn't an index."""
     entries = _read_section(index, chart) or get_maps(_read_all_charts(index), chart)
-    return {
-        str(entry.get("version")): IndexEntry(
-            next(find_strings(entry.get("urls")), ""),
-            str(entry.get("digest") or "").removeprefix("sha256:"),
-        )
-        for entry in reversed(entries)
-    }
+    versions: dict[str, IndexEntry] = {}
+    # Helm takes the first entry of a version, after it has dropped those without a name.
+    for entry in sorted(entries, key=lambda entry: not entry.get("name")):
+        check_key_case(entry, _ENTRY_FIELDS, "its index.yaml")
+        url = next(find_strings(entry.get("urls")), "")
+        sha256 = str(entry.get("digest") or "").removeprefix("sha256:")
+        versions.setdefault(str(entry.get("version")), IndexEntry(url, sha256))
+    return versions
 
 
 def _read_section(index: bytes, chart: str) -> list[dict[str, Any]]:
-    """Parse only the chart's own lines, if they can be told apart. An index can have 30 MB."""
-    if start := re.search(rb"(?m)^entries:\n( +)", index):
-        indent, name = start[1], re.escape(chart.encode())
-        pattern = re.compile(rb"\n%b%b:\n(?>%b[ -].*+\n?|\n)*+" % (indent, name, indent))
-        if section := pattern.search(index, start.start()):
-            with suppress(InvalidRequest):  # it may use an anchor of another chart
-                return get_maps(load_documents(section[0], source="")[0].value, chart)
+    """Build only the chart's own entries, because an index can have 30 MB.
+
+    A search for the chart's name could also find it inside another chart's description.
+    """
+    text = index.decode(errors="replace")
+    lines = find_entry_lines(text, ("entries", chart))
+    if lines is None:
+        return []
+    section = "\n".join(_LINE_BREAK.split(text)[lines.start : lines.stop])
+    with suppress(InvalidRequest, IndexError):  # it may use an anchor of another chart
+        return get_maps(load_documents(section, source="")[0].value, chart)
     return []
 
 

@@ -32,7 +32,12 @@ _HELPER_LIMITS = Limits(timedelta(seconds=30), 1024**3, 1024**2, network=True)
 _SOURCE_FILE = re.compile(r".*\.(?:ya?ml|json|gotmpl|jsonnet|libsonnet)")
 _SOURCE_URL = re.compile(
     rb"""(?:(oci://|https?://)|\b(?:repoURL|url)["']?: *+["']?+(?!\w++://))([\w.:/~+-]++)"""
+    rb"""(["']?+(?:[ \t]*+(?:[\r\n#,\]})]|\Z)|[?@]|\\n))?"""
 )
+"""Matches a scheme, the rest of a URL, and what ends it. Without an end, a variable may follow, as
+in `oci://HOST/$TEAM`, and the start would seem to name the whole registry."""
+_CI_FILE = re.compile(r"(?:^|/)\.(?:git(?:hub|lab|ea)|forgejo|circleci|buildkite|woodpecker)\b")
+"""A workflow names registries to log in or to push, and deploys no chart that a plan pulls."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,11 +93,17 @@ def list_named_sources(root: Path) -> frozenset[str]:
 
     def read_files() -> Iterator[bytes]:
         for name in filter(_SOURCE_FILE.fullmatch, list_entries(root, "")):
-            if (path := join_without_links(root, name)) and path.is_file():
+            path = join_without_links(root, name)
+            if path and path.is_file() and not _CI_FILE.search(name):
                 yield path.read_bytes()
 
-    urls = (url for content in read_files() for url in _SOURCE_URL.findall(content))
-    return frozenset(((scheme or b"oci://") + rest).decode().rstrip("/") for scheme, rest in urls)
+    urls = set()
+    for content in read_files():
+        for match in _SOURCE_URL.finditer(content):
+            scheme, rest, end = match.groups()
+            if end is not None:
+                urls.add(((scheme or b"oci://") + rest).decode().rstrip("/"))
+    return frozenset(urls)
 
 
 def _locate(variable: str, name: str) -> Path:

@@ -3,7 +3,6 @@
 import asyncio
 import hashlib
 import os
-import re
 import time
 from collections.abc import Awaitable, Callable, Collection
 from contextlib import suppress
@@ -47,6 +46,7 @@ from foretell.system.download import Downloader
 from foretell.system.network import Network
 from foretell.system.scratch import make_staging_dir
 from foretell.system.sources import Sources
+from foretell.text.patterns import make_matcher
 from foretell.text.urls import parse_url
 
 T = TypeVar("T")
@@ -256,10 +256,10 @@ def _name_archive(content: bytes) -> str:
 
 def _choose_tag(tags: Collection[str], wanted: str, tag_filter: str) -> str:
     try:
-        pattern = re.compile(tag_filter)
-    except re.error:
-        raise AgentRejected("Foretell can't read its semverFilter") from None
-    versions = (tag.replace("_", "+") for tag in tags if pattern.search(tag))
+        matches_filter = make_matcher(tag_filter)
+    except ValueError:
+        raise AgentRejected("its semverFilter isn't a valid regular expression") from None
+    versions = (tag.replace("_", "+") for tag in tags if matches_filter(tag))
     return _choose_version([*filter(EXACT_VERSION.fullmatch, versions)], wanted).replace("+", "_")
 
 
