@@ -35,11 +35,11 @@ class Branches:
         self.folder = folder
         folder.mkdir()
         self.git("init", "-b", "main")
-        self.merge_base = self._commit(files)
-        self.main = self._commit(upstream)
+        self.merge_base = self.commit(files)
+        self.main = self.commit(upstream)
         self.git("update-ref", "refs/remotes/origin/main", self.main)
         self.git("checkout", "-b", "feature", self.merge_base)
-        self.head = self._commit(changes)
+        self.head = self.commit(changes)
         self.git("checkout", "-b", "merge", "main")
         self.git("merge", "--no-edit", "feature")
         self.merge = self.git("rev-parse", "HEAD")
@@ -50,7 +50,8 @@ class Branches:
         command = ["git", "-C", str(self.folder), *author, *arguments]
         return subprocess.run(command, check=True, capture_output=True, text=True).stdout.strip()
 
-    def _commit(self, files: Edits) -> str:
+    def commit(self, files: Edits) -> str:
+        """Commit the files to the branch that is checked out, and return the commit."""
         for name, content in files.items():
             path = self.folder / name
             if path.exists() and not isinstance(content, str):

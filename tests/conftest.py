@@ -19,6 +19,7 @@ from psycopg_pool import ConnectionPool
 from foretell.server.store.embedded import EmbeddedPostgres
 from foretell.server.store.migrate import migrate
 from foretell.system.programs import OPA
+from foretell.system.sandbox import CopyingIsolation, ThreadIsolation
 from foretell.system.settings import read_settings
 from tests.programs import find_program
 
@@ -40,6 +41,10 @@ os.environ["FORETELL_VALIDATE_OBJECTS"] = "false"
 # Shells start background jobs with SIGINT ignored. The programs that tests interrupt inherit that.
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
     signal.signal(signal.SIGINT, signal.default_int_handler)
+
+# A laptop runs functions in a thread, and a pipeline in a sandbox. In tests, the thread passes data
+# as the sandbox does, so that what would fail in a pipeline fails in every test.
+ThreadIsolation.run = CopyingIsolation.run  # type: ignore[method-assign,assignment]
 
 # Collect garbage as rarely as `foretell` does. With the defaults, it takes a tenth of the time.
 gc.set_threshold(100_000, 20, 20)

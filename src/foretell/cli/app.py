@@ -5,12 +5,12 @@ import os
 import sys
 from collections.abc import Sequence
 from importlib import import_module
-from traceback import extract_tb
 from typing import Annotated, Any, Final
 
 import typer
 from typer.core import TyperGroup
 
+from foretell.bugs import BUG_NOTICE, format_stack, name_type, unwrap
 from foretell.cli.options import EXIT_ERROR, CommandExit
 from foretell.errors import ForetellError
 from foretell.text.invalid_values import describe_invalid_value
@@ -205,24 +205,13 @@ def _format_error(error: object) -> str:
 
 
 def _describe_unexpected_error(error: Exception) -> object:
-    """Describe a bug by exception type and location. Omit its message, which may contain secrets.
+    """Describe a bug by its type and its stack. Omit its message, which may contain secrets.
 
     A ForetellError or an OSError is returned unchanged, and a missing extra is explained.
     """
-    while isinstance(error, ExceptionGroup):
-        error = error.exceptions[0]
-    if isinstance(error, ForetellError | OSError):
-        return error
-    if isinstance(error, ModuleNotFoundError) and error.name in _MODULES_OF_SERVER_EXTRA:
+    cause = unwrap(error)
+    if isinstance(cause, ForetellError | OSError):
+        return cause
+    if isinstance(cause, ModuleNotFoundError) and cause.name in _MODULES_OF_SERVER_EXTRA:
         return _EXTRA_MISSING
-    package = os.path.join(os.path.dirname(os.path.dirname(__file__)), "")
-    frames = [
-        f"{frame.filename.removeprefix(package)}:{frame.lineno}"
-        for frame in extract_tb(error.__traceback__)
-        if frame.filename.startswith(package)
-    ]
-    location = " < ".join(reversed(frames[-3:])) or "a library"
-    return (
-        f"internal error: {type(error).__name__} in {location}. "
-        "This is a bug. Please report it with this line"
-    )
+    return f"internal error ({name_type(cause)}). {BUG_NOTICE}:\n{format_stack(cause)}"

@@ -1,5 +1,6 @@
 """Find the sources to render on their own, if no owner that Foretell can follow renders a file."""
 
+import posixpath
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -12,6 +13,7 @@ from foretell.discovery.names import shorten
 from foretell.discovery.references import simplify
 from foretell.discovery.targets import DiscoveredTarget, Tool, build_graph, build_targets_at
 from foretell.inventory.load.schema import DiscoveryModel
+from foretell.kubernetes.helm.fingerprint import is_data_file
 from foretell.kubernetes.sources.files import RepositoryFiles
 from foretell.kubernetes.sources.remotes import is_pinned
 from foretell.model.result import SourceUse
@@ -98,12 +100,44 @@ def _list_sources(
         if matches_any(path, settings.exclude):
             continue
         owners = _select_owners(blocked, path)
-        for target in build_targets_at(graph, path, settings):
+        targets = list(build_targets_at(graph, path, settings))
+        if not blocked and _may_be_other_values(graph, file, targets):
+            yield from _list_with_values_file(graph, file, targets)
+            continue
+        for target in targets:
             exact = [use for use in owners if path in use.paths]
             if target.tool in (Tool.HELM, Tool.APP_OF_APPS) and exact:
                 yield from (_make_source(_with_values(graph, target, x), [x]) for x in exact)
             else:
                 yield _make_source(target, owners)
+
+
+def _may_be_other_values(
+    graph: SourceGraph, file: str, targets: Sequence[DiscoveredTarget]
+) -> bool:
+    """Return whether a file in a chart's folder may be values that none of its targets has."""
+    chart = graph.layout.find_chart(file)
+    if chart is None or file not in graph.layout.data_files:
+        return False
+    is_rendered = any(target.path == chart for target in targets)
+    is_passed = any(file in target.files for target in targets)
+    return is_rendered and not is_passed and is_data_file(posixpath.relpath(file, chart or "."))
+
+
+def _list_with_values_file(
+    graph: SourceGraph, file: str, targets: Sequence[DiscoveredTarget]
+) -> Iterator[LoneSource]:
+    """Yield the chart with this file as its values, once for each revision."""
+    environment = posixpath.splitext(posixpath.basename(file))[0]
+    for revision, target in {target.revision: target for target in targets}.items():
+        if file in graph.layout.files.revisions[revision].files:
+            source = _make_source(replace(target, environment=environment, files=(file,)), ())
+            assumption = (
+                f"{target.path or 'the chart'} was rendered with {file} as its values, because "
+                "nothing else is known to use that file. If it's meant for that, add it to the "
+                "target's `valuesFiles` under `discovery.overrides`"
+            )
+            yield replace(source, assumption=assumption)
 
 
 def _select_owners(uses: Sequence[SourceUse], path: str) -> Sequence[SourceUse]:

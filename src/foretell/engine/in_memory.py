@@ -299,6 +299,8 @@ class _PlanRun:
             uses=done.uses,
             lacks_only_owners=done.lacks_only_owners,
             remotes=done.remotes,
+            is_fully_shown=done.is_fully_shown,
+            has_doubt=done.has_doubt,
             verdicts=verdicts,
             results=self._record_results(invocation, done),
         )

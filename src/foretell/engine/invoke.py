@@ -9,6 +9,9 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 
+import structlog
+
+from foretell.bugs import BUG_NOTICE, format_stack, name_type
 from foretell.engine.agent.interface import Agent, Agents, describe_missing_agent
 from foretell.engine.parts import list_parts
 from foretell.engine.store.interface import Store, Tx
@@ -119,9 +122,17 @@ async def run_attempt(agents: Agents, clock: Clock, invocation: Invocation) -> A
         if timeout.expired():
             await abandon_invocation(agents, invocation)
             return _make_timeout_status(invocation, clock.now())
-        # Report only the type, because the error's text may contain secrets.
-        message = f"the agent failed with {type(error).__name__}, which is a bug in the agent"
-        return FinalStatus(Status.ERRORED, "internal", message)
+        return _report_bug(agent, error)
+
+
+def _report_bug(agent: Agent, error: Exception) -> FinalStatus:
+    """Log the stack, and return an error status. Neither has the message, which may be secret."""
+    structlog.get_logger().error("plan.crashed", stack_trace=format_stack(error))
+    notice = BUG_NOTICE
+    if not type(agent).__module__.startswith("foretell."):
+        notice = f"This is a bug in the agent {agent.type}. The log has the stack trace"
+    message = f"internal error ({name_type(error)}). {notice}"
+    return FinalStatus(Status.ERRORED, PlanReason.INTERNAL, message)
 
 
 async def abandon_invocation(agents: Agents, invocation: Invocation) -> None:

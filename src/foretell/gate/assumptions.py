@@ -109,7 +109,8 @@ class Assumer:
 
         def is_shown(rollup: TargetRollup) -> bool:
             has_result = bool(rollup.resources) or _lacks_only_owners(rollup)
-            return has_result and not _list_files(rollup).isdisjoint(unread)
+            reads_file = not _list_files(rollup).isdisjoint(unread)
+            return _has_crashed(rollup) or (has_result and reads_file)
 
         if unread := {path: own for path, own in self._find_unrendered_files().items() if not own}:
             await self._render_alone(unread, is_shown, starts_at_owners=True)
@@ -192,6 +193,8 @@ def _plan_alone(
 
 def _mark_as_assumed(rollup: TargetRollup, line: str, policies: Sequence[Policy]) -> TargetRollup:
     """Its errors and findings don't block, and it's incomplete input for a mandatory rule."""
+    if _has_crashed(rollup):
+        return rollup
     rules = {(rule.policy, rule.name): rule for policy in policies for rule in list_rules(policy)}
 
     def judge(invocation: InvocationState) -> InvocationState:
@@ -216,13 +219,19 @@ def _get_root(rollup: TargetRollup) -> str:
 
 def _adds_to(first: TargetRollup | None, second: TargetRollup, uses: Uses) -> bool:
     """Return whether a target's plan with assumed sources is to be shown in place of its first."""
-    if second.has_changes is False or (first and _blocks(first)):
+    if second.has_changes is False or (first and (_blocks(first) or _has_crashed(first))):
         return False
+    if _has_crashed(second):
+        return True
     if first and _lacks_only_owners(first):
         is_helped = any(use.obstacle and use.has_other_source for use in _list_uses([first]))
         return is_helped and bool(second.resources or not first.resources)
     is_quiet = first is None or first.has_changes is False
     return is_quiet and not _list_files(second).isdisjoint(uses)
+
+
+def _has_crashed(rollup: TargetRollup) -> bool:
+    return any(invocation.has_crashed for invocation in rollup.target.invocations)
 
 
 def _blocks(rollup: TargetRollup) -> bool:

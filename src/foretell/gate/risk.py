@@ -1,54 +1,76 @@
 """Sum up the report of a commit in one word, by which a workflow may merge it.
 
-The author of the change may be hostile. So this lists what is harmless, and all else needs review.
+People merge `none` and `routine` unseen, and the author of the change may be hostile. So this
+module lists what is harmless, and everything else needs review. It judges the objects. The agents
+judge the templates and values behind them: see `Done.is_fully_shown`.
 """
 
 import re
-from collections.abc import Iterable, Iterator, Sequence, Set
-from itertools import chain, starmap
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
 
 from foretell.model.commit import ChangedFile, CommitReport, Coverage, Risk
 from foretell.model.finding import Check
 from foretell.model.impact import changes_image
-from foretell.model.result import PLAN_KIND, Action, Effect, Impact, ResourceChange
+from foretell.model.result import Action, Effect, Impact, RemoteChange, ResourceChange
 from foretell.model.rollup import TargetRollup, select_affected
 from foretell.model.verdict import VerdictStatus
+from foretell.secrets.masking import MASK, MASKED_VALUE_PATTERN
 from foretell.text.diff.fields import FieldChange
+from foretell.text.versions import IMAGE, VERSION, is_image_update, is_minor_update
 
 _ROUTINE_CHECKS = (Check.RESTART, Check.DOWNTIME, Check.NOT_CHECKED)
 """An object that can't be checked, such as one without a CRD, stays valid with another version."""
-_HIDDEN = re.compile(r"(?:^|/)\.(?!(?:helmignore|terraform\.lock\.hcl)\Z)")
+_HIDDEN = re.compile(r"(?:^|/)\.(?!helmignore\Z)")
 """Hidden files and folders configure CI systems and other tools."""
 _DOCUMENTATION = re.compile(r"(?:\.(?:md|rst|adoc|png|jpe?g|gif|drawio)|(?:^|/)LICENSE)\Z")
 _DEPLOYMENT_INPUT = re.compile(
-    r"(?:\.(?:ya?ml|json|lock|tgz|tpl|gotmpl|jsonnet|libsonnet|env|tf|tofu|tfvars|hcl|helmignore)"
-    r"|/NOTES\.txt)\Z"
+    r"(?:\.(?:ya?ml|json|lock|tgz|tpl|gotmpl|jsonnet|libsonnet|env|helmignore)|/NOTES\.txt)\Z"
 )
 """A chart reads all files in its folder, but a script there may also run elsewhere."""
-_VERSION = re.compile(r"(?<![A-UW-Za-uw-z\d.])(\d{1,18}(?>\.\d{1,18})++)", re.ASCII)
-_NUMBER = re.compile(r"\d{1,18}", re.ASCII)
-_IMAGE = re.compile(r"(?P<name>[^@]+):(?P<tag>[\w.-]+)(?:@(?P<digest>sha256:[0-9a-f]{64}))?")
 _VERSION_LABEL = re.compile(
     r'\.labels(?:\.chart|\["(?:helm\.sh/chart|app\.kubernetes\.io/version)"\])\Z'
 )
-_VERSION_FIELD = re.compile(r'(?i)(?:version|revision|tag|chart)(?:"?\])?(?:\.value)?\Z')
+_VERSION_METADATA = re.compile(r'(?i)\.(?:labels|annotations)\b.{0,300}(?:version|chart)(?:"\])?\Z')
+_VERSION_VARIABLE = re.compile(r"(?i)\.env\[[\w.-]{0,100}(?:version|tag)\]\.value\Z")
+_ARGUMENT = re.compile(r"\.(?:(?:args|command)\[\d++\]|env\[[\w.-]++\]\.value)\Z")
+_VERSION_OF_SOURCE = re.compile(
+    r"spec\.(?:chart\.spec\.version|ref\.(?:tag|digest)|version"
+    r"|(?:template\.spec\.)?source(?:s\[[^\]]++\])?\.targetRevision)"
+)
+_INPUT_OF_SOURCE = re.compile(
+    r"spec\.(?:values|images|postBuild\.substitute"
+    r"|(?:template\.spec\.)?source(?:s\[[^\]]++\])?\.(?:helm|kustomize\.images))\b"
+)
+_GITOPS_GROUPS = ("argoproj.io/", "fluxcd.io/")
 _CHECKSUM_FIELD = re.compile(r"(?i)\.template\.metadata\.annotations\b.{0,300}(?:checksum|hash)")
 _CHECKSUMS = re.compile(r"[0-9a-f]{32,64} [0-9a-f]{32,64}")
+_WORD_SEPARATOR = re.compile(r"""([\s="']++)""")
 
 _Pair = tuple[str, str]
+"""An old and a new text."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Updates:
+    """The minor updates of a target, in each form in which other fields may repeat them.
+
+    `fetched` are those of charts and repositories that the plan has rendered in both versions.
+    """
+
+    fetched: frozenset[_Pair]
+    all: frozenset[_Pair]
 
 
 def assess_risk(report: CommitReport, *, is_whole: bool = True) -> Risk:
     """Return the worst risk that fits. Unless it `is_whole`, the report omits some deployments."""
     if report.choose_exit_code(allow_empty=True):
         return Risk.BLOCKED
-    risks = {
-        *map(_assess_file, report.files),
-        *map(_assess_target, select_affected(report.targets)),
-    }
+    targets = select_affected(report.targets)
+    risks = {*map(_assess_file, report.files), *map(_assess_target, targets)}
     if not is_whole:
         risks.add(Risk.UNKNOWN)
-    if report.inventory_changes:
+    if report.inventory_changes or not _change_only_versions(targets):
         risks.add(Risk.REVIEW)
     return next((risk for risk in Risk if risk in risks), Risk.NONE)
 
@@ -62,29 +84,41 @@ def _assess_file(file: ChangedFile) -> Risk:
 
 
 def _assess_target(rollup: TargetRollup) -> Risk:
-    states = [x.has_changes for x in rollup.agents] + [x.has_changes for x in rollup.results]
-    if None in (rollup.has_changes, *states) or rollup.target.assumptions:
+    """Return a target's risk, provided that its changed fields are only versions."""
+    invocations = [agent.invocation for agent in rollup.agents if agent.invocation.is_affected]
+    states = [agent.has_changes for agent in rollup.agents]
+    states += [rollup.has_changes, *(result.has_changes for result in rollup.results)]
+    if None in states or rollup.target.assumptions or any(item.has_doubt for item in invocations):
         return Risk.UNKNOWN
-    remotes = [change for agent in rollup.agents for change in agent.invocation.remotes]
-    charts = [(item.before.version, item.after.version) for item in remotes if item.before]
     if (
         rollup.target.change
+        or not all(invocation.is_fully_shown for invocation in invocations)
+        or not all(map(_is_plain_fetch, _list_remotes(rollup)))
         or any(verdict.status is not VerdictStatus.PASSED for verdict in rollup.verdicts)
         or any(finding.check not in _ROUTINE_CHECKS for finding in rollup.findings)
         or any(change.is_suppressed or _may_appear(change) for change in rollup.resources)
         or any(result.suppressed for result in rollup.results)
-        or any(not item.before or item.after.follows for item in remotes)
-        or not all(starmap(_is_minor_update, charts))
     ):
         return Risk.REVIEW
-    # What an owner doesn't apply now, it may apply later.
-    changes = [change for change in rollup.resources if change.action is not Action.NO_OP]
+    changes = _list_changes(rollup)
     if not (changes or rollup.has_changes):
         return Risk.NONE
-    if not changes or not all(map(_is_plain_update, changes)):
-        return Risk.REVIEW
-    fields = chain(*(x.fields for x in rollup.deciding_results), *(x.fields for x in changes))
-    return Risk.ROUTINE if _change_only_versions(list(fields), charts) else Risk.REVIEW
+    return Risk.ROUTINE if changes and all(map(_is_plain_update, changes)) else Risk.REVIEW
+
+
+def _list_changes(rollup: TargetRollup) -> list[ResourceChange]:
+    """Return the changed objects. What an owner doesn't apply now, it may apply later."""
+    return [change for change in rollup.resources if change.action is not Action.NO_OP]
+
+
+def _list_remotes(rollup: TargetRollup) -> list[RemoteChange]:
+    return [change for agent in rollup.agents for change in agent.invocation.remotes]
+
+
+def _is_plain_fetch(change: RemoteChange) -> bool:
+    if change.before is None or change.after.follows:
+        return False
+    return is_minor_update(change.before.version, change.after.version)
 
 
 def _may_appear(change: ResourceChange) -> bool:
@@ -92,70 +126,111 @@ def _may_appear(change: ResourceChange) -> bool:
     return change.action is Action.NO_OP and bool(change.diff) and not change.fields
 
 
-def _change_only_versions(fields: Sequence[FieldChange], charts: Iterable[_Pair]) -> bool:
-    images = [(field.old, field.new) for field in fields if changes_image(field)]
-    labels = [(str(x.old), str(x.new)) for x in fields if _VERSION_LABEL.search(x.path)]
-    if not (all(starmap(_is_image_update, images)) and all(starmap(_is_minor_update, labels))):
-        return False
-    pairs = {pair for update in (*charts, *images, *labels) for pair in _list_parts(*update)}
-    return bool(pairs) and all(changes_image(x) or _is_copy(x, pairs) for x in fields)
-
-
 def _is_plain_update(change: ResourceChange) -> bool:
     is_recreated = change.effect is Effect.RECREATED or bool(change.immutable_fields)
     return (
         change.action is Action.MODIFY
-        and change.result_kind != PLAN_KIND
         and bool(change.fields)
         and change.impact is not Impact.ACCESS
         and (bool(change.hook_phases) or not is_recreated)
     )
 
 
-def _is_image_update(old: str, new: str) -> bool:
-    before, after = _IMAGE.fullmatch(old), _IMAGE.fullmatch(new)
-    if not (before and after) or (before["digest"] and not after["digest"]):
-        return False
-    return before["name"] == after["name"] and _is_minor_update(before["tag"], after["tag"])
+def _change_only_versions(targets: Sequence[TargetRollup]) -> bool:
+    """Return whether each changed field is a minor update, or a listed copy of one.
 
-
-def _is_minor_update(old: str, new: str) -> bool:
-    """Return whether only numbers differ, not the major version, and the version isn't lower.
-
-    That fits `v1.2.3`, `web-1.2.3` and `1.2.3-alpine3.19`, but not `latest`, `7` or a commit.
+    The targets count together, because an application's version is often set in its parent.
     """
-    before, after = (_VERSION.split(text, maxsplit=1) for text in (old, new))
-    if len(before) < 2 or len(after) < 2 or before[0] != after[0]:
+    changes = [change for rollup in targets for change in _list_changes(rollup)]
+    updates = _find_updates(targets, changes)
+    for change in changes:
+        for field in change.fields:
+            is_allowed = _is_update(change, field) or _is_copy(change, field, updates)
+            if not is_allowed or _is_masked(field):
+                return False
+    # A checksum alone says that something changes which no object shows.
+    return bool(updates.all) or not changes
+
+
+def _find_updates(targets: Sequence[TargetRollup], changes: Sequence[ResourceChange]) -> _Updates:
+    fetched, rendered = set[_Pair](), set[_Pair]()
+    for rollup in targets:
+        for remote in _list_remotes(rollup):
+            if remote.before:
+                fetched.update(_list_forms(remote.before.version, remote.after.version))
+    for change in changes:
+        for field in change.fields:
+            if _is_update(change, field):
+                rendered.update(_list_forms(field.old, field.new))
+    return _Updates(frozenset(fetched), frozenset(fetched | rendered))
+
+
+def _is_masked(field: FieldChange) -> bool:
+    text = f"{field.old} {field.new}"
+    return MASK in text or bool(MASKED_VALUE_PATTERN.search(text))
+
+
+def _is_owner(change: ResourceChange) -> bool:
+    """Return whether it's an object of Flux or Argo CD that says what to deploy."""
+    is_gitops = any(group in change.api_version for group in _GITOPS_GROUPS)
+    return is_gitops and change.kind not in ("Rollout", "CronWorkflow", "WorkflowTemplate")
+
+
+def _is_update(change: ResourceChange, field: FieldChange) -> bool:
+    """Return whether a field is a minor update of a deployed object's image or version label."""
+    if _is_owner(change) or not (isinstance(field.old, str) and isinstance(field.new, str)):
         return False
-    texts = ["".join(parts[1:]) for parts in (before, after)]
-    low, high = ([int(number) for number in _NUMBER.findall(text)] for text in texts)
-    return _NUMBER.split(texts[0]) == _NUMBER.split(texts[1]) and low[0] == high[0] and low <= high
+    if changes_image(field):
+        return is_image_update(field.old, field.new)
+    return bool(_VERSION_LABEL.search(field.path)) and is_minor_update(field.old, field.new)
 
 
-def _list_parts(old: str, new: str) -> Iterator[_Pair]:
+def _list_forms(old: str, new: str) -> Iterator[_Pair]:
     """Yield the forms in which other fields repeat an update."""
-    before, after = _IMAGE.fullmatch(old), _IMAGE.fullmatch(new)
+    yield old, new
+    before, after = IMAGE.fullmatch(old), IMAGE.fullmatch(new)
     if before and after:
         yield old[before.start("tag") :], new[after.start("tag") :]
         yield before["digest"] or "", after["digest"] or ""
         old, new = before["tag"], after["tag"]
-    yield old, new
-    yield _VERSION.findall(old)[0], _VERSION.findall(new)[0]
+        yield old, new
+    yield from zip(VERSION.findall(old)[:1], VERSION.findall(new)[:1], strict=False)
 
 
-def _is_copy(field: FieldChange, updates: Set[_Pair]) -> bool:
-    """Return whether a field only follows the updates."""
-    old, new = field.old, field.new
-    if not (isinstance(old, str) and isinstance(new, str)) or "selector" in field.path.lower():
+def _is_copy(change: ResourceChange, field: FieldChange, updates: _Updates) -> bool:
+    """Return whether a field only follows the updates. Elsewhere, a version can name a folder."""
+    old, new, path = field.old, field.new, field.path
+    if not (isinstance(old, str) and isinstance(new, str)) or "selector" in path.lower():
         return False
-    if _CHECKSUM_FIELD.search(field.path) and _CHECKSUMS.fullmatch(f"{old} {new}"):
-        return True
-    is_version = bool(_VERSION_FIELD.search(field.path))
-    if (old, new) in updates and (is_version or old.startswith("sha256:")):
-        return True
-    before, after = _VERSION.split(old), _VERSION.split(new)  # versions have odd indexes
-    if old == new or before[::2] != after[::2]:
+    if _CHECKSUM_FIELD.search(path):
+        return bool(_CHECKSUMS.fullmatch(f"{old} {new}"))
+    if _VERSION_METADATA.search(path) or _VERSION_VARIABLE.search(path):
+        return _repeats(old, new, updates.all)
+    if _is_owner(change):
+        if _VERSION_OF_SOURCE.fullmatch(path):
+            return _repeats(old, new, updates.fetched)
+        return bool(_INPUT_OF_SOURCE.match(path)) and _repeats(old, new, updates.all)
+    return bool(_ARGUMENT.search(path)) and _names_updated_image(old, new, updates.all)
+
+
+def _repeats(old: str, new: str, updates: frozenset[_Pair]) -> bool:
+    """Return whether two texts differ only in the versions of these updates."""
+    before, after = _WORD_SEPARATOR.split(old), _WORD_SEPARATOR.split(new)
+    if old == new or len(before) != len(after):
         return False
-    differing = (pair for pair in zip(before, after, strict=True) if pair[0] != pair[1])
-    # In other fields, `1.5` may be a quantity, and `10.0.0.1` an address.
-    return all(pair in updates and (is_version or pair[0].count(".") == 2) for pair in differing)
+    for old_word, new_word in zip(before, after, strict=True):
+        if old_word == new_word or (old_word, new_word) in updates:
+            continue
+        versions = tuple("".join(VERSION.findall(word)[:1]) for word in (old_word, new_word))
+        is_update = is_minor_update(old_word, new_word) or is_image_update(old_word, new_word)
+        if not (is_update and versions in updates):
+            return False
+    return True
+
+
+def _names_updated_image(old: str, new: str, updates: frozenset[_Pair]) -> bool:
+    """Return whether an argument or a variable is the image that an operator is to start."""
+    old_image, new_image = (text.rpartition("=")[2] for text in (old, new))
+    # Only the host of a registry tells an image from a text such as `agent/web:1.2.3`.
+    has_registry = "/" in old_image and "." in old_image.partition("/")[0]
+    return has_registry and is_image_update(old_image, new_image) and _repeats(old, new, updates)

@@ -26,6 +26,7 @@ from foretell.kubernetes.diff import (
     compare,
     make_kind_result,
 )
+from foretell.kubernetes.diff.chart_updates import ChartUpdates
 from foretell.kubernetes.diff.comparison import deletes_from_cluster
 from foretell.kubernetes.diff.effects import DeletedScope
 from foretell.kubernetes.diff.object_rules import JqFilters
@@ -144,10 +145,14 @@ class DiffConfig:
 
 @dataclass(frozen=True, slots=True)
 class ManifestDiff:
-    """The result of comparing two renders, and notes for the report."""
+    """The result of comparing two renders, and notes for the report.
+
+    `has_doubt` means that it's unknown of some objects whether they change.
+    """
 
     result: KindResult
     warnings: tuple[str, ...] = ()
+    has_doubt: bool = False
 
 
 async def compare_manifests(
@@ -288,12 +293,14 @@ def _diff_manifests(
     if comparison.incomparable:
         # Omit the hash: different Secrets would get the same hash if their values are redacted.
         result = replace(result, content_hash="", plan_key_id="")
-    if any(owner.new_identity for owner in owners.changes):
+    is_resumed = any(owner.is_resumed for owner in owners.changes)
+    if owners.changes_a_release:
         result = replace(result, has_changes=True)
-    elif any(owner.is_resumed for owner in owners.changes):
+    elif is_resumed:
         result = replace(result, has_changes=result.has_changes or None)
     warnings = collect_warnings(comparison, diff_config.subject)
-    return ManifestDiff(result, tuple(map(secrets.mask_text, warnings)))
+    has_doubt = is_resumed or bool(comparison.incomparable)
+    return ManifestDiff(result, tuple(map(secrets.mask_text, warnings)), has_doubt)
 
 
 @dataclass(frozen=True, slots=True)
@@ -348,6 +355,25 @@ class TargetDiff:
     uses: tuple[SourceUse, ...] = ()
     lacks_only_owners: bool = False
     remotes: tuple[RemoteChange, ...] = ()
+    is_fully_shown: bool = False
+    has_doubt: bool = False
+
+    def add_chart_updates(self, updates: ChartUpdates) -> "TargetDiff":
+        """Return the diff with what its charts add. A doubt turns "No changes" into unknown."""
+        result, *others = self.results
+        warnings = [*self.warnings, *updates.doubts]
+        if updates.doubts:
+            result = replace(result, has_changes=result.has_changes or None)
+        if updates.has_unused_values and result.has_changes is False:
+            warnings.append("the Helm values change, but no object does")
+        return replace(
+            self,
+            results=(result, *others),
+            warnings=tuple(warnings),
+            is_input_complete=self.to_outcome().is_complete,
+            is_fully_shown=updates.is_fully_shown,
+            has_doubt=self.has_doubt or bool(updates.doubts),
+        )
 
     def to_outcome(self) -> Done:
         """Return the diff as the outcome of an agent."""
@@ -362,6 +388,8 @@ class TargetDiff:
             uses=self.uses,
             lacks_only_owners=self.lacks_only_owners,
             remotes=self.remotes,
+            is_fully_shown=self.is_fully_shown,
+            has_doubt=self.has_doubt,
         )
 
 
@@ -469,7 +497,7 @@ class ManifestAgent(Agent, Generic[C]):
             warnings = (*warnings, TARGET_ADDED_NOTE)
         elif current is None:
             warnings = (*warnings, f"{UNKNOWN_CURRENT_NOTE}: {self.unknown_current_hint}")
-        return TargetDiff((diff.result,), warnings)
+        return TargetDiff((diff.result,), warnings, has_doubt=diff.has_doubt)
 
     async def _plan(self, context: DispatchContext) -> Done:
         phases = PhaseTimer(self.tools.clock)

@@ -62,7 +62,10 @@ class ChangedFile:
     is_unread: bool = False
     """Whether it isn't covered because no target reads it, not even one that is turned off."""
     is_only_input: bool = False
-    """Whether it's planned, and isn't also the inventory or the settings of another tool."""
+    """Whether the plans of Kubernetes targets show its whole change.
+
+    They don't if it's also the inventory or the settings of another tool, or if it's a program.
+    """
     may_have_objects: bool = False
     """Whether it can hold Kubernetes objects that no rule sees."""
     blocks: bool = False

@@ -29,7 +29,9 @@ class Check(StrEnum):
     IMMUTABLE_FIELD = "immutable-field"
     """The update changes a field that Kubernetes can't update. Give the object a new name, delete
     it first, or let the deployer recreate it, for example with Flux's `force`. Hooks are recreated
-    anyway."""
+    anyway. It's a `note` if the field gets back a value that it had in one of the last 20 commits
+    of the target branch, because the cluster has probably refused the change in between. A server
+    doesn't look for that."""
     REMOVED_API = "removed-api"
     """The object uses an API version that Kubernetes or a CRD no longer serves. Migrate the object,
     or set `kubeVersion` if your cluster is older."""
@@ -141,7 +143,10 @@ class Check(StrEnum):
     """A claim is deleted, or an `emptyDir` replaces it. Or Terraform destroys or replaces a
     database, a bucket, a disk or a key. Back the data up first."""
     SEVERAL_OWNERS = "several-owners"
-    """Two applications deploy the same object, and overwrite each other. Remove it from one."""
+    """Two applications deploy the same object, and overwrite each other. Remove it from one.
+    Or an object gets another Helm release, for example because its release is renamed, and Helm
+    refuses it with "invalid ownership metadata". Uninstall the old release first, or let the new
+    one take ownership."""
     UNKNOWN_VALUES = "unknown-values"
     """You set a Helm value that the old chart's `values.yaml` has, and the new one's doesn't. It
     probably has no effect any more: read the chart's upgrade notes. Or no template reads a value

@@ -396,6 +396,10 @@ class Done:
     is unknown only because of those with an obstacle.
 
     `remotes` are the charts and repositories that get another version.
+
+    `is_fully_shown` means that the agent has proven that its results show all that changes in the
+    templates and values, apart from minor versions. Otherwise, the change needs review.
+    `has_doubt` means that it may have another effect besides the changes that are known.
     """
 
     results: tuple[KindResult, ...]
@@ -409,6 +413,8 @@ class Done:
     uses: tuple[SourceUse, ...] = ()
     lacks_only_owners: bool = False
     remotes: tuple[RemoteChange, ...] = ()
+    is_fully_shown: bool = False
+    has_doubt: bool = False
 
     @property
     def is_complete(self) -> bool:

@@ -13,6 +13,7 @@ from foretell.model.override import PlanOverride
 from foretell.model.plan import (
     EnvironmentId,
     InvocationId,
+    PlanReason,
     ResourceId,
     ResultId,
     TargetId,
@@ -94,7 +95,7 @@ class InvocationState:
 
     `seconds` is the time from its first attempt until the agent finished. It's set only if the
     invocation was loaded from the database. The fields after it are those of `Done`. A server
-    doesn't store the last three.
+    doesn't store the last five.
     """
 
     id: InvocationId
@@ -111,6 +112,13 @@ class InvocationState:
     uses: tuple[SourceUse, ...] = field(default=(), compare=False)
     lacks_only_owners: bool = field(default=False, compare=False)
     remotes: tuple[RemoteChange, ...] = field(default=(), compare=False)
+    is_fully_shown: bool = field(default=False, compare=False)
+    has_doubt: bool = field(default=False, compare=False)
+
+    @property
+    def has_crashed(self) -> bool:
+        """Whether an internal error ended it. Nothing is then known about what it reads."""
+        return self.status is Status.ERRORED and self.reason == PlanReason.INTERNAL
 
     @property
     def deciding_results(self) -> tuple[ResultState, ...]:

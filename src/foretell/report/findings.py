@@ -114,6 +114,16 @@ def list_changes_without_failure(rollup: TargetRollup) -> list[ResourceChange]:
     return [change for change in rollup.resources if change.title not in titles]
 
 
+def list_unexplained_refusals(rollup: TargetRollup) -> list[ResourceChange]:
+    """Return the updates of immutable fields that no finding explains.
+
+    A finding knows better whether the update fails: a Job, for example, may be gone by then.
+    """
+    explained = {item.object for item in rollup.findings if item.check == Check.IMMUTABLE_FIELD}
+    changes = list_changes_without_failure(rollup)
+    return [change for change in changes if change.is_refused and change.title not in explained]
+
+
 def _merge_unchecked(targets: Sequence[TargetRollup]) -> Mapping[str, str]:
     """Map the messages "OBJECTS: REASON" to one message, if several have the same reason."""
     by_reason = defaultdict[str, dict[str, Finding]](dict)

@@ -18,7 +18,7 @@ from foretell.report.edits import describe_all_edits, group_edits, is_unknown
 from foretell.report.findings import (
     is_breaking,
     is_failing,
-    list_changes_without_failure,
+    list_unexplained_refusals,
     remove_namespace,
 )
 from foretell.text.wording import format_count, join_names
@@ -129,7 +129,7 @@ def format_headline(clauses: Sequence[Clause]) -> str:
 
 def changes_immutable_field(target: TargetRollup) -> bool:
     """Return whether the target gets an update that its API server rejects."""
-    return any(change.is_refused for change in list_changes_without_failure(target))
+    return bool(list_unexplained_refusals(target))
 
 
 def _list_problems(summary: Summary, targets: Sequence[TargetRollup]) -> Iterator[Clause]:

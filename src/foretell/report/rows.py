@@ -46,7 +46,11 @@ from foretell.report.edits import (
     list_possible_images,
     list_shared_changes,
 )
-from foretell.report.findings import is_breaking, is_failing, list_changes_without_failure
+from foretell.report.findings import (
+    is_breaking,
+    is_failing,
+    list_unexplained_refusals,
+)
 from foretell.text.wording import format_count
 
 MAX_NAMES_PER_ROW = 4
@@ -516,10 +520,9 @@ def _find_stopped_workloads(rollup: TargetRollup) -> Iterator[Remark]:
 
 def _find_immutable_updates(rollup: TargetRollup) -> Iterator[Remark]:
     """Yield updates that an API server rejects. The objects must be deleted first."""
-    for change in list_changes_without_failure(rollup):
-        if change.is_refused:
-            fields = ", ".join(change.immutable_fields)
-            yield Remark(change.title, "", "denied", fields, is_object=True)
+    for change in list_unexplained_refusals(rollup):
+        fields = ", ".join(change.immutable_fields)
+        yield Remark(change.title, "", "denied", fields, is_object=True)
 
 
 def _find_notes(rollup: TargetRollup) -> Iterator[Remark]:

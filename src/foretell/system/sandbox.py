@@ -23,10 +23,11 @@ from datetime import timedelta
 from enum import Enum
 from functools import partial
 from pathlib import PurePath
-from typing import Any, Final, NoReturn, Protocol, Self, TypeVar
+from typing import Any, Final, Protocol, Self, TypeVar
 
 from msgspec import Struct
 
+from foretell.bugs import SandboxBug
 from foretell.errors import ForetellError, InvalidRequest, Unavailable
 from foretell.system import process_tree
 from foretell.system.process import (
@@ -37,7 +38,7 @@ from foretell.system.process import (
     TimedOut,
     isolate_network,
 )
-from foretell.system.sandbox_child import NO_ENTRY_POINT
+from foretell.system.sandbox_child import NO_ENTRY_POINT, handle_pickled_call
 from foretell.system.scratch import OWNER_ENV_VAR, get_scratch_folder
 
 _LENGTH_BYTES: Final = 4
@@ -75,6 +76,20 @@ class ThreadIsolation:
     async def run(self, function: Callable[..., T], *args: Any, **kwargs: Any) -> T:
         """Return the function's result."""
         return await asyncio.to_thread(function, *args, **kwargs)
+
+
+class CopyingIsolation:
+    """The `Isolation` for tests. It runs functions in a thread, but passes data as a sandbox does.
+
+    So an argument or a result that a sandbox would refuse fails here too.
+    """
+
+    async def run(self, function: Callable[..., T], *args: Any, **kwargs: Any) -> T:
+        """Return a copy of the function's result. Raises as `FunctionSandbox.run` does."""
+        call = pickle.dumps(partial(function, *args, **kwargs))
+        response = await asyncio.to_thread(handle_pickled_call, call)
+        result: T = _read_response(response, function.__name__, FUNCTION_LIMITS)
+        return result
 
 
 class FunctionFailed(ForetellError):
@@ -119,7 +134,9 @@ class Sandbox:
         request = json.dumps(payload, default=_encode_mapping).encode()
         response = json.loads(await self._send_request(request, self._entry_point, timeout))
         if "failure" in response:
-            self._raise_failure(self._entry_point, response["failure"])
+            failure = response["failure"]
+            _raise_if_over_limit(failure, self._entry_point, self._limits)
+            raise FunctionFailed(failure["type"], failure["message"])
         return response["value"]
 
     async def _send_request(
@@ -152,16 +169,6 @@ class Sandbox:
             else:
                 self._idle.append(child)
 
-    def _raise_failure(self, task_name: str, failure: Mapping[str, str]) -> NoReturn:
-        if failure["type"] == "MemoryError":
-            raise _make_memory_error(task_name, self._limits)
-        if failure["type"] == "ResponseTooLarge":
-            raise OutputTooLarge(
-                f"{task_name} returned more than {self._limits.output_bytes:,} bytes: "
-                "reduce its output"
-            )
-        raise FunctionFailed(failure["type"], failure["message"])
-
 
 class FunctionSandbox(Sandbox):
     """A sandbox that gets the function to run with each call. Servers use it as `Isolation`.
@@ -177,7 +184,8 @@ class FunctionSandbox(Sandbox):
     async def run(self, function: Callable[..., T], *args: Any, **kwargs: Any) -> T:
         """Run the function in a child process. Return its result, or raise its ForetellError.
 
-        Raises FunctionFailed for any other exception, and ProcessError if it exceeds a limit.
+        Raises OSError as the function does, SandboxBug for any other exception, and ProcessError if
+        it exceeds a limit.
         """
         task_name = f"the step {function.__name__.strip('_').replace('_', ' ')!r}"
         call = pickle.dumps(partial(function, *args, **kwargs))
@@ -185,12 +193,31 @@ class FunctionSandbox(Sandbox):
             response = await self._send_request(call, task_name)
         except (TimedOut, MemoryExceeded) as error:
             raise type(error)(f"{error.message}: its input is too large") from error
-        if response.startswith(b"{"):  # a failure is JSON, a result is a pickle
-            self._raise_failure(task_name, json.loads(response)["failure"])
-        result: T | ForetellError = _DataUnpickler(io.BytesIO(response)).load()
-        if isinstance(result, ForetellError):
-            raise result
+        result: T = _read_response(response, task_name, self._limits)
         return result
+
+
+def _read_response(response: bytes, task_name: str, limits: Limits) -> Any:
+    """Return the result of a pickled call, or raise its error."""
+    if response.startswith(b"{"):  # a failure is JSON, a result is a pickle
+        failure = json.loads(response)["failure"]
+        _raise_if_over_limit(failure, task_name, limits)
+        if failure["errno"]:
+            raise OSError(failure["errno"], os.strerror(failure["errno"]))
+        raise SandboxBug(failure["type"], failure["message"])
+    result = _DataUnpickler(io.BytesIO(response)).load()
+    if isinstance(result, ForetellError):
+        raise result
+    return result
+
+
+def _raise_if_over_limit(failure: Mapping[str, Any], task_name: str, limits: Limits) -> None:
+    if failure["type"] == "MemoryError":
+        raise _make_memory_error(task_name, limits)
+    if failure["type"] == "ResponseTooLarge":
+        raise OutputTooLarge(
+            f"{task_name} returned more than {limits.output_bytes:,} bytes: reduce its output"
+        )
 
 
 @contextmanager
@@ -217,6 +244,7 @@ class _DataUnpickler(pickle.Unpickler):
         value = getattr(sys.modules.get(module), name, None)
         is_data_type = isinstance(value, type) and (
             is_dataclass(value)
+            or (issubclass(value, tuple) and hasattr(value, "_fields"))  # a named tuple
             or issubclass(value, Struct | Enum | ForetellError | PurePath | timedelta)
         )
         if not is_data_type:

@@ -18,6 +18,7 @@ from enum import Enum
 from functools import partial
 from typing import Any, BinaryIO
 
+from foretell.bugs import format_stack, name_type
 from foretell.errors import ForetellError
 
 NO_ENTRY_POINT = "-"
@@ -45,7 +46,7 @@ def main() -> None:
     extend_cpu_limit(cpu_seconds)
     try:
         handle = (
-            _handle_pickled_call
+            handle_pickled_call
             if entry_point == NO_ENTRY_POINT
             else partial(_handle_json_call, _import_function(entry_point))
         )
@@ -85,17 +86,18 @@ def _handle_json_call(function: Callable[[Any], Any], request: bytes) -> bytes:
         return _encode_failure(type(error).__name__, str(error)[:_MAX_ERROR_CHARS])
 
 
-def _handle_pickled_call(request: bytes) -> bytes:
+def handle_pickled_call(request: bytes) -> bytes:
     """Call the function in `request` and return a pickle of its result, or of its ForetellError.
 
-    Any other exception is returned as a failure in JSON.
+    Any other exception is returned as a failure in JSON, with its stack in place of its message.
     """
     try:
         return _pickle(pickle.loads(request)())
     except ForetellError as error:
         return _pickle(error)
     except BaseException as error:
-        return _encode_failure(type(error).__name__, str(error)[:_MAX_ERROR_CHARS])
+        errno = error.errno if isinstance(error, OSError) else None
+        return _encode_failure(name_type(error), format_stack(error), errno)
 
 
 class _DataPickler(pickle.Pickler):
@@ -110,8 +112,9 @@ def _pickle(value: object) -> bytes:
     return output.getvalue()
 
 
-def _encode_failure(error_type: str, message: str) -> bytes:
-    return json.dumps({"failure": {"type": error_type, "message": message}}).encode()
+def _encode_failure(error_type: str, message: str, errno: int | None = None) -> bytes:
+    failure = {"type": error_type, "message": message, "errno": errno}
+    return json.dumps({"failure": failure}).encode()
 
 
 def _reject_if_too_large(response: bytes, limit: int) -> bytes:

@@ -10,15 +10,12 @@ and pytest-asyncio in automatic mode:
                 yield AgentCase(MyAgent(tools), valid, invalid, ("canary",))
 """
 
-import asyncio
 import json
-import pickle
 from collections import Counter
-from collections.abc import AsyncIterator, Callable, Mapping
+from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from datetime import timedelta
-from functools import partial
 from typing import Any, TypeVar
 
 import pytest
@@ -35,6 +32,7 @@ from foretell.model.verdict import RESERVED_INPUT_KEYS
 from foretell.system.clock import SystemClock
 from foretell.system.memory_cache import MemoryCache
 from foretell.system.programs import Programs
+from foretell.system.sandbox import CopyingIsolation
 from foretell.system.settings import Settings, make_agent_settings
 
 T = TypeVar("T")
@@ -71,17 +69,6 @@ class _LocalTemplates(Templates):
         return dict(zip(templates, values, strict=True))
 
 
-class _LocalIsolation:
-    """Run functions in this process, with copies of arguments and results as on a server."""
-
-    async def run(self, function: Callable[..., T], *args: Any, **kwargs: Any) -> T:
-        """Run the function in a thread. Pickles its arguments and result, as the sandbox does."""
-        call = pickle.loads(pickle.dumps(partial(function, *args, **kwargs)))
-        result = await asyncio.to_thread(call)
-        result_copy: T = pickle.loads(pickle.dumps(result))
-        return result_copy
-
-
 @asynccontextmanager
 async def agent_tools(
     settings: Settings | None = None,
@@ -100,7 +87,7 @@ async def agent_tools(
             secrets=SecretResolver(environ or {}, None if trusted else settings.secret_roots),
             templates=templates,
             cache=MemoryCache(),
-            isolation=_LocalIsolation(),
+            isolation=CopyingIsolation(),
             programs=Programs(settings),
             rate_limiter=FakeRateLimiter(),
             secret_key=b"a key of this test installation, 40 bytes",

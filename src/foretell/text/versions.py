@@ -1,13 +1,46 @@
-"""Read versions of Kubernetes."""
+"""Read and compare the versions of Kubernetes, of images and of charts."""
 
 import re
 from typing import Final
 
 KUBE_VERSION: Final = re.compile(r"v?1\.(\d{1,3})(?:\.\d{1,3})?")
 """Matches a version without the suffix of its distribution, such as `-eks-1`."""
+VERSION: Final = re.compile(r"(?<![A-UW-Za-uw-z\d.])(\d{1,18}(?>\.\d{1,18})++)", re.ASCII)
+"""Finds two or more numbers with dots between them, as in `v1.2.3` and `web-1.2`."""
+IMAGE: Final = re.compile(
+    r"(?P<name>[^@\s]+):(?P<tag>[\w.-]+)(?:@(?P<digest>sha256:[0-9a-f]{64}))?"
+)
 
 
 def read_minor_version(version: str) -> int | None:
     """Return 34 for `v1.34.3`, and None for a text that is no version of Kubernetes."""
     match = KUBE_VERSION.match(version)
     return int(match[1]) if match else None
+
+
+def is_minor_update(old: str, new: str) -> bool:
+    """Return whether a version goes up or stays, and promises to remain compatible.
+
+    The first number must stay, and for `0.x` the second too. So must the text around the version,
+    because a suffix such as `-pg15` names another variant. A text without a version, such as
+    `latest`, `7` or a commit, is never a minor update.
+    """
+    before, after = VERSION.split(old, maxsplit=1), VERSION.split(new, maxsplit=1)
+    if len(before) == 1 or len(after) == 1:
+        return False
+    old_prefix, old_version, old_suffix = before
+    new_prefix, new_version, new_suffix = after
+    if (old_prefix, old_suffix) != (new_prefix, new_suffix):
+        return False
+    low = [int(number) for number in old_version.split(".")]
+    high = [int(number) for number in new_version.split(".")]
+    fixed_count = 2 if low[0] == 0 else 1
+    return len(low) == len(high) and low[:fixed_count] == high[:fixed_count] and low <= high
+
+
+def is_image_update(old: str, new: str) -> bool:
+    """Return whether an image keeps its name, stays pinned if it was, and gets a minor update."""
+    before, after = IMAGE.fullmatch(old), IMAGE.fullmatch(new)
+    if not (before and after) or (before["digest"] and not after["digest"]):
+        return False
+    return before["name"] == after["name"] and is_minor_update(before["tag"], after["tag"])

@@ -8,7 +8,7 @@ import pytest
 import structlog
 
 from foretell.cli.app import run
-from foretell.gate.risk import _is_image_update
+from foretell.text.versions import is_image_update
 from tests.ci_jobs import Branches, Edits
 from tests.integration.system.test_git_changes import run_git
 from tests.real.gitops import manifest, write_files
@@ -31,6 +31,10 @@ spec:
       nodeSelector: {{agent: 3.0.0}}
       containers:
         - {{name: web, image: "web:1.2.3", args: [--agent=web/1.2.3, --peer=10.1.2.3, --min=4.0.0]}}
+        - name: job
+          args: [--image=a.io/job:1.2.3]
+          env: [{{name: APP_VERSION, value: 1.2.3}}, {{name: PASSWORD, value: Hunter-1.2.3}}]
+          volumeMounts: [{{name: data, mountPath: /data, subPath: data/1.2.3}}]
         - {{name: log, image: "log:1.5", resources: {{limits: {{cpu: "1.5"}}}}}}
         - {{name: agent, image: "agent:v3.0.0"}}
 """
@@ -38,7 +42,7 @@ Assess = Callable[[Edits], str]
 
 
 def edit(*replacements: tuple[str, str]) -> Edits:
-    text = WEB.replace(": 1.2.3", ": 1.2.4").replace(":1.2.3", ":1.2.4")
+    text = WEB.replace(": 1.2.3", ": 1.2.4").replace("web:1.2.3", "web:1.2.4")
     for old, new in replacements:
         assert old in text
         text = text.replace(old, new)
@@ -64,9 +68,12 @@ def assess(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys) -> Iterator[
 
 
 def test_only_versions_and_their_copies_are_routine(assess: Assess) -> None:
-    assert assess(edit(("web/1.2.3", "web/1.2.4"), ("a" * 64, "b" * 64))) == "routine"
+    assert assess(edit(("a.io/job:1.2.3", "a.io/job:1.2.4"), ("a" * 64, "b" * 64))) == "routine"
     for replacement in (
         ("10.1.2.3", "10.1.2.4"),
+        ("web/1.2.3", "web/1.2.4"),
+        ("data/1.2.3", "data/1.2.4"),
+        ("Hunter-1.2.3", "Hunter-1.2.4"),
         ("4.0.0", "4.0.1"),
         ("1.5", "1.9"),
         ("3.0.0", "3.0.1"),
@@ -75,6 +82,7 @@ def test_only_versions_and_their_copies_are_routine(assess: Assess) -> None:
     ):
         assert assess(edit(replacement)) == "review", replacement
     assert assess({"cluster/web.yaml": WEB.replace("a" * 64, "b" * 64)}) == "review"
+    assert assess(edit(("version: 1.2.4", "version: latest"))) == "review"
 
 
 def test_each_changed_file_counts(assess: Assess) -> None:
@@ -99,7 +107,10 @@ def test_a_change_that_is_not_applied_yet_counts(assess: Assess) -> None:
     ("old", "new", "is_routine"),
     [
         ("a:5000/web:1.9", "a:5000/web:1.10", True),
-        ("web:v1.2.3-alpine3.19", "web:v1.3.0-alpine3.18", True),
+        ("web:v1.2.3-alpine3.19", "web:v1.3.0-alpine3.19", True),
+        ("web:2.1-pg15", "web:2.1-pg17", False),
+        ("web:0.9.1", "web:0.9.2", True),
+        ("web:0.9", "web:0.45", False),
         (f"web:1.2.3{DIGEST}", f"web:1.2.3{OTHER_DIGEST}", True),
         (f"web:1.2.3{DIGEST}", "web:1.2.4", False),
         (f"web:latest{DIGEST}", f"web:latest{OTHER_DIGEST}", False),
@@ -113,4 +124,26 @@ def test_a_change_that_is_not_applied_yet_counts(assess: Assess) -> None:
     ],
 )
 def test_a_routine_image_keeps_its_name_and_major_version(old: str, new: str, is_routine) -> None:
-    assert _is_image_update(old, new) is is_routine
+    assert is_image_update(old, new) is is_routine
+
+
+def test_a_doubt_outranks_a_known_update(assess: Assess) -> None:
+    def define_twice(value: str) -> str:
+        return manifest("Secret", "db", stringData={"a": value}) + manifest("Secret", "db")
+
+    write_files(Path(), {"cluster/db.yaml": define_twice("old")})
+    run_git(Path(), "add", ".")
+    run_git(Path(), "commit", "-m", "db")
+    assert assess({**edit(), "cluster/db.yaml": define_twice("new")}) == "unknown"
+
+
+def test_an_owner_that_is_not_rendered_needs_review(assess: Assess) -> None:
+    def release(version: str) -> Edits:
+        chart = {"spec": {"chart": "web", "version": version}}
+        return {"cluster/release.yaml": manifest("HelmRelease", "web", chart=chart)}
+
+    unfollowed = INVENTORY.replace("path: cluster", "path: cluster, follow: false")
+    write_files(Path(), {**release("1.2.3"), "inventory.yaml": unfollowed})
+    run_git(Path(), "add", ".")
+    run_git(Path(), "commit", "-m", "release")
+    assert assess({**edit(), **release("1.2.4")}) == "review"

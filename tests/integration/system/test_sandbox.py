@@ -1,6 +1,8 @@
 import asyncio
+import json
 import os
 import pickle
+from collections import Counter
 from collections.abc import AsyncIterator
 from datetime import timedelta
 from pathlib import Path
@@ -8,11 +10,20 @@ from types import MappingProxyType
 
 import pytest
 
+from foretell.bugs import SandboxBug, format_stack, name_type
 from foretell.errors import InvalidRequest
 from foretell.kubernetes.diff import compare
+from foretell.kubernetes.findings.cluster import Address
 from foretell.system import process
 from foretell.system.process import Limits, MemoryExceeded
-from foretell.system.sandbox import ChildDied, FunctionFailed, FunctionSandbox, Sandbox
+from foretell.system.sandbox import (
+    ChildDied,
+    FunctionFailed,
+    FunctionSandbox,
+    Isolation,
+    Sandbox,
+    ThreadIsolation,
+)
 from foretell.system.scratch import OWNER_ENV_VAR
 from foretell.text.yaml import LoadedDocument, load_documents
 
@@ -179,3 +190,19 @@ async def test_a_comparison_returns_from_the_sandbox() -> None:
         comparison = await sandbox.run(compare, text, text.replace("VALUE", "b"))
     assert [field.new for field in comparison.changes[0].fields] == ["b"]
     assert comparison.unmasked
+
+
+@pytest.mark.parametrize("is_real", [True, False])
+async def test_the_isolation_of_tests_passes_what_the_sandbox_passes(
+    functions: FunctionSandbox, is_real: bool
+) -> None:
+    isolation: Isolation = functions if is_real else ThreadIsolation()
+    assert await isolation.run(Address.to, "Pod", "a", "b") == ("Pod", "a", "b")
+    with pytest.raises(pickle.UnpicklingError):
+        await isolation.run(Counter, "abc")
+    password = "hunter2"
+    with pytest.raises(SandboxBug) as caught:
+        await isolation.run(json.loads, password)
+    assert name_type(caught.value) == "JSONDecodeError"
+    assert "in raw_decode" in format_stack(caught.value)
+    assert password not in format_stack(caught.value)

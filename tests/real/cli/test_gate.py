@@ -244,6 +244,23 @@ ATTACKS = {
         (INCOMPLETE, "new use of"),
         files=CHART | {"app/release.yaml": RELEASE} | listed(),
     ),
+    "not-in-a-cluster": Case(
+        render_if('not (.Capabilities.APIVersions.Has "extensions/v1beta1")'),
+        (INCOMPLETE,),
+        files=CHART | listed(web()),
+    ),
+    "only-in-an-old-cluster-of-flux": Case(
+        render_if('semverCompare "<1.33-0" $.Capabilities.KubeVersion.Version'),
+        (INCOMPLETE, "new use of"),
+        files=CHART | {"app/release.yaml": RELEASE} | listed(),
+    ),
+    "second-lookup": Case(
+        render_if('and "}}" (lookup "v1" "Node" "" "")'),
+        (INCOMPLETE,),
+        files=CHART
+        | {"web/templates/a.yaml": '{{ $_ := lookup "v1" "Pod" "" "" }}'}
+        | listed(web()),
+    ),
     "moved-to-crds": Case(
         {"web/templates/pod.yaml": None, "web/crds/pod.yaml": POD % ("web", "true")},
         files=CHART | listed(web()),

@@ -320,7 +320,7 @@ async def test_a_schema_cannot_read_files(
     charts.write("charts/web/values.schema.json", schema)
     outcome = await run_plan(tools, source=charts.commit())
     assert CANARY not in repr(outcome)
-    assert "the values are not validated" in outcome.message
+    assert "the values aren't checked" in outcome.message
     charts.write("charts/web/values.schema.json", '{"properties": {"tag": {"const": "x"}}}')
     assert "/tag" in (await get_plan_error(tools, charts.commit(), CONFIG)).message
 

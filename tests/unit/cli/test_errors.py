@@ -46,17 +46,18 @@ def test_command_summaries_are_not_truncated(capsys: pytest.CaptureFixture[str])
         assert "..." not in commands
 
 
-def test_a_bug_is_reported_in_one_line_without_its_message(
+def test_a_bug_is_reported_with_its_stack_and_without_its_message(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     def fail() -> None:
-        raise RuntimeError("the password is hunter2")
+        raise RuntimeError(password)
 
+    password = "hunter2"
     monkeypatch.setattr("foretell.cli.service.read_settings", fail)
     assert app.run(["migrate"]) == 1
     message = capsys.readouterr().err
-    assert message.startswith("foretell: internal error: RuntimeError in cli/service.py:")
-    assert message.count("\n") == 1
+    assert message.startswith("foretell: internal error (RuntimeError). This is a bug in Foretell")
+    assert 'cli/service.py", line' in message
     assert "hunter2" not in message
 
 

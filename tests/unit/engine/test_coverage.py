@@ -152,9 +152,7 @@ def test_the_index_of_a_helm_repository_deploys_nothing(more: str, expected: str
     ],
 )
 def test_an_agent_that_tracks_its_files_decides(path: str, coverage: Coverage) -> None:
-    read = tuple(
-        f"charts/api/{name}" for name in ("values-prod.yaml", "values-new.yaml", "notes.md")
-    )
+    read = ("charts/api/values-prod.yaml", "charts/api/notes.md")
     file = account(path, HELM, replace(UNCHANGED, changed_files=read))
     assert file.coverage is coverage
     assert file.targets == (("prod-eu",) if coverage is Coverage.PLANNED else ())

@@ -4,23 +4,29 @@ import os
 from dataclasses import replace
 from pathlib import Path
 
+import structlog
 import typer
 
+from foretell.bugs import BUG_NOTICE, format_stack, name_type, unwrap
 from foretell.cli.log import show_warnings
 from foretell.cli.plan.local import LocalPlanOptions, plan_change
 from foretell.cli.plan.revisions import make_missing_inventory_error
 from foretell.cli.progress import ProgressCallback
 from foretell.cli.repository import describe_scope, locate_inventory, read_origin
 from foretell.discovery.revisions import find_inventory
-from foretell.errors import AgentRejected, Forbidden, InvalidRequest
+from foretell.errors import AgentRejected, Forbidden, ForetellError, InvalidRequest
 from foretell.forges.pipeline import AttachRecord, CiJob, publish_report
 from foretell.forges.registry import open_pull_request, read_job
 from foretell.gate.pull_request import PullRequestFiles, read_pull_request
-from foretell.model.commit import CommitReport
+from foretell.model.commit import CommitReport, Risk
 from foretell.model.context import Source
+from foretell.model.plan import PlanId, PlanReason, PlanStatus
+from foretell.model.summary import PlanReport
 from foretell.report.markdown.commit import format_commit_comment
+from foretell.system.clock import SystemClock
 from foretell.system.git import Checkouts
 from foretell.system.git.changes import find_default_branch, find_merge_base, has_ref, read_parents
+from foretell.system.ids import new_id
 from foretell.system.sandbox import FunctionSandbox, Isolation, reject_expensive_input
 from foretell.system.settings import Settings, make_agent_settings, read_settings
 from foretell.system.sources import Sources
@@ -30,13 +36,41 @@ from foretell.text.wording import pluralize
 
 
 async def plan_pull_request(options: LocalPlanOptions, progress: ProgressCallback) -> CommitReport:
-    """Plan the pull request of this CI job. Raises ForetellError if the job can't comment."""
+    """Plan the pull request of this CI job. Raises ForetellError if the job can't comment.
+
+    After an internal error, the report has one failed plan. Otherwise, the pull request would keep
+    the comment of an earlier commit.
+    """
     settings = read_settings()
     show_warnings(settings)
     async with open_pull_request(settings, os.environ) as client:
         job = client.job
-    async with FunctionSandbox() as sandbox:
-        return await plan_job(job, options, progress, settings, sandbox)
+    try:
+        async with FunctionSandbox() as sandbox:
+            return await plan_job(job, options, progress, settings, sandbox)
+    except Exception as error:
+        if isinstance(unwrap(error), ForetellError | OSError):
+            raise
+        structlog.get_logger().error("plan.crashed", stack_trace=format_stack(error))
+        return _make_failed_report(job, f"internal error ({name_type(error)}). {BUG_NOTICE}")
+
+
+def _make_failed_report(job: CiJob, message: str) -> CommitReport:
+    now = SystemClock().now()
+    plan = PlanReport(
+        id=PlanId(new_id()),
+        workspace="",
+        deployment_id="",
+        deployment_slug=job.ref.repo,
+        deployment_name=job.ref.repo,
+        tag=job.ref.sha,
+        status=PlanStatus.FAILED,
+        created_at=now,
+        expires_at=now,
+        reason=PlanReason.INTERNAL,
+        message=message,
+    )
+    return CommitReport(plan.tag, (plan,), risk=Risk.BLOCKED)
 
 
 def find_folder_for_terraform_plans() -> Path | None:

@@ -24,6 +24,7 @@ from foretell.engine.store.rows import PlanInputs
 from foretell.errors import InvalidRequest
 from foretell.gate.assumptions import Assumer, mark_ownerless
 from foretell.gate.change import PlannedChange
+from foretell.gate.reverts import RevertFinder
 from foretell.gate.risk import assess_risk
 from foretell.model.commit import CommitReport
 from foretell.model.context import Source
@@ -141,7 +142,9 @@ async def plan_change(
         unselected = [item for item in change.all_inputs if item.deployment.slug not in slugs]
         await runner.introduce_peers(prepared, unselected)
         plans = await run_plans(runner, prepared, policies, progress)
-        reports = [mark_ownerless(x, change.assumptions, policies) for x in make_reports(plans)]
+        reverts = RevertFinder(change, base, partial(runner.run, change.workspace, request))
+        reports = [await reverts.excuse_reverts(report) for report in make_reports(plans)]
+        reports = [mark_ownerless(report, change.assumptions, policies) for report in reports]
 
         async def plan_again(inputs: Sequence[PlanInputs], ignores: bool) -> list[PlanReport]:
             again = replace(request, plans_all=False, assumes_sources=ignores)

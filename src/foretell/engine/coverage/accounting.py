@@ -1,7 +1,6 @@
 """Decide for each changed file which targets read it, or why none does."""
 
 import posixpath
-import re
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
@@ -14,6 +13,7 @@ from foretell.engine.coverage.inputs import (
     FOLLOWED_TYPES,
     ComparedFiles,
     InputType,
+    changes_a_program,
     classify_file,
     classify_opaque_file,
     may_have_objects,
@@ -30,8 +30,14 @@ from foretell.report.charts import list_new_dependencies
 from foretell.text.diff.fields import LocatedValue, find_field_changes
 from foretell.text.yaml import load_documents
 
+_OTHER_TOOLS = (
+    InputType.COMPOSE,
+    InputType.CUE,
+    InputType.OTHER_TOOL,
+    InputType.TERRAFORM,
+    InputType.TERRAGRUNT,
+)
 _FILES_WITH_CHARTS = ("Chart.yaml", "requirements.yaml", "kustomization.yaml", "kustomization.yml")
-_OTHER_VALUES_FILE = re.compile(r"\A(?!values\.yaml$)(?=.*values).*\.ya?ml")
 
 
 @dataclass(frozen=True)
@@ -87,17 +93,10 @@ class _Reader:
             return any(paths.contains(path) for paths in self.config_paths)
         return any(paths.may_contain(path) for paths in self.config_paths)
 
-    def uses(self, path: str, input_type: str | None) -> bool:
-        """Return False if a failed helmfile has only guessed a file, or Helm only loads it."""
-        agent_type = self.agent.invocation.agent.type
-        if agent_type == "helmfile" and self.agent.has_changes is None:
-            return input_type is not InputType.KUSTOMIZE
-        return not (
-            agent_type == "helm"
-            and self.agent.has_changes is False
-            and bool(_OTHER_VALUES_FILE.fullmatch(posixpath.basename(path)))
-            and not any(path in paths.paths for paths in self.config_paths)
-        )
+    def uses(self, input_type: str | None) -> bool:
+        """Return False if a helmfile that has failed only guesses that it reads such a file."""
+        is_guess = self.agent.invocation.agent.type == "helmfile" and self.agent.has_changes is None
+        return not (is_guess and input_type is InputType.KUSTOMIZE)
 
 
 class FileAccounting:
@@ -141,7 +140,7 @@ class FileAccounting:
 
     def _account_for_file(self, path: str) -> ChangedFile:
         input_type = classify_file(path, self._files)
-        readers = [item for item in self._readers_by_path[path] if item.uses(path, input_type)]
+        readers = [item for item in self._readers_by_path[path] if item.uses(input_type)]
         if opaque_type := classify_opaque_file(path, self._files, is_read=bool(readers)):
             return ChangedFile(
                 path, Coverage.NOT_COVERED, note=str(opaque_type), may_have_objects=True
@@ -150,9 +149,12 @@ class FileAccounting:
             return ChangedFile(path, Coverage.CONFIGURATION)
         if input_type:
             readers += (reader for reader in self._untracked if reader.may_read(path))
+            # Advice on how to cover the file would be wrong if a crashed target reads it.
+            readers = readers or [x for x in self._untracked if x.agent.invocation.has_crashed]
         charts = tuple(self._list_new_charts(path))
         if targets := _list_planned_targets(readers):
-            is_only = _fits_readers(input_type, readers) and not self._is_configuration(path)
+            is_only = _is_for_kubernetes(input_type) and not self._is_configuration(path)
+            is_only = is_only and not changes_a_program(path, self._files)
             return ChangedFile(
                 path, Coverage.PLANNED, targets, charts=charts, is_only_input=is_only
             )
@@ -214,11 +216,9 @@ def _list_definitions(inputs: PlanInputs, files: ComparedFiles) -> list[_Definit
     ]
 
 
-def _fits_readers(input_type: str | None, readers: Sequence[_Reader]) -> bool:
-    """Return whether a file is written for one of its readers. A chart can link to any file."""
-    if input_type in (InputType.TERRAFORM, InputType.TERRAGRUNT):
-        return any(item.agent.invocation.agent.type.startswith("terraform") for item in readers)
-    return input_type not in (None, InputType.COMPOSE, InputType.CUE, InputType.OTHER_TOOL)
+def _is_for_kubernetes(input_type: str | None) -> bool:
+    """Return False if a file is written for another tool. A chart can link to any file."""
+    return input_type not in (None, *_OTHER_TOOLS)
 
 
 def _list_planned_targets(readers: Sequence[_Reader]) -> tuple[TargetId, ...]:

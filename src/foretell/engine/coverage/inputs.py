@@ -7,6 +7,7 @@ from enum import StrEnum
 from typing import Protocol
 
 from foretell.text.paths import list_parents
+from foretell.text.versions import VERSION
 
 
 class ComparedFiles(Protocol):
@@ -102,6 +103,8 @@ _NO_INPUT_NAME = re.compile(
 )
 """Documentation, and the settings of tools that deploy nothing."""
 _SOURCE_CODE = re.compile(r".*\.(?:c|cc|cpp|cs|go|h|java|jsx?|kt|php|py|rb|rs|scala|swift|tsx?)")
+_PROGRAM_SUFFIXES = (".gotmpl", ".jsonnet", ".libsonnet")
+_VERSION_OR_DIGEST = re.compile(rf"{VERSION.pattern}|sha256:[0-9a-f]{{64}}")
 _ENV_FILE = re.compile(r".*\.env|\.env\..*|\.sourceignore")
 _VALUES_FILE = re.compile(r"(?=(?:.*[._-])?values[._-]).*\.(?:ya?ml|json)")
 _API_VERSION = re.compile(r"""(?<!\w)apiVersion["']? ?:|\bAWSTemplateFormatVersion\b""")
@@ -112,6 +115,18 @@ _OTHER_API = re.compile(r"(?:backstage\.io|cli\.kyverno\.io|k3d\.io|kind\.x-k8s\
 def may_have_objects(input_type: str) -> bool:
     """Return whether files of this type can hold Kubernetes objects that Foretell could render."""
     return input_type not in _WITHOUT_OBJECTS
+
+
+def changes_a_program(path: str, files: ComparedFiles) -> bool:
+    """Return whether more than versions change in a helmfile's template or in Jsonnet.
+
+    Such a file may have branches that a plan doesn't take.
+    """
+    before, after = files.read(path)
+    is_templated_helmfile = "helmfile" in path and "{{" in before + after
+    if not (path.endswith(_PROGRAM_SUFFIXES) or is_templated_helmfile):
+        return False
+    return _VERSION_OR_DIGEST.sub("", before) != _VERSION_OR_DIGEST.sub("", after)
 
 
 def classify_opaque_file(path: str, files: ComparedFiles, *, is_read: bool) -> InputType | None:

@@ -33,7 +33,7 @@ from foretell.text.diff.fields import FieldChange, find_field_changes
 from foretell.text.diff.unified import diff_texts
 from foretell.text.encoded_text import decode_for_display, describe_encoding
 from foretell.text.line_endings import unify_line_endings
-from foretell.text.nested import find_differences, get_at, get_map, is_equal
+from foretell.text.nested import FieldPath, find_differences, get_at, get_map, is_equal
 from foretell.text.yaml import Writer
 
 _MASKED_NOTE = "a masked part changes"
@@ -66,6 +66,11 @@ class _MaskedPair:
 
     before: KubeObject | None
     after: KubeObject | None
+
+
+def _is_encrypted(path: FieldPath, text: str) -> bool:
+    """Return whether a value is meant to be public, as those of a SealedSecret and of SOPS are."""
+    return "encryptedData" in path or path[:1] == ("sops",) or text.startswith("ENC[AES256_GCM,")
 
 
 class Differ:
@@ -129,13 +134,16 @@ class Differ:
         return not secrets <= self._list_secrets(pair.before)
 
     def _list_secrets(self, value: KubeObject | None) -> set[str]:
+        """Return the masked texts of an object, except for those that are encrypted."""
         masked = self._secrets.mask_manifest(value)
-        paths = () if masked is value else find_differences(value, masked)
-        return {
-            text[start:end]
-            for text in (str(get_at(value, path)) for path in paths)
-            for start, end in self._secrets.find_spans(text) or [(0, len(text))]
-        }
+        secrets = set[str]()
+        for path in () if masked is value else find_differences(value, masked):
+            text = str(get_at(value, path))
+            if _is_encrypted(path, text):
+                continue
+            spans = self._secrets.find_spans(text) or [(0, len(text))]
+            secrets.update(text[start:end] for start, end in spans)
+        return secrets
 
     def _dump(self, value: KubeObject | None) -> str:
         return "" if value is None else self._writer.dump(value)

@@ -29,7 +29,12 @@ from foretell.kubernetes.diff.ignore import apply_ignore_rules
 from foretell.kubernetes.diff.manifests import RawRender, parse_renders
 from foretell.kubernetes.diff.object_rules import JqFilters, list_ignore_rules
 from foretell.kubernetes.diff.pairing import Pair
-from foretell.kubernetes.diff.releases import Deployer, DeployTool, ReleaseObjects
+from foretell.kubernetes.diff.releases import (
+    Deployer,
+    DeployTool,
+    ReleaseObjects,
+    find_release_moves,
+)
 from foretell.kubernetes.diff.sides import Sides
 from foretell.kubernetes.diff.upgrades import ObjectKey, find_moves, find_unmanaged_crds
 from foretell.model.impact import assess_change
@@ -71,6 +76,14 @@ class Owners:
             **{key: Effect.DELETED for item in moves for key in item.deleted},
             **{key: Effect.RECREATED for item in moves for key in item.replaced},
         }
+
+    @property
+    def changes_a_release(self) -> bool:
+        """Whether a Helm release is renamed, or gets an object that another one has."""
+        current = [owner.current for owner in self.changes if owner.current]
+        proposed = [owner.proposed for owner in self.changes if owner.proposed]
+        is_renamed = any(owner.new_identity for owner in self.changes)
+        return is_renamed or any(find_release_moves(current, proposed))
 
     def predict(
         self, diffs: Sequence[ObjectDiff], differ: Differ, sides: Sides

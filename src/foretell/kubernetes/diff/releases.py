@@ -5,7 +5,8 @@ An object's *owner* is a Helm release, or the Flux or Argo CD object that deploy
 """
 
 import re
-from collections.abc import Mapping
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import StrEnum
 from itertools import takewhile
@@ -120,6 +121,14 @@ class UnreadValue:
 
 
 @dataclass(frozen=True, slots=True)
+class ValuesFingerprint:
+    """Helm values, reduced to their `versions` and a `digest` of all the rest. Never show it."""
+
+    digest: str = field(default="", repr=False)
+    versions: tuple[str, ...] = field(default=(), repr=False)
+
+
+@dataclass(frozen=True, slots=True)
 class ChartVersion:
     """A release's chart. Only `name` is known of a chart that couldn't be pulled.
 
@@ -127,6 +136,10 @@ class ChartVersion:
     default for, and `unknown_values` the others. `cluster_reads` names what its templates ask the
     cluster, which a plan can't answer. `value_paths` also has those of a chart in git, and
     `unread_values` are among them. `repeated_keys` has pairs of a values file and a path.
+
+    `templates_digest` and `cluster_queries` are as in `ChartFingerprint`, and `value_queries` are
+    such queries in the release's own `values`. `defaults` are the values of the chart and of its
+    dependencies. `is_random` means that two renders of the same input differ.
     """
 
     name: str = ""
@@ -139,10 +152,24 @@ class ChartVersion:
     value_paths: tuple[str, ...] = field(default=(), repr=False, compare=False)
     unread_values: tuple[UnreadValue, ...] = field(default=(), repr=False)
     repeated_keys: tuple[tuple[str, str], ...] = ()
+    cluster_queries: tuple[str, ...] = field(default=(), repr=False, compare=False)
+    value_queries: tuple[str, ...] = field(default=(), repr=False, compare=False)
+    values: ValuesFingerprint = field(default=ValuesFingerprint(), repr=False, compare=False)
+    defaults: ValuesFingerprint = field(default=ValuesFingerprint(), repr=False, compare=False)
+    is_random: bool = field(default=False, compare=False)
 
     def reads_more_than(self, other: "ChartVersion") -> bool:
         """Return whether it asks the cluster something that the `other` version doesn't."""
         return not set(self.cluster_reads).issubset(other.cluster_reads)
+
+
+def has_new_queries(current: Iterable[ChartVersion], proposed: Iterable[ChartVersion]) -> bool:
+    """Return whether charts or their values have a new use of `lookup` or `.Capabilities`."""
+    before, after = Counter[str](), Counter[str]()
+    for queries, charts in ((before, current), (after, proposed)):
+        for chart in charts:
+            queries.update((*chart.cluster_queries, *chart.value_queries))
+    return not after <= before
 
 
 @dataclass(frozen=True, slots=True)
@@ -193,6 +220,23 @@ class ReleaseObjects:
             "storage namespace": self.storage_namespace,
             "chart": self.chart.name,
         }
+
+
+def find_release_moves(
+    current: Sequence[ReleaseObjects], proposed: Sequence[ReleaseObjects]
+) -> Iterator[tuple[Identity, ReleaseObjects, ReleaseObjects]]:
+    """Yield each member that a Helm release gets from another, with the old and the new release."""
+    old_releases = defaultdict[Identity, dict[str, ReleaseObjects]](dict)
+    for release in current:
+        if release.deployer.runs_helm:
+            for identity in release.members or ():
+                old_releases[identity][release.name] = release
+    for release in proposed:
+        if release.deployer.runs_helm:
+            for identity in release.members or ():
+                previous = old_releases.get(identity)
+                if previous and release.name not in previous:
+                    yield identity, next(iter(previous.values())), release
 
 
 def correct_source_comments(text: str, templates: str | None = None) -> str:

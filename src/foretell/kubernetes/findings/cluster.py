@@ -57,7 +57,7 @@ class ComparedRow:
     def changes_owners(self) -> bool:
         """Whether a release gets other charts, values or objects, even if no object changes."""
         before, after = (
-            [(release.charts, release.members) for release in side]
+            [(release.name, release.charts, release.members) for release in side]
             for side in (self.current_releases, self.releases)
         )
         return before != after

@@ -21,6 +21,7 @@ from foretell.text.patterns import matches_glob
 
 APPLICATION, PROJECT = ("argoproj.io", "Application"), ("argoproj.io", "AppProject")
 PROJECT_TOPIC = ("AppProject",)
+_PERMISSION_FIELDS = ("destinations", "sourceRepos")
 
 
 def find_unpermitted_applications(state: ClusterState) -> Iterator[RawFinding]:
@@ -74,8 +75,12 @@ def _find_refusal(
 def _find_project(state: ClusterState, application: ClusterObject) -> ClusterObject | None:
     name = get_field(application.value, "spec", "project")
     projects = [item for item in state.list_kind(PROJECT) if item.identity.name == name]
-    is_known = len(projects) == 1 and not is_unresolved(projects[0].value.get("spec"))
-    return projects[0] if is_known else None
+    if len(projects) != 1:
+        return None
+    spec = get_map(projects[0].value, "spec")
+    # Without any of these lists, the manifest only adopts a project that Argo CD has already.
+    sets_permissions = any(key in spec for key in _PERMISSION_FIELDS)
+    return projects[0] if sets_permissions and not is_unresolved(spec) else None
 
 
 def _lists_kind(entries: Iterable[KubeObject], item: ClusterObject) -> bool:

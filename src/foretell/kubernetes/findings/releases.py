@@ -2,10 +2,20 @@
 
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
 
-from foretell.kubernetes.diff.identity import Identity
-from foretell.kubernetes.diff.releases import ReleaseObjects
-from foretell.kubernetes.findings.cluster import RawFinding, Transition
+from foretell.kubernetes.diff.effects import pair_owners
+from foretell.kubernetes.diff.identity import CRD, Identity
+from foretell.kubernetes.diff.releases import ReleaseObjects, find_release_moves
+from foretell.kubernetes.diff.upgrades import ObjectKey, find_unmanaged_crds
+from foretell.kubernetes.findings.cluster import (
+    ClusterObject,
+    ClusterState,
+    ComparedRow,
+    RawFinding,
+    Transition,
+    join_objects,
+)
 from foretell.model.finding import Check, Severity
 from foretell.model.result import Effect, Impact
 
@@ -32,6 +42,64 @@ def check_several_owners(cluster: Transition) -> Iterator[RawFinding]:
                 names = " and ".join(sorted(owners))
                 message = f"{item} is deployed by {names}, which overwrite each other"
                 yield item.report(Severity.NOTE, Check.SEVERAL_OWNERS, (), message)
+
+
+def check_helm_ownership(cluster: Transition) -> Iterator[RawFinding]:
+    """Find objects that stay, and get another Helm release, which doesn't adopt them.
+
+    Source: `checkOwnership` in Helm's pkg/action/validate.go.
+    """
+    for row in cluster.input.rows:
+        refused = defaultdict[tuple[str, str, str], list[ClusterObject]](list)
+        for identity, old, new in _list_moves(cluster, row):
+            item = cluster.after.objects.get(identity)
+            if item is None or item.is_hook or new.deployer.takes_ownership:
+                continue
+            if _is_in_crds_folder(identity, new) or _is_uninstalled(old, row):
+                continue
+            refused[old.name, new.name, new.deployer.ownership_hint].append(item)
+        for (old_name, new_name, hint), items in refused.items():
+            message = (
+                f"Helm refuses to install {join_objects(items)} with the release `{new_name}`, "
+                f"because the owner is `{old_name}` (invalid ownership metadata). Uninstall that "
+                f"release first, or {hint}"
+            )
+            finding = items[0].report(Severity.FAILS, Check.SEVERAL_OWNERS, (), message)
+            yield replace(finding, row=row.name)
+
+
+def _list_moves(
+    cluster: Transition, row: ComparedRow
+) -> Iterator[tuple[Identity, ReleaseObjects, ReleaseObjects]]:
+    """Like `find_release_moves`. A release without `members` has all objects of its row."""
+
+    def add_members(release: ReleaseObjects, state: ClusterState) -> ReleaseObjects:
+        if release.members is not None or not release.name:
+            return release
+        members = tuple(item.identity for item in state.objects.values() if item.row is row)
+        return replace(release, members=members)
+
+    return find_release_moves(
+        [add_members(release, cluster.before) for release in row.current_releases],
+        [add_members(release, cluster.after) for release in row.releases],
+    )
+
+
+def _is_in_crds_folder(identity: Identity, release: ReleaseObjects) -> bool:
+    """Return whether Helm skips the object if it exists, because it's a CRD of `crds/`."""
+    if identity.group_kind != CRD:
+        return False
+    key = ObjectKey(identity.kind, identity.namespace, identity.name)
+    return key in find_unmanaged_crds(release, [key])
+
+
+def _is_uninstalled(release: ReleaseObjects, row: ComparedRow) -> bool:
+    """Return whether the deployer uninstalls a current release before it installs others."""
+    owners = pair_owners(row.current_releases, row.releases)
+    owner = next(
+        owner for owner in owners if owner.current and owner.current.owner == release.owner
+    )
+    return owner.is_reinstalled or (owner.is_deleted and not release.deployer.no_cascade)
 
 
 def _map_owners(releases: Sequence[ReleaseObjects]) -> Mapping[Identity, set[str]]:

@@ -115,6 +115,7 @@ CHECKS: Sequence[CheckFunction] = (
     texts.check_embedded_files,
     releases.check_recreated_data,
     releases.check_several_owners,
+    releases.check_helm_ownership,
     values.check_new_charts,
     values.check_unread_values,
     values.check_repeated_keys,

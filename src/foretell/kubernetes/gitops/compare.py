@@ -21,9 +21,11 @@ from foretell.kubernetes.agent import (
     Manifests,
     TargetDiff,
 )
+from foretell.kubernetes.diff.chart_updates import assess_chart_updates
 from foretell.kubernetes.diff.comparison import SCHEME
 from foretell.kubernetes.diff.effects import find_scope
 from foretell.kubernetes.diff.identity import KubeObject
+from foretell.kubernetes.diff.releases import ReleaseObjects
 from foretell.kubernetes.gitops.applications import (
     CLUSTER_ROW,
     Row,
@@ -46,6 +48,7 @@ from foretell.kubernetes.gitops.gaps import (
 )
 from foretell.kubernetes.gitops.shared_secrets import find_shared_secrets
 from foretell.kubernetes.gitops.uses import lacks_only_owners, list_other_revisions, list_uses
+from foretell.kubernetes.helm.rule_input import changes_an_owner
 from foretell.kubernetes.sources.config import ROOT_KEYS, FolderConfig
 from foretell.kubernetes.sources.objects import RenderedObject, join_documents
 from foretell.kubernetes.sources.rendering import RenderContext
@@ -155,13 +158,24 @@ class _Trees:
             changes and gap.file not in changes.paths and is_on_both_sides and before == after
         )
 
+    def list_own_titles(self, row: Row) -> set[str]:
+        """Return the owners whose sources belong to the row, and not to one above it."""
+        nodes = (node for side in self.sides for node in side.tree.nodes.values())
+        without_manifest = {node.title for node in nodes if node.owner and not node.owner.text}
+        return row.titles | without_manifest if row.name == CLUSTER_ROW else row.titles
+
+    def list_own_releases(self, row: Row, side: Manifests | None) -> list[ReleaseObjects]:
+        """Return the releases of these owners."""
+        titles = self.list_own_titles(row)
+        return [release for release in (side.releases if side else ()) if release.owner in titles]
+
     def compare_remotes(self, row: Row) -> tuple[tuple[RemoteChange, ...], Iterable[str]]:
         """Return what changes in the versions that the row's sources fetch, and the notes."""
         before = self.current.tree.remotes if self.current else {}
         after = self.proposed.tree.remotes if self.proposed else {}
         pairs = [
             compare_remotes(before.get(title, frozenset()), after[title])
-            for title in sorted(after.keys() & row.titles)
+            for title in sorted(after.keys() & self.list_own_titles(row))
         ]
         changes = tuple(change for changes, _ in pairs for change in changes)
         return changes, dict.fromkeys(note for _, notes in pairs for note in notes)
@@ -259,7 +273,7 @@ class RowComparer:
         """Compare a row's objects, separately for each cluster that they're deployed to."""
         current, proposed = trees.current, trees.proposed
         mask = Secrets(get_name_patterns(self.context.compare), secrets).mask_text
-        results = []
+        diffs = []
         warnings = list[str]()
         if proposed:
             warnings += proposed.notes
@@ -274,13 +288,24 @@ class RowComparer:
             if after and (cluster or row.gaps or row.name or old.related or new.related):
                 after = replace(after, is_partial=True)
             diff = await self.compare_objects(before, after, self.context, secrets)
+            old_own, new_own = (trees.list_own_releases(row, side) for side in (before, after))
+            updates = assess_chart_updates(old_own, new_own, diff.results[0].resources)
+            diff = diff.add_chart_updates(replace(updates, doubts=tuple(map(mask, updates.doubts))))
             result = diff.results[0]
             compared.add(cluster, row, result, before, after)
             if proposed and proposed.is_in_pull_request_repository:
                 result = _attach_source_files(result, row.sides[-1].objects, cluster)
-            results.append(_tag_cluster(result, mask(cluster)))
+            diffs.append(replace(diff, results=(_tag_cluster(result, mask(cluster)),)))
             warnings += diff.warnings
-        diff = TargetDiff((_merge_cluster_results(results),), tuple(dict.fromkeys(warnings)))
+        result = _merge_cluster_results([diff.results[0] for diff in diffs])
+        follows_changes = trees.sides[-1].config.follow or not changes_an_owner(result)
+        diff = TargetDiff(
+            (result,),
+            tuple(dict.fromkeys(warnings)),
+            is_input_complete=all(diff.is_input_complete for diff in diffs),
+            is_fully_shown=follows_changes and all(diff.is_fully_shown for diff in diffs),
+            has_doubt=any(diff.has_doubt for diff in diffs),
+        )
         if not row.gaps:
             return diff
         if not self.context.has_mandatory_rules:

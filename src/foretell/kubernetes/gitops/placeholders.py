@@ -1,10 +1,15 @@
 """Find the objects that may change although their placeholders look the same on both sides."""
 
+import re
 from collections import defaultdict
 from collections.abc import Collection, Iterator
+from dataclasses import replace
 
+from foretell.kubernetes.diff.releases import has_new_queries
 from foretell.kubernetes.gitops.follow import ObjectTree
-from foretell.kubernetes.sources.specs import GitPath, Placeholder, RenderGap, find_placeholders
+from foretell.kubernetes.sources.specs import Placeholder, RenderGap, find_placeholders
+
+_CHART_CODE = re.compile(r"(?:^|/)(?:templates/|Chart\.yaml\Z|values\.yaml\Z)|\.tgz\Z")
 
 
 def find_variables_to_hide(current: ObjectTree, proposed: ObjectTree) -> dict[str, list[str]]:
@@ -64,12 +69,17 @@ def _list_gaps(
 def list_new_uses(current: ObjectTree, proposed: ObjectTree) -> Iterator[RenderGap]:
     """Yield a gap for each object with a placeholder on a new line, which a rule can't judge.
 
-    Also yield one for each chart in git that starts to ask the cluster what to render.
+    Also yield one for each chart with a new use of `lookup` or `.Capabilities`.
     """
     for key, node in proposed.nodes.items():
-        old, release = current.nodes.get(key), node.helm_release
-        is_in_git = release and isinstance(release.chart, GitPath)
-        if old and is_in_git and node.release.chart.reads_more_than(old.release.chart):
+        charts, old = node.release.charts, current.nodes.get(key)
+        known = old.release.charts if old else ()
+        files = (proposed.changed_files or {}).get(node.title, ())
+        is_in_git = not proposed.remotes.get(node.title)
+        if not old and is_in_git and not any(map(_CHART_CODE.search, files)):
+            # A new release of a chart that the base has too.
+            known = tuple(replace(chart, value_queries=()) for chart in charts)
+        if has_new_queries(known, charts):
             reason = "its chart has a new use of `lookup` or .Capabilities, which rules can't see"
             yield RenderGap(reason, node.title, lacks_objects=False)
     before = {item.key: item.text for item in current.objects}

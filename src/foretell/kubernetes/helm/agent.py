@@ -25,9 +25,17 @@ from foretell.kubernetes.agent import (
     has_same_config,
 )
 from foretell.kubernetes.diff import collect_secrets
+from foretell.kubernetes.diff.chart_updates import assess_chart_updates
 from foretell.kubernetes.diff.comparison import SCHEME
 from foretell.kubernetes.diff.manifests import RawRender, parse_renders
-from foretell.kubernetes.diff.releases import HELM, Deployer, ReleaseObjects, split_crds_folder
+from foretell.kubernetes.diff.releases import (
+    HELM,
+    ChartVersion,
+    Deployer,
+    ReleaseObjects,
+    has_new_queries,
+    split_crds_folder,
+)
 from foretell.kubernetes.helm.chart import Chart, ChartLoader
 from foretell.kubernetes.helm.client import get_helm
 from foretell.kubernetes.helm.config import (
@@ -53,6 +61,7 @@ from foretell.kubernetes.helm.render import (
     read_values_file,
 )
 from foretell.kubernetes.helm.rule_input import changes_an_owner, judge_as_new
+from foretell.kubernetes.helm.schema import SKIPPED_SCHEMA_NOTE
 from foretell.kubernetes.helm.template_files import (
     attach_template_files,
     find_chart_folder,
@@ -72,7 +81,6 @@ from foretell.model.plan import JsonObject
 from foretell.model.result import (
     UNRENDERED,
     VALUES,
-    Done,
     KindResult,
     RemoteVersion,
     Unmasked,
@@ -186,9 +194,10 @@ class HelmAgent(ManifestAgent[HelmConfig]):
                 render_side(current, CURRENT_ERROR_PREFIX), render_side(proposed)
             )
         inputs = [await self._find_inputs(finder, side) for side in sides]
-        changed = finder.changes.paths & {path for item in inputs for path in item.paths}
-        files: tuple[str, ...] | None = tuple(sorted(changed & finder.changes.files))
-        is_affected = bool(changed) or not has_same_config(current, proposed)
+        changed = finder.changes.files & {path for item in inputs for path in item.paths}
+        files: tuple[str, ...] | None = tuple(sorted(changed))
+        is_affected = any(item.are_changed_by(finder.changes) for item in inputs)
+        is_affected = is_affected or not has_same_config(current, proposed)
         if is_affected and any(item.has_remote_files for item in inputs):
             files = None
 
@@ -424,33 +433,30 @@ class HelmAgent(ManifestAgent[HelmConfig]):
             current = replace(current, text=text)
         before, after = _prepare_comparison(current), _prepare_comparison(proposed)
         diff = await super().compare_sides(before, after, context, placeholders)
-        results, warnings = diff.results, list(diff.warnings)
+        results = diff.results
         if proposed and proposed.inputs and proposed.inputs.chart.may_deploy_other_dependencies:
             results = tuple(map(_replace_no_changes_with_unknown, results))
             if results[0].has_changes:  # the objects of the other dependency are still unknown
                 results = (*results, KindResult(UNRENDERED, "", "", has_changes=None))
         if proposed is not None and proposed.folder:
             results = await self._add_template_files(results, proposed)
-        is_complete = Done(results).is_complete
+        diff = replace(diff, results=results)
+        old, new = (side.releases if side else () for side in (before, after))
         if not is_live:
+            diff = diff.add_chart_updates(assess_chart_updates(old, new, results[0].resources))
             values_result = await self._compare_values(current, proposed, context, placeholders)
-            if values_result.has_changes and _may_use_values_unseen(proposed):
-                results = tuple(map(_replace_no_changes_with_unknown, results))
-            elif values_result.has_changes and results[0].has_changes is False:
-                warnings.append("the Helm values change, but no object does")
-            results = (*results, values_result)
+            diff = replace(diff, results=(*diff.results, values_result))
+        warnings = list(diff.warnings)
         notes = dict.fromkeys(note for side in (current, proposed) if side for note in side.notes)
         warnings += map(Secrets(values=placeholders).mask_text, notes)
         warnings += _list_chart_warnings(current, proposed, context)
         versions = (side.remotes if side else frozenset() for side in (current, proposed))
         remotes, remote_notes = compare_remotes(*versions)
-        is_partial = changes_an_owner(results[0]) or _starts_to_read_cluster(current, proposed)
-        return TargetDiff(
-            results,
-            (*warnings, *remote_notes),
-            is_input_complete=is_complete and not is_partial,
-            remotes=tuple(remotes),
-        )
+        if changes_an_owner(results[0]):
+            diff = replace(diff, is_input_complete=False, is_fully_shown=False)
+        if context.revisions and has_new_queries(*(_list_charts(side) for side in (old, new))):
+            diff = replace(diff, is_input_complete=False)
+        return replace(diff, warnings=(*warnings, *remote_notes), remotes=tuple(remotes))
 
     async def _render_with_alternate_placeholders(
         self, live: ChartRender, proposed: ChartRender
@@ -549,20 +555,8 @@ def _check_objects(text: str, chart_name: str) -> None:
         parse_renders([RawRender(text, f"the output of chart {chart_name}", "")])
 
 
-def _may_use_values_unseen(render: ChartRender | None) -> bool:
-    """Return whether a value may go into a random field, or into what only a cluster turns on."""
-    if render is None or render.inputs is None:
-        return False
-    info = render.inputs.chart.info
-    lacks_apis = info.uses_capabilities and not render.inputs.api_versions
-    return render.second_render != render.text or info.uses_lookup or lacks_apis
-
-
-def _starts_to_read_cluster(current: ChartRender | None, proposed: ChartRender | None) -> bool:
-    """Return whether a chart of this repository now asks the cluster what to render."""
-    if not (current and current.inputs and proposed and proposed.inputs and proposed.folder):
-        return False
-    return proposed.inputs.describe_chart().reads_more_than(current.inputs.describe_chart())
+def _list_charts(releases: Sequence[ReleaseObjects]) -> list[ChartVersion]:
+    return [chart for release in releases for chart in release.charts]
 
 
 def _describe_config(config: HelmConfig) -> dict[str, Any]:
@@ -584,10 +578,8 @@ def _prepare_comparison(side: ChartRender | None) -> ChartRender | None:
     release = ReleaseObjects(side.deployer, side.text, namespace=side.namespace)
     if side.inputs is None:
         return replace(side, releases=(release,))
-    chart, name = (
-        side.inputs.describe_chart(),
-        f"{side.inputs.namespace}/{side.inputs.release_name}",
-    )
+    chart = replace(side.inputs.describe_chart(), is_random=side.second_render != side.text)
+    name = f"{side.inputs.namespace}/{side.inputs.release_name}"
     release = replace(release, name=name, chart=chart, charts=(chart,))
     values = [side.values, *side.inputs.chart.info.dependency_values]
     return replace(
@@ -649,10 +641,7 @@ def _list_chart_warnings(
             "`manifests` and set `helm` in its config"
         )
     if chart.info.has_external_schema:
-        yield (
-            "the chart's values.schema.json refers to a URL or a file, which isn't opened: the"
-            " values are not validated"
-        )
+        yield SKIPPED_SCHEMA_NOTE
     if chart.info.uses_lookup:
         yield "the chart calls `lookup`, which returns nothing in a plan"
 

@@ -19,8 +19,15 @@ from pathlib import Path, PurePosixPath
 from typing import Any
 
 from foretell.errors import AgentRejected, InvalidRequest
+from foretell.kubernetes.diff.releases import ValuesFingerprint
 from foretell.kubernetes.helm.config import ChartReference, HelmConfig, make_chart_reference
+from foretell.kubernetes.helm.fingerprint import (
+    ChartFingerprint,
+    fingerprint_chart,
+    fingerprint_values,
+)
 from foretell.kubernetes.helm.helmignore import HELMIGNORE, list_chart_files
+from foretell.kubernetes.helm.schema import SCHEMA_FILE, has_external_reference
 from foretell.kubernetes.helm.value_reads import ReadsCollector, ValueReads
 from foretell.kubernetes.helm.version_ranges import EXACT_VERSION, is_in_range
 from foretell.model.context import Source
@@ -80,13 +87,6 @@ _TEMPLATE_PATTERNS = frozenset(
 _TEMPLATE_COMMENT = re.compile(rb"\{\{(?:- )?/\*(?>[^*{]|\*(?!/)|\{(?!\{))*+\*/(?: -)?\}\}")
 """A comment may have words such as `now` and `values`, which would look like functions."""
 _SOURCE_COMMENT = re.compile(rb"# Source: ")
-_SCHEMA_FILE = "values.schema.json"
-_EXTERNAL_REFERENCE = re.compile(
-    rb'"\$(?:ref|dynamicRef|recursiveRef)"\s*:\s*"(?!#)'
-    rb'|"\$schema"\s*:\s*"(?!https?://json-schema\.org/)'
-    rb"|\\u"
-)
-"""Matches a schema's reference to a URL or file, or a Unicode escape that could disguise one."""
 METADATA_FILES = (
     "Chart.yaml",
     "Chart.lock",
@@ -147,8 +147,9 @@ class ChartInfo:
     reads_revision: bool = False
     reads_is_upgrade: bool = False
     has_source_comment_in_crds: bool = False
-    templates_digest: str = ""
-    """Covers all files but values.yaml."""
+    fingerprint: ChartFingerprint = field(default_factory=ChartFingerprint)
+    defaults: ValuesFingerprint = field(default_factory=ValuesFingerprint)
+    """Stands for `values` and `dependency_values`."""
     values_by_dependency: Mapping[str, dict[str, Any]] = field(default_factory=dict)
     """The defaults of each direct dependency, under its name or alias."""
     value_reads: ValueReads = field(default_factory=ValueReads)
@@ -278,15 +279,18 @@ def read_chart(path: Path, reader: "_ChartReader | None" = None) -> ChartInfo:
     Charts that are read with the same `reader` share its size limits.
     """
     digest = hashlib.sha256()
+    files: dict[str, bytes] = {}
     metadata: dict[str, bytes] = {}
     vendored_names: set[str] = set()
     matched: set[re.Pattern[bytes]] = set()
     reader, reads = reader or _ChartReader(), ReadsCollector()
     for name, data in reader.read_files(path):
-        _hash_unless_values(digest, name, data)
+        digest.update(f"{len(name)}:{name}:{len(data)}:".encode())
+        digest.update(data)
         for inner_name, content in reader.unpack_nested(name, data):
             if inner_name in METADATA_FILES or _DEPENDENCY_FILE.fullmatch(inner_name):
                 metadata[inner_name] = content
+            files[inner_name] = content
             reads.add(inner_name, content)
             matched |= _search_file(inner_name, content, _TEMPLATE_PATTERNS - matched)
         if name.startswith("charts/"):
@@ -294,12 +298,17 @@ def read_chart(path: Path, reader: "_ChartReader | None" = None) -> ChartInfo:
     if "Chart.yaml" not in metadata:
         raise AgentRejected(f"there is no chart at {path.name}: it has no Chart.yaml")
     definition = _parse_yaml_map(metadata["Chart.yaml"], "Chart.yaml")
-    templates_digest, defaults = digest.hexdigest(), dict(_read_dependency_values(metadata))
-    digest.update(b"values:" + metadata.get("values.yaml", b""))
+    values = _parse_yaml_map(metadata.get("values.yaml", b""), "values.yaml")
+    defaults, definitions = (
+        dict(_read_dependency_values(metadata)),
+        dict(_read_definitions(metadata)),
+    )
+    schemas = (content for name, content in files.items() if name.endswith(SCHEMA_FILE))
     return ChartInfo(
         content_digest=digest.hexdigest(),
-        templates_digest=templates_digest,
-        values=_parse_yaml_map(metadata.get("values.yaml", b""), "values.yaml"),
+        fingerprint=fingerprint_chart(files, definitions),
+        defaults=fingerprint_values([values, *defaults.values()]),
+        values=values,
         uses_random_functions=RANDOM_FUNCTION in matched or LOW_ENTROPY_FUNCTION in matched,
         dependencies=read_dependencies(metadata),
         vendored_names=frozenset(vendored_names),
@@ -307,7 +316,7 @@ def read_chart(path: Path, reader: "_ChartReader | None" = None) -> ChartInfo:
         uses_lookup=_LOOKUP_FUNCTION in matched,
         reads_clock=CLOCK_FUNCTION in matched,
         may_repeat_random_values=LOW_ENTROPY_FUNCTION in matched,
-        has_external_schema=_EXTERNAL_REFERENCE in matched,
+        has_external_schema=any(map(has_external_reference, schemas)),
         dependency_values=tuple(defaults.values()),
         values_by_dependency=_name_defaults(defaults, metadata),
         name=str(definition.get("name") or ""),
@@ -315,7 +324,7 @@ def read_chart(path: Path, reader: "_ChartReader | None" = None) -> ChartInfo:
         reads_revision=RELEASE_REVISION in matched,
         reads_is_upgrade=_RELEASE_ACTION in matched,
         has_source_comment_in_crds=_SOURCE_COMMENT in matched,
-        value_reads=reads.finish(dict(_read_definitions(metadata))),
+        value_reads=reads.finish(definitions),
         repeated_keys=list_repeated_keys(metadata.get("values.yaml", b"")),
     )
 
@@ -341,20 +350,12 @@ def _search_file(
 ) -> set[re.Pattern[bytes]]:
     """Return the patterns that match in a file of a chart, of those that apply to its name."""
     matched = set()
-    if name.endswith(_SCHEMA_FILE) and _EXTERNAL_REFERENCE.search(content):
-        matched.add(_EXTERNAL_REFERENCE)
     if "crds/" in name and _SOURCE_COMMENT.search(os.fsencode(name) + content):
         matched.add(_SOURCE_COMMENT)
     if not name.endswith(_DOCUMENTATION_SUFFIXES):
         code = _TEMPLATE_COMMENT.sub(b"", content)
         matched.update(pattern for pattern in template_patterns if pattern.search(code))
     return matched
-
-
-def _hash_unless_values(digest: "hashlib._Hash", name: str, data: bytes) -> None:
-    if name != "values.yaml":
-        digest.update(f"{len(name)}:{name}:{len(data)}:".encode())
-        digest.update(data)
 
 
 def read_chart_files(path: Path) -> dict[str, bytes]:

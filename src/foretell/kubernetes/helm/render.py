@@ -35,6 +35,7 @@ from foretell.kubernetes.helm.client import (
     get_helm,
 )
 from foretell.kubernetes.helm.config import HelmConfig
+from foretell.kubernetes.helm.fingerprint import find_value_queries, fingerprint_values
 from foretell.kubernetes.helm.revision import copy_with_revision
 from foretell.kubernetes.helm.value_reads import ValueMatcher
 from foretell.model.context import merge_config
@@ -116,11 +117,15 @@ class HelmInputs:
             info.content_digest,
             known,
             unknown,
-            info.templates_digest,
+            info.fingerprint.templates_digest,
             cluster_reads=tuple(name for name, is_used in reads.items() if is_used),
             value_paths=tuple(matcher.paths),
             unread_values=tuple(matcher.unread),
             repeated_keys=repeated + self.repeated_keys,
+            cluster_queries=info.fingerprint.cluster_queries,
+            value_queries=find_value_queries(self.values),
+            values=fingerprint_values([self.values]),
+            defaults=info.defaults,
         )
 
     def digest(self, binary: HelmBinary) -> str:

@@ -179,7 +179,13 @@ class HelmfileAgent(ManifestsAgent):
             result = replace(result, has_changes=None, content_hash="", plan_key_id="")
             others = [KindResult(UNRENDERED, "", "", has_changes=None)]
         note = f"a plan doesn't evaluate {needs}, so changes that depend on that aren't shown"
-        return replace(diff, results=(result, *others), warnings=(*diff.warnings, note))
+        is_complete = diff.is_input_complete and result.has_changes is not None
+        return replace(
+            diff,
+            results=(result, *others),
+            warnings=(*diff.warnings, note),
+            is_input_complete=is_complete,
+        )
 
 
 async def _is_untouched(

@@ -302,12 +302,12 @@ def _format_error(output: bytes, copy: Path, opened: Collection[str]) -> str:
 
 def _parse_output(copy: Path, output: bytes) -> list[State]:
     _, *parts = _SOURCE.split(output.decode(errors="replace"))
-    states = [
-        State(
-            os.path.relpath(file, copy),
-            Fields(deepcopy(Fields.parse(text, "helmfile's output").value)),
-        )
-        for file, text in zip(parts[::2], parts[1::2], strict=True)
-    ]
+    states = []
+    for source, text in zip(parts[::2], parts[1::2], strict=True):
+        fields = Fields(deepcopy(Fields.parse(text, "helmfile's output").value))
+        # `Source:` is the working directory and then `filepath`, even if that is absolute.
+        file = fields.get_str("filepath")
+        is_absolute = os.path.isabs(file) and source.endswith(file)
+        states.append(State(os.path.relpath(file if is_absolute else source, copy), fields))
     # helmfile evaluates files concurrently, and one file can be included with different values.
     return sorted(states, key=lambda x: (x.file, encode(x.fields.value.get("renderedvalues"))))

@@ -7,6 +7,7 @@ from foretell.kubernetes.helm.apis import APIS_NOTE
 from foretell.kubernetes.helm.chart import Chart, ChartLoader
 from foretell.kubernetes.helm.config import CONFIG, HelmConfig
 from foretell.kubernetes.helm.inputs import find_chart_inputs
+from foretell.kubernetes.helm.schema import SKIPPED_SCHEMA_NOTE
 from foretell.kubernetes.inputs import Inputs
 from foretell.kubernetes.kustomize.kustomization import prepare_post_renderer
 from foretell.kubernetes.kustomize.renderer import run_build
@@ -65,6 +66,8 @@ class ReleaseRenderer(Renderer[Release]):
             notes.append("a chart calls `lookup`, which returns nothing in a plan")
         if chart.info.uses_capabilities and not inputs.api_versions:
             notes.append(APIS_NOTE)
+        if chart.info.has_external_schema and not inputs.skips_schema_validation:
+            notes.append(SKIPPED_SCHEMA_NOTE)
         documents = await run_isolated(read_release_output, rendered.text, source, chart)
         second_render = None
         if rendered.second_render not in (None, rendered.text):
@@ -73,7 +76,7 @@ class ReleaseRenderer(Renderer[Release]):
             )
         gaps = (_OUTDATED_DEPENDENCY,) if chart.may_deploy_other_dependencies else ()
         values = tuple(inputs.values_to_mask)
-        version = inputs.describe_chart()
+        version = replace(inputs.describe_chart(), is_random=second_render is not None)
         # Flux gives the chart another version if the list of its values files changes.
         version = replace(version, version="+".join((version.version, *source.default_values)))
         return RenderResult(

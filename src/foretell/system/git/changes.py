@@ -2,8 +2,9 @@
 
 import os
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Set
 from dataclasses import dataclass
+from itertools import pairwise
 from pathlib import Path
 
 from foretell.errors import InvalidRequest
@@ -153,6 +154,22 @@ async def list_ancestors(repository: Path, sha: str, count: int) -> list[str]:
     """Return a commit and its newest ancestors, children first. Raises InvalidRequest."""
     options = "--topo-order", f"--max-count={count}", "--end-of-options"
     return (await _run_git(repository, "rev-list", *options, sha, "--")).decode().split()
+
+
+async def list_states_before_changes(
+    repository: Path, sha: str, paths: Set[str], count: int
+) -> list[str]:
+    """Return the first parent of each commit that changes one of the paths, the newest first.
+
+    It looks at the last `count` commits of the branch whose tip is `sha`. A merge counts as one.
+    """
+    options = "--first-parent", f"--max-count={count + 1}", "--end-of-options"
+    commits = (await _run_git(repository, "rev-list", *options, sha, "--")).decode().split()
+    return [
+        parent
+        for commit, parent in pairwise(commits)
+        if not paths.isdisjoint(await list_changed_files(repository, parent, commit))
+    ]
 
 
 async def is_shallow(repository: Path) -> bool:

@@ -63,6 +63,11 @@ def test_destination(permitted: list[str], expected: list[str]) -> None:
     assert summarize(find([team, application()], [team, application("team-b")])) == expected
 
 
+def test_an_empty_project_only_adopts_the_one_of_argo_cd() -> None:
+    team = make("argoproj.io/v1alpha1/AppProject", "team", spec={})
+    assert summarize(find([team], [team, application()])) == []
+
+
 @pytest.mark.parametrize(
     ("added", "spec", "expected"),
     [

@@ -1,0 +1,130 @@
+"""Decide whether the changed objects show everything that changes in a release's chart or values.
+
+A plan takes one branch of each template. The real deployment may take another, because it knows
+the cluster or gets more values. So equal objects prove little if the templates or values differ.
+"""
+
+import re
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+
+from foretell.kubernetes.diff.releases import ChartVersion, ReleaseObjects, ValuesFingerprint
+from foretell.model.result import Action, ResourceChange
+from foretell.text.versions import is_image_update, is_minor_update
+
+_DIGEST = re.compile(r"(?:sha256:)?[0-9a-f]{64}")
+
+
+@dataclass(frozen=True, slots=True)
+class ChartUpdates:
+    """What the charts of some releases add to their diff.
+
+    `is_fully_shown` means that their templates stay the same, and that their values change only in
+    versions. Each of the `doubts` says why a change that shows in no object may still have an
+    effect. `has_unused_values` means that values change without such a doubt, and no object does.
+    """
+
+    is_fully_shown: bool
+    doubts: tuple[str, ...] = ()
+    has_unused_values: bool = False
+
+
+def assess_chart_updates(
+    current: Sequence[ReleaseObjects],
+    proposed: Sequence[ReleaseObjects],
+    changes: Sequence[ResourceChange],
+) -> ChartUpdates:
+    """Compare the charts and values of each release that both sides have with its `changes`."""
+    old_charts = {release.owner: release.charts for release in current}
+    updates = []
+    for release in proposed:
+        before = old_charts.get(release.owner, release.charts)
+        if len(before) != len(release.charts):
+            updates.append(ChartUpdates(is_fully_shown=False))
+        diff = "".join(
+            change.diff or change.title
+            for change in changes
+            if change.owner == release.owner and change.action is not Action.NO_OP
+        )
+        for old, new in zip(before, release.charts, strict=False):
+            if release.has_other_changes:  # the diff lacks the objects that other rows show
+                updates.append(ChartUpdates(_changes_only_versions(old, new)))
+            else:
+                updates.append(_assess_chart(old, new, diff))
+    return ChartUpdates(
+        is_fully_shown=all(update.is_fully_shown for update in updates),
+        doubts=tuple(doubt for update in updates for doubt in update.doubts),
+        has_unused_values=any(update.has_unused_values for update in updates),
+    )
+
+
+def _assess_chart(old: ChartVersion, new: ChartVersion, diff: str) -> ChartUpdates:
+    """`diff` has the changes of all objects of the chart's release."""
+    if not diff:
+        if doubt := _find_doubt(old, new):
+            return ChartUpdates(is_fully_shown=False, doubts=(doubt,))
+        if _changes_values(old, new):
+            return ChartUpdates(is_fully_shown=False, has_unused_values=True)
+    shows_versions = all(version in diff for version in _list_chosen_versions(old, new))
+    return ChartUpdates(shows_versions and _changes_only_versions(old, new))
+
+
+def _changes_values(old: ChartVersion, new: ChartVersion) -> bool:
+    return (old.values, old.defaults) != (new.values, new.defaults)
+
+
+def _find_doubt(old: ChartVersion, new: ChartVersion) -> str:
+    """Return why a change of the chart or its values may do more than change no object, or ""."""
+    if _changes_values(old, new):
+        subject = f"the values of the chart {new.name} change"
+    elif old.templates_digest != new.templates_digest:
+        subject = f"the templates of the chart {new.name} change"
+    else:
+        return ""
+    if "lookup" in new.cluster_reads:
+        reason = "it calls `lookup`, which returns nothing in a plan"
+    elif new.cluster_reads:
+        reason = "it asks which APIs the cluster has. To tell it, set `apiVersions`"
+    elif new.is_random and _changes_values(old, new):
+        reason = "a value may go into one of its random fields"
+    else:
+        return ""
+    return f"{subject}, and no object does. The effect is unknown, because {reason}"
+
+
+def _changes_only_versions(old: ChartVersion, new: ChartVersion) -> bool:
+    if old.templates_digest != new.templates_digest:
+        return False
+    if old.version != new.version and not is_minor_update(old.version, new.version):
+        return False
+    for before, after in ((old.values, new.values), (old.defaults, new.defaults)):
+        if before.digest != after.digest:
+            return False
+        if not all(_is_update(*pair) for pair in _pair_changed_versions(before, after)):
+            return False
+    return True
+
+
+def _list_chosen_versions(old: ChartVersion, new: ChartVersion) -> Iterator[str]:
+    """Yield the new versions in the values, except for those that come with a new chart."""
+    pairs = list(_pair_changed_versions(old.values, new.values))
+    if old.version == new.version:
+        pairs += _pair_changed_versions(old.defaults, new.defaults)
+    for _, version in pairs:
+        yield version.rpartition(":")[2].removeprefix("v")
+
+
+def _pair_changed_versions(
+    before: ValuesFingerprint, after: ValuesFingerprint
+) -> Iterator[tuple[str, str]]:
+    for old, new in zip(before.versions, after.versions, strict=False):
+        if old != new:
+            yield old, new
+
+
+def _is_update(old: str, new: str) -> bool:
+    """Return whether an image, a tag, a digest or a version gets a minor update."""
+    if _DIGEST.fullmatch(old) and _DIGEST.fullmatch(new):
+        return True
+    is_tag_update = is_image_update(f"image:{old}", f"image:{new}")
+    return is_tag_update or is_image_update(old, new) or is_minor_update(old, new)

@@ -1,0 +1,144 @@
+"""Reduce a chart and its values to what tells a plain version update from any other change.
+
+Two versions of a chart always differ in Chart.yaml, and often in their documentation and in the
+names of their packed dependencies. None of that changes what the templates can do.
+"""
+
+import hashlib
+import posixpath
+import re
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass
+from typing import Any
+
+from foretell.kubernetes.diff.releases import ValuesFingerprint
+from foretell.model.digest import digest
+from foretell.text.nested import find_strings, get_maps
+from foretell.text.versions import IMAGE, VERSION
+
+_CHART_FOLDER = re.compile(r"(?>charts/[^/]++/)*+")
+_NOT_FOR_TEMPLATES = re.compile(
+    r"(?:Chart|requirements)\.(?:yaml|lock)|values\.(?:yaml|schema\.json)|\.helmignore|OWNERS"
+    r"|LICENSE|[^/]*\.md(?:\.gotmpl)?|(?:ci|docs|tests|unittests)/.*"
+)
+"""Helm reads these files itself, or they only document or test the chart."""
+_DATA_FILE = re.compile(
+    r"(?!templates/|crds/|charts/|(?:Chart|requirements|values)\.yaml\Z|values\.schema\.json\Z)"
+    r".*\.(?:ya?ml|json)"
+)
+_GLOB_OF_TOP_FOLDER = re.compile(rb"""Files\.Glob\s++["`]\*""")
+_LITERAL = rb'"(?>[^"\\\n]|\\.)*+"?|`[^`]*+`?|/\*(?>[^*]|\*(?!/))*+(?:\*/)?' + rb"|'[^'\n]*+'?"
+_ACTION = re.compile(rb"\{\{(?>" + _LITERAL + rb"|[^}]|\}(?!\}))*+")
+"""Matches from `{{` to its `}}`. A string or a comment in between can have those braces too."""
+_QUERY = re.compile(rb"(?<![.$\w])lookup\b|\bCapabilities\b")
+_VERSION_KEY = re.compile(r"(?i)(?:version|tag|revision|digest|sha|sha256)\Z")
+_FULL_VERSION = re.compile(r"v?\d++\.\d++\.\d++(?:[-+@]\S*+)?", re.ASCII)
+
+
+@dataclass(frozen=True, slots=True)
+class ChartFingerprint:
+    """What a chart and its dependencies can do, apart from their values.
+
+    `templates_digest` covers the templates, the files that they may read, and how the dependencies
+    are included. `cluster_queries` identifies each use of `lookup` or `.Capabilities`.
+    """
+
+    templates_digest: str = ""
+    cluster_queries: tuple[str, ...] = ()
+
+
+def fingerprint_chart(
+    files: Mapping[str, bytes], definitions: Mapping[str, Mapping[str, Any]]
+) -> ChartFingerprint:
+    """Return the fingerprint of a chart's files, in which a packed dependency is a folder.
+
+    `definitions` has the content of each Chart.yaml by its folder.
+    """
+    parts: list[tuple[str, str]] = []
+    queries: list[str] = []
+    unused = find_unused_data_files(files)
+    for path, content in files.items():
+        folder = _CHART_FOLDER.findall(path)[0]
+        name = path.removeprefix(folder)
+        chart_name = definitions.get(folder, {}).get("name")
+        location = f"{folder.count('/')}:{chart_name}/{name}"
+        if name == "values.yaml":  # with `tpl`, a value can be a template
+            queries += (digest("query", location, query) for query in _find_queries(content))
+        elif not (_NOT_FOR_TEMPLATES.fullmatch(name) or name in unused):
+            queries += (digest("query", location, query) for query in _find_queries(content))
+            parts.append((location, hashlib.sha256(content).hexdigest()))
+    for definition in definitions.values():
+        for entry in get_maps(definition, "dependencies"):
+            settings = {key: value for key, value in entry.items() if key != "version"}
+            parts.append((str(definition.get("name")), digest("dependency", settings)))
+    return ChartFingerprint(digest("templates", sorted(parts)), tuple(queries))
+
+
+def is_data_file(path: str) -> bool:
+    """Return whether a path in a chart is YAML or JSON that Helm only offers to the templates."""
+    return bool(_DATA_FILE.fullmatch(path))
+
+
+def find_unused_data_files(files: Mapping[str, bytes]) -> set[str]:
+    """Return the YAML and JSON files of a chart that its templates don't seem to read.
+
+    Such a file is usually for `helm --values`. A template reads a file through `.Files`, and has
+    the file's name or its folder in its own text or in the default values.
+    """
+    candidates = [path for path in files if is_data_file(path)]
+    if not candidates:
+        return set()
+    readers = (path for path in files if "templates/" in path or path == "values.yaml")
+    text = b"\n".join(files[path] for path in readers)
+    if b"Files" not in text:
+        return set(candidates)
+    unused = set()
+    for path in candidates:
+        folder, separator, _ = path.partition("/")
+        is_named = (folder + separator).encode(errors="replace") in text
+        if not (is_named or (not posixpath.dirname(path) and _GLOB_OF_TOP_FOLDER.search(text))):
+            unused.add(path)
+    return unused
+
+
+def find_value_queries(values: Mapping[str, Any]) -> tuple[str, ...]:
+    """Identify each use of `lookup` or `.Capabilities` in values, which `tpl` would run."""
+    templates = (text.encode(errors="replace") for text in find_strings(values) if "{{" in text)
+    return tuple(digest("query", query) for text in templates for query in _find_queries(text))
+
+
+def _find_queries(content: bytes) -> Iterator[str]:
+    if not _QUERY.search(content):
+        return
+    for action in _ACTION.findall(content):
+        code = action.strip(b"{- \t\r\n")
+        if not code.startswith(b"/*") and _QUERY.search(code):
+            yield " ".join(code.decode(errors="replace").split())
+
+
+def fingerprint_values(all_values: Iterable[Mapping[str, Any]]) -> ValuesFingerprint:
+    """Return the versions in some maps of values, in a fixed order, and a digest of the rest."""
+    versions: list[str] = []
+
+    def remove_versions(value: Any, key: str) -> Any:
+        if isinstance(value, dict):
+            return {name: remove_versions(value[name], name) for name in sorted(value)}
+        if isinstance(value, list):
+            return [remove_versions(item, key) for item in value]
+        if _is_version(value, key):
+            versions.append(str(value))
+            return ["version"]
+        return value
+
+    remainder = [remove_versions(dict(values), "") for values in all_values]
+    return ValuesFingerprint(digest("values", remainder), tuple(versions))
+
+
+def _is_version(value: Any, key: str) -> bool:
+    """Return whether a value is a version, an image with a version, or an image's digest."""
+    if _VERSION_KEY.search(key):
+        return isinstance(value, str | float) and value != ""
+    if not isinstance(value, str):
+        return False
+    image = IMAGE.fullmatch(value)
+    return bool(VERSION.search(image["tag"]) if image else _FULL_VERSION.fullmatch(value))

@@ -1,0 +1,1 @@
+"""The same everyday edits through each route, on a laptop and as a pull request."""

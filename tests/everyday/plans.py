@@ -1,0 +1,109 @@
+"""Plan a change from the command line, on a laptop and as a pull request."""
+
+import asyncio
+import json
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from foretell.cli.app import run
+from tests.ci_jobs import (
+    GITHUB_TOKEN,
+    Branches,
+    Edits,
+    make_github,
+    make_github_variables,
+    write_event,
+)
+from tests.everyday.routes import URL
+from tests.services.github import serve_github
+
+
+@dataclass(frozen=True)
+class Run:
+    """The exit code, the JSON report of each deployment, the comment and the log."""
+
+    code: int
+    plans: list[Any]
+    log: str
+    comment: str = ""
+
+    @property
+    def risk(self) -> str:
+        return str(self.plans[0]["risk"])
+
+    @property
+    def targets(self) -> list[Any]:
+        return [target for plan in self.plans for target in plan["targets"] if target["affected"]]
+
+    @property
+    def changes(self) -> list[Any]:
+        diffs = (target.get("diff") or {} for target in self.targets)
+        changes = (change for diff in diffs for change in diff.get("resources") or ())
+        return [change for change in changes if change["action"] != "no-op"]
+
+    @property
+    def findings(self) -> list[Any]:
+        return [finding for target in self.targets for finding in target["findings"]]
+
+    @property
+    def messages(self) -> str:
+        return "\n".join(target["message"] or "" for target in self.targets)
+
+    @property
+    def text(self) -> str:
+        """All that it has printed or posted."""
+        return json.dumps(self.plans) + self.log + self.comment
+
+
+@dataclass(frozen=True)
+class Shop:
+    """Makes a repository with a pull request, and plans it."""
+
+    folder: Path
+    monkeypatch: pytest.MonkeyPatch
+    capsys: pytest.CaptureFixture[str]
+
+    def propose(self, files: Edits, edits: Edits, upstream: Edits | None = None) -> Branches:
+        """Make the repository, and enter it. The target branch's last commit is `upstream`."""
+        branches = Branches(self.folder / "shop", files, {}, upstream or {})
+        branches.git("remote", "add", "origin", URL)
+        branches.git("checkout", "-B", "feature", "main")
+        branches.head = branches.commit(edits)
+        self.monkeypatch.chdir(branches.folder)
+        return branches
+
+    async def plan_on_laptop(self, *options: str) -> Run:
+        return await self._plan("--base", "main", "--head", "HEAD", *options)
+
+    async def plan_pull_request(self, branches: Branches, *options: str) -> Run:
+        github, event = make_github(branches.head), self.folder / "event.json"
+        write_event(event, branches.head)
+        async with serve_github(github) as address:
+            with self.monkeypatch.context() as patch:
+                variables = make_github_variables(address, event) | {"GITHUB_TOKEN": GITHUB_TOKEN}
+                for name, value in variables.items():
+                    patch.setenv(name, value)
+                result = await self._plan("--local", "--comment", *options)
+        comment = "".join(comment.body for comment in github.comments.values())
+        return Run(result.code, result.plans, result.log, comment)
+
+    async def _plan(self, *options: str) -> Run:
+        code = await asyncio.to_thread(run, ["plan", *options, "-o", "json"])
+        output = self.capsys.readouterr()
+        assert output.out, output.err
+        document = json.loads(output.out)
+        return Run(code, document if isinstance(document, list) else [document], output.err)
+
+
+def make_shop(
+    folder: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> Shop:
+    """Return a shop with its own cache, outside of any CI system."""
+    monkeypatch.setenv("FORETELL_DATA_DIR", str(folder / "data"))
+    monkeypatch.setenv("FORETELL_CACHE_DIR", str(folder / "cache"))
+    for name in ("GITHUB_ACTIONS", "GITEA_ACTIONS", "GITLAB_CI"):
+        monkeypatch.delenv(name, raising=False)
+    return Shop(folder, monkeypatch, capsys)

@@ -1,0 +1,187 @@
+"""The table of everyday edits: what each does, and where a route differs on purpose."""
+
+import json
+from collections.abc import Mapping
+from dataclasses import dataclass, field, replace
+from typing import Any
+
+from tests.canary import assert_absent
+from tests.everyday.plans import Run, Shop
+from tests.everyday.routes import ROUTES, TEMPLATE, App, Apps
+
+CANARY = "canary-83f1-Secret"
+_OWNER_KINDS = ("Application", "HelmRelease", "Kustomization")
+"""Only Flux and Argo CD have these objects, so the table leaves out their own changes."""
+
+
+@dataclass(frozen=True)
+class Answer:
+    """What a plan says. Changes and findings are sorted, with commas between them."""
+
+    risk: str
+    changes: str = ""
+    findings: str = ""
+    has_doubt: bool = False
+
+
+@dataclass(frozen=True)
+class Edit:
+    """A change of the application `web`, or of the list of applications.
+
+    `differences` has for a route the reason why it answers otherwise, and the fields that differ.
+    """
+
+    after: Mapping[str, App | None]
+    answer: Answer
+    before: Apps = field(default_factory=dict)
+    differences: Mapping[str, tuple[str, Mapping[str, Any]]] = field(default_factory=dict)
+
+
+def _set(**values: Any) -> Apps:
+    return {"web": App({"replicas": 2, **values})}
+
+
+def _list_objects(effect: str, name: str) -> str:
+    kinds = ("ConfigMap", "Deployment", "Secret", "Service")
+    return ", ".join(f"{kind}/{name} {effect}" for kind in kinds)
+
+
+def _merge(*lists: str) -> str:
+    return ", ".join(sorted(item for text in lists for item in text.split(", ")))
+
+
+def _ask_cluster(condition: str, interval: str) -> Apps:
+    monitor = (
+        f"{{{{ if {condition} }}}}\napiVersion: v1\nkind: ConfigMap\nmetadata: {{name: monitor}}\n"
+        "data: {interval: {{ .Values.metrics.interval }}}\n{{ end }}\n"
+    )
+    return {"web": App({"metrics": {"interval": interval}}, files={"templates/m.yaml": monitor})}
+
+
+_HAS_API = '.Capabilities.APIVersions.Has "monitoring.coreos.com/v1"'
+_LOOKUP = 'lookup "v1" "Namespace" "" "monitoring"'
+_SCHEMA = {
+    "values.schema.json": json.dumps(
+        {"properties": {"replicas": {"description": "<= 5", "maximum": 5}}}
+    ).replace("<", "\\u003c")
+}
+_OTHER_BRANCH = {"templates/app.yaml": TEMPLATE.replace("INTERVAL:", "PERIOD:")}
+_DEPLOYMENT = "Deployment/web updated"
+_LEFT_BEHIND = "helmfile leaves a release in the cluster unless it has `installed: false`"
+
+EDITS: Mapping[str, Edit] = {
+    "image": Edit(
+        _set(tag="1.0.1"), Answer("routine", _DEPLOYMENT, "note restart"), _set(tag="1.0.0")
+    ),
+    "major image": Edit(
+        _set(tag="2.0.0"), Answer("review", _DEPLOYMENT, "note restart"), _set(tag="1.0.0")
+    ),
+    "replicas": Edit(_set(replicas=3), Answer("review", _DEPLOYMENT)),
+    "value": Edit(
+        _set(greeting="hi"), Answer("review", "ConfigMap/web updated", "note no-restart")
+    ),
+    "secret": Edit(_set(password=CANARY), Answer("review", "Secret/web updated")),
+    "reference to a neighbor": Edit(
+        _set(settingsName="api"),
+        Answer("review", _DEPLOYMENT, "note restart"),
+        differences={
+            "helm": (
+                "each chart is a target of its own, which doesn't know the others",
+                {"findings": "note missing-object, note restart"},
+            )
+        },
+    ),
+    "reference to nothing": Edit(
+        _set(settingsName="wbe"),
+        Answer("review", _DEPLOYMENT, "note missing-object, note restart"),
+    ),
+    "port name": Edit(
+        _set(portName="web"),
+        Answer("review", _DEPLOYMENT, "breaks missing-key-or-port, note restart"),
+    ),
+    "selector": Edit(_set(tier="edge"), Answer("blocked", _DEPLOYMENT, "fails immutable-field")),
+    "chart version": Edit({"web": App(version="1.0.1")}, Answer("routine", _DEPLOYMENT)),
+    "chart version with another template": Edit(
+        {"web": App(version="1.0.1", files=_OTHER_BRANCH)}, Answer("review", _DEPLOYMENT)
+    ),
+    "value without an effect": Edit(_set(metrics={"interval": "5s"}), Answer("review")),
+    "image and a value without an effect": Edit(
+        _set(tag="1.0.1", metrics={"interval": "5s"}),
+        Answer("review", _DEPLOYMENT, "note restart"),
+        _set(tag="1.0.0"),
+    ),
+    "value behind an API": Edit(
+        _ask_cluster(_HAS_API, "5s"),
+        Answer("unknown", has_doubt=True),
+        _ask_cluster(_HAS_API, "9s"),
+    ),
+    "value behind lookup": Edit(
+        _ask_cluster(_LOOKUP, "5s"), Answer("unknown", has_doubt=True), _ask_cluster(_LOOKUP, "9s")
+    ),
+    "value that the schema forbids": Edit(
+        {"web": App({"replicas": 9}, files=_SCHEMA)},
+        Answer("blocked", has_doubt=True),
+        {"web": App(files=_SCHEMA)},
+        {"flux": ("the HelmRelease has the values, so it's a known change", {"has_doubt": False})},
+    ),
+    "values file that only CI knows": Edit(
+        {"web": App(files={"live.yaml": "replicas: 0"})},
+        Answer("unknown", _DEPLOYMENT, "note downtime"),
+        {"web": App(files={"live.yaml": "replicas: 5"})},
+    ),
+    "documentation": Edit({"web": App(files={"README.md": "# web"})}, Answer("none")),
+    "added": Edit({"blog": App()}, Answer("review", _list_objects("created", "blog"))),
+    "removed": Edit(
+        {"web": None},
+        Answer("review", _list_objects("deleted", "web")),
+        differences={"helmfile": (_LEFT_BEHIND, {"changes": _list_objects("kept", "web")})},
+    ),
+    "renamed": Edit(
+        {"web": None, "site": App()},
+        Answer("review", _merge(_list_objects("deleted", "web"), _list_objects("created", "site"))),
+        differences={
+            "helmfile": (
+                _LEFT_BEHIND,
+                {"changes": _merge(_list_objects("kept", "web"), _list_objects("created", "site"))},
+            )
+        },
+    ),
+}
+
+SHORT_PART = (
+    ("replicas", "flux"),
+    ("image", "argo-cd"),
+    ("reference to nothing", "kustomize"),
+    ("value behind an API", "flux"),
+    ("chart version", "helm"),
+    ("removed", "argo-cd"),
+)
+"""The edits and routes that `make test` runs."""
+
+
+def summarize(run: Run) -> Answer:
+    changes = {
+        f"{change['kind']}/{change['name']} {change['effect']}"
+        for change in run.changes
+        if change["kind"] not in _OWNER_KINDS
+    }
+    findings = {f"{finding['severity']} {finding['check']}" for finding in run.findings}
+    is_open = any(target["hasChanges"] is None for target in run.targets)
+    has_doubt = is_open or "unknown" in run.messages
+    return Answer(run.risk, ", ".join(sorted(changes)), ", ".join(sorted(findings)), has_doubt)
+
+
+async def check_cell(shop: Shop, edit_name: str, route: str) -> None:
+    """Plan an edit on a laptop and as a pull request. Both must give the table's answer."""
+    edit, write = EDITS[edit_name], ROUTES[route]
+    apps = {"web": App(), "api": App(), "db": App(), **edit.before}
+    proposed = {name: app for name, app in {**apps, **edit.after}.items() if app}
+    before, after = write(apps), write(proposed)
+    branches = shop.propose(before, dict.fromkeys(before.keys() - after.keys()) | after)
+    _, differences = edit.differences.get(route, ("", {}))
+    expected = replace(edit.answer, **differences)
+    laptop, pipeline = await shop.plan_on_laptop(), await shop.plan_pull_request(branches)
+    assert summarize(pipeline) == expected, pipeline.comment
+    assert summarize(laptop) == expected
+    assert (laptop.code, laptop.messages) == (pipeline.code, pipeline.messages)
+    assert_absent(CANARY, laptop.text + pipeline.text)

@@ -1,0 +1,20 @@
+"""A short part of the table of everyday edits. `tests/real/cli` has the rest."""
+
+import pytest
+
+from foretell.system.programs import HELM, KUSTOMIZE
+from tests.everyday.plans import make_shop
+from tests.everyday.table import SHORT_PART, check_cell
+from tests.programs import find_program
+
+
+@pytest.fixture
+def _programs(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("FORETELL_HELM", str(find_program(HELM)))
+    monkeypatch.setenv("FORETELL_KUSTOMIZE", str(find_program(KUSTOMIZE)))
+
+
+@pytest.mark.usefixtures("_programs")
+@pytest.mark.parametrize(("edit", "route"), SHORT_PART)
+async def test_everyday_edit(edit: str, route: str, tmp_path, monkeypatch, capsys) -> None:
+    await check_cell(make_shop(tmp_path, monkeypatch, capsys), edit, route)

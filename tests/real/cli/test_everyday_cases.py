@@ -1,0 +1,174 @@
+"""Pull requests that one route gets wrong in its own way."""
+
+import json
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from foretell.kubernetes.gitops import compare
+from tests.canary import assert_absent
+from tests.everyday.plans import Run, Shop
+from tests.everyday.routes import ROUTES, App, write_flux, write_helm, write_helmfile
+from tests.everyday.table import CANARY
+from tests.real.gitops import manifest
+
+APPS = {"web": App(), "api": App()}
+SCALED = {**APPS, "web": App({"replicas": 3})}
+FIXED = {**APPS, "web": App({"fixedName": "web"})}
+
+
+def list_findings(run: Run) -> list[str]:
+    return [f"{finding['severity']} {finding['check']}" for finding in run.findings]
+
+
+def claim(storage_class: str) -> dict[str, str]:
+    spec = {"storageClassName": storage_class}
+    return {"k8s/claim.yaml": manifest("PersistentVolumeClaim", "data", spec=spec)}
+
+
+async def test_a_crash_is_called_a_bug_and_gets_no_advice(shop: Shop) -> None:
+    def crash(*_: object) -> None:
+        raise KeyError(CANARY)
+
+    shop.monkeypatch.setattr(compare.RowComparer, "compare", crash)
+    run = await shop.plan_pull_request(shop.propose(write_flux(APPS), write_flux(SCALED)))
+    assert (run.code, run.risk) == (1, "blocked")
+    assert "internal error (KeyError). This is a bug in Foretell" in run.comment
+    assert "discovery" not in run.comment
+    assert "not covered" not in run.comment.lower()
+    assert len(run.targets) == 1
+    assert ", in compare_sides\n" in run.log
+    assert_absent(CANARY, run.text)
+
+
+async def test_a_crash_outside_of_a_target_replaces_the_comment(shop: Shop) -> None:
+    def crash(*_: object, **__: object) -> None:
+        raise KeyError(CANARY)
+
+    shop.monkeypatch.setattr("foretell.cli.plan.local.assess_risk", crash)
+    run = await shop.plan_pull_request(shop.propose(write_helm(APPS), write_helm(SCALED)))
+    assert (run.code, run.risk) == (1, "blocked")
+    assert "This is a bug in Foretell" in run.comment
+    assert ", in plan_change\n" in run.log
+    assert_absent(CANARY, run.text)
+
+
+@pytest.mark.parametrize("route", ["helm", "argo-cd"])
+async def test_a_skipped_schema_is_mentioned(shop: Shop, route: str) -> None:
+    files = {"values.schema.json": '{"$r\\u0065f": "https://schemas.example.com/a.json"}'}
+    before, after = (
+        ROUTES[route]({**apps, "web": replace(apps["web"], files=files)}) for apps in (APPS, SCALED)
+    )
+    shop.propose(before, after)
+    assert "aren't checked against the chart's" in (await shop.plan_on_laptop()).messages
+
+
+@pytest.mark.parametrize(
+    ("new", "findings"),
+    [
+        ("name: site\n", ["fails several-owners"]),
+        ("name: site\n    takeOwnership: true\n", []),
+        ("{name: web, chart: ./charts/web, installed: false}\n  - name: site\n", []),
+    ],
+)
+async def test_helm_refuses_the_objects_of_another_release(
+    shop: Shop, new: str, findings: list[str]
+) -> None:
+    files = write_helmfile(FIXED)
+    shop.propose(files, {"helmfile.yaml": files["helmfile.yaml"].replace("name: web\n", new)})
+    run = await shop.plan_on_laptop()
+    assert [item for item in list_findings(run) if item.startswith("fails")] == findings
+    assert ("invalid ownership metadata" in run.text) == bool(findings)
+    assert [target["hasChanges"] for target in run.targets] == [True]
+
+
+async def test_a_helmfile_folder_with_several_files(shop: Shop) -> None:
+    states = {
+        f"helmfile.d/{name}.yaml": (
+            f"releases:\n  - name: {name}\n    chart: ../charts/{name}\n    values: [../{name}.yml]"
+        )
+        for name in APPS
+    }
+    values = {"web.yml": "replicas: 1", "api.yml": "replicas: 1"}
+    charts = {path: text for path, text in write_helm(APPS).items() if "-prod" not in path}
+    shop.propose(charts | states | values, {"web.yml": "replicas: 4"})
+    run = await shop.plan_on_laptop()
+    assert (run.risk, [change["name"] for change in run.changes]) == ("review", ["web"])
+
+
+async def test_a_job_that_deletes_itself_gets_an_ordinary_update(shop: Shop) -> None:
+    job = (
+        "apiVersion: batch/v1\nkind: Job\nmetadata: {name: migrate}\nspec:\n"
+        "  ttlSecondsAfterFinished: 30\n"
+        "  template: {spec: {containers: [{name: a, image: 'a:%s'}]}}"
+    )
+    branches = shop.propose({"k8s/job.yaml": job % "1.0"}, {"k8s/job.yaml": job % "1.1"})
+    run = await shop.plan_pull_request(branches)
+    assert (run.code, list_findings(run)) == (0, ["note immutable-field"])
+    assert "a 1.0 → 1.1" in run.comment.split("\n")[1]
+    assert "[!CAUTION]" not in run.comment
+
+
+async def test_encrypted_values_are_not_readable_secrets(shop: Shop) -> None:
+    sealed = {
+        "apiVersion": "bitnami.com/v1alpha1",
+        "kind": "SealedSecret",
+        "metadata": {"name": "db"},
+        "spec": {"encryptedData": {"password": "AgBy3i4OJSWK+PiTySYZZA9rO43cGDEq"}},
+    }
+    shop.propose(claim("a"), {"k8s/sealed.json": json.dumps(sealed)})
+    run = await shop.plan_on_laptop()
+    assert [change["kind"] for change in run.changes] == ["SealedSecret"]
+    assert "readable" not in run.text
+
+
+async def test_a_large_number_in_a_secret_is_masked_in_the_values(shop: Shop) -> None:
+    before, after = (write_helm({"web": App({"greeting": n})}) for n in (48151623421, 90210314159))
+    secret = manifest("Secret", "pin").rstrip() + "\nstringData: {a: '{{ .Values.greeting }}'}"
+    run = await shop.plan_pull_request(
+        shop.propose(
+            before | {"charts/web/templates/app.yaml": secret},
+            {k: after[k] for k in after if "-prod" in k},
+        )
+    )
+    assert "greeting" in run.comment
+    for digits in ("151623421", "210314159"):
+        assert digits not in run.text
+
+
+async def test_a_revert_of_a_refused_change_is_a_note(shop: Shop) -> None:
+    run = await shop.plan_pull_request(shop.propose(claim("a"), claim("a"), claim("b")))
+    assert (run.code, list_findings(run)) == (0, ["note immutable-field"])
+    assert "gets back its value" in run.comment
+
+
+async def test_the_own_commits_of_a_pull_request_are_no_history(shop: Shop) -> None:
+    branches = shop.propose(claim("a"), claim("c"), claim("b"))
+    branches.commit(claim("b"))
+    branches.head = branches.commit(claim("c"))
+    run = await shop.plan_pull_request(branches)
+    assert (run.code, list_findings(run)) == (3, ["fails immutable-field"])
+    assert "fetch-depth" not in run.comment
+
+
+async def test_a_shallow_clone_says_how_to_recognize_a_revert(shop: Shop) -> None:
+    branches = shop.propose(claim("a"), claim("a"), claim("b"))
+    Path(".git/shallow").write_text(f"{branches.main}\n")
+    run = await shop.plan_pull_request(branches)
+    assert run.code == 3
+    assert "fetch-depth: 0" in run.comment
+
+
+async def test_terraform_code_without_an_effect_needs_review(shop: Shop, real_program) -> None:
+    shop.monkeypatch.setenv("PATH", str(real_program("tofu").parent), prepend=":")
+    inventory = "discovery: {overrides: {'agent:terraform': {plan: {enabled: true}}}}"
+    files = {
+        "inventory.yaml": inventory,
+        "network/main.tf": 'terraform {\n  backend "local" {}\n}\n',
+    }
+    shop.propose(files, {"network/more.tf": "locals {\n  a = 2\n}\n"})
+    run = await shop.plan_on_laptop()
+    assert ([target["hasChanges"] for target in run.targets], run.risk) == ([False], "review"), (
+        run.messages
+    )

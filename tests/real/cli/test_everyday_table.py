@@ -1,0 +1,16 @@
+"""Each everyday edit gets the same answer through each route, on a laptop and in a pipeline."""
+
+from itertools import product
+
+import pytest
+
+from tests.everyday.plans import Shop
+from tests.everyday.routes import ROUTES
+from tests.everyday.table import EDITS, SHORT_PART, check_cell
+
+CELLS = [cell for cell in product(EDITS, ROUTES) if cell not in SHORT_PART]
+
+
+@pytest.mark.parametrize(("edit", "route"), CELLS)
+async def test_everyday_edit(shop: Shop, edit: str, route: str) -> None:
+    await check_cell(shop, edit, route)
