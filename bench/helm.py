@@ -10,7 +10,7 @@ from pathlib import Path
 
 from bench import Line
 from foretell.cli.demo.repository import DemoRepository, make_repository
-from foretell.kubernetes.helm.agent import HelmAgent
+from foretell.kubernetes.gitops.helm_agent import HelmAgent
 from foretell.kubernetes.helm.client import inspect_helm
 from foretell.model.context import DispatchContext, Source
 from foretell.model.plan import JsonObject
@@ -82,14 +82,14 @@ async def _run_agent(program: Path, repository: DemoRepository, folder: Path) ->
         agent = HelmAgent(tools)
         # Warm up: check helm's version and start the template process.
         await agent.plan(_make_context(repository, DISTINCT + 1), None)
-        before = agent.helm_renderer.run_count
+        before = agent.shared.helm.run_count
         started = time.perf_counter()
         outcomes = await asyncio.gather(
             *(agent.plan(context, None) for context in _make_contexts(repository))
         )
         seconds = time.perf_counter() - started
     assert all(isinstance(outcome, Done) for outcome in outcomes)
-    return _Measurement(seconds, agent.helm_renderer.run_count - before)
+    return _Measurement(seconds, agent.shared.helm.run_count - before)
 
 
 def _make_contexts(repository: DemoRepository) -> Sequence[DispatchContext]:

@@ -24,6 +24,8 @@ from dataclasses import dataclass
 from datetime import timedelta
 from typing import Self
 
+from foretell.reasons import Reason
+
 
 class ForetellError(Exception):
     """The base class of all errors that are shown to users."""
@@ -134,13 +136,23 @@ class VersionNotFound(AgentRejected):
 
 
 class NotRenderable(AgentRejected):
-    """A source may be valid, but can't be rendered here. Its changes are unknown."""
+    """A source may be valid, but can't be rendered here. Its changes are unknown, for `doubt`."""
+
+    doubt = Reason.UNSUPPORTED
+
+    def __init__(
+        self, message: str, doubt: Reason | None = None, *, reason: str | None = None
+    ) -> None:
+        super().__init__(message, reason=reason)
+        if doubt is not None:
+            self.doubt = doubt
 
 
 class AmbiguousYaml(NotRenderable):
     """A deployer may read other values from a text than Foretell does."""
 
     reason = "ambiguous"
+    doubt = Reason.ODD_YAML
 
     @classmethod
     def at(cls, location: str, construct: str) -> Self:

@@ -126,7 +126,7 @@ EDITS: Mapping[str, Edit] = {
     ),
     "values file that only CI knows": Edit(
         {"web": App(files={"live.yaml": "replicas: 0"})},
-        Answer("unknown", _DEPLOYMENT, "note downtime"),
+        Answer("review", _DEPLOYMENT, "note downtime"),
         {"web": App(files={"live.yaml": "replicas: 5"})},
     ),
     "documentation": Edit({"web": App(files={"README.md": "# web"})}, Answer("none")),

@@ -9,8 +9,9 @@ from tempfile import mkdtemp
 from typing import Any
 
 from foretell.engine.agent.interface import Agent, AgentTools
-from foretell.kubernetes.gitops.agent import KustomizeAgent, ManifestsAgent
+from foretell.kubernetes.gitops.manifests_agent import KustomizeAgent, ManifestsAgent
 from foretell.model.context import DispatchContext, PartRef, Source
+from foretell.model.doubt import describe_doubts
 from foretell.model.plan import ResourceId
 from foretell.model.result import Done
 from foretell.testing.agents import make_context, make_side, plan_until_done
@@ -62,6 +63,11 @@ def manifest(kind: str, name: str, **fields: Any) -> str:
     lines = "".join(f"{key}: {json.dumps(value)}\n" for key, value in body.items())
     version = _API_VERSIONS.get(kind, "v1")
     return f"---\napiVersion: {version}\nkind: {kind}\nmetadata: {{name: {name}}}\n{lines}"
+
+
+def describe_standing(done: Done) -> str:
+    """Return what a report says under "About this plan"."""
+    return "\n".join(describe_doubts(doubt for doubt in done.doubts if doubt.is_standing))
 
 
 def write_files(folder: Path, files: Files) -> None:

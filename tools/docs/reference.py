@@ -20,9 +20,16 @@ from pydantic import BaseModel, ByteSize
 from pydantic.fields import FieldInfo
 
 from foretell.cli.app import app
-from foretell.inventory.json_schema import Schema, make_model_schema, read_docstrings
+from foretell.inventory.json_schema import (
+    Schema,
+    make_model_schema,
+    read_docstring_paragraphs,
+    read_docstrings,
+)
 from foretell.inventory.load.schema import InventoryModel
+from foretell.model.doubt import ASSUMPTIONS, REMARKS
 from foretell.model.finding import Check
+from foretell.reasons import Reason
 from foretell.system.settings import PREFIX, Settings
 
 ROOT = Path(__file__).parents[2]
@@ -203,12 +210,28 @@ def format_checks() -> Iterator[str]:
         yield f"\n### {check}\n\n{descriptions[check.name]}"
 
 
+def format_reasons() -> Iterator[str]:
+    """Yield a section for each reason. Its docstring has a meaning, an example and advice."""
+    sections = {
+        "Reasons that hide objects": [x for x in Reason if x not in ASSUMPTIONS | REMARKS],
+        "Reasons that are assumptions": [x for x in Reason if x in ASSUMPTIONS],
+        "Reasons that are only remarks": [x for x in Reason if x in REMARKS],
+    }
+    descriptions = read_docstring_paragraphs(Reason)
+    for title, reasons in sections.items():
+        yield f"\n## {title}"
+        for reason in reasons:
+            meaning, example, advice = descriptions[reason.name]
+            yield f"\n### {reason}\n\n{meaning}\n\n- Example: {example}\n- What to do: {advice}"
+
+
 PAGES: dict[str, Callable[[], Iterator[str]]] = {
     "agents.md": format_agents,
     "commands.md": format_commands,
     "findings.md": format_checks,
     "inventory.md": format_inventory,
     "settings.md": format_settings,
+    "unknown.md": format_reasons,
 }
 
 

@@ -18,11 +18,12 @@ from foretell.cli.progress import ProgressCallback
 from foretell.engine.in_memory import PlanRunner
 from foretell.engine.local import open_runner
 from foretell.errors import ForetellError, InvalidRequest
-from foretell.kubernetes.agent import MANIFEST, UNKNOWN_CURRENT_NOTE, ManifestAgent
+from foretell.kubernetes.agent import MANIFEST, KubernetesAgent
 from foretell.kubernetes.sources.objects import parse_objects
 from foretell.model.context import DispatchContext
 from foretell.model.plan import PlanRequest
 from foretell.model.result import Done
+from foretell.reasons import Reason
 from foretell.system.settings import read_settings
 from foretell.system.tree import WORKTREE
 from foretell.text.invisible import escape_invisible
@@ -46,9 +47,9 @@ class _Render:
 
     def list_problems(self) -> Iterator[str]:
         yield from filter(None, [self.done.failure])
-        if any(result.has_changes is None for result in self.done.results):
-            lines = self.done.message.replace("changes are unknown", "no render").splitlines()
-            yield from (line for line in lines if not line.startswith(UNKNOWN_CURRENT_NOTE))
+        for doubt in self.done.doubts:
+            if doubt.hides_objects and doubt.reason is not Reason.NEW_ERROR:
+                yield f"no render{doubt.subject and ' for '}{doubt.subject}: {doubt.detail}"
 
 
 def render(
@@ -113,7 +114,7 @@ async def _render_targets(
 async def _render_target(runner: PlanRunner, context: DispatchContext) -> list[_Render]:
     """Plan the target as a new one, so that its objects are rendered and masked as in any plan."""
     agent, names = runner.agents.find(context.agent.type), _name_target(context)
-    if not isinstance(agent, ManifestAgent):
+    if not isinstance(agent, KubernetesAgent):
         return []
     compare = replace(context.compare, ignore=())
     context = replace(context, current=None, revisions=None, compare=compare)

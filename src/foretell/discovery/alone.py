@@ -213,7 +213,9 @@ def _explain(owners: Sequence[SourceUse]) -> str:
     if all(use.revision and "*" not in simplify(use.revision) for use in owners):
         return f", and {_describe_revisions(owners)}"
     titles = sorted({use.owner for use in owners})
-    obstacle = next(use.obstacle for use in owners if use.owner == titles[0])
+    obstacle = next(
+        use.obstacle.detail for use in owners if use.obstacle and use.owner == titles[0]
+    )
     return f", in place of {join_names(titles, limit=1)}: {obstacle}"
 
 

@@ -27,11 +27,7 @@ class Helmfiles:
 
     def __init__(self, files: RepositoryFiles, is_skipped: Callable[[str], bool]) -> None:
         self._files = files
-        candidates = [
-            path
-            for path in sorted(files.files)
-            if _PATH.search(path) and _RELEASES_KEY.search(files.read(path))
-        ]
+        candidates = [path for path in sorted(files.files) if _is_helmfile(path, files)]
         self._parts = {path: self._find_parts(path) for path in candidates if not is_skipped(path)}
         included = {part for path, parts in self._parts.items() for part in parts - {path}}
         self.roots = sorted({_find_root(path) for path in self._parts if path not in included})
@@ -82,6 +78,17 @@ class Helmfiles:
         )
         default = [DEFAULT_ENVIRONMENT] if has_default else []
         return {position: sorted({*names, *default}) for position, names in declared.items()}
+
+
+def _is_helmfile(path: str, files: RepositoryFiles) -> bool:
+    """Return whether a file has releases, and either a helmfile's name or another of its keys."""
+    if _PATH.search(path):
+        return bool(_RELEASES_KEY.search(files.read(path)))
+    if not path.endswith((".yaml", ".yml", ".yaml.gotmpl")) or "values" in posixpath.basename(path):
+        return False
+    text = f"\n{files.read(path)}"
+    has_settings = "\nhelmDefaults:" in text or "\nrepositories:" in text
+    return has_settings and "\nreleases:" in text and " chart:" in text
 
 
 def read_helmfile_names(root: str) -> PathNames:

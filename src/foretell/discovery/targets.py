@@ -257,11 +257,12 @@ class _TargetBuilder:
     def _build_chart(self, chart: str, values_files: Sequence[str]) -> Iterator[DiscoveredTarget]:
         """Yield a target for each environment of a chart."""
         name = posixpath.basename(chart)
+        chart_name = "".join(find_values("name", self._layout.charts[chart])[:1])
         # A chart called `sandbox` isn't an environment, but `envs/sandbox` is.
         path = chart if is_in_environments_folder(chart) else posixpath.dirname(chart)
         environment = read_names(path).environment
         if name in ("", environment) or is_generic(name):
-            name = "".join(find_values("name", self._layout.charts[chart])[:1])
+            name = chart_name
         is_gitops = bool(self._graph.list_objects(chart))
         targets = [
             DiscoveredTarget(
@@ -270,7 +271,7 @@ class _TargetBuilder:
                 chart,
                 name,
                 environment,
-                release_name=make_slug(name),
+                release_name=make_slug(chart_name or name),
             )
             for revision in self._files.list_revisions(posixpath.join(chart, "Chart.yaml"))
         ]

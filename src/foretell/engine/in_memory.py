@@ -285,7 +285,7 @@ class _PlanRun:
             state = self._record_outcome(own, part.done, part.with_finding_verdicts().verdicts)
             # Drop the part's results, because they have real values.
             part_states.append((replace(part, done=Done(())), state))
-        verdicts = (*judge_findings(done.results), *verdicts)
+        verdicts = (*judge_findings(done.results, done.doubts), *verdicts)
         return _FinishedInvocation(self._record_outcome(invocation, done, verdicts), part_states)
 
     def _record_outcome(
@@ -300,7 +300,7 @@ class _PlanRun:
             lacks_only_owners=done.lacks_only_owners,
             remotes=done.remotes,
             is_fully_shown=done.is_fully_shown,
-            has_doubt=done.has_doubt,
+            doubts=done.doubts,
             verdicts=verdicts,
             results=self._record_results(invocation, done),
         )

@@ -83,7 +83,7 @@ async def _save_response(
             is_saved = await tx.save_message(invocation.id, response.message)
             next_job = Job(Step.INVOKE, invocation.id, response.delay)
         case Done():
-            verdicts = (*judge_findings(response.results), *verdicts)
+            verdicts = (*judge_findings(response.results, response.doubts), *verdicts)
             parts = [part.with_finding_verdicts() for part in parts]
             is_saved = await tx.save_done(invocation.id, response, verdicts, now)
             if is_saved:

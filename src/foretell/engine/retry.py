@@ -177,6 +177,7 @@ async def _read_outcome(tx: Tx, state: InvocationState) -> Done:
         failure=state.message if is_errored else "",
         is_affected=state.is_affected,
         changed_files=state.changed_files,
+        doubts=state.doubts,
     )
 
 

@@ -11,6 +11,7 @@ from foretell.engine.coverage.checkouts import ComparedCheckouts
 from foretell.engine.coverage.lines import locate_findings
 from foretell.engine.store.rows import PlanInputs
 from foretell.gate.blocking import mark_blocking_files
+from foretell.gate.other_files import excuse_other_files
 from foretell.kubernetes.renderers import find_file_renderer
 from foretell.model.commit import ChangedFile
 from foretell.model.inventory import CompareSettings, Policy
@@ -46,8 +47,8 @@ class PlannedChange:
 
     def list_open_questions(self, reports: Sequence[PlanReport]) -> tuple[str, ...]:
         """Return the questions, except those that the assumption of a target asks too."""
-        targets = (rollup.target for report in reports for rollup in report.targets)
-        assumed = {(target.resource_name,) for target in targets if target.assumptions}
+        targets = (rollup for report in reports for rollup in report.targets)
+        assumed = {(rollup.target.resource_name,) for rollup in targets if rollup.assumptions}
         return tuple(item.text for item in self.questions if item.paths not in assumed)
 
     def account_for_files(self, reports: Sequence[PlanReport]) -> tuple[ChangedFile, ...]:
@@ -55,9 +56,10 @@ class PlannedChange:
         checkouts = ComparedCheckouts(self.changes.base, self.changes.head, _name_renderer)
         accounting = FileAccounting(reports, self.all_inputs, checkouts, self.inventory_path)
         files = accounting.account_for(self.changes.files)
-        targets = (rollup for report in reports for rollup in report.targets)
+        targets = [rollup for report in reports for rollup in report.targets]
         files = locate_findings(files, targets, self.changes.base, self.changes.head)
-        return mark_blocking_files(files, self.policies, self.excluded, self.changes.head)
+        files = mark_blocking_files(files, self.policies, self.excluded, self.changes.head)
+        return excuse_other_files(files, targets, self.excluded)
 
 
 def _name_renderer(file_name: str) -> str:

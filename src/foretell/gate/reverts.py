@@ -13,6 +13,7 @@ from foretell.engine.in_memory import FinishedPlan
 from foretell.engine.store.rows import PlanInputs
 from foretell.gate.change import PlannedChange
 from foretell.model.context import Source
+from foretell.model.doubt import is_unknown
 from foretell.model.finding import Check, Finding, Severity, sort_findings
 from foretell.model.result import Action, Status
 from foretell.model.rollup import InvocationState, TargetRollup, aggregate_target
@@ -57,14 +58,7 @@ class RevertFinder:
         commits = await list_states_before_changes(
             repository, self.base.revision, self.change.changes.files, _RECENT_COMMITS
         )
-        replacements: dict[_Key, Finding] = {}
-        for commit in commits[:_MAX_PLANS]:
-            if not (remaining := refusals - replacements.keys()):
-                break
-            earlier = await self._plan_against(commit, report.deployment_slug)
-            for ref, finding in remaining:
-                if ref in earlier and _keeps_field(earlier[ref], finding):
-                    replacements[ref, finding] = _make_note(finding, commit)
+        replacements = await self._find_reverts(report.deployment_slug, refusals, commits)
         if await is_shallow(repository):
             for ref, finding in refusals - replacements.keys():
                 message = f"{finding.message}. {_SHALLOW_HINT}"
@@ -72,11 +66,34 @@ class RevertFinder:
         targets = tuple(_replace_findings(rollup, replacements) for rollup in report.targets)
         return replace(report, targets=targets, summary=summarize(targets))
 
-    async def _plan_against(self, commit: str, slug: str) -> dict[str, TargetRollup]:
-        inputs = next(item for item in self.change.all_inputs if item.deployment.slug == slug)
-        source = replace(self.base, revision=commit)
-        plan = await self.plan(replace(inputs, base_source=source, changes=None, base_configs=()))
-        return {rollup.target.ref: rollup for rollup in plan.report.targets}
+    async def _find_reverts(
+        self, slug: str, refusals: set[_Key], commits: Sequence[str]
+    ) -> dict[_Key, Finding]:
+        """Return a note for each finding whose field had the proposed value in such a commit."""
+        inputs = next(x for x in self.change.all_inputs if x.deployment.slug == slug)
+        replacements: dict[_Key, Finding] = {}
+        remaining = set(refusals)
+        for commit in commits[:_MAX_PLANS]:
+            if not remaining:
+                break
+            earlier = replace(self.base, revision=commit)
+            to_head = await self._plan_between(inputs, earlier, inputs.source)
+            to_base = await self._plan_between(inputs, earlier, self.base)
+            for ref, finding in set(remaining):
+                if _may_add_object(to_base.get(ref), finding):
+                    remaining.remove((ref, finding))  # it was created with its current value
+                elif _is_refused(to_base[ref], finding) and _keeps_field(to_head.get(ref), finding):
+                    replacements[ref, finding] = _make_note(finding, commit)
+                    remaining.remove((ref, finding))
+        return replacements
+
+    async def _plan_between(
+        self, inputs: PlanInputs, current: Source, proposed: Source | None
+    ) -> dict[str, TargetRollup]:
+        inputs = replace(
+            inputs, base_source=current, source=proposed, changes=None, base_configs=()
+        )
+        return {rollup.target.ref: rollup for rollup in (await self.plan(inputs)).report.targets}
 
 
 def _list_refusals(rollup: TargetRollup) -> Sequence[Finding]:
@@ -87,10 +104,22 @@ def _list_refusals(rollup: TargetRollup) -> Sequence[Finding]:
     ]
 
 
-def _keeps_field(earlier: TargetRollup, finding: Finding) -> bool:
+def _may_add_object(rollup: TargetRollup | None, finding: Finding) -> bool:
+    if rollup is None or is_unknown(rollup.doubts):
+        return True
+    return any(x.title == finding.object and x.action is Action.ADD for x in rollup.resources)
+
+
+def _is_refused(rollup: TargetRollup, finding: Finding) -> bool:
+    """Return whether the cluster refuses the field's change, as it doesn't if a claim grows."""
+    return any(
+        (x.object, x.field) == (finding.object, finding.field) for x in _list_refusals(rollup)
+    )
+
+
+def _keeps_field(earlier: TargetRollup | None, finding: Finding) -> bool:
     """Return whether a plan against an earlier commit proves that the field had this value."""
-    is_unknown = any(result.has_changes is None for result in earlier.results)
-    if earlier.status is not Status.COMPLETED or is_unknown:
+    if earlier is None or earlier.status is not Status.COMPLETED or is_unknown(earlier.doubts):
         return False
     for change in earlier.resources:
         if change.title == finding.object:
@@ -116,7 +145,9 @@ def _replace_findings(rollup: TargetRollup, replacements: dict[_Key, Finding]) -
             results.append(replace(result, findings=sort_findings(findings)))
         rules = (verdict for verdict in invocation.verdicts if not verdict.is_finding)
         return replace(
-            invocation, results=tuple(results), verdicts=(*judge_findings(results), *rules)
+            invocation,
+            results=tuple(results),
+            verdicts=(*judge_findings(results, invocation.doubts), *rules),
         )
 
     if not _list_refusals(rollup):

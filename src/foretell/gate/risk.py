@@ -10,6 +10,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
 from foretell.model.commit import ChangedFile, CommitReport, Coverage, Risk
+from foretell.model.doubt import is_unknown
 from foretell.model.finding import Check
 from foretell.model.impact import changes_image
 from foretell.model.result import Action, Effect, Impact, RemoteChange, ResourceChange
@@ -42,6 +43,8 @@ _INPUT_OF_SOURCE = re.compile(
     r"spec\.(?:values|images|postBuild\.substitute"
     r"|(?:template\.spec\.)?source(?:s\[[^\]]++\])?\.(?:helm|kustomize\.images))\b"
 )
+_VALUES_KEY = re.compile(r'data\["[\w.-]{0,100}values\.ya?ml"\]')
+_VERSION_LINE = re.compile(r" *+(?:image|tag|version): \S++\n?")
 _GITOPS_GROUPS = ("argoproj.io/", "fluxcd.io/")
 _CHECKSUM_FIELD = re.compile(r"(?i)\.template\.metadata\.annotations\b.{0,300}(?:checksum|hash)")
 _CHECKSUMS = re.compile(r"[0-9a-f]{32,64} [0-9a-f]{32,64}")
@@ -88,10 +91,11 @@ def _assess_target(rollup: TargetRollup) -> Risk:
     invocations = [agent.invocation for agent in rollup.agents if agent.invocation.is_affected]
     states = [agent.has_changes for agent in rollup.agents]
     states += [rollup.has_changes, *(result.has_changes for result in rollup.results)]
-    if None in states or rollup.target.assumptions or any(item.has_doubt for item in invocations):
+    if None in states or is_unknown(rollup.doubts):
         return Risk.UNKNOWN
     if (
         rollup.target.change
+        or rollup.assumptions
         or not all(invocation.is_fully_shown for invocation in invocations)
         or not all(map(_is_plain_fetch, _list_remotes(rollup)))
         or any(verdict.status is not VerdictStatus.PASSED for verdict in rollup.verdicts)
@@ -210,6 +214,8 @@ def _is_copy(change: ResourceChange, field: FieldChange, updates: _Updates) -> b
         if _VERSION_OF_SOURCE.fullmatch(path):
             return _repeats(old, new, updates.fetched)
         return bool(_INPUT_OF_SOURCE.match(path)) and _repeats(old, new, updates.all)
+    if change.kind == "ConfigMap" and _VALUES_KEY.fullmatch(path):  # for Flux's `valuesFrom`
+        return bool(_VERSION_LINE.fullmatch(new)) and _repeats(old, new, updates.all)
     return bool(_ARGUMENT.search(path)) and _names_updated_image(old, new, updates.all)
 
 

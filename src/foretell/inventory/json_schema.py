@@ -159,11 +159,16 @@ def read_docstrings(owner: type) -> dict[str, str]:
 
     pydantic can do this too, but it would parse the source whenever a model is imported.
     """
+    return {name: " ".join(texts) for name, texts in read_docstring_paragraphs(owner).items()}
+
+
+def read_docstring_paragraphs(owner: type) -> dict[str, list[str]]:
+    """Return the paragraphs of each attribute's docstring, each in one line."""
     body = _parse_classes(inspect.getmodule(owner)).get(owner.__name__, [])
     return {
-        ast.unparse(field.target if isinstance(field, ast.AnnAssign) else field.targets[0]): (
-            " ".join(str(text.value.value).split())
-        )
+        ast.unparse(field.target if isinstance(field, ast.AnnAssign) else field.targets[0]): [
+            " ".join(paragraph.split()) for paragraph in str(text.value.value).split("\n\n")
+        ]
         for field, text in pairwise(body)
         if isinstance(field, ast.AnnAssign | ast.Assign)
         and isinstance(text, ast.Expr)

@@ -1,13 +1,15 @@
 """The base class and the comparison for agents that render Kubernetes manifests.
 
-`ManifestAgent` does everything except rendering: see docs/guides/write-an-agent.md. An agent that
-needs its own order of steps calls `compare_manifests` alone, as the agent `argo-cd` does.
+`ManifestAgent` does everything except rendering: see docs/guides/write-an-agent.md. The built-in
+agents that render from files extend `gitops.agent.SourceAgent` instead. An agent that needs its
+own order of steps calls `compare_manifests` alone, as the agent `argo-cd` does.
 """
 
 import asyncio
 from abc import abstractmethod
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import asdict, astuple, dataclass, field, replace
+from functools import cached_property
 from typing import Any, Generic, TypeVar
 
 from pydantic import BaseModel
@@ -26,7 +28,6 @@ from foretell.kubernetes.diff import (
     compare,
     make_kind_result,
 )
-from foretell.kubernetes.diff.chart_updates import ChartUpdates
 from foretell.kubernetes.diff.comparison import deletes_from_cluster
 from foretell.kubernetes.diff.effects import DeletedScope
 from foretell.kubernetes.diff.object_rules import JqFilters
@@ -36,9 +37,10 @@ from foretell.kubernetes.diff.upgrades import ObjectKey, remove_objects
 from foretell.kubernetes.findings.cluster import ClusterInput, ComparedRow
 from foretell.kubernetes.findings.collect import collect_findings
 from foretell.kubernetes.ignore_rules import IgnoreRules, open_compare_options
-from foretell.kubernetes.inputs import InputFinder, encode
+from foretell.kubernetes.inputs import encode
 from foretell.model.context import DispatchContext, Side
 from foretell.model.digest import Key, derive_key_with_id, digest
+from foretell.model.doubt import Doubt, describe_doubts, doubt_no_changes, is_unknown
 from foretell.model.inventory import CompareSettings
 from foretell.model.plan import InvocationId, JsonObject
 from foretell.model.result import (
@@ -50,6 +52,7 @@ from foretell.model.result import (
     SourceUse,
     join_notes,
 )
+from foretell.reasons import Reason
 from foretell.secrets.masking import Secrets
 from foretell.secrets.names import get_name_patterns
 from foretell.system.clock import PhaseTimer
@@ -64,8 +67,7 @@ TARGET_ADDED_NOTE = "the base revision doesn't have this target, so all objects 
 UNKNOWN_CURRENT_NOTE = "the deployed version is unknown, so all objects show as added"
 CURRENT_ERROR_PREFIX = "the current side: "
 _MAX_SHARED_DIFF_BYTES = 8 * 1024**2
-_MAX_FINDERS = 4
-"""A worker plans only a few commits at a time."""
+_UNKNOWN_CURRENT_HINT = "record the current version, or compare with a base revision"
 
 
 @dataclass(frozen=True, slots=True)
@@ -141,18 +143,19 @@ class DiffConfig:
     use_cache: bool = True
     has_findings: bool = True
     related: tuple[str, ...] = field(default=(), repr=False)
+    unknown_current_hint: str = _UNKNOWN_CURRENT_HINT
 
 
 @dataclass(frozen=True, slots=True)
 class ManifestDiff:
     """The result of comparing two renders, and notes for the report.
 
-    `has_doubt` means that it's unknown of some objects whether they change.
+    The `warnings` have a sentence for each of the `doubts`.
     """
 
     result: KindResult
     warnings: tuple[str, ...] = ()
-    has_doubt: bool = False
+    doubts: tuple[Doubt, ...] = ()
 
 
 async def compare_manifests(
@@ -293,14 +296,14 @@ def _diff_manifests(
     if comparison.incomparable:
         # Omit the hash: different Secrets would get the same hash if their values are redacted.
         result = replace(result, content_hash="", plan_key_id="")
-    is_resumed = any(owner.is_resumed for owner in owners.changes)
+    doubts = (*comparison.doubts, *owners.list_doubts())
     if owners.changes_a_release:
         result = replace(result, has_changes=True)
-    elif is_resumed:
+    elif is_unknown(doubts):
         result = replace(result, has_changes=result.has_changes or None)
     warnings = collect_warnings(comparison, diff_config.subject)
-    has_doubt = is_resumed or bool(comparison.incomparable)
-    return ManifestDiff(result, tuple(map(secrets.mask_text, warnings)), has_doubt)
+    masked = (replace(doubt, detail=secrets.mask_text(doubt.detail)) for doubt in doubts)
+    return ManifestDiff(result, tuple(map(secrets.mask_text, warnings)), tuple(masked))
 
 
 @dataclass(frozen=True, slots=True)
@@ -318,11 +321,41 @@ class ConfiguredSide(Generic[C]):
     placeholders: Mapping[str, MaskedSecret] = field(repr=False)
 
 
-def has_same_config(current: ConfiguredSide[C] | None, proposed: ConfiguredSide[C] | None) -> bool:
-    """Return whether both sides exist and have equal configs. Always False with `--all`."""
-    if current is None or proposed is None or proposed.context.plans_all:
-        return False
-    return encode(current.config.model_dump()) == encode(proposed.config.model_dump())
+@dataclass(frozen=True)
+class ConfiguredSides(Generic[C]):
+    """Both sides of a target. At least one of them exists."""
+
+    current: ConfiguredSide[C] | None
+    proposed: ConfiguredSide[C] | None
+    context: DispatchContext
+    phases: PhaseTimer
+
+    @property
+    def existing(self) -> list[ConfiguredSide[C]]:
+        return [side for side in (self.current, self.proposed) if side]
+
+    @property
+    def have_same_config(self) -> bool:
+        """Whether both sides exist and have equal configs. It's always False with `--all`."""
+        if self.current is None or self.proposed is None or self.context.plans_all:
+            return False
+        return encode(self.current.config.model_dump()) == encode(self.proposed.config.model_dump())
+
+    @cached_property
+    def placeholders(self) -> frozenset[str]:
+        """The strings that a renderer gets in place of secrets."""
+        return frozenset(placeholder for side in self.existing for placeholder in side.placeholders)
+
+    @cached_property
+    def connection_secrets(self) -> frozenset[str]:
+        """The credentials to mask in errors.
+
+        A secret that also appears in the plan request isn't among them. Otherwise, someone could
+        send a guessed secret, and learn from the `***` in an error message that the guess is right.
+        """
+        request = str([(side.raw.version, side.raw.request_config) for side in self.existing])
+        secrets = (secret for side in self.existing for secret in side.secrets)
+        return frozenset(secret for secret in secrets if secret not in request)
 
 
 def _digest_inputs(context: DispatchContext, *sides: ConfiguredSide[C] | None) -> str:
@@ -342,7 +375,7 @@ def _digest_inputs(context: DispatchContext, *sides: ConfiguredSide[C] | None) -
 class TargetDiff:
     """One target's results, one per diff kind. With a `failure` message, the target is errored.
 
-    The other fields are those of `Done`.
+    The other fields are those of `Done`. The `doubts` decide whether the first result is unknown.
     """
 
     results: tuple[KindResult, ...]
@@ -356,40 +389,31 @@ class TargetDiff:
     lacks_only_owners: bool = False
     remotes: tuple[RemoteChange, ...] = ()
     is_fully_shown: bool = False
-    has_doubt: bool = False
-
-    def add_chart_updates(self, updates: ChartUpdates) -> "TargetDiff":
-        """Return the diff with what its charts add. A doubt turns "No changes" into unknown."""
-        result, *others = self.results
-        warnings = [*self.warnings, *updates.doubts]
-        if updates.doubts:
-            result = replace(result, has_changes=result.has_changes or None)
-        if updates.has_unused_values and result.has_changes is False:
-            warnings.append("the Helm values change, but no object does")
-        return replace(
-            self,
-            results=(result, *others),
-            warnings=tuple(warnings),
-            is_input_complete=self.to_outcome().is_complete,
-            is_fully_shown=updates.is_fully_shown,
-            has_doubt=self.has_doubt or bool(updates.doubts),
-        )
+    doubts: tuple[Doubt, ...] = ()
 
     def to_outcome(self) -> Done:
-        """Return the diff as the outcome of an agent."""
+        """Return the diff as the outcome of an agent, with what its doubts mean for it."""
+        first, *others = self.results
+        doubts = list(dict.fromkeys(self.doubts))
+        if first.has_changes is False and not is_unknown(doubts):
+            doubts += doubt_no_changes(doubts)
+        if is_unknown(doubts):
+            first = replace(first, has_changes=first.has_changes or None)
+        errors = [doubt for doubt in doubts if doubt.reason is Reason.NEW_ERROR]
+        notes = [x for x in doubts if not (x in errors or x.is_standing or x.is_assumption)]
         return Done(
-            self.results,
-            join_notes(self.warnings),
-            failure=self.failure,
+            (first, *others),
+            join_notes(dict.fromkeys((*describe_doubts(notes), *self.warnings))),
+            failure=self.failure or "; ".join(describe_doubts(errors)),
             is_affected=self.is_affected,
             changed_files=self.changed_files,
             parts={name: part.to_outcome() for name, part in self.parts.items()},
             is_input_complete=self.is_input_complete,
+            doubts=tuple(doubts),
             uses=self.uses,
             lacks_only_owners=self.lacks_only_owners,
             remotes=self.remotes,
             is_fully_shown=self.is_fully_shown,
-            has_doubt=self.has_doubt,
         )
 
 
@@ -398,20 +422,37 @@ UNAFFECTED = TargetDiff(
 )
 
 
-class ManifestAgent(Agent, Generic[C]):
-    """An agent that renders the manifests of both sides and compares them.
+async def compare_target(
+    tools: AgentTools,
+    current: Manifests | None,
+    proposed: Manifests | None,
+    diff_config: DiffConfig,
+    context: DispatchContext,
+) -> TargetDiff:
+    """Like `compare_manifests`, and say why a side is missing."""
+    diff = await compare_manifests(tools, current, proposed, diff_config)
+    warnings = diff.warnings
+    if proposed is None and any(map(deletes_from_cluster, diff.result.resources)):
+        warnings = (TARGET_REMOVED_NOTE, *warnings)
+    if current is None and context.revisions:
+        warnings = (*warnings, TARGET_ADDED_NOTE)
+    elif current is None:
+        warnings = (*warnings, f"{UNKNOWN_CURRENT_NOTE}: {diff_config.unknown_current_hint}")
+    return TargetDiff((diff.result,), warnings, doubts=diff.doubts)
 
-    A subclass sets `type`, `config_reader` and `subject`, and implements `render`. It creates no
-    temporary objects on the target, so there is nothing for the sweep to clean up.
+
+class KubernetesAgent(Agent, Generic[C]):
+    """What all agents for Kubernetes objects share: their config, its secrets, and retries.
+
+    A subclass sets `type`, `config_reader` and `subject`. It creates no temporary objects on the
+    target, so there is nothing for the sweep to clean up.
     """
 
     config_reader: ConfigReader[C]
     subject: str
     """The subject of messages, as in "the chart renders no objects"."""
-    unknown_current_hint = "record the current version, or compare with a base revision"
+    unknown_current_hint = _UNKNOWN_CURRENT_HINT
     """Advice that is added to the warning that the deployed version is unknown."""
-    collects_own_findings = False
-    """Whether the subclass checks the objects of several comparisons together."""
     shares_results = False
     """Whether targets of a plan get the same result if their configs and versions are equal.
 
@@ -424,21 +465,10 @@ class ManifestAgent(Agent, Generic[C]):
         self.connection_keys = self.config_reader.connection_keys
         self.sources = Sources(tools.settings)
         self._diffs = MemoryCache(max_bytes=_MAX_SHARED_DIFF_BYTES, cancels_unused=True)
-        self._finders = MemoryCache(_MAX_FINDERS)
 
     @abstractmethod
-    async def render(self, side: ConfiguredSide[C]) -> Manifests:
-        """Render one side. Many targets may call this concurrently with the same config.
-
-        Raises AgentRejected if trying again doesn't help, else AgentUnavailable.
-        """
-
-    async def read_deployed(self, side: ConfiguredSide[C]) -> Manifests | None:
-        """Return the target's live manifests, or None if unknown. `side` is the proposed side.
-
-        Called only if no current version is recorded and no base revision is given.
-        """
-        return None
+    async def diff_sides(self, sides: ConfiguredSides[C]) -> TargetDiff:
+        """Render and compare both sides. Raises AgentRejected or AgentUnavailable."""
 
     def find_config_errors(self, config: JsonObject, *, partial: bool) -> Sequence[FieldError]:
         """Return the errors in a config whose templates aren't rendered yet."""
@@ -455,76 +485,22 @@ class ManifestAgent(Agent, Generic[C]):
                 context = await fetch_revisions(context, self.sources, self.tools)
             return await self._plan(context)
 
-    async def render_sides(
-        self, current: ConfiguredSide[C] | None, proposed: ConfiguredSide[C] | None
-    ) -> tuple[Manifests | None, Manifests | None]:
-        """Render both sides. Override it to skip the sources that are the same on both."""
-        return await await_both_sides(
-            self._render_current(current, proposed), self._render_proposed(proposed)
-        )
-
-    async def make_input_finder(self, context: DispatchContext) -> InputFinder | None:
-        """Return the finder for a plan of two revisions, and None for any other plan."""
-        if context.revisions is None:
-            return None
-        changes = await self.sources.compare(*context.revisions)
-
-        async def create() -> InputFinder:
-            validates = self.tools.api_servers is not None
-            return InputFinder(changes, self.tools.isolation, validates=validates)
-
-        return await self._finders.get_or_create(repr(context.revisions), create)
-
-    async def compare_sides(
-        self,
-        current: Manifests | None,
-        proposed: Manifests | None,
-        context: DispatchContext,
-        placeholders: frozenset[str],
-    ) -> TargetDiff:
-        """Compare both sides. Override it to add other kinds of results.
-
-        `placeholders` are the strings that the renderer got in place of secrets.
-        """
-        diff_config = DiffConfig(
-            context.compare, placeholders, self.subject, has_findings=not self.collects_own_findings
-        )
-        diff = await compare_manifests(self.tools, current, proposed, diff_config)
-        warnings = diff.warnings
-        if proposed is None and any(map(deletes_from_cluster, diff.result.resources)):
-            warnings = (TARGET_REMOVED_NOTE, *warnings)
-        if current is None and context.revisions:
-            warnings = (*warnings, TARGET_ADDED_NOTE)
-        elif current is None:
-            warnings = (*warnings, f"{UNKNOWN_CURRENT_NOTE}: {self.unknown_current_hint}")
-        return TargetDiff((diff.result,), warnings, has_doubt=diff.has_doubt)
-
     async def _plan(self, context: DispatchContext) -> Done:
         phases = PhaseTimer(self.tools.clock)
         phases.begin("config")
         proposed = await self._resolve_config(context.proposed, context, error_prefix="")
         current = await self._resolve_config(context.current, context, CURRENT_ERROR_PREFIX)
-        sides = [side for side in (current, proposed) if side]
-        # Don't mask a secret that also appears in the plan request. Otherwise, someone could send a
-        # guessed secret, and learn from the `***` in an error message that the guess is right.
-        request_text = str([(side.raw.version, side.raw.request_config) for side in sides])
-        connection_secrets = {
-            secret for side in sides for secret in side.secrets if secret not in request_text
-        }
-        placeholders = frozenset(placeholder for side in sides for placeholder in side.placeholders)
+        sides = ConfiguredSides(current, proposed, context, phases)
 
         async def render_and_compare() -> TargetDiff:
             try:
-                with mask_errors(placeholders):
-                    with mask_errors(connection_secrets):
-                        before, after = await self.render_sides(current, proposed)
-                    phases.begin("compare")
-                    return await self.compare_sides(before, after, context, placeholders)
+                with mask_errors(sides.placeholders):
+                    return await self.diff_sides(sides)
             except AgentRejected as error:
                 if error.reason != AmbiguousYaml.reason:
                     raise
                 unknown = KindResult(MANIFEST, "", "", has_changes=None)
-                return TargetDiff((unknown,), (f"changes are unknown: {error.message}",))
+                return TargetDiff((unknown,), doubts=(Doubt(Reason.ODD_YAML, error.message),))
 
         phases.begin("render")
         if self.shares_results:
@@ -543,6 +519,53 @@ class ManifestAgent(Agent, Generic[C]):
             resolved = await self.config_reader.resolve(side, self.tools, context.workspace_id)
             config = self.config_reader.read(resolved.value)
         return ConfiguredSide(config, side, context, resolved.secrets, resolved.placeholders)
+
+
+class ManifestAgent(KubernetesAgent[C]):
+    """An agent that renders each side as a stream of manifests. A subclass implements `render`."""
+
+    @abstractmethod
+    async def render(self, side: ConfiguredSide[C]) -> Manifests:
+        """Render one side. Many targets may call this concurrently with the same config.
+
+        Raises AgentRejected if trying again doesn't help, else AgentUnavailable.
+        """
+
+    async def read_deployed(self, side: ConfiguredSide[C]) -> Manifests | None:
+        """Return the target's live manifests, or None if unknown. `side` is the proposed side.
+
+        Called only if no current version is recorded and no base revision is given.
+        """
+        return None
+
+    async def diff_sides(self, sides: ConfiguredSides[C]) -> TargetDiff:
+        """Render both sides, and compare them."""
+        with mask_errors(sides.connection_secrets):
+            current, proposed = await await_both_sides(
+                self._render_current(sides.current, sides.proposed),
+                self._render_proposed(sides.proposed),
+            )
+        sides.phases.begin("compare")
+        return await self.compare_sides(current, proposed, sides.context, sides.placeholders)
+
+    async def compare_sides(
+        self,
+        current: Manifests | None,
+        proposed: Manifests | None,
+        context: DispatchContext,
+        placeholders: frozenset[str],
+    ) -> TargetDiff:
+        """Compare both sides. Override it to add other kinds of results.
+
+        `placeholders` are the strings that the renderer got in place of secrets.
+        """
+        diff_config = DiffConfig(
+            context.compare,
+            placeholders,
+            self.subject,
+            unknown_current_hint=self.unknown_current_hint,
+        )
+        return await compare_target(self.tools, current, proposed, diff_config, context)
 
     async def _render_current(
         self, current: ConfiguredSide[C] | None, proposed: ConfiguredSide[C] | None

@@ -11,7 +11,7 @@ import re
 import zlib
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
-from dataclasses import dataclass, field, fields, is_dataclass
+from dataclasses import dataclass, field, fields, is_dataclass, replace
 from functools import cache, cached_property, lru_cache
 from pathlib import Path
 from types import FunctionType
@@ -35,7 +35,7 @@ _ONLY_WORDS = bytes(byte if bytes([byte]).isalnum() else ord(" ") for byte in ra
 
 @dataclass(frozen=True, slots=True)
 class Inputs:
-    """What a source reads in one revision. `paths` and `searched` are as in `Reads`.
+    """What a source reads in one revision. `paths`, `searched` and `excluded` are as in `Reads`.
 
     `settings` is the text of the inputs that aren't files, such as inline Helm values.
     `has_remote_charts` and `has_remote_files` mean that it has more inputs, whose content is
@@ -49,6 +49,7 @@ class Inputs:
     has_remote_charts: bool = False
     has_remote_files: bool = False
     watched: frozenset[str] = frozenset()
+    excluded: frozenset[str] = frozenset()
 
     def __or__(self, other: "Inputs") -> "Inputs":
         return Inputs(
@@ -58,6 +59,7 @@ class Inputs:
             self.has_remote_charts or other.has_remote_charts,
             self.has_remote_files or other.has_remote_files,
             self.watched | other.watched,
+            self.excluded | other.excluded,
         )
 
     def estimate_bytes(self) -> int:
@@ -186,7 +188,8 @@ def _record_inputs(
 ) -> tuple[Inputs, T]:
     reads = Reads(_open_checkout(root, finder_id))
     result = step(reads, *args)
-    return Inputs(frozenset(reads.paths), frozenset(reads.searched)), result
+    inputs = Inputs(frozenset(reads.paths), frozenset(reads.searched))
+    return replace(inputs, excluded=frozenset(reads.excluded)), result
 
 
 def _select_sources(

@@ -25,7 +25,6 @@ from foretell.text.diff.fields import FieldChange, LocatedValue, find_field_chan
 from foretell.text.diff.unified import TextDiff, diff_texts
 from foretell.text.yaml import dump, load_documents
 
-SAME_ERROR_PREFIX = "it fails with or without this change: "
 _MAX_FILES = 50
 _MAX_FILE_BYTES = 256 * 1024
 _SYNTAX_ERROR = re.compile(r"line (\d++): invalid YAML")
@@ -68,21 +67,19 @@ def describe_fetch_error(error: AgentError, name: str, *, is_local: bool) -> str
 class ChangedInputs:
     """The changed inputs of the sources that couldn't be rendered. Pairs are (current, proposed).
 
-    `files` are paths in the checkouts `roots`. `configs` are the settings from the inventory.
+    `files` are paths in the checkouts `roots`. `settings` has the other inputs, by title.
     `secrets` are known to be secret, and `values` and the manifests `related` have more. If a
     source `generates_secrets` with Kustomize, any file but a manifest may hold a Secret's value.
     """
 
     roots: tuple[Path, Path]
     files: Collection[str]
-    configs: tuple[Mapping[str, Any], Mapping[str, Any]] = field(repr=False)
+    settings: Mapping[str, Sequence[Mapping[str, Any]]] = field(repr=False)
     names: SecretNames
     secrets: Collection[str] = field(repr=False)
     values: Any = field(default=None, repr=False)
     related: str = field(default="", repr=False)
     generates_secrets: bool = False
-    computed: Mapping[str, Sequence[Mapping[str, Any]]] = field(default_factory=dict, repr=False)
-    """Pairs of inputs that a tool has computed, such as the values of a release, by title."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -106,7 +103,7 @@ def diff_inputs(inputs: ChangedInputs) -> KindResult:
         path: [_read_file(root, path, inputs) for root in inputs.roots]
         for path in paths[:_MAX_FILES]
     }
-    for title, pair in (*inputs.computed.items(), ("the agent's config", inputs.configs)):
+    for title, pair in inputs.settings.items():
         sides[title] = [_File([settings] if settings else []) for settings in pair]
     secrets = Secrets(inputs.names, inputs.secrets)
     secrets.add_object_names(name for path in paths for name in path.split("/"))

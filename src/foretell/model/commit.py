@@ -32,7 +32,7 @@ class Coverage(StrEnum):
     OTHER_DEPLOYMENT = "other-deployment"
     """The file may belong to a deployment that the user didn't select."""
     NO_INPUT = "no-input"
-    """The file is documentation, source code or CI configuration."""
+    """The file is documentation, source code, other configuration, or excluded on purpose."""
 
 
 class Risk(StrEnum):
@@ -49,7 +49,7 @@ class Risk(StrEnum):
 class ChangedFile:
     """A file that differs between the revisions. `path` is relative to the repository's root.
 
-    `targets` are the targets that read a planned file. `note` describes a file that isn't covered.
+    `targets` are the targets that read a planned file. `note` says why a file isn't planned.
     `charts` are the new versions of the charts that a planned file depends on. `blocks` means that
     a mandatory rule may apply to a file that isn't covered, so the check fails.
     """
@@ -60,7 +60,9 @@ class ChangedFile:
     note: str = ""
     charts: tuple[str, ...] = ()
     is_unread: bool = False
-    """Whether it isn't covered because no target reads it, not even one that is turned off."""
+    """Whether it may be deployment input that no target reads, not even one that is turned off."""
+    input_type: str = ""
+    """What an unread file seems to be, such as "Helm"."""
     is_only_input: bool = False
     """Whether the plans of Kubernetes targets show its whole change.
 

@@ -11,8 +11,10 @@ from enum import StrEnum
 from typing import Any, NewType
 
 from foretell.model.context import DispatchContext
+from foretell.model.doubt import Doubt
 from foretell.model.finding import Finding
 from foretell.model.plan import InvocationId, JsonObject, PlanId, PlanReason, PlanStatus, TargetId
+from foretell.reasons import Reason
 from foretell.text.diff.fields import FieldChange
 from foretell.text.diff.hunks import remove_header
 
@@ -323,7 +325,8 @@ class SourceUse:
     `paths` are the folders, charts and values files that it names, and `namespace` is where it
     deploys them. Each may be a template. `revision` is set if it tracks another branch or a tag of
     this repository, and `missing_source` if no file defines its GitRepository. If Foretell can't
-    follow it, `obstacle` says why and what to do.
+    follow it, `obstacle` says why. `excluded_files` are the changed files that it leaves out
+    on purpose.
     """
 
     files: tuple[str, ...]
@@ -331,8 +334,9 @@ class SourceUse:
     paths: tuple[str, ...] = ()
     revision: str = ""
     namespace: str = ""
-    obstacle: str = ""
+    obstacle: Doubt | None = None
     missing_source: str = ""
+    excluded_files: tuple[str, ...] = ()
 
     @property
     def has_other_source(self) -> bool:
@@ -362,16 +366,16 @@ class RemoteChange:
 
 def compare_remotes(
     current: Set[RemoteVersion], proposed: Set[RemoteVersion]
-) -> tuple[list[RemoteChange], list[str]]:
+) -> tuple[list[RemoteChange], list[Doubt]]:
     """Return what changes in the versions that one owner fetches, and notes on those that move."""
     replaced = {item.url: item for item in sorted(current - proposed)}
     changes = [RemoteChange(replaced.get(item.url), item) for item in sorted(proposed - current)]
-    notes = [
-        f"{item.url.rpartition('/')[2]} {item.follows} resolves to {item.version}"
-        + ("" if item in current else ", but can change after this plan")
-        for item in sorted(proposed)
-        if item.follows
-    ]
+    notes = []
+    for item in sorted(item for item in proposed if item.follows):
+        detail = f"{item.url.rpartition('/')[2]} {item.follows} resolves to {item.version}"
+        if item not in current:
+            detail += ", but can change after this plan"
+        notes.append(Doubt(Reason.REMARK, detail, is_standing=item in current))
     return changes, notes
 
 
@@ -399,7 +403,9 @@ class Done:
 
     `is_fully_shown` means that the agent has proven that its results show all that changes in the
     templates and values, apart from minor versions. Otherwise, the change needs review.
-    `has_doubt` means that it may have another effect besides the changes that are known.
+
+    `doubts` say why a result is unknown, in whole or in part, and what was assumed. `message` has a
+    sentence for each, except for the assumptions and for those that are standing.
     """
 
     results: tuple[KindResult, ...]
@@ -414,7 +420,7 @@ class Done:
     lacks_only_owners: bool = False
     remotes: tuple[RemoteChange, ...] = ()
     is_fully_shown: bool = False
-    has_doubt: bool = False
+    doubts: tuple[Doubt, ...] = ()
 
     @property
     def is_complete(self) -> bool:

@@ -8,6 +8,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 
 from foretell.model.context import AgentRef
+from foretell.model.doubt import Doubt, describe_doubts
 from foretell.model.finding import Check, Finding, Severity, sort_findings
 from foretell.model.override import PlanOverride
 from foretell.model.plan import (
@@ -95,7 +96,7 @@ class InvocationState:
 
     `seconds` is the time from its first attempt until the agent finished. It's set only if the
     invocation was loaded from the database. The fields after it are those of `Done`. A server
-    doesn't store the last five.
+    doesn't store the last four.
     """
 
     id: InvocationId
@@ -109,11 +110,11 @@ class InvocationState:
     seconds: float | None = field(default=None, compare=False)
     is_affected: bool = True
     changed_files: tuple[str, ...] | None = None
+    doubts: tuple[Doubt, ...] = ()
     uses: tuple[SourceUse, ...] = field(default=(), compare=False)
     lacks_only_owners: bool = field(default=False, compare=False)
     remotes: tuple[RemoteChange, ...] = field(default=(), compare=False)
     is_fully_shown: bool = field(default=False, compare=False)
-    has_doubt: bool = field(default=False, compare=False)
 
     @property
     def has_crashed(self) -> bool:
@@ -149,8 +150,6 @@ class TargetState:
     cluster: str = ""
     deployment: str = ""
     is_base_config: bool = False
-    assumptions: tuple[str, ...] = ()
-    """Why it was rendered on its own, and how to avoid that."""
 
     @property
     def ref(self) -> str:
@@ -216,6 +215,16 @@ class TargetRollup:
     def findings(self) -> tuple[Finding, ...]:
         """Return the findings of all results, the worst first."""
         return sort_findings(finding for result in self.results for finding in result.findings)
+
+    @property
+    def doubts(self) -> tuple[Doubt, ...]:
+        """Return the doubts of all agents."""
+        return tuple(doubt for agent in self.agents for doubt in agent.invocation.doubts)
+
+    @property
+    def assumptions(self) -> tuple[str, ...]:
+        """Return a sentence for each assumption on which it was rendered."""
+        return tuple(describe_doubts(doubt for doubt in self.doubts if doubt.is_assumption))
 
     @property
     def verdicts(self) -> tuple[Verdict, ...]:

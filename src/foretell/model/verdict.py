@@ -13,6 +13,7 @@ from typing import Any
 from foretell.errors import InvalidRequest
 from foretell.model.context import DispatchContext
 from foretell.model.digest import digest
+from foretell.model.doubt import Doubt
 from foretell.model.finding import Finding, Severity
 from foretell.model.inventory import Policy
 from foretell.model.override import (
@@ -26,6 +27,7 @@ from foretell.model.plan import JsonObject
 from foretell.model.result import KindChanges
 from foretell.model.roles import Role
 from foretell.model.target import SelectorMatcher
+from foretell.reasons import Reason
 
 RESERVED_INPUT_KEYS = frozenset(
     {
@@ -196,8 +198,15 @@ def _document_to_dict(document: KindDocument) -> dict[str, Any]:
     }
 
 
-def judge_findings(results: Iterable[KindChanges]) -> tuple[Verdict, ...]:
-    """Return a mandatory denial for each check with a finding that fails. An admin can override."""
+def judge_findings(
+    results: Iterable[KindChanges], doubts: Iterable[Doubt] = ()
+) -> tuple[Verdict, ...]:
+    """Return a mandatory denial for each check with a finding that fails. An admin can override.
+
+    What was rendered with a placeholder proves nothing, so its findings deny nothing.
+    """
+    if any(doubt.reason is Reason.PLACEHOLDER for doubt in doubts):
+        return ()
     messages = defaultdict[str, list[str]](list)
     for finding in (finding for result in results for finding in result.findings):
         if finding.severity is Severity.FAILS:

@@ -14,6 +14,7 @@ import msgspec
 from foretell.errors import InvalidRequest
 from foretell.model.commit import CommitReport, Coverage, Risk
 from foretell.model.context import AgentRef
+from foretell.model.doubt import Doubt
 from foretell.model.finding import Finding
 from foretell.model.impact import describe_change, get_impact
 from foretell.model.override import NOT_OVERRIDABLE, Override, OverrideRequirement
@@ -49,6 +50,7 @@ from foretell.model.rollup import (
 )
 from foretell.model.summary import LineCounts, PlanReport, PushChanges, ResourceCounts, Summary
 from foretell.model.verdict import Denial, Verdict, VerdictStatus
+from foretell.reasons import Reason
 from foretell.report.edits import Edit, SharedChange, count_images, group_edits
 from foretell.text.diff.fields import FieldChange
 from foretell.text.exact_json import replace_surrogates
@@ -192,6 +194,19 @@ class VerdictDocument(Document, kw_only=True):
     overrides: tuple[Override, ...] = ()
 
 
+class DoubtDocument(Document, kw_only=True):
+    """Something that a plan can't see, or has assumed. docs/reference/unknown.md has the reasons.
+
+    `subject` is the title of an object or a release, or empty for the whole target. A doubt is
+    `standing` if the base has it too, and the change doesn't touch what it's about.
+    """
+
+    reason: Reason
+    detail: str
+    subject: str
+    standing: bool
+
+
 class AgentDocument(Document, kw_only=True):
     """The results of one agent for one target.
 
@@ -206,6 +221,7 @@ class AgentDocument(Document, kw_only=True):
     has_changes: bool | None
     affected: bool = True
     changed_files: tuple[str, ...] | None = None
+    doubts: tuple[DoubtDocument, ...] = ()
     phases: tuple[Phase, ...] = ()
     results: tuple[ResultDocument, ...]
     validations: tuple[VerdictDocument, ...]
@@ -216,7 +232,7 @@ class TargetDocument(Document, kw_only=True):
 
     `affected` is false if none of the target's inputs changed, so that it wasn't rendered.
     `deployment` is a slug. It's set only in a server's plan of a whole repository.
-    With `assumptions`, a source was rendered on its own, because no owner could be followed.
+    `assumptions` has a sentence for each assumption on which it was rendered.
     """
 
     id: Id
@@ -558,7 +574,7 @@ def make_target_document(rollup: TargetRollup, mode: DiffMode = DiffMode.FULL) -
         message=rollup.message or None,
         has_changes=rollup.has_changes,
         affected=rollup.is_affected,
-        assumptions=target.assumptions,
+        assumptions=rollup.assumptions,
         findings=rollup.findings,
         diff=_make_diff_document(rollup, mode),
         agents=tuple(_make_agent_document(agent, mode) for agent in rollup.agents),
@@ -605,6 +621,12 @@ def _make_agent_document(rollup: AgentRollup, mode: DiffMode) -> AgentDocument:
         has_changes=rollup.has_changes,
         affected=invocation.is_affected,
         changed_files=invocation.changed_files,
+        doubts=tuple(
+            DoubtDocument(
+                reason=x.reason, detail=x.detail, subject=x.subject, standing=x.is_standing
+            )
+            for x in invocation.doubts
+        ),
         phases=invocation.phases,
         results=tuple(_make_result_document(result, mode) for result in invocation.results),
         validations=tuple(map(_make_verdict_document, invocation.verdicts)),
@@ -743,7 +765,6 @@ def _read_target(document: TargetDocument) -> TargetState:
         resource_identifier=document.resource_identifier,
         change=document.change or "",
         deployment=document.deployment or "",
-        assumptions=document.assumptions,
         invocations=tuple(_read_agent(agent, changes_by_result) for agent in document.agents),
     )
 
@@ -764,6 +785,7 @@ def _read_agent(
         message=document.message or "",
         is_affected=document.affected,
         changed_files=document.changed_files,
+        doubts=tuple(Doubt(x.reason, x.detail, x.subject, x.standing) for x in document.doubts),
         phases=document.phases,
         results=tuple(
             _read_result(result, tuple(changes_by_result.get(result.id, ())))

@@ -6,6 +6,7 @@ from dataclasses import dataclass, field, replace
 from functools import cached_property
 from typing import NamedTuple
 
+from foretell.model import doubt
 from foretell.model.commit import ChangedFile
 from foretell.model.digest import digest
 from foretell.model.finding import Severity
@@ -21,7 +22,7 @@ from foretell.model.impact import (
     rank_by_risk,
 )
 from foretell.model.places import get_subject
-from foretell.model.result import UNRENDERED, VALUES, Action, Impact, ResourceChange
+from foretell.model.result import UNRENDERED, VALUES, Action, Impact, ResourceChange, Status
 from foretell.model.rollup import TargetRollup
 from foretell.model.summary import (
     ChangeKey,
@@ -33,6 +34,7 @@ from foretell.model.summary import (
     explain_missing_result,
 )
 from foretell.model.verdict import VerdictStatus
+from foretell.reasons import Reason
 from foretell.report.charts import list_new_artifacts, list_new_charts
 from foretell.report.hunks import keep_hunks, list_hunks
 from foretell.report.input_diffs import list_input_changes
@@ -379,14 +381,20 @@ def describe_inputs(rollup: TargetRollup) -> str:
 
 def is_partly_unknown(rollup: TargetRollup) -> bool:
     """Return whether a target has known changes, and sources that couldn't be rendered."""
-    return classify_target(rollup) is TargetCategory.CHANGED and any(
-        result.kind == UNRENDERED and result.has_changes is None for result in rollup.results
-    )
+    has_gaps = any(item.kind == UNRENDERED and item.has_changes is None for item in rollup.results)
+    is_changed = classify_target(rollup) is TargetCategory.CHANGED
+    return is_changed and (has_gaps or doubt.is_unknown(rollup.doubts))
 
 
 def is_unknown(rollup: TargetRollup) -> bool:
     """Return whether a target's result is unknown, in whole or in part."""
     return classify_target(rollup) is TargetCategory.UNKNOWN or is_partly_unknown(rollup)
+
+
+def fails_on_assumption(rollup: TargetRollup) -> bool:
+    """Return whether the change breaks the render of a source that may not be deployed at all."""
+    has_new_error = any(item.reason is Reason.NEW_ERROR for item in rollup.doubts)
+    return has_new_error and rollup.status is Status.COMPLETED
 
 
 def point_to_unknown_reasons(targets: Iterable[TargetRollup]) -> str:

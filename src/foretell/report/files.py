@@ -50,6 +50,9 @@ def list_commit_notices(report: CommitReport) -> Iterator[FindingLine]:
         ),
     )
     yield from (line for line in lists if line.items)
+    for file in report.files:
+        if file.coverage is Coverage.NO_INPUT and file.note:
+            yield FindingLine(Severity.NOTE, "Note", f" on `{file.path}`: {file.note}")
     yield from (FindingLine(Severity.NOTE, "Question", f": {text}") for text in report.questions)
 
 

@@ -14,7 +14,8 @@ from foretell.model.result import Action
 from foretell.model.rollup import TargetRollup
 from foretell.model.summary import Summary, TargetCategory, classify_target
 from foretell.model.verdict import VerdictStatus
-from foretell.report.edits import describe_all_edits, group_edits, is_unknown
+from foretell.reasons import Reason
+from foretell.report.edits import describe_all_edits, fails_on_assumption, group_edits, is_unknown
 from foretell.report.findings import (
     is_breaking,
     is_failing,
@@ -94,6 +95,10 @@ def build_commit_headline(report: CommitReport) -> list[Clause]:
     doubts = [clause for clause in problems if clause.status is DisplayStatus.UNKNOWN]
     blockers = [clause for clause in problems if clause.status is DisplayStatus.BLOCKED]
     clauses = blockers[:1] + [item for item in problems if item not in blockers + doubts][:1]
+    if repaired := [x for x in targets if any(d.reason is Reason.REPAIRED for d in x.doubts)]:
+        clauses = clauses or [
+            Clause(f"{describe_place(repaired)} renders again", DisplayStatus.CHANGED)
+        ]
     if summary.changed and not clauses:
         clauses.append(_describe_result(summary, targets, report.files))
     clauses += doubts
@@ -147,13 +152,18 @@ def _list_problems(summary: Summary, targets: Sequence[TargetRollup]) -> Iterato
 
     failing, breaking = locate(is_failing), locate(is_breaking)
     errored = locate(lambda x: classify_target(x) is TargetCategory.ERRORED, summary.errored)
-    immutable, unknown = locate(changes_immutable_field), locate(is_unknown, summary.unknown)
+    immutable, unrenderable = locate(changes_immutable_field), locate(fails_on_assumption)
+    unknown = locate(
+        lambda x: is_unknown(x) and not fails_on_assumption(x),
+        0 if unrenderable else summary.unknown,
+    )
     rules = summary.validation_errors and format_count(summary.validation_errors, "rule evaluation")
     problems = (
         (failing and f"{name(Severity.FAILS, 'will fail')} on {failing}", DisplayStatus.BLOCKED),
         (summary.blocking and _describe_denials(summary, targets), DisplayStatus.BLOCKED),
         (rules and f"{rules} failed", DisplayStatus.BLOCKED),
         (errored and f"the plan fails for {errored}", DisplayStatus.ERRORED),
+        (unrenderable and f"{unrenderable} can't be rendered", DisplayStatus.ERRORED),
         (breaking and f"{name(Severity.BREAKS, 'breaks')} on {breaking}", DisplayStatus.DELETES),
         (
             summary.resource_changes.delete and _describe_deletions(summary, targets),

@@ -14,7 +14,7 @@ from foretell.report.diff_groups import group_diffs
 from foretell.report.edits import Edit, describe_inputs, group_edits, list_versions
 from foretell.report.files import describe_files, list_commit_notices
 from foretell.report.findings import RESTARTS, FindingLine
-from foretell.report.rows import MAX_HIGHLIGHTS
+from foretell.report.rows import MAX_HIGHLIGHTS, describe_standing_doubts
 from foretell.text.wording import abbreviate_hashes, join_names
 
 MAX_ITEMS = 20
@@ -61,6 +61,10 @@ class Outline:
         yield from self._restarts
         if not changed and (same := [x for x in self.targets if x.has_changes is False]):
             yield FindingLine(Severity.NOTE, "Unchanged", f": {describe_place(same)}")
+
+    def list_standing_doubts(self) -> list[str]:
+        """Return what would be true without this change, each sentence once."""
+        return describe_standing_doubts(self.targets)[:MAX_ITEMS]
 
     def format_footer(self) -> str:
         """Return the risk, the counts of what doesn't change, and the commit."""

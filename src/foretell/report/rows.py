@@ -11,6 +11,7 @@ from enum import StrEnum
 from functools import partial
 from typing import Generic, NamedTuple, TypeVar
 
+from foretell.model.doubt import describe_doubts
 from foretell.model.impact import (
     PAST_TENSE,
     get_impact,
@@ -42,6 +43,7 @@ from foretell.report.edits import (
     count_artifacts,
     count_images,
     describe_inputs,
+    fails_on_assumption,
     is_partly_unknown,
     list_possible_images,
     list_shared_changes,
@@ -446,8 +448,13 @@ class Section(NamedTuple):
         return ": ".join(part for part in (subject, remark.message) if part)
 
 
-def collect_remarks(targets: Sequence[TargetRollup]) -> list[Section]:
-    """Return all errors, denials, warnings and deletions, the worst first, without duplicates."""
+def collect_remarks(
+    targets: Sequence[TargetRollup], *, with_standing: bool = False
+) -> list[Section]:
+    """Return all errors, denials, warnings and deletions, the worst first, without duplicates.
+
+    `with_standing` adds what would be true without this change.
+    """
     sections = (
         ("Deleted or replaced", "Deletes", "{}", _find_destructive_changes),
         ("Scaled to 0", "Scales to 0", "{}", _find_stopped_workloads),
@@ -463,6 +470,7 @@ def collect_remarks(targets: Sequence[TargetRollup]) -> list[Section]:
         ("Not supported", "Not supported", "", partial(_find_messages, Status.UNSUPPORTED, "note")),
         ("Warnings", "Warning from", "warning from {}", _find_warnings),
         ("Notes", "Note", "", _find_notes),
+        ("About this plan", "Note", "", _find_standing if with_standing else lambda _: iter(())),
     )
     return [
         Section(title, label, template, targets_by_remark)
@@ -525,10 +533,22 @@ def _find_immutable_updates(rollup: TargetRollup) -> Iterator[Remark]:
         yield Remark(change.title, "", "denied", fields, is_object=True)
 
 
+def describe_standing_doubts(targets: Iterable[TargetRollup]) -> list[str]:
+    """Return the sentences of the section "About this plan"."""
+    doubts = (doubt for rollup in targets for doubt in rollup.doubts if doubt.is_standing)
+    return list(describe_doubts(doubts))
+
+
+def _find_standing(rollup: TargetRollup) -> Iterator[Remark]:
+    return (Remark("", sentence, "note") for sentence in describe_standing_doubts([rollup]))
+
+
 def _find_notes(rollup: TargetRollup) -> Iterator[Remark]:
-    """Yield a remark for each assumption, and each line of the agents that completed."""
-    yield from (Remark("", line, "note") for line in rollup.target.assumptions)
-    for remark in _find_messages(Status.COMPLETED, "note", rollup):
+    """Yield a remark for each new assumption, and each line of the agents that completed."""
+    assumptions = (x for x in rollup.doubts if x.is_assumption and not x.is_standing)
+    yield from (Remark("", line, "note") for line in describe_doubts(assumptions))
+    severity = "errored" if fails_on_assumption(rollup) else "note"
+    for remark in _find_messages(Status.COMPLETED, severity, rollup):
         yield from (remark._replace(message=line) for line in remark.message.split("\n") if line)
 
 

@@ -81,6 +81,10 @@ def print_report(console: Console, report: CommitReport) -> None:
         console.print()
         print_table(console, list_edit_columns(outline.rows), outline.rows)
     print_diffs(console, outline.diffs, "json")
+    if sentences := outline.list_standing_doubts():
+        console.print(Text("\nAbout this plan:", style="dim"))
+        for sentence in sentences:
+            _print_wrapped(console, Text(f"- {escape_invisible(sentence)}", style="dim"))
     console.print(Text(f"\n{escape_invisible(outline.format_footer())}", style="dim"))
     _print_approvals(console, list_approvals(select_affected(report.targets)))
     for url in filter(None, (plan.url for plan in report.plans)):

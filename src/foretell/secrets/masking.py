@@ -38,9 +38,7 @@ MASKED_VALUE: Final = "(sensitive value)"
 MASKED_VALUE_PATTERN: Final = re.compile(r"\(sensitive value(?:[,:]? [a-z0-9 ]+)?\)")
 """Matches the mask of a whole value, including variants such as `(sensitive value, changed)`."""
 _MIN_EXPONENT_NUMBER: Final = 1_000_000
-_LARGE_NUMBER: Final = re.compile(
-    r"(?<![\w.])-?\d(?:(?:\.\d++)?e\+\d++|\d{6,}+)(?![\w.])", re.ASCII
-)
+_LARGE_NUMBER: Final = re.compile(r"(?<![\d.])-?\d(?:(?:\.\d++)?e\+\d{1,3}+|\d{6,}+)", re.ASCII)
 _INSTANCE_KEY: Final = re.compile(r'(\["(?>[^"\\]|\\.)*+"\])')
 
 
@@ -173,13 +171,13 @@ class _Masker(Walker):
         if type(number) is int and str(number) in self._collector.secrets:
             return True
         is_large = type(number) in (int, float) and _MIN_EXPONENT_NUMBER <= abs(number) < 1e308
-        return is_large and float(number) in self._secret_numbers
+        return is_large and abs(float(number)) in self._secret_numbers
 
     @cached_property
     def _secret_numbers(self) -> set[float]:
         """The large numbers in the secrets. Helm rounds each number of its values to a float."""
         secrets = self._collector.secrets
-        return {float(text) for secret in secrets for text in _LARGE_NUMBER.findall(secret)}
+        return {abs(float(text)) for secret in secrets for text in _LARGE_NUMBER.findall(secret)}
 
     def visit_address(self, address: str) -> str:
         """Mask a Terraform address.

@@ -70,7 +70,12 @@ class FrozenCheckout:
             return None if os.path.isdir(file) else []
         with open(file, "rb") as stream:
             content = stream.read(_MAX_SEARCHED_BYTES)
-        return list(map(os.fsdecode, set(_PATH_TO_PARENT.findall(content))))
+        return list_paths_to_parents(content)
+
+
+def list_paths_to_parents(content: bytes) -> list[str]:
+    """Return the paths such as `../base` in a text."""
+    return list(map(os.fsdecode, set(_PATH_TO_PARENT.findall(content))))
 
 
 def _read_link(root: Path, path: str) -> str | None:
@@ -93,6 +98,8 @@ class Reads:
         self.root = self._snapshot.root
         self.paths: set[str] = set()
         self.searched: set[str] = set()
+        self.excluded: set[str] = set()
+        """The files and folders that the deployer finds, and leaves out on purpose."""
 
     def add(self, path: str) -> str | None:
         """Record a path, and each folder and link that leads to it.
@@ -107,6 +114,23 @@ class Reads:
         """Record that a folder is searched, and return the files and links below it."""
         self.searched.add(folder)
         return self._snapshot.list_entries(folder)
+
+    def add_files(self, pattern: str) -> list[str]:
+        """Record and return the files at or below a path, or those that links there lead to.
+
+        A variable or a wildcard in `pattern` matches the rest of any path.
+        """
+        pending, files, seen = self._expand(pattern), [], set[str]()
+        while pending:
+            path = self.add(pending.pop())
+            if path is None or path in seen:
+                continue
+            seen.add(path)
+            if (self.root / path).is_dir():
+                pending += self.list_files(path)
+            else:
+                files.append(path)
+        return files
 
     def add_possible_inputs(self, pattern: str) -> None:
         """Record the files that an unknown program may read if it starts at `pattern`.
@@ -124,11 +148,6 @@ class Reads:
                 pending += self.list_files(path)
             for name in names or ():
                 pending += self._expand(posixpath.join(posixpath.dirname(path), name))
-
-    def find_paths_to_parents(self, file: str) -> Sequence[str]:
-        """Return the paths such as `../base` in a recorded file. A link has none."""
-        real_path, _ = self._snapshot.resolve(file)
-        return (real_path == file and self._snapshot.find_paths_to_parents(file)) or ()
 
     def _expand(self, pattern: str) -> list[str]:
         prefix, *variable = _VARIABLE_START.split(pattern, maxsplit=1)

@@ -90,7 +90,8 @@ def test_each_changed_file_counts(assess: Assess) -> None:
     for path in ("main.go", "CODEOWNERS", ".github/workflows/a.md", "cluster/Taskfile.yml"):
         assert assess({**edit(), path: "# a"}) == "review", path
     assert assess({"inventory.yaml": f"{INVENTORY}# a"}) == "review"
-    assert assess({**edit(), "compose.yaml": "services: {}"}) == "unknown"
+    assert assess({**edit(), "compose.yaml": "services: {}"}) == "review"
+    assert assess({**edit(), "values-eu.yaml": "replicas: 2"}) == "unknown"
     assert assess({"cluster/web.yaml": "{"}) == "blocked"
 
 

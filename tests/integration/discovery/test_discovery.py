@@ -334,6 +334,12 @@ def test_a_helmfile_has_a_target_for_each_environment(
     assert list_targets(discover(files).head) == targets
 
 
+def test_a_helmfile_with_another_name_is_known_by_its_keys(discover: Discover) -> None:
+    releases = "releases:\n- name: web\n  chart: acme/web\n"
+    files = {"clusters/eu.yaml": f"helmDefaults: {{wait: true}}\n{releases}", "a.yaml": releases}
+    assert list_paths(discover(files)) == ["clusters/eu.yaml"]
+
+
 def test_a_chart_of_argo_cd_and_of_a_helmfile_is_planned_for_both(discover: Discover) -> None:
     application = manifest("Application", "web", source={"repoURL": URL, "path": "charts/web"})
     files = {

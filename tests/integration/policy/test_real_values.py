@@ -8,7 +8,7 @@ import pytest
 
 from foretell.engine.store.rows import Step
 from foretell.kubernetes.agent import DiffConfig, Manifests, compare_renders
-from foretell.kubernetes.helm.agent import compare_values
+from foretell.kubernetes.helm.values_diff import compare_values
 from foretell.model.digest import Key
 from foretell.model.inventory import CompareSettings, Policy, PolicyRule
 from foretell.model.result import Done, KindResult

@@ -9,7 +9,7 @@ from foretell.cli.demo.repository import BASE_TAG, HEAD_TAG, DemoRepository, mak
 from foretell.engine.agent.interface import AgentTools
 from foretell.inventory.load import load_inventory
 from foretell.inventory.selectors import make_matcher
-from foretell.kubernetes.helm.agent import HelmAgent
+from foretell.kubernetes.gitops.helm_agent import HelmAgent
 from foretell.model.context import Side, SideBuilder, Source, Version
 from foretell.model.inventory import Inventory
 from foretell.model.plan import PlanRequest

@@ -38,7 +38,7 @@ async def test_a_crash_is_called_a_bug_and_gets_no_advice(shop: Shop) -> None:
     assert "discovery" not in run.comment
     assert "not covered" not in run.comment.lower()
     assert len(run.targets) == 1
-    assert ", in compare_sides\n" in run.log
+    assert ", in diff_sides\n" in run.log
     assert_absent(CANARY, run.text)
 
 
@@ -61,7 +61,7 @@ async def test_a_skipped_schema_is_mentioned(shop: Shop, route: str) -> None:
         ROUTES[route]({**apps, "web": replace(apps["web"], files=files)}) for apps in (APPS, SCALED)
     )
     shop.propose(before, after)
-    assert "aren't checked against the chart's" in (await shop.plan_on_laptop()).messages
+    assert "aren't checked against the chart's" in (await shop.plan_on_laptop()).text
 
 
 @pytest.mark.parametrize(
@@ -150,6 +150,50 @@ async def test_the_own_commits_of_a_pull_request_are_no_history(shop: Shop) -> N
     run = await shop.plan_pull_request(branches)
     assert (run.code, list_findings(run)) == (3, ["fails immutable-field"])
     assert "fetch-depth" not in run.comment
+
+
+async def test_a_claim_that_was_created_again_has_no_revert(shop: Shop) -> None:
+    branches = shop.propose(claim("a") | {"k8s/a.yaml": manifest("Service", "a")}, {})
+    branches.commit({"k8s/claim.yaml": None})
+    branches.git("branch", "-f", "main", branches.commit(claim("b")))
+    branches.commit(claim("a"))
+    assert list_findings(await shop.plan_on_laptop()) == ["fails immutable-field"]
+
+
+async def test_a_claim_that_has_grown_cannot_get_its_old_size(shop: Shop) -> None:
+    def sized(size: str) -> dict[str, str]:
+        spec = {"resources": {"requests": {"storage": size}}}
+        return {"k8s/claim.yaml": manifest("PersistentVolumeClaim", "data", spec=spec)}
+
+    shop.propose(sized("1Gi"), sized("1Gi"), sized("2Gi"))
+    assert list_findings(await shop.plan_on_laptop()) == ["fails immutable-field"]
+
+
+async def test_an_option_of_a_helmfile_needs_review(shop: Shop) -> None:
+    files = write_helmfile(APPS)
+    shop.propose(files, {"helmfile.yaml": files["helmfile.yaml"] + "helmDefaults: {force: true}"})
+    assert (await shop.plan_on_laptop()).risk == "review"
+
+
+async def test_a_major_app_version_needs_review(shop: Shop) -> None:
+    chart = "apiVersion: v2\nname: web\nversion: 1.0.%s\nappVersion: %s.0.0\n"
+    path = "charts/web/Chart.yaml"
+    shop.propose(write_helm(APPS) | {path: chart % (0, 15)}, {path: chart % (1, 17)})
+    assert (await shop.plan_on_laptop()).risk == "review"
+
+
+async def test_a_new_call_of_a_helper_that_asks_the_cluster_blocks(shop: Shop) -> None:
+    rule = {"name": "any", "rego": "package any\n\ndeny contains 1 if false"}
+    policy = {"name": "all", "rules": [{"planValidationOpa": rule}]}
+    helper = '{{ define "old" }}{{ if .Capabilities.APIVersions.Has "a/v1" }}y{{ end }}{{ end }}'
+    files = write_helm(APPS) | {
+        "inventory.yaml": json.dumps({"policies": [policy], "discovery": {}}),
+        "charts/web/templates/_helpers.tpl": helper,
+    }
+    pod = '{{ if include "old" . }}\n' + manifest("Pod", "hidden") + "{{ end }}"
+    shop.propose(files, {"charts/web/templates/pod.yaml": pod})
+    run = await shop.plan_on_laptop()
+    assert (run.code, "a new use of" in run.messages) == (3, True)
 
 
 async def test_a_shallow_clone_says_how_to_recognize_a_revert(shop: Shop) -> None:

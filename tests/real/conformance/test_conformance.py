@@ -158,7 +158,7 @@ def settings(find_real_program: FindProgram, tmp_path_factory: pytest.TempPathFa
 
 def list_changes(report: CommitReport) -> list[ResourceChange]:
     """Return what the plan says is deployed. Nothing is known to deploy an assumed target."""
-    return [x for item in report.targets if not item.target.assumptions for x in item.resources]
+    return [x for item in report.targets if not item.assumptions for x in item.resources]
 
 
 def list_errors(report: CommitReport) -> list[str]:

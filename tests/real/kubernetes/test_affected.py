@@ -10,9 +10,9 @@ import pytest
 
 from foretell.errors import AgentRejected
 from foretell.kubernetes.agent import TARGET_ADDED_NOTE
-from foretell.kubernetes.gitops import affected
-from foretell.kubernetes.gitops.agent import KustomizeAgent
-from foretell.kubernetes.helm.agent import HelmAgent
+from foretell.kubernetes.gitops import walk
+from foretell.kubernetes.gitops.helm_agent import HelmAgent
+from foretell.kubernetes.gitops.manifests_agent import KustomizeAgent
 from foretell.model.result import Done
 from foretell.system.settings import make_settings
 from foretell.testing.agents import agent_tools, plan_until_done
@@ -26,6 +26,7 @@ from tests.real.gitops import (
     URL,
     Files,
     Planner,
+    describe_standing,
     list_changes,
     manifest,
 )
@@ -133,7 +134,7 @@ async def test_a_release_from_git_is_followed_only_if_this_repository_has_its_ch
 async def test_all_renders_unaffected_sources_too(planner: Planner) -> None:
     done = await planner.commit(FLEET, README, plans_all=True)
     assert (done.is_affected, done.changed_files) == (True, ())
-    assert "missing doesn't exist" in done.message
+    assert "missing doesn't exist" in describe_standing(done)
 
 
 async def test_a_new_target_does_not_ask_for_a_base_revision(planner: Planner) -> None:
@@ -211,7 +212,7 @@ async def test_a_parents_unknown_variable_matters_to_a_changed_child(planner: Pl
     }
     assert_unaffected(await planner.commit(files, README))
     done = await planner.commit(files, EDITED_CHART)
-    assert "a placeholder for a value from Secret/default/vars" in done.message
+    assert "a placeholder for a value from Secret/default/vars" in describe_standing(done)
 
 
 async def test_a_variable_that_moves_to_a_secret_is_no_change(planner: Planner) -> None:
@@ -380,7 +381,8 @@ async def test_a_broken_chart_fails_only_if_the_error_is_new(planner: Planner) -
     assert "+a: edited" in get_unrendered_diff(done)
     fix = dict.fromkeys(broken)
     done = await planner.commit(CHART | broken, fix, HelmAgent, chart="charts/web")
-    assert (done.failure, done.results[0].has_changes) == ("", None)
+    assert (done.failure, done.results[0].has_changes) == ("", True)
+    assert [doubt.reason for doubt in done.doubts] == ["repaired"]
 
 
 @pytest.mark.parametrize(
@@ -405,10 +407,12 @@ async def test_changed_values_leave_unseen_uses_unproven(
 async def test_an_owner_fails_only_if_its_error_is_new(planner: Planner) -> None:
     template = "charts/web/templates/a.yaml"
     files = CHART | {ROOT: application("web", path="charts/web"), template: '{{ fail "old" }}'}
-    for edits, plans_all in (({template: f"\n{files[template]}"}, False), (README, True)):
-        done = await planner.commit(files, edits, plans_all=plans_all)
-        assert (done.failure, done.is_complete) == ("", False)
-        assert done.message.count("it fails with or without this change") == 1
+    done = await planner.commit(files, {template: f"\n{files[template]}"})
+    assert (done.failure, done.is_complete) == ("", False)
+    assert done.message.count("it fails with or without this change") == 1
+    done = await planner.commit(files, README, plans_all=True)
+    assert (done.failure, done.message) == ("", "")
+    assert describe_standing(done).count("it fails with or without this change") == 1
     assert "new" in (await planner.commit(files, {template: '{{ fail "new" }}'})).failure
 
 
@@ -416,8 +420,8 @@ async def test_a_missing_program_fails_although_both_sides_lack_it(planner: Plan
     (planner.folder / "helm").unlink()
     files = CHART | {ROOT: application("web", path="charts/web")}
     assert "helm" in (await planner.commit(files, EDITED_CHART)).failure
-    with pytest.raises(AgentRejected, match="helm"):
-        await planner.commit(files, EDITED_CHART, HelmAgent, chart="charts/web")
+    done = await planner.commit(files, EDITED_CHART, HelmAgent, chart="charts/web")
+    assert "helm" in done.failure
 
 
 @pytest.mark.parametrize(
@@ -430,7 +434,7 @@ async def test_an_unreadable_file_hides_no_other_manifest(
     files, unreadable = {"base/web.yaml": DEPLOYMENT}, {"base/other.yaml": content}
     done = await planner.commit(files | unreadable, SCALED, path="base")
     assert (list_changes(done), done.failure) == (["modify Deployment/default/web"], "")
-    assert ("base/other.yaml" in done.message, done.is_complete) == (is_wrong, not is_wrong)
+    assert "base/other.yaml" in done.message + describe_standing(done)
     assert not any(result.diff for result in done.results[1:])
     done = await planner.commit(files, unreadable, path="base")
     assert (done.results[0].has_changes, bool(done.failure)) == (None, is_wrong)
@@ -460,7 +464,7 @@ async def test_a_release_that_needs_a_secret_reads_the_files_of_its_helm_chart(
 async def test_the_inputs_of_all_sources_have_a_limit(
     planner: Planner, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(affected, "MAX_INPUT_BYTES", 100_000)
+    monkeypatch.setattr(walk, "MAX_INPUT_BYTES", 100_000)
     root = "".join(application(f"app{number}", path="plugin", plugin={}) for number in range(50))
     files = {ROOT: root, **{f"plugin/{number}.cue": "" for number in range(50)}}
     with pytest.raises(AgentRejected, match="read too many files"):

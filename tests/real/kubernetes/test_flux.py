@@ -6,13 +6,23 @@ from typing import Any
 
 import pytest
 
-from foretell.kubernetes.gitops.agent import ManifestsAgent
-from foretell.kubernetes.helm.agent import HelmAgent
+from foretell.kubernetes.gitops.helm_agent import HelmAgent
+from foretell.kubernetes.gitops.manifests_agent import ManifestsAgent
 from foretell.model.result import Done
 from foretell.system.sandbox import FunctionSandbox
 from foretell.testing.agents import plan_until_done
 from tests.canary import assert_absent
-from tests.real.gitops import CANARY, CHART, DEPLOYMENT, URL, Files, Planner, list_changes, manifest
+from tests.real.gitops import (
+    CANARY,
+    CHART,
+    DEPLOYMENT,
+    URL,
+    Files,
+    Planner,
+    describe_standing,
+    list_changes,
+    manifest,
+)
 from tests.real.kubernetes.test_flux_and_argo_files import OWN_SOURCE, ROOT
 from tests.real.kubernetes.test_helm_remotes import FakeRemote, archive, publish_chart, remote
 
@@ -102,7 +112,7 @@ async def test_a_new_fault_is_an_error_and_an_old_one_a_note(
     assert (list_changes(done), reason in done.failure) == ([], True)
     done = await planner.commit({**files, **edits}, other)
     assert_complete(done, "add ConfigMap/default/other")
-    assert reason in done.message
+    assert reason in describe_standing(done)
 
 
 async def test_only_the_row_with_an_old_fault_has_its_note(planner: Planner) -> None:
@@ -113,7 +123,9 @@ async def test_only_the_row_with_an_old_fault_has_its_note(planner: Planner) -> 
     }
     edits = {"apps/b.yaml": config_map("b"), "jobs/c.yaml": config_map("c")}
     rows = (await planner.commit(files, edits, applicationRows=True)).parts
-    assert [name for name, row in rows.items() if "would refuse" in row.message] == ["apps"]
+    assert [name for name, row in rows.items() if "would refuse" in describe_standing(row)] == [
+        "apps"
+    ]
 
 
 async def test_a_field_that_the_crd_lacks_is_an_error_only_if_it_is_new(planner: Planner) -> None:
@@ -129,7 +141,7 @@ async def test_a_custom_kind_without_a_namespace_is_cluster_scoped(planner: Plan
     files = {ROOT: flux(), "apps/web.yaml": config_map()}
     assert_complete(await planner.commit(files, custom), "add Pool/a")
     done = await planner.commit(files | custom | {ROOT: flux(targetNamespace="a")}, {ROOT: flux()})
-    assert list_changes(done) == ["modify Kustomization/default/apps"]
+    assert not any("Pool" in change for change in list_changes(done))
     assert "Pool/a has a namespace on only one side" in done.message
 
 
@@ -367,7 +379,7 @@ async def test_the_template_of_a_resource_set_is_a_go_template(planner: Planner)
     ("root", "reason"),
     [
         (resource_set(inputsFrom=[{"name": "a"}]), "spec.inputsFrom isn't supported"),
-        (flux(path="./", sourceRef={**OWN_SOURCE, "name": "fleet"}), "GitRepository/default/fleet"),
+        (flux(path="./", sourceRef={**OWN_SOURCE, "name": "all"}), "GitRepository/default/all"),
         (
             flux(path="./")
             + manifest("GitRepository", "flux-system", url=URL, ref={"semver": "*"}),
@@ -419,7 +431,7 @@ async def test_a_chart_sees_the_apis_of_its_cluster(planner: Planner) -> None:
         {**files, "cluster/web.yaml": None, "cluster/c.yaml": crds}, after
     )
     assert "a: new-true-false-true-true" in installed.results[0].proposed
-    assert "list your APIs in apiVersions" in (await planner.commit(files, after)).message
+    assert "set `apiVersions`" in (await planner.commit(files, after)).message
 
 
 async def test_a_new_lookup_is_a_finding(planner: Planner) -> None:

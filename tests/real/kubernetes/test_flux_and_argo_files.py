@@ -144,7 +144,7 @@ async def test_pinned_revisions_are_checked_out(planner: Planner, key: str) -> N
         (application(targetRevision="develop"), "it tracks develop"),
         (application(plugin={}), "plug-in"),
         (application(helm={"valueFiles": ["http://127.0.0.1:1/values.yaml"]}), "allowedSources"),
-        (application(helm={"valueFiles": ["secrets://values.yaml"]}), "isn't HTTP"),
+        (application(helm={"valueFiles": ["s3://bucket/values.yaml"]}), "isn't HTTP"),
         (application_set({"clusters": {}}), "which clusters"),
         (manifest("Kustomization", "x", sourceRef={"kind": "Bucket", "name": "x"}), "Bucket"),
         (

@@ -196,7 +196,7 @@ async def test_each_change_and_gap_belongs_to_one_application(planner: Planner) 
     }.items():
         done = await planner.manifests(files, edits, part=name, parts=("web", "db", "x", "missing"))
         assert (list_changes(done), done.results[0].has_changes) == expected
-        assert "Application/default/x" not in done.message
+        assert ("plug-in" in done.message) == (name in ("x", "missing"))
         assert_absent(CANARY, repr(done))
 
 

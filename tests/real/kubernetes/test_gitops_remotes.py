@@ -16,7 +16,7 @@ import pytest
 from foretell.cli.plan.local import LocalPlanOptions, plan_locally
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentRejected
-from foretell.kubernetes.helm.agent import HelmAgent
+from foretell.kubernetes.gitops.helm_agent import HelmAgent
 from foretell.model.result import Done
 from foretell.system.memory_cache import MemoryCache
 from foretell.system.settings import make_settings
@@ -32,6 +32,7 @@ from tests.real.gitops import (
     Files,
     Planner,
     commit_files,
+    describe_standing,
     list_changes,
     manifest,
     write_files,
@@ -266,7 +267,7 @@ async def test_a_range_is_shown_and_a_new_one_is_incomplete_input(
     publish_chart(remote, archive)
     ranged = release(remote.url, "^1")
     kept = await trust(planner).commit(ranged, release(remote.url, "^1", values={"a": "b"}))
-    assert (kept.message, kept.is_complete) == ("web ^1 resolves to 1.2.3", True)
+    assert (describe_standing(kept), kept.is_complete) == ("web ^1 resolves to 1.2.3", True)
     dependency = f"\ndependencies: [{{name: web, repository: '{remote.url}', version: %s}}]"
     chart = "apiVersion: v2\nname: shop\nversion: 1.0.0" + dependency
     wrappers = [{"shop/Chart.yaml": chart % version} for version in ("1.2.3", "^1")]

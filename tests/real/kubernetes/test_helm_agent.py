@@ -14,7 +14,7 @@ import pytest
 
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentError, AgentRejected
-from foretell.kubernetes.helm.agent import HelmAgent
+from foretell.kubernetes.gitops.helm_agent import HelmAgent
 from foretell.model.context import Source
 from foretell.model.inventory import CompareSettings, IgnoreEntry
 from foretell.model.plan import CommitRef, InvocationId, JsonObject
@@ -30,6 +30,7 @@ from foretell.testing.agents import (
 )
 from tests.canary import assert_absent
 from tests.real.git_server import serve_git
+from tests.real.gitops import describe_standing
 
 CANARY = "canary-8d1f-secret"
 GIT = ("git", "-c", "user.name=t", "-c", "user.email=t@example.test")
@@ -402,12 +403,12 @@ async def test_cluster_lookups_are_noted(tools: AgentTools, charts: Charts) -> N
         '{{ $old := lookup "v1" "Secret" .Release.Namespace "web" }}\n',
     )
     source = charts.commit()
-    capabilities, lookup = "reads .Capabilities.APIVersions", "calls `lookup`"
-    message = (await run_plan(tools, source=source, current=source)).message
+    capabilities, lookup = "if the cluster has certain APIs", "calls `lookup`"
+    message = describe_standing(await run_plan(tools, source=source, current=source))
     assert capabilities in message
     assert lookup in message
     config = {**CONFIG, "apiVersions": ["example.test/v1"]}
-    message = (await run_plan(tools, source=source, current=source, config=config)).message
+    message = describe_standing(await run_plan(tools, source=source, current=source, config=config))
     assert capabilities not in message
     assert lookup in message
 
@@ -545,7 +546,7 @@ async def test_the_same_inputs_are_rendered_once_for_all_targets(
         for number in range(10)
     ]
     await asyncio.gather(*(agent.plan(context, None) for context in contexts))
-    assert agent.helm_renderer.run_count == 3
+    assert agent.shared.helm.run_count == 3
 
 
 INVALID_CONFIGS: list[tuple[JsonObject, str]] = [

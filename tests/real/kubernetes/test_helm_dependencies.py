@@ -7,7 +7,7 @@ from unittest.mock import Mock
 import pytest
 
 from foretell.errors import AgentRejected
-from foretell.kubernetes.helm.agent import HelmAgent
+from foretell.kubernetes.gitops.helm_agent import HelmAgent
 from foretell.kubernetes.helm.chart import open_chart
 from foretell.kubernetes.helm.helmignore import list_chart_files
 from foretell.system.sources import SourceTree

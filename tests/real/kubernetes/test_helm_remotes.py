@@ -20,7 +20,7 @@ import pytest
 
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentRejected, AgentUnavailable
-from foretell.kubernetes.helm.agent import HelmAgent
+from foretell.kubernetes.gitops.helm_agent import HelmAgent
 from foretell.model.context import Source
 from foretell.model.plan import JsonObject
 from foretell.model.result import Done, KindResult

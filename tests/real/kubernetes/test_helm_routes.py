@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from foretell.kubernetes.helm.agent import HelmAgent
+from foretell.kubernetes.gitops.helm_agent import HelmAgent
 from foretell.model.result import Done
 from foretell.testing.agents import plan_until_done
 from tests.real.gitops import CHART, URL, Files, Planner, manifest

@@ -13,7 +13,7 @@ from uuid import uuid4
 
 import pytest
 
-from foretell.kubernetes.helm.agent import HelmAgent
+from foretell.kubernetes.gitops.helm_agent import HelmAgent
 from foretell.model.context import Source
 from foretell.model.result import Action, Done
 from foretell.system.settings import make_settings

@@ -11,7 +11,7 @@ import yaml
 
 from foretell.errors import AgentRejected
 from foretell.kubernetes.diff import compare
-from foretell.kubernetes.gitops.agent import KustomizeAgent
+from foretell.kubernetes.gitops.manifests_agent import KustomizeAgent
 from foretell.model.inventory import CompareSettings, IgnoreEntry
 from foretell.model.plan import CommitRef
 from foretell.system.sandbox import FunctionSandbox

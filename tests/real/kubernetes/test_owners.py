@@ -8,12 +8,12 @@ from typing import Any
 
 import pytest
 
-from foretell.kubernetes.helm.agent import HelmAgent
+from foretell.kubernetes.gitops.helm_agent import HelmAgent
 from foretell.kubernetes.helm.chart import Chart, read_chart
 from foretell.kubernetes.helm.client import inspect_helm
 from foretell.kubernetes.helm.render import HelmInputs, HelmRenderer
 from foretell.model.result import Done
-from tests.real.gitops import URL, Files, Planner, manifest, write_files
+from tests.real.gitops import URL, Files, Planner, describe_standing, manifest, write_files
 
 ROOT = "cluster/root.yaml"
 SOURCE = {"kind": "GitRepository", "name": "flux-system", "namespace": "default"}
@@ -275,7 +275,7 @@ async def test_a_chart_that_needs_lookup_for_an_upgrade_is_still_planned(planner
     files = {**BASE, "chart/templates/check.yaml": f"{check}{{{{ end }}}}"}
     done = await planner.commit(files, make_template("a", "true"), HelmAgent, chart="chart")
     assert list_added(done) == {"a"}
-    assert "rendered as an install" in done.message
+    assert "rendered as an install" in describe_standing(done)
 
 
 @pytest.mark.parametrize("helm", ["helm3", "helm4"])

@@ -14,8 +14,9 @@ from foretell.cli.app import run
 from foretell.engine.store.rows import Workspace
 from foretell.inventory.identity import make_workspace_id
 from foretell.inventory.load import parse_inventory
-from foretell.kubernetes.gitops import follow
+from foretell.kubernetes.gitops import render
 from foretell.kubernetes.sources.rendering import RenderContext
+from foretell.kubernetes.sources.specs import Release
 from tests.canary import assert_absent
 from tests.ci_jobs import GITHUB_TOKEN, Branches, make_github_variables, write_event
 from tests.database_dump import dump_database
@@ -127,13 +128,14 @@ async def test_the_comment_is_that_of_a_pipeline(
     upstream = {"apps/app4/web.yaml": DEPLOYMENT.replace("web:1", "web:9")}
     branches = Branches(tmp_path / "shop", files, changes, upstream)
     rendered: list[str] = []
-    render = follow._render_source
+    render_part = render._render_part
 
-    def count_render(renderer: RenderContext, source: Any) -> Any:
-        rendered.append(source.location.path)
-        return render(renderer, source)
+    def count_render(context: RenderContext, part: Any, cluster: str) -> Any:
+        if not isinstance(part, Release):
+            rendered.append(part.location.path)
+        return render_part(context, part, cluster)
 
-    monkeypatch.setattr(follow, "_render_source", count_render)
+    monkeypatch.setattr(render, "_render_part", count_render)
     comment, conclusion = await server.plan(branches)
     assert sorted(rendered) == ["apps/app3", "apps/app3", "clusters/eu"]
     assert conclusion == "neutral"

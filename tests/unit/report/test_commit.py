@@ -213,7 +213,7 @@ def test_an_unknown_target_shows_each_changed_input(output: Output, tmp_path: Pa
         (tmp_path / side / "a.yaml").write_text(f"image: web:{tag}\npassword: canary-{tag}-x7Qp\n")
         (tmp_path / side / "b.txt").write_text(f"{tag}\n")
     roots, paths = (tmp_path / "base", tmp_path / "head"), ("a.yaml", "b.txt")
-    result = diff_inputs(ChangedInputs(roots, paths, ({}, {}), SecretNames(), ()))
+    result = diff_inputs(ChangedInputs(roots, paths, {}, SecretNames(), ()))
     unknown = make_invocation(ResultState.from_result(ResultId("r"), result), message="no chart")
     report = CommitReport("1", (make_plan("web", *[replace(unknown, changed_files=paths)] * 3),))
     text = show(report, output, capsys)
@@ -229,7 +229,7 @@ def test_a_syntax_error_is_named_instead_of_a_diff_of_the_whole_file(tmp_path: P
         (tmp_path / side).mkdir()
         (tmp_path / side / "a.yaml").write_text(f"b: 1\na: 1\n{end}")
     roots = tmp_path / "base", tmp_path / "head"
-    result = diff_inputs(ChangedInputs(roots, ["a.yaml"], ({}, {}), SecretNames(), ()))
+    result = diff_inputs(ChangedInputs(roots, ["a.yaml"], {}, SecretNames(), ()))
     assert (result.diff or "").endswith("+(changed, but line 3 isn't valid YAML)\n")
 
 

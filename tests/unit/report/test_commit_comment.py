@@ -10,11 +10,13 @@ import pytest
 from rich.console import Console
 
 from foretell.model.commit import CommitReport, Risk
+from foretell.model.doubt import Doubt
 from foretell.model.finding import Check, Finding, Severity
 from foretell.model.impact import assess_change
 from foretell.model.result import Action, ResourceChange
 from foretell.model.rollup import ASSUMED, TargetState
 from foretell.model.verdict import Denial, Verdict, VerdictStatus, judge_findings
+from foretell.reasons import Reason
 from foretell.report.markdown.commit import format_commit_comment
 from foretell.report.terminal import print_report
 from tests.unit.report.golden_plans import (
@@ -71,7 +73,9 @@ def failing_release() -> CommitReport:
 
 def assumption() -> CommitReport:
     target = deploy(f"{ASSUMED}/apps/web", IMAGE, findings=[RESTART])
-    return commit(Risk.UNKNOWN, replace(target, assumptions=("it was rendered on its own",)))
+    doubt = Doubt(Reason.RENDERED_ALONE, "it was rendered on its own")
+    invocation = replace(target.invocations[0], doubts=(doubt,))
+    return commit(Risk.REVIEW, replace(target, invocations=(invocation,)))
 
 
 def terraform() -> CommitReport:

@@ -3,7 +3,7 @@
 from typing import Any
 
 from foretell.kubernetes.diff import compare
-from foretell.kubernetes.helm.agent import compare_values
+from foretell.kubernetes.helm.values_diff import compare_values
 from foretell.model.digest import Key
 from foretell.model.impact import is_metadata
 from foretell.model.plan import ResultId

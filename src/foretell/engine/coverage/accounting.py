@@ -171,6 +171,7 @@ class FileAccounting:
             Coverage.NOT_COVERED,
             note=f"{input_type}; nothing that Foretell knows reads it: review it yourself",
             is_unread=True,
+            input_type=str(input_type),
             may_have_objects=has_objects,
         )
 
@@ -182,7 +183,10 @@ class FileAccounting:
         if path.endswith(".rego") or path == self._inventory_path:
             return True
         is_in_folder = self._inventory_path == "." or path.startswith(f"{self._inventory_path}/")
-        return is_in_folder and classify_file(path, self._files) is InputType.YAML
+        return is_in_folder and classify_file(path, self._files) in (
+            InputType.YAML,
+            InputType.VALUES,
+        )
 
     def _belongs_to_skipped_deployment(self, path: str, input_type: str) -> bool:
         """Return whether a deployment without a plan may read the file."""

@@ -33,6 +33,7 @@ class InputType(StrEnum):
     HELM = "Helm"
     KUSTOMIZE = "Kustomize"
     YAML = "YAML"
+    VALUES = "values"
     ENV = "environment file"
     SUBMODULE = "submodule"
     GIT_ATTRIBUTES = "git attributes that rewrite files"
@@ -45,13 +46,20 @@ class InputType(StrEnum):
 
 
 FOLLOWED_TYPES = frozenset(
-    {InputType.MANIFEST, InputType.HELM, InputType.KUSTOMIZE, InputType.YAML, InputType.ENV}
+    {
+        InputType.MANIFEST,
+        InputType.HELM,
+        InputType.KUSTOMIZE,
+        InputType.YAML,
+        InputType.VALUES,
+        InputType.ENV,
+    }
 )
 """A Kubernetes target can read such a file although its config doesn't name it."""
 
 _WITHOUT_OBJECTS = frozenset(
     {
-        *(InputType.YAML, InputType.ENV, InputType.CUE, InputType.TERRAGRUNT),
+        *(InputType.YAML, InputType.VALUES, InputType.ENV, InputType.CUE, InputType.TERRAGRUNT),
         *(InputType.TERRAFORM, InputType.COMPOSE, InputType.OTHER_TOOL),
     }
 )
@@ -104,9 +112,11 @@ _NO_INPUT_NAME = re.compile(
 """Documentation, and the settings of tools that deploy nothing."""
 _SOURCE_CODE = re.compile(r".*\.(?:c|cc|cpp|cs|go|h|java|jsx?|kt|php|py|rb|rs|scala|swift|tsx?)")
 _PROGRAM_SUFFIXES = (".gotmpl", ".jsonnet", ".libsonnet")
+_HELMFILE_KEY = re.compile(r"(?m)^(?:releases|helmDefaults|helmfiles|templates|environments):")
 _VERSION_OR_DIGEST = re.compile(rf"{VERSION.pattern}|sha256:[0-9a-f]{{64}}")
 _ENV_FILE = re.compile(r".*\.env|\.env\..*|\.sourceignore")
 _VALUES_FILE = re.compile(r"(?=(?:.*[._-])?values[._-]).*\.(?:ya?ml|json)")
+_VALUES_PATH = re.compile(r"(?:^|[/._-])values[/._-]")
 _API_VERSION = re.compile(r"""(?<!\w)apiVersion["']? ?:|\bAWSTemplateFormatVersion\b""")
 _API_VERSION_VALUE = re.compile(r"""apiVersion["']? ?: *["']?(\S*)""")
 _OTHER_API = re.compile(r"(?:backstage\.io|cli\.kyverno\.io|k3d\.io|kind\.x-k8s\.io|skaffold)/")
@@ -118,13 +128,13 @@ def may_have_objects(input_type: str) -> bool:
 
 
 def changes_a_program(path: str, files: ComparedFiles) -> bool:
-    """Return whether more than versions change in a helmfile's template or in Jsonnet.
+    """Return whether more than versions change in a helmfile, in its templates or in Jsonnet.
 
-    Such a file may have branches that a plan doesn't take.
+    Such a file may have branches that a plan doesn't take, and settings that no object shows.
     """
     before, after = files.read(path)
-    is_templated_helmfile = "helmfile" in path and "{{" in before + after
-    if not (path.endswith(_PROGRAM_SUFFIXES) or is_templated_helmfile):
+    is_helmfile = "helmfile" in path and bool(_HELMFILE_KEY.search(f"{before}\n{after}"))
+    if not (path.endswith(_PROGRAM_SUFFIXES) or is_helmfile):
         return False
     return _VERSION_OR_DIGEST.sub("", before) != _VERSION_OR_DIGEST.sub("", after)
 
@@ -153,7 +163,11 @@ def classify_file(path: str, files: ComparedFiles) -> str | None:
         return None
     if _HIDDEN_SETTINGS.fullmatch(path):
         content_type = _classify_content(path, files)
-        return None if content_type in (InputType.YAML, InputType.HELM) else content_type
+        return (
+            None
+            if content_type in (InputType.YAML, InputType.VALUES, InputType.HELM)
+            else content_type
+        )
     if _DOCS_OR_CI_FILE.fullmatch(path):
         tool = InputType.HELM if _VALUES_FILE.fullmatch(name) else _find_tool_nearby(path, files)
         return tool if tool in (InputType.HELM, InputType.KUSTOMIZE) else None
@@ -215,7 +229,7 @@ def _classify_content(path: str, files: ComparedFiles) -> InputType | None:
         return None if _is_for_other_api(path, files) else InputType.MANIFEST
     is_yaml = {"yaml", "yml"}.intersection(posixpath.basename(path).split(".")[1:])
     if is_yaml and "src" not in path.split("/"):
-        return InputType.YAML
+        return InputType.VALUES if _VALUES_PATH.search(path) else InputType.YAML
     if _VALUES_FILE.fullmatch(posixpath.basename(path)):
         return InputType.HELM
     # A chart at the top of the repository.

@@ -190,7 +190,9 @@ class PlannedPart:
 
     def with_finding_verdicts(self) -> "PlannedPart":
         """Return the part with the verdicts on its findings, before those of the rules."""
-        return replace(self, verdicts=(*judge_findings(self.done.results), *self.verdicts))
+        return replace(
+            self, verdicts=(*judge_findings(self.done.results, self.done.doubts), *self.verdicts)
+        )
 
     def make_target_id(self, parent_id: TargetId) -> TargetId:
         """Return the id of the part's target. All agents of the parent get the same one."""

@@ -4,6 +4,7 @@ from collections.abc import Iterable
 
 from foretell.kubernetes.sources.allow_lists import AllowList
 from foretell.kubernetes.sources.specs import RenderGap
+from foretell.reasons import Reason
 
 _JSONNET_VARIABLE = AllowList("name value code")
 SOURCE = AllowList(
@@ -88,6 +89,10 @@ APPLICATION_SET = AllowList(
 def describe_undeclared(paths: Iterable[str]) -> list[RenderGap]:
     """Return a gap for each field that isn't in a list. A newer Argo CD may have it."""
     return [
-        RenderGap(f"{path} isn't a field of Argo CD 3.1. Check its spelling", lacks_objects=False)
+        RenderGap(
+            f"{path} isn't a field of Argo CD 3.1. Check its spelling",
+            Reason.UNKNOWN_FIELD,
+            lacks_objects=False,
+        )
         for path in paths
     ]

@@ -15,6 +15,7 @@ from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.objects import RenderResult, YamlDocument
 from foretell.kubernetes.sources.specs import ApplicationSet, RenderGap
 from foretell.model.context import merge_config
+from foretell.reasons import Reason
 from foretell.text.yaml import dump
 
 _HOW_TO_LIST_CLUSTERS = (
@@ -41,6 +42,7 @@ def generate_applications(context: StepContext, source: ApplicationSet) -> Rende
     gaps += (
         RenderGap(
             f"it contains applications with duplicate name: {name}. Only the first one is deployed",
+            Reason.SEVERAL_DEFINITIONS,
             is_error=True,
             lacks_objects=False,
         )
@@ -66,7 +68,7 @@ def _run_generators(
         try:
             return [(template, parameters) for parameters in runner.generate(generator, kind)]
         except NotRenderable as error:
-            gaps.append(RenderGap(error.message))
+            gaps.append(RenderGap.from_error(error))
             return []
 
     entries = [(item, kind) for item in spec.get_maps("generators") for kind in list_kinds(item)]
@@ -82,12 +84,16 @@ def _needs_cluster_metadata(generator: Fields, spec: Fields) -> bool:
 
 def _list_cluster_gaps(source: ApplicationSet) -> Iterator[RenderGap]:
     if source.clusters is None and source.uses_clusters:
-        yield RenderGap(f"only Argo CD knows which clusters it has. {_HOW_TO_LIST_CLUSTERS}")
+        yield RenderGap(
+            f"only Argo CD knows which clusters it has. {_HOW_TO_LIST_CLUSTERS}",
+            Reason.UNKNOWN_CLUSTERS,
+        )
     for cluster in source.clusters or ():
         if not cluster.server:
             yield RenderGap(
                 f"cannot read the name and the server of the cluster in {cluster.name}. List the "
-                "clusters under `clusters` in the inventory"
+                "clusters under `clusters` in the inventory",
+                Reason.UNKNOWN_CLUSTERS,
             )
 
 

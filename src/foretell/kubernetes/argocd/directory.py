@@ -15,6 +15,7 @@ from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.folders import RepositoryReader
 from foretell.kubernetes.sources.objects import YamlDocument
 from foretell.kubernetes.sources.specs import GitPath
+from foretell.reasons import Reason
 from foretell.text.yaml import load_plain_documents
 
 _EXTENSIONS = (".yaml", ".yml", ".json", ".jsonnet")
@@ -35,6 +36,7 @@ def read_directory(
     for path in _list_files(reader, folder, recurse=options.get_bool("recurse")):
         name, file = path.relative_to(folder).as_posix(), reader.relative_path(path)
         if _matches_any(name, exclude) or not _matches_any(name, include):
+            reader.record_exclusion(path)
             continue
         content = replace(reader, reads=None).read(path)  # it's an input only if Argo CD uses it
         if _SKIP_MARKER in content:
@@ -50,9 +52,7 @@ def _list_files(reader: RepositoryReader, folder: Path, *, recurse: bool) -> Ite
     """Yield the files with a manifest's extension. Records a gap for each submodule."""
     paths = sorted(folder.iterdir())
     if not paths:
-        reader.record_gap(
-            f"{reader.relative_path(folder)} is empty: submodules aren't read", folder
-        )
+        reader.record_submodule(folder)
     for path in paths:
         if path.is_dir() and not path.is_symlink():
             if recurse and path.name != ".git":
@@ -78,7 +78,8 @@ def _has_manifests(content: bytes, file: str) -> bool:
         if _MAY_SPELL_KIND.search(content):
             raise NotRenderable(
                 f"{error.message}. Argo CD may still find objects in it: correct the file, or add "
-                "it to directory.exclude"
+                "it to directory.exclude",
+                Reason.ODD_YAML,
             ) from None
         return False
     has_kind = [isinstance(value, dict) and bool(value.get("kind")) for value in values]

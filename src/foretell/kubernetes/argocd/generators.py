@@ -19,6 +19,7 @@ from foretell.kubernetes.argocd.steps import map_together
 from foretell.kubernetes.helm.render import merge_values
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.specs import ArgoCluster
+from foretell.reasons import Reason
 from foretell.text.yaml import load_plain_values
 
 _MAX_APPLICATIONS = 1000
@@ -64,7 +65,9 @@ class GeneratorRunner:
             case "merge":
                 return self._merge(fields)
             case _:
-                raise NotRenderable(f"only Argo CD can evaluate {fields.prefix.rstrip('.')}")
+                raise NotRenderable(
+                    f"only Argo CD can evaluate {fields.prefix.rstrip('.')}", Reason.CLUSTER_DATA
+                )
 
     def _read_list(self, fields: Fields) -> list[Parameters]:
         elements = fields.get_maps("elements")

@@ -17,6 +17,7 @@ from foretell.kubernetes.sources.set_values import escape_value
 from foretell.kubernetes.sources.specs import (
     ArgoSource,
     Assignment,
+    EncryptedValues,
     GitPath,
     Release,
     RemoteChart,
@@ -25,12 +26,15 @@ from foretell.kubernetes.sources.specs import (
 from foretell.text.urls import HTTP_SCHEMES
 
 _UNESCAPED_COMMA = re.compile(r"(?<!\\),")
+_HELM_SECRETS = re.compile(r"\Asecrets(?:://|\+(?:gpg|age)-import(?:-kubernetes)?://[^?]*+\?)")
+"""The schemes of the plug-in helm-secrets. Source: its wiki, "ArgoCD Integration"."""
 HelmFile = GitPath | RemoteFile | str
 """A file in git, on a web server, or at this path in a packed chart."""
 
 
 def locate_file(source: ArgoSource, name: str, environment: BuildEnvironment) -> HelmFile:
     """Find an entry of `valueFiles` or `fileParameters`, such as `$values/prod.yaml`."""
+    name = _HELM_SECRETS.sub("", name)
     ref, _, path = name.partition("/")
     origin = source.refs.get(ref, source.location)
     name = environment.substitute(f"/{path}" if ref in source.refs else name)
@@ -88,7 +92,7 @@ class HelmOptions:
             capabilities=options.pick("kubeVersion", "apiVersions"),
         )
 
-    def _list_values_files(self) -> Iterator[GitPath | Mapping[str, Any]]:
+    def _list_values_files(self) -> Iterator[GitPath | EncryptedValues | Mapping[str, Any]]:
         names = self.options.get_strs("valueFiles")
         files = [locate_file(self.source, name, self.environment) for name in names]
         taken = set(files)  # a file that is listed by name keeps its own position
@@ -99,7 +103,10 @@ class HelmOptions:
             for item in matches if matches is not None else [file]:
                 if item == file or item not in taken:
                     taken.add(item)
-                    yield item if isinstance(item, GitPath) else self._parse_values(item)
+                    if not isinstance(item, GitPath):
+                        yield self._parse_values(item)
+                    else:
+                        yield EncryptedValues(item) if _HELM_SECRETS.match(name) else item
 
     def _find_matches(self, file: HelmFile) -> list[HelmFile] | None:
         """Return the files that match, a folder's own ones first. None if it's no pattern."""

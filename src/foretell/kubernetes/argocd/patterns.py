@@ -7,6 +7,7 @@ from fnmatch import fnmatchcase
 
 from foretell.errors import NotRenderable
 from foretell.kubernetes.sources.folders import RepositoryReader
+from foretell.reasons import Reason
 from foretell.system.tree import list_entries
 
 WILDCARD = re.compile(r"[*?\[]")
@@ -25,7 +26,9 @@ def expand_braces(pattern: str) -> list[str]:
         else:
             expanded.append(pattern)
         if len(pending) + len(expanded) > _MAX_ALTERNATIVES:
-            raise NotRenderable(f"a pattern has more than {_MAX_ALTERNATIVES:,} alternatives")
+            raise NotRenderable(
+                f"a pattern has more than {_MAX_ALTERNATIVES:,} alternatives", Reason.LIMIT
+            )
     return expanded
 
 

@@ -40,6 +40,7 @@ from foretell.kubernetes.sources.specs import (
     RemoteChart,
     RenderGap,
 )
+from foretell.reasons import Reason
 from foretell.system.reads import Reads
 
 T = TypeVar("T")
@@ -163,7 +164,9 @@ class _Steps:
             if not isinstance(result, OpenRequests):
                 return result
             answers = (*answers, *await self._answer(result.requests))
-        raise NotRenderable(f"it has more than {MAX_REMOTES} remote repositories and files")
+        raise NotRenderable(
+            f"it has more than {MAX_REMOTES} remote repositories and files", Reason.LIMIT
+        )
 
     async def _answer(self, requests: Sequence[StepRequest]) -> StepAnswers:
         jobs = [request for request in requests if isinstance(request, GoTemplateJob)]
@@ -172,7 +175,9 @@ class _Steps:
             if not isinstance(request, GoTemplateJob):
                 self._remote_count += 1
                 if self._remote_count > MAX_REMOTES:
-                    raise NotRenderable(f"it has more than {MAX_REMOTES} repositories and files")
+                    raise NotRenderable(
+                        f"it has more than {MAX_REMOTES} repositories and files", Reason.LIMIT
+                    )
                 answers.append((request, await self._fetch(request)))
         if jobs:
             answers += zip(jobs, await self._render_templates(jobs), strict=True)
@@ -196,5 +201,5 @@ class _Steps:
         except RendererError as error:
             raise RendererError(go_templates.describe_template_error(error.message)) from None
         if rendered.second_render not in (None, rendered.text):
-            raise NotRenderable("its template uses the time or a random value")
+            raise NotRenderable("its template uses the time or a random value", Reason.RANDOM)
         return await run_isolated(go_templates.read_chart_output, rendered.text)

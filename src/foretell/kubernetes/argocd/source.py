@@ -30,12 +30,14 @@ from foretell.kubernetes.sources.specs import (
     RenderGap,
     SourceSpec,
 )
+from foretell.reasons import Reason
 from foretell.text.nested import find_strings, get_field, get_maps
 
 TOOLS = ("kustomize", "helm", "directory", "plugin")
 _UNKNOWN_REVISION_GAP = RenderGap(
     "it uses $ARGOCD_APP_REVISION, which is known only after the merge. The diff has "
     f"`{UNKNOWN_REVISION}` in its place",
+    Reason.CLUSTER_DATA,
     lacks_objects=False,
 )
 
@@ -192,7 +194,8 @@ class _SourceResolver:
         if not patterns:
             raise NotRenderable(
                 f"only Argo CD can run its plug-in {name}".rstrip()
-                + ". If that works like kustomize or helm, say so under `plugins` in the inventory"
+                + ". If that works like kustomize or helm, say so under `plugins` in the inventory",
+                Reason.PLUGIN,
             )
         values = self.environment.values
         values |= self._source.plugin_variables
@@ -211,6 +214,9 @@ class _SourceResolver:
         ignored = [f"env {name}" for name in names if f"ARGOCD_ENV_{name}" not in used]
         for name in (*ignored, *plugin.pick("parameters")):
             reason = f"its plug-in gets {plugin.prefix}{name}, which the entry in `plugins` ignores"
-            self.gaps.append(RenderGap(reason, lacks_objects=False))
+            self.gaps.append(RenderGap(reason, Reason.PLUGIN, lacks_objects=False))
         if "KUBE_VERSION" in used and not self.environment.values.get("KUBE_VERSION"):
-            raise NotRenderable("it uses $KUBE_VERSION. Set `kubeVersion` in the agent's config")
+            raise NotRenderable(
+                "it uses $KUBE_VERSION. Set `kubeVersion` in the agent's config",
+                Reason.MISSING_SETTING,
+            )

@@ -48,7 +48,7 @@ class StepContext:
         if request not in self._answers:
             raise _Unanswered([request])
         if isinstance(answer := self._answers[request], RenderGap):
-            raise NotRenderable(answer.reason)
+            raise NotRenderable(answer.message, answer.reason)
         return answer
 
     def open_repository(self, location: GitPath) -> RepositoryReader:

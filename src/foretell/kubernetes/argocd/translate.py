@@ -32,6 +32,7 @@ from foretell.kubernetes.sources.specs import (
     RemoteChart,
     RenderGap,
 )
+from foretell.reasons import Reason
 from foretell.text.nested import find_maps, find_strings, get_field, get_maps
 
 _REF = re.compile(r"[\w-]+", re.ASCII)
@@ -44,7 +45,7 @@ def read_application_set(owner: RenderedObject, objects: Sequence[RenderedObject
     gaps = allow_lists.describe_undeclared(allow_lists.APPLICATION_SET.check(spec))
     if spec.pick("preservedFields"):
         reason = "spec.preservedFields keeps labels and annotations that only the cluster knows"
-        gaps.append(RenderGap(reason, lacks_objects=False))
+        gaps.append(RenderGap(reason, Reason.CLUSTER_DATA, lacks_objects=False))
     source = ApplicationSet(spec.value, uses_clusters=has_cluster_generator(spec))
     return DeploySpec((source,), owner.namespace, gaps=tuple(gaps))
 

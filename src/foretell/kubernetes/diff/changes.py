@@ -1,5 +1,6 @@
 """Describe the change to one object: its action, its fields, its facts and its diff."""
 
+import re
 from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 
@@ -40,6 +41,9 @@ _MASKED_NOTE = "a masked part changes"
 _DECODED_NOTE = "binaryData decoded"
 _RESULT_KIND = "manifest"
 
+_CIPHERTEXT = re.compile(r"ENC\[AES256_GCM,|Ag[A-D][A-Za-z0-9+/]{680}")
+"""The start of a value of SOPS, or of one that Sealed Secrets has encrypted with its 4096 bits."""
+
 
 @dataclass(frozen=True, slots=True)
 class ObjectDiff:
@@ -70,7 +74,7 @@ class _MaskedPair:
 
 def _is_encrypted(path: FieldPath, text: str) -> bool:
     """Return whether a value is meant to be public, as those of a SealedSecret and of SOPS are."""
-    return "encryptedData" in path or path[:1] == ("sops",) or text.startswith("ENC[AES256_GCM,")
+    return "encryptedData" in path or path[:1] == ("sops",) or bool(_CIPHERTEXT.match(text))
 
 
 class Differ:

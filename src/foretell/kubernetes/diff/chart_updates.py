@@ -9,7 +9,9 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
 from foretell.kubernetes.diff.releases import ChartVersion, ReleaseObjects, ValuesFingerprint
+from foretell.model.doubt import Doubt
 from foretell.model.result import Action, ResourceChange
+from foretell.reasons import Reason
 from foretell.text.versions import is_image_update, is_minor_update
 
 _DIGEST = re.compile(r"(?:sha256:)?[0-9a-f]{64}")
@@ -25,7 +27,7 @@ class ChartUpdates:
     """
 
     is_fully_shown: bool
-    doubts: tuple[str, ...] = ()
+    doubts: tuple[Doubt, ...] = ()
     has_unused_values: bool = False
 
 
@@ -50,7 +52,7 @@ def assess_chart_updates(
             if release.has_other_changes:  # the diff lacks the objects that other rows show
                 updates.append(ChartUpdates(_changes_only_versions(old, new)))
             else:
-                updates.append(_assess_chart(old, new, diff))
+                updates.append(_assess_chart(old, new, diff, release.owner))
     return ChartUpdates(
         is_fully_shown=all(update.is_fully_shown for update in updates),
         doubts=tuple(doubt for update in updates for doubt in update.doubts),
@@ -58,15 +60,20 @@ def assess_chart_updates(
     )
 
 
-def _assess_chart(old: ChartVersion, new: ChartVersion, diff: str) -> ChartUpdates:
+def _assess_chart(old: ChartVersion, new: ChartVersion, diff: str, owner: str) -> ChartUpdates:
     """`diff` has the changes of all objects of the chart's release."""
     if not diff:
-        if doubt := _find_doubt(old, new):
+        if detail := _find_doubt(old, new):
+            doubt = Doubt(Reason.UNSEEN_CHANGE, detail, owner)
             return ChartUpdates(is_fully_shown=False, doubts=(doubt,))
         if _changes_values(old, new):
             return ChartUpdates(is_fully_shown=False, has_unused_values=True)
-    shows_versions = all(version in diff for version in _list_chosen_versions(old, new))
+    shows_versions = all(_has_word(diff, version) for version in _list_chosen_versions(old, new))
     return ChartUpdates(shows_versions and _changes_only_versions(old, new))
+
+
+def _has_word(diff: str, version: str) -> bool:
+    return bool(re.search(rf"(?<![\d.]){re.escape(version)}(?!\.?\d)", diff))
 
 
 def _changes_values(old: ChartVersion, new: ChartVersion) -> bool:
@@ -83,13 +90,15 @@ def _find_doubt(old: ChartVersion, new: ChartVersion) -> str:
         return ""
     if "lookup" in new.cluster_reads:
         reason = "it calls `lookup`, which returns nothing in a plan"
-    elif new.cluster_reads:
+    elif "APIs" in new.cluster_reads:
         reason = "it asks which APIs the cluster has. To tell it, set `apiVersions`"
+    elif new.cluster_reads:
+        reason = "it asks for the version of Kubernetes. To tell it, set `kubeVersion`"
     elif new.is_random and _changes_values(old, new):
         reason = "a value may go into one of its random fields"
     else:
         return ""
-    return f"{subject}, and no object does. The effect is unknown, because {reason}"
+    return f"{subject}, and no object does. But {reason}"
 
 
 def _changes_only_versions(old: ChartVersion, new: ChartVersion) -> bool:

@@ -13,6 +13,7 @@ from foretell.kubernetes.diff.secret_values import is_redacted_by_server
 from foretell.kubernetes.diff.sides import Sides, read_sides
 from foretell.kubernetes.diff.variants import make_variant
 from foretell.model.digest import Key, digest_with_key
+from foretell.model.doubt import Doubt, describe_doubts, is_unknown
 from foretell.model.impact import is_destructive, raise_impact
 from foretell.model.result import (
     Action,
@@ -23,6 +24,7 @@ from foretell.model.result import (
     ResourceChange,
     Unmasked,
 )
+from foretell.reasons import Reason
 from foretell.secrets.masking import Secrets
 from foretell.secrets.sensitivity import is_secret_manifest
 from foretell.text.diff.fields import FieldChange, LocatedValue, find_field_changes
@@ -45,7 +47,7 @@ class Comparison:
     `current` and `proposed` are canonical YAML. Secrets, ignored differences and random
     values are replaced with markers. `changes` lists the changed objects, sorted by identity.
 
-    `suppressed` counts objects with only ignored differences, and `incomparable` those for which it
+    `suppressed` counts objects with only ignored differences. `doubts` are about those for which it
     is unknown whether they change. `empty` is true if neither side has an object.
 
     `objects` is the proposed side with all its secrets. Use it for a keyed digest only. Never show
@@ -57,11 +59,16 @@ class Comparison:
     changes: tuple[ResourceChange, ...]
     warnings: tuple[str, ...] = ()
     suppressed: int = 0
-    incomparable: int = 0
+    doubts: tuple[Doubt, ...] = ()
     deletes_everything: bool = False
     empty: bool = False
     objects: tuple[dict[str, Any], ...] = field(default=(), repr=False)
     unmasked: Unmasked | None = field(default=None, repr=False, compare=False)
+
+    @property
+    def incomparable(self) -> int:
+        """The number of objects for which it is unknown whether they change."""
+        return len(self.doubts)
 
     @property
     def has_changes(self) -> bool | None:
@@ -71,7 +78,7 @@ class Comparison:
         """
         if any(change.action is not Action.NO_OP for change in self.changes):
             return True
-        return None if self.incomparable else False
+        return None if is_unknown(self.doubts) else False
 
     @property
     def diff(self) -> str:
@@ -121,11 +128,19 @@ def compare(
     variants = (make_variant(key, sides.old.get(key), value) for key, value in sides.variants)
     unmasked = replace(unmasked, variants=tuple(variants))
     redacted_secrets = _find_redacted_secrets(sides)
+    uncertain = [
+        Doubt(Reason.NOT_COMPARABLE, f"it {verb_phrase}", secrets.mask_title(identity.title))
+        for identity, verb_phrase in sorted(sides.uncertain.items())
+    ]
+    doubts = tuple(
+        Doubt(Reason.NOT_COMPARABLE, "Argo CD hides its values", secrets.mask_title(title))
+        for title in redacted_secrets
+    )
     warnings = (
         *sides.warnings,
         *owner_warnings,
         *_describe_redacted_secrets(redacted_secrets),
-        *_describe_unknown_changes(sides),
+        *describe_doubts(uncertain),
         *_describe_missing_namespaces(pairs),
         *_describe_exposed_secrets(diffs),
         *sides.unstable.make_warnings(),
@@ -143,7 +158,7 @@ def compare(
         suppressed=sum(
             change.action is Action.NO_OP and change.is_suppressed for change in changes
         ),
-        incomparable=len(redacted_secrets) + len(sides.uncertain),
+        doubts=(*doubts, *uncertain),
         # The chart still renders the objects that leave its release.
         deletes_everything=not (sides.new or owners.leaving)
         and any(map(deletes_from_cluster, changes)),
@@ -205,11 +220,6 @@ def _find_redacted_secrets(sides: Sides) -> list[str]:
 def _describe_redacted_secrets(titles: list[str]) -> Iterator[str]:
     if titles:
         yield f"Argo CD hides the values, so they can't be compared: {', '.join(titles)}"
-
-
-def _describe_unknown_changes(sides: Sides) -> Iterator[str]:
-    for identity, verb_phrase in sorted(sides.uncertain.items()):
-        yield f"it is unknown whether {identity.title} changes: it {verb_phrase}"
 
 
 def _describe_missing_namespaces(pairs: list[Pair]) -> Iterator[str]:

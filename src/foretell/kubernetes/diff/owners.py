@@ -37,8 +37,10 @@ from foretell.kubernetes.diff.releases import (
 )
 from foretell.kubernetes.diff.sides import Sides
 from foretell.kubernetes.diff.upgrades import ObjectKey, find_moves, find_unmanaged_crds
+from foretell.model.doubt import Doubt
 from foretell.model.impact import assess_change
 from foretell.model.result import Action, Effect, Impact, ResourceChange
+from foretell.reasons import Reason
 from foretell.text.nested import FieldPath, find_differences, format_path, get_dotted
 from foretell.text.wording import join_names
 
@@ -84,6 +86,11 @@ class Owners:
         proposed = [owner.proposed for owner in self.changes if owner.proposed]
         is_renamed = any(owner.new_identity for owner in self.changes)
         return is_renamed or any(find_release_moves(current, proposed))
+
+    def list_doubts(self) -> list[Doubt]:
+        """Return a doubt for each owner that applies more than this change."""
+        resumed = (owner.latest.owner for owner in self.changes if owner.is_resumed)
+        return [Doubt(Reason.RESUMED, _describe_resumption(title), title) for title in resumed]
 
     def predict(
         self, diffs: Sequence[ObjectDiff], differ: Differ, sides: Sides
@@ -288,12 +295,16 @@ def _describe_owner(owner: OwnerChange) -> Iterator[str]:
     if after.is_recreated and not before.deployer.no_cascade:
         yield f"{title} is {owner.deletion}, which also deletes the objects that it deploys"
     if owner.is_resumed:
-        yield f"{title} is resumed, and also applies all changes since it was suspended"
+        yield _describe_resumption(title)
     elif after.deployer.suspension and not owner.suspension:
         yield f"{title} may apply this change before it's suspended: suspend it first"
     is_argo = after.deployer.tool in (DeployTool.ARGO_CD, DeployTool.APPLICATION_SET)
     if is_argo and before.deployer.no_prune and not after.deployer.no_prune:
         yield f"{title} starts to prune, and also deletes the objects that it has kept so far"
+
+
+def _describe_resumption(title: str) -> str:
+    return f"{title} is resumed, and also applies all changes since it was suspended"
 
 
 def _describe_new_identity(before: ReleaseObjects, after: ReleaseObjects, part: str) -> str:

@@ -92,6 +92,8 @@ class Deployer:
     takes_ownership: bool = False
     """Helm's `--take-ownership`."""
     ownership_hint: str = "run the upgrade with --take-ownership"
+    runs_after: tuple[str, ...] = ()
+    """The names of the releases that are upgraded first."""
     reinstalls_for: tuple[str, ...] = ()
     """The parts of `ReleaseObjects.identity` whose change makes it uninstall the old release."""
     needs_new_chart_version: bool = False
@@ -157,6 +159,8 @@ class ChartVersion:
     values: ValuesFingerprint = field(default=ValuesFingerprint(), repr=False, compare=False)
     defaults: ValuesFingerprint = field(default=ValuesFingerprint(), repr=False, compare=False)
     is_random: bool = field(default=False, compare=False)
+    tells_install_from_upgrade: bool = field(default=False, compare=False)
+    is_rendered_by_helm_4: bool = field(default=False, compare=False)
 
     def reads_more_than(self, other: "ChartVersion") -> bool:
         """Return whether it asks the cluster something that the `other` version doesn't."""

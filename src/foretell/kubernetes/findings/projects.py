@@ -78,9 +78,9 @@ def _find_project(state: ClusterState, application: ClusterObject) -> ClusterObj
     if len(projects) != 1:
         return None
     spec = get_map(projects[0].value, "spec")
-    # Without any of these lists, the manifest only adopts a project that Argo CD has already.
-    sets_permissions = any(key in spec for key in _PERMISSION_FIELDS)
-    return projects[0] if sets_permissions and not is_unresolved(spec) else None
+    # Without any of these lists, the manifest only adopts the project that Argo CD creates itself.
+    is_adopted = name == "default" and not any(key in spec for key in _PERMISSION_FIELDS)
+    return None if is_adopted or is_unresolved(spec) else projects[0]
 
 
 def _lists_kind(entries: Iterable[KubeObject], item: ClusterObject) -> bool:

@@ -57,6 +57,8 @@ def check_helm_ownership(cluster: Transition) -> Iterator[RawFinding]:
                 continue
             if _is_in_crds_folder(identity, new) or _is_uninstalled(old, row):
                 continue
+            if _is_given_up_first(identity, old, new, row):
+                continue
             refused[old.name, new.name, new.deployer.ownership_hint].append(item)
         for (old_name, new_name, hint), items in refused.items():
             message = (
@@ -91,6 +93,15 @@ def _is_in_crds_folder(identity: Identity, release: ReleaseObjects) -> bool:
         return False
     key = ObjectKey(identity.kind, identity.namespace, identity.name)
     return key in find_unmanaged_crds(release, [key])
+
+
+def _is_given_up_first(
+    identity: Identity, old: ReleaseObjects, new: ReleaseObjects, row: ComparedRow
+) -> bool:
+    """Return whether the old release deletes the object in an upgrade that comes first."""
+    upgraded = next((release for release in row.releases if release.name == old.name), None)
+    is_dropped = upgraded is not None and identity not in (upgraded.members or ())
+    return is_dropped and old.identity["name"] in new.deployer.runs_after
 
 
 def _is_uninstalled(release: ReleaseObjects, row: ComparedRow) -> bool:

@@ -1,5 +1,7 @@
 """The allow-lists of Flux 2.9 and the Flux Operator 0.58."""
 
+from dataclasses import replace
+
 from foretell.errors import NotRenderable
 from foretell.kubernetes.sources.allow_lists import AllowList
 from foretell.kubernetes.sources.fields import Fields
@@ -111,6 +113,8 @@ ALLOW_LISTS = {
     "ResourceSet": ("v1", _RESOURCE_SET),
 }
 """The API version and the allow-list of each kind."""
+_RETIRED_FIELDS = ("validation", "gitImplementation", "accessFrom")
+"""Older API versions have these fields. None of them changes what Flux deploys."""
 
 
 def read_spec(item: RenderedObject, prefix: str = "") -> Fields:
@@ -120,11 +124,15 @@ def read_spec(item: RenderedObject, prefix: str = "") -> Fields:
     """
     manifest = Fields(item.value, prefix)
     spec, (version, allow_list) = manifest.get_map("spec"), ALLOW_LISTS[item.kind]
+    is_current = manifest.get_str("apiVersion").endswith(f"/{version}")
+    if not is_current:
+        fields = {key: value for key, value in spec.value.items() if key not in _RETIRED_FIELDS}
+        spec = replace(spec, value=fields)
     if not (undeclared := allow_list.check(spec)):
         return spec
     # An older version may have the field. And Argo CD or Helm 3 would only drop it.
     is_applied_strictly = not item.owners[-1].startswith(("Application", "HelmRelease"))
-    if manifest.get_str("apiVersion").endswith(f"/{version}") and is_applied_strictly:
+    if is_current and is_applied_strictly:
         raise UndeclaredField(
             f"{undeclared[0]}: field not declared in schema of Flux 2.9. Check its name and place"
         )

@@ -13,6 +13,7 @@ from foretell.kubernetes.helm.config import OciChoice
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.specs import Artifact, GitPath, RemoteChart
+from foretell.reasons import Reason
 from foretell.text.nested import find_maps, find_strings, get_field, get_map
 
 SECRET_KINDS = ("Secret", "SealedSecret", "ExternalSecret")
@@ -137,7 +138,9 @@ class ReferenceResolver:
             # `flux bootstrap` creates this source. Without a URL, it means the planned repository.
             return Fields({})
         raise NotRenderable(
-            f"it needs {kind}/{resolver.namespace}/{name}, and none of the planned files defines it"
+            f"it needs {kind}/{resolver.namespace}/{name}, and none of the planned files "
+            "defines it",
+            Reason.MISSING_SOURCE,
         )
 
     def guess_top_folder(self, reference: Fields) -> list[GitPath]:
@@ -159,11 +162,15 @@ class ReferenceResolver:
             archive = read_oci_repository(self.read_source(reference))
             return GitPath(_normalize(path), archive.url, archive.version, Artifact(), archive)
         if kind != "GitRepository":
-            raise NotRenderable(f"its files come from a source of kind {kind}, not from git")
+            raise NotRenderable(
+                f"its files come from a source of kind {kind}, not from git", Reason.MISSING_SOURCE
+            )
         spec = self.read_source(reference)
         location = _read_location(spec, path)
         if len(entries := spec.get_maps("include")) > _MAX_INCLUDES:
-            raise NotRenderable(f"{spec.prefix}include has more than {_MAX_INCLUDES} entries")
+            raise NotRenderable(
+                f"{spec.prefix}include has more than {_MAX_INCLUDES} entries", Reason.LIMIT
+            )
         includes = tuple(map(self.enter(reference)._read_include, entries))
         return replace(
             location, artifact=replace(location.artifact or Artifact(), includes=includes)
@@ -189,7 +196,9 @@ class ReferenceResolver:
                 source = sources.get(alias, Fields({}))
                 if artifact.get_str("name") == name and source.get_str("kind") == "GitRepository":
                     return self.resolve_path(source, folder + path)
-        raise NotRenderable(f"ExternalArtifact {name} isn't a plain copy of folders in git")
+        raise NotRenderable(
+            f"ExternalArtifact {name} isn't a plain copy of folders in git", Reason.MISSING_SOURCE
+        )
 
 
 def read_oci_repository(spec: Fields) -> RemoteChart:

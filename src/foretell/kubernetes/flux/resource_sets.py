@@ -23,6 +23,7 @@ from foretell.kubernetes.sources.objects import (
     parse_objects,
 )
 from foretell.kubernetes.sources.specs import DeploySpec, RenderGap, ResourceSet
+from foretell.reasons import Reason
 from foretell.text.nested import get_field, get_map
 from foretell.text.yaml import dump
 
@@ -51,7 +52,7 @@ def read_resource_set(owner: RenderedObject, objects: Sequence[RenderedObject]) 
         templates += filter(None, [step.get_str("resourcesTemplate")])
     inputs = _read_inputs(owner, spec)
     if len(templates) * len(inputs) > _MAX_RENDERS:
-        raise NotRenderable(f"it has more than {_MAX_RENDERS:,} resources. Split it")
+        raise NotRenderable(f"it has more than {_MAX_RENDERS:,} resources. Split it", Reason.LIMIT)
     source = ResourceSet(tuple(templates), tuple(inputs or [{}]))
     return replace(make_deploy_spec(source, spec, ""), is_applied_by_flux=True)
 
@@ -101,7 +102,9 @@ def translate_error(message: str) -> AgentRejected:
     """Return the error for Helm's message, which quotes the template and so may have secrets."""
     if reason := _OPERATOR_ERROR.search(message):
         return AgentRejected(f"failed to execute template: {reason[0]}")
-    return NotRenderable("its template is invalid, or needs more than Foretell can evaluate")
+    return NotRenderable(
+        "its template is invalid, or needs more than Foretell can evaluate", Reason.LIMIT
+    )
 
 
 def parse_template_output(output: str) -> RenderResult:
@@ -122,5 +125,5 @@ def parse_template_output(output: str) -> RenderResult:
     reasons = (f"{_GROUP}/{name} needs data from the cluster" for name in sorted(gaps))
     return RenderResult(
         tuple(objects.values()),
-        gaps=tuple(RenderGap(text, lacks_objects=False) for text in reasons),
+        gaps=tuple(RenderGap(text, Reason.CLUSTER_DATA, lacks_objects=False) for text in reasons),
     )

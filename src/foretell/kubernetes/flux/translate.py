@@ -24,6 +24,7 @@ from foretell.kubernetes.sources.specs import (
     Variables,
     find_placeholders,
 )
+from foretell.reasons import Reason
 
 _VARIABLE_NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 
@@ -64,7 +65,9 @@ def reject_unknown_paths(owner: RenderedObject, *paths: str) -> None:
     placeholders = list(list_own_placeholders(owner))
     for path in paths:
         if find_placeholders(placeholders, path):
-            raise NotRenderable(f"its path {path} has a variable that isn't substituted")
+            raise NotRenderable(
+                f"its path {path} has a variable that isn't substituted", Reason.CLUSTER_DATA
+            )
 
 
 def _read_variables(

@@ -13,6 +13,7 @@ from foretell.kubernetes.helm.render import merge_values
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.set_values import escape_value, set_values
 from foretell.kubernetes.sources.specs import Placeholder, find_placeholders
+from foretell.reasons import Reason
 
 
 @dataclass(slots=True)
@@ -55,7 +56,9 @@ class ReleaseValues:
             self._assign(reference, data, text)
         elif text is None or text.startswith(ENCRYPTED):
             reason = "Foretell can't read it" if data.is_in_git else "no planned file defines it"
-            raise NotRenderable(f"it takes values from {data.source}, and {reason}")
+            raise NotRenderable(
+                f"it takes values from {data.source}, and {reason}", Reason.HIDDEN_VALUE
+            )
         else:
             self.placeholders += find_placeholders(data.placeholders, text)
             values = dict(Fields.parse(text, f"{key} of {data.source}").value)
@@ -89,7 +92,9 @@ class ReleaseValues:
         if isinstance(value, bool) or value in (None, ""):
             return value
         if str(value).startswith(ENCRYPTED) and str(value).endswith("type:bool]"):
-            raise NotRenderable(f"it takes an encrypted boolean from {data.source}")
+            raise NotRenderable(
+                f"it takes an encrypted boolean from {data.source}", Reason.HIDDEN_VALUE
+            )
         self.placeholders.append(data.hide(_name_placeholder(path), value))
         return _name_placeholder(path)
 

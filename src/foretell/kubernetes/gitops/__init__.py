@@ -1,6 +1,9 @@
-"""The agents `kustomize` and `manifests`, which also render what Flux and Argo CD objects deploy.
+"""The road from a target's config to its result, for all agents that render from files.
 
-The packages `flux` and `argocd` translate such objects into the sources that `sources.specs`
-defines. A renderer renders one source. The module `walk` repeats both steps until no
-new object appears.
+    config → sources → walk → pairs → doubts → compare → findings
+
+An agent only turns its config into sources (`agent.py`). `walk.py` follows them through Flux and
+Argo CD objects to further sources, and returns a pair of renders for each (`pairs.py`). `doubts.py`
+says what a pair leaves open. `compare.py` compares the objects, row by row, and `findings.py`
+checks them. Start reading at `SourceAgent.diff_sides`.
 """

@@ -1,354 +1,303 @@
-"""The agents `kustomize` and `manifests`: see docs/guides/kustomize.md."""
+"""The base class of the agents that render from files. `diff_sides` is the whole road."""
 
-import asyncio
-from collections.abc import (
-    Mapping,
-    Sequence,
-)
-from dataclasses import replace
+from abc import abstractmethod
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from typing import TypeVar
+
+from pydantic import BaseModel
 
 from foretell.engine.agent.errors import mask_errors
 from foretell.engine.agent.interface import AgentTools
-from foretell.errors import AgentRejected
 from foretell.kubernetes.agent import (
+    CURRENT_ERROR_PREFIX,
+    UNAFFECTED,
     ConfiguredSide,
-    ManifestAgent,
-    Manifests,
+    ConfiguredSides,
+    KubernetesAgent,
     TargetDiff,
-    has_same_config,
 )
-from foretell.kubernetes.diff.releases import HELM
-from foretell.kubernetes.gitops.affected import render_affected
-from foretell.kubernetes.gitops.cascade import follow_cascade
-from foretell.kubernetes.gitops.clusters import render_with_clusters
-from foretell.kubernetes.gitops.compare import RowComparer, TreeRender
-from foretell.kubernetes.gitops.follow import ObjectTree
-from foretell.kubernetes.gitops.gaps import (
+from foretell.kubernetes.gitops.cascade import Cascade, follow_cascade
+from foretell.kubernetes.gitops.compare import RowComparer, Target
+from foretell.kubernetes.gitops.doubts import Change, find_doubts
+from foretell.kubernetes.gitops.incomparable import (
     align_references,
-    find_incomparable_objects,
+    doubt_duplicate_objects,
+    doubt_left_out_objects,
+    find_left_out_objects,
 )
-from foretell.kubernetes.gitops.installs import render_installs
-from foretell.kubernetes.gitops.placeholders import (
-    find_variables_to_hide,
-    list_new_uses,
-    list_placeholder_gaps,
-)
-from foretell.kubernetes.gitops.refusals import resolve_old_errors, resolve_refusals
-from foretell.kubernetes.gitops.walk import render_tree
+from foretell.kubernetes.gitops.pairs import Render, Source, SourcePair, SourcePairs
+from foretell.kubernetes.gitops.render import render_source, run_batches
+from foretell.kubernetes.gitops.walk import Start, walk_sources
 from foretell.kubernetes.inputs import InputFinder
-from foretell.kubernetes.kustomize.kustomization import parse_image
-from foretell.kubernetes.renderers import RENDERERS, find_file_renderer
-from foretell.kubernetes.sources.config import FolderConfig, make_config_reader
-from foretell.kubernetes.sources.fields import Fields
+from foretell.kubernetes.renderers import RENDERERS
+from foretell.kubernetes.sources.config import FolderConfig
 from foretell.kubernetes.sources.rendering import RenderContext, SharedRenderState
-from foretell.kubernetes.sources.specs import (
-    DeploySpec,
-    Folder,
-    GitPath,
-    Release,
-    SourceSpec,
-    Variables,
-)
+from foretell.kubernetes.sources.specs import DeploySpec
 from foretell.model.context import DispatchContext
 from foretell.model.digest import digest
-from foretell.system.memory_cache import await_both_sides
+from foretell.model.doubt import Doubt
+from foretell.reasons import Reason
+from foretell.secrets.masking import Secrets
+from foretell.system.memory_cache import MemoryCache
 from foretell.system.sources import SourceTree
 from foretell.text.urls import Url, parse_url_or_path
 
+C = TypeVar("C", bound=BaseModel)
+_MAX_FINDERS = 4
+"""A worker plans only a few commits at a time."""
 
-class ManifestsAgent(ManifestAgent[FolderConfig]):
-    """Compares a file or a folder of manifests, and what they deploy through Flux and Argo CD."""
 
-    type = "manifests"
+@dataclass(frozen=True, slots=True)
+class OpenSide:
+    """One side with its files. `checkout` has the path that the config names."""
+
+    checkout: SourceTree
+    context: RenderContext
+    notes: tuple[Doubt, ...] = ()
+    links_files: bool = False
+    """Whether its files are those of the pull request, so that a report can link to them."""
+
+
+class SourceAgent(KubernetesAgent[C]):
+    """An agent that turns its config into sources. All that follows is the same for each."""
+
     shares_renders = True
-    shares_results = True
-    config_reader = make_config_reader(type)
-    request_keys = frozenset({"revision", "images"})
-    repository_keys = frozenset(
-        {
-            *("allowedSources", "apiVersions", "applicationRows", "branch", "exclude", "follow"),
-            *("helm", "images", "kubeVersion", "kustomization", "namespace"),
-            *("path", "repoAliases", "revision", "substitute", "timeout"),
-            *("clusters", "clusterSecrets", "plugins"),
-        }
-    )
-    subject = "the path"
-    needs_kustomization = False
-    collects_own_findings = True
 
     def __init__(self, tools: AgentTools) -> None:
         super().__init__(tools)
-        self._shared = SharedRenderState(RENDERERS)
+        self.shared = SharedRenderState(RENDERERS)
+        self._finders = MemoryCache(_MAX_FINDERS)
 
-    async def render_sides(
-        self,
-        current: ConfiguredSide[FolderConfig] | None,
-        proposed: ConfiguredSide[FolderConfig] | None,
-    ) -> tuple[Manifests | None, Manifests | None]:
-        """Render both sides. In a plan of two revisions, skip what their changes can't affect."""
-        current, proposed = (side and self._add_clusters(side) for side in (current, proposed))
-        sides = [side for side in (current, proposed) if side]
-        finder = await self.make_input_finder(sides[0].context)
-        if finder is None:
-            return await super().render_sides(current, proposed)
-        if any(side.config.repo_url for side in sides) and has_same_config(current, proposed):
-            return self.make_unaffected_sides(sides[0].config)
-        checkouts = [await self._check_out(side) for side in sides]
-        roots = {checkout.root for checkout in checkouts}
-        if not roots <= {finder.changes.base, finder.changes.head}:
-            return await super().render_sides(current, proposed)
-        renders = await self._render_affected(finder, list(zip(sides, checkouts, strict=True)))
-        return renders[0] if current else None, renders[-1] if proposed else None
+    @abstractmethod
+    def reads_other_repository(self, config: C) -> bool:
+        """Return whether no file of the planned repository matters for this config."""
 
-    def make_unaffected_sides(self, config: FolderConfig) -> tuple[TreeRender, TreeRender]:
-        """Return both sides of a target whose inputs are the same, without rendering it."""
-        tree = ObjectTree(unchanged_owners=frozenset({""}), changed_files={})
-        return (TreeRender("", config=config, tree=tree),) * 2
+    @abstractmethod
+    async def open_side(self, side: ConfiguredSide[C]) -> OpenSide:
+        """Check out a side's files."""
 
-    def _add_clusters(self, side: ConfiguredSide[FolderConfig]) -> ConfiguredSide[FolderConfig]:
-        """Add the resources that the inventory marks as clusters of Argo CD to the config."""
-        if not side.raw.clusters:
-            return side
-        listed = self.config_reader.read({"path": ".", "clusters": list(side.raw.clusters)})
-        clusters = [*listed.clusters, *side.config.clusters]
-        return replace(side, config=side.config.model_copy(update={"clusters": clusters}))
+    @abstractmethod
+    async def list_sources(
+        self, sides: ConfiguredSides[C], opened: Sequence[OpenSide], finder: InputFinder | None
+    ) -> Sequence[Sequence[Source]]:
+        """Return the sources of each side that exists. The first one has no owner.
 
-    async def _render_affected(
-        self, finder: InputFinder, sides: Sequence[tuple[ConfiguredSide[FolderConfig], SourceTree]]
-    ) -> list[TreeRender]:
-        specs = [self._make_deploy_spec(side.config, checkout.path) for side, checkout in sides]
+        Return nothing if it's proven that the change can't affect them.
+        """
 
-        async def render(render_contexts: Sequence[RenderContext]) -> list[ObjectTree]:
-            starts = list(zip(render_contexts, specs, strict=True))
-            return await render_affected(finder, starts, sides[0][0].context)
+    async def add_deployed(
+        self, pairs: SourcePairs, sides: ConfiguredSides[C], context: RenderContext
+    ) -> SourcePairs:
+        """Add what is deployed as the current side, if no version or revision describes that."""
+        return pairs
 
-        trees = await render_with_clusters(
-            [self._make_render_context(*side) for side in sides], render
+    async def add_results(
+        self, diff: TargetDiff, pairs: SourcePairs, sides: ConfiguredSides[C]
+    ) -> TargetDiff:
+        """Add other kinds of results to the diff of the objects."""
+        return diff
+
+    async def diff_sides(self, sides: ConfiguredSides[C]) -> TargetDiff:
+        """Walk from the config to all sources, and compare their renders."""
+        context = sides.context
+        is_elsewhere = any(self.reads_other_repository(side.config) for side in sides.existing)
+        if context.revisions and is_elsewhere and sides.have_same_config:
+            return UNAFFECTED
+        with mask_errors(sides.connection_secrets):
+            opened = await self._open_sides(sides)
+            finder = await self._make_finder(context, opened)
+            if not (sources := await self.list_sources(sides, opened, finder)):
+                return UNAFFECTED
+            starts = [Start(side.context, own) for side, own in zip(opened, sources, strict=True)]
+            current = starts[0] if sides.current else None
+            proposed = starts[-1] if sides.proposed else None
+            pairs, contexts = await walk_sources(current, proposed, finder, context)
+            if not context.revisions:
+                _raise_error_of_root(pairs)
+            if sides.current is None:
+                pairs = await self.add_deployed(pairs, sides, contexts[-1])
+            cascade = await follow_cascade(pairs, self.tools.isolation)
+            if installs := _list_installs(pairs, cascade, context):
+                pairs = await _render_installs(pairs, installs, contexts[-1])
+                cascade = await follow_cascade(pairs, self.tools.isolation)
+        sides.phases.begin("compare")
+        target = Target(
+            context,
+            contexts[-1].config,
+            self.subject,
+            opened[-1].checkout.name,
+            opened[-1].links_files,
+            sides.placeholders,
+            finder.changes if finder else None,
+            self.unknown_current_hint,
         )
-        return [
-            replace(await self._make_render(side, checkout, tree), changes=finder.changes)
-            for (side, checkout), tree in zip(sides, trees, strict=True)
-        ]
+        change = Change(
+            pairs,
+            compares_revisions=bool(context.revisions),
+            has_mandatory_rules=context.has_mandatory_rules,
+            knows_clusters=contexts[-1].clusters is not None,
+        )
+        doubts = [*_find_source_doubts(change, sides), *opened[-1].notes]
+        diff = await self._compare(target, pairs, cascade, doubts)
+        return await self.add_results(diff, pairs, sides) if diff.is_affected else diff
 
-    async def _check_out(self, side: ConfiguredSide[FolderConfig]) -> SourceTree:
-        config, source, plan_id = side.config, side.raw.source, side.context.plan_id
+    async def _open_sides(self, sides: ConfiguredSides[C]) -> list[OpenSide]:
+        opened = []
+        for side in sides.existing:
+            with mask_errors(prefix=CURRENT_ERROR_PREFIX if side is sides.current else ""):
+                opened.append(await self.open_side(side))
+        return opened
+
+    async def _make_finder(
+        self, context: DispatchContext, opened: Sequence[OpenSide]
+    ) -> InputFinder | None:
+        """Return the finder if the sides are the two revisions of a plan, and otherwise None."""
+        if context.revisions is None:
+            return None
+        changes = await self.sources.compare(*context.revisions)
+        if any(side.context.root not in (changes.base, changes.head) for side in opened):
+            return None
+
+        async def create() -> InputFinder:
+            validates = self.tools.api_servers is not None
+            return InputFinder(changes, self.tools.isolation, validates=validates)
+
+        return await self._finders.get_or_create(repr(context.revisions), create)
+
+    async def _compare(
+        self, target: Target, pairs: SourcePairs, cascade: Cascade, doubts: list[Doubt]
+    ) -> TargetDiff:
+        """Set aside the objects that can't be compared, with a doubt for each, and compare."""
+        left_out = find_left_out_objects(pairs)
+        failing = {
+            pair.source.title
+            for pair in pairs.pairs
+            if pair.after and any(gap.is_error and not gap.check for gap in pair.after.gaps)
+        }
+        doubts = [*doubts, *doubt_duplicate_objects(pairs)]
+        doubts += doubt_left_out_objects(pairs, left_out, failing)
+        if left_out.current or left_out.proposed:
+            pairs, reverted = await self.tools.isolation.run(align_references, pairs, left_out)
+            doubts += reverted
+            left_out = find_left_out_objects(pairs)
+        return await RowComparer(self.tools, target, pairs, cascade, left_out, doubts).compare()
+
+    async def check_out(self, side: ConfiguredSide[C], config: FolderConfig) -> OpenSide:
+        """Return a side whose files are at the `path` of this config."""
+        source, context = side.raw.source, side.context
         # With a repoURL, both sides share the checkout even if their paths differ.
         origin = config.repo_url or (config.path, repr(source))
-        checkout = await self._shared.fetches.get_or_create(
-            digest("checkout", plan_id, origin, config.revision),
+        checkout = await self.shared.fetches.get_or_create(
+            digest("checkout", context.plan_id, origin, config.revision),
             lambda: self.sources.find(
                 config.path,
                 repo_url=config.repo_url,
                 revision=config.revision,
                 source=source,
-                plan_id=plan_id,
+                plan_id=context.plan_id,
             ),
         )
-        return replace(checkout, path=config.path) if config.repo_url else checkout
-
-    async def render(self, side: ConfiguredSide[FolderConfig]) -> Manifests:
-        """Render `config.path`, once for all targets of a plan with the same config."""
-        checkout = await self._check_out(side)
-
-        async def render_without_variables(
-            unresolved_variables: Mapping[str, Sequence[str]],
-        ) -> TreeRender:
-            with mask_errors(side.secrets):
-                return await self._render_cached(side, checkout, unresolved_variables)
-
-        return replace(
-            await self._render_cached(side, checkout, {}),
-            render_without_variables=render_without_variables,
-        )
-
-    async def _render_cached(
-        self,
-        side: ConfiguredSide[FolderConfig],
-        checkout: SourceTree,
-        unresolved_variables: Mapping[str, Sequence[str]],
-    ) -> TreeRender:
-        config = repr(side.config)
-        key = digest(
-            "tree",
-            self.type,
-            side.context.plan_id,
-            str(checkout.root),
-            config,
-            unresolved_variables,
-        )
-        return await self.tools.cache.get_or_create(
-            key, lambda: self._render(side, checkout, unresolved_variables)
-        )
-
-    async def _render(
-        self,
-        side: ConfiguredSide[FolderConfig],
-        checkout: SourceTree,
-        unresolved_variables: Mapping[str, Sequence[str]],
-    ) -> TreeRender:
-        render_context = replace(
-            self._make_render_context(side, checkout), unresolved_variables=unresolved_variables
-        )
-        deploy_spec = self._make_deploy_spec(side.config, checkout.path)
-
-        async def render(render_contexts: Sequence[RenderContext]) -> list[ObjectTree]:
-            return [await render_tree(render_contexts[0], deploy_spec)]
-
-        try:
-            # Targets share this render, and it continues if they time out. So it needs its own
-            # timeout.
-            async with asyncio.timeout(self.timeout.total_seconds()):
-                (tree,) = await render_with_clusters([render_context], render)
-        except TimeoutError:
-            message = f"rendering {checkout.name} timed out: plan a smaller folder"
-            raise AgentRejected(message, reason="timeout") from None
-        return await self._make_render(side, checkout, tree)
-
-    def _make_render_context(
-        self, side: ConfiguredSide[FolderConfig], checkout: SourceTree
-    ) -> RenderContext:
-        return RenderContext(
-            self.tools,
-            self.sources,
-            self._shared,
-            side.config,
-            checkout.root,
-            side.context.plan_id,
-            side.context.compare,
-            assumes_sources=side.context.assumes_sources,
-            base=side.context.base,
-        )
-
-    async def _make_render(
-        self, side: ConfiguredSide[FolderConfig], checkout: SourceTree, tree: ObjectTree
-    ) -> TreeRender:
-        config, notes = side.config, set(tree.notes)
-        if config.revision is None and side.raw.source is None and _changes_version(side.context):
-            notes.add(
+        if config.repo_url:
+            checkout = replace(checkout, path=config.path)
+        notes = []
+        if config.revision is None and source is None and _changes_version(context):
+            detail = (
                 f"both versions are rendered from {checkout.name} as it is now: to see "
                 "what changes in the files, set repoURL and a revision such as {{ version.tag }}"
             )
-        return TreeRender(
-            text="",
-            name=checkout.name,
-            config=config,
-            tree=tree,
-            is_in_pull_request_repository=_is_in_pull_request_repository(side),
-            notes=tuple(sorted(notes)),
-            render_context=self._make_render_context(side, checkout),
+            notes.append(Doubt(Reason.REMARK, detail))
+        links_files = _is_in_pull_request(config, context) if config.repo_url else bool(source)
+        render_context = self.make_context(checkout, config, context)
+        return OpenSide(checkout, render_context, tuple(notes), links_files)
+
+    def make_context(
+        self, checkout: SourceTree, config: FolderConfig, context: DispatchContext
+    ) -> RenderContext:
+        """Return the context in which one side's sources are rendered."""
+        return RenderContext(
+            self.tools,
+            self.sources,
+            self.shared,
+            config,
+            checkout.root,
+            context.plan_id,
+            context.compare,
+            assumes_sources=context.assumes_sources,
+            base=context.base,
         )
 
-    def _make_deploy_spec(self, config: FolderConfig, path: str) -> DeploySpec:
-        overrides = dict(config.kustomization)
-        if config.images:
-            images = [entry.value for entry in Fields(overrides).get_maps("images")]
-            overrides["images"] = [*images, *map(parse_image, config.images)]
-        source: SourceSpec = Folder(
-            GitPath(path), overrides, self.needs_kustomization, exclude=tuple(config.exclude)
+
+def _raise_error_of_root(pairs: SourcePairs) -> None:
+    """Raise the error of what the config itself names. Without revisions, it has no old errors."""
+    root = pairs.pairs[0]
+    for render, prefix in ((root.after, ""), (root.before, CURRENT_ERROR_PREFIX)):
+        for gap in render.gaps if render else ():
+            if gap.error and gap.is_error:
+                with mask_errors(prefix=prefix):
+                    raise gap.error
+
+
+def _list_installs(
+    pairs: SourcePairs, cascade: Cascade, context: DispatchContext
+) -> list[SourcePair]:
+    """Return the new Helm releases that may render otherwise as an install.
+
+    The walk renders a release without knowing the other side, and so as an upgrade.
+    """
+    installs = []
+    for pair in pairs.pairs:
+        render = pair.after
+        if render and render.source.helm_release and render.source.key in cascade.installs:
+            may_differ = any(chart.tells_install_from_upgrade for chart in render.charts)
+            has_failed = any(gap.error for gap in render.gaps)
+            if may_differ or has_failed or context.has_mandatory_rules:
+                installs.append(pair)
+    return installs
+
+
+async def _render_installs(
+    pairs: SourcePairs, installs: Sequence[SourcePair], context: RenderContext
+) -> SourcePairs:
+    """Render these releases as installs. What their first upgrade deploys becomes a variant."""
+
+    async def install(pair: SourcePair) -> Render:
+        source, release = pair.source, pair.source.helm_release
+        assert release
+        assert isinstance(source.spec, DeploySpec)
+        spec = replace(source.spec, sources=(replace(release, is_install=True),))
+        return replace(await render_source(context, replace(source, spec=spec)), source=source)
+
+    replacements = {}
+    async for pair, render in run_batches(install, installs):
+        upgrade = pair.renders[-1]
+        replacements[pair.source] = replace(
+            render,
+            variants=(*upgrade.objects, *upgrade.second_render),
+            gaps=tuple(dict.fromkeys((*render.gaps, *(x for x in upgrade.gaps if not x.is_error)))),
+            values=(*render.values, *upgrade.values),
         )
-        file_renderer = find_file_renderer(path)
-        if (config.helm or file_renderer) and (overrides or config.exclude):
-            tool = file_renderer.name if file_renderer else "`helm`"
-            raise AgentRejected(f"{tool} can't be combined with exclude, images or kustomization")
-        if file_renderer:
-            source = file_renderer.make_source(GitPath(path))
-        elif helm := config.helm:
-            source = Release(
-                GitPath(path),
-                helm.release_name,
-                config.namespace,
-                (*map(GitPath, helm.values_files), helm.values),
-                deployer=HELM,
-            )
-        values = {name: str(value) for name, value in config.substitute.items()}
-        variables = Variables(values) if values else None
-        return DeploySpec((source,), config.namespace, variables=variables)
-
-    async def compare_sides(
-        self,
-        current: Manifests | None,
-        proposed: Manifests | None,
-        context: DispatchContext,
-        placeholders: frozenset[str],
-    ) -> TargetDiff:
-        """Compare the objects of each row, and report sources that couldn't be rendered."""
-        assert isinstance(current, TreeRender | None)
-        assert isinstance(proposed, TreeRender | None)
-        if current and proposed:
-            current, proposed = await self._align_sides(current, proposed, context)
-        current, proposed = await self._follow_owners(current, proposed)
-        comparer = RowComparer(
-            self.tools.isolation,
-            self.tools.api_servers,
-            super().compare_sides,
-            context,
-        )
-        return await comparer.compare(current, proposed, placeholders)
-
-    async def _follow_owners(
-        self, current: TreeRender | None, proposed: TreeRender | None
-    ) -> tuple[TreeRender | None, TreeRender | None]:
-        """Add what the change does to the owners themselves, and render new releases as such."""
-        before, after = (side.tree if side else ObjectTree() for side in (current, proposed))
-        if after.changed_files == {}:  # no source is affected
-            return current, proposed
-        cascade = await self.tools.isolation.run(follow_cascade, before, after, after.changed_files)
-        before, after = cascade.apply(before, after)
-        if proposed and proposed.render_context and cascade.installs:
-            after, notes = await render_installs(proposed.render_context, after, cascade.installs)
-            proposed = replace(proposed, notes=tuple(sorted({*proposed.notes, *notes})))
-        return (
-            current and replace(current, tree=before),
-            proposed and replace(proposed, tree=after),
-        )
-
-    async def _align_sides(
-        self, current: TreeRender, proposed: TreeRender, context: DispatchContext
-    ) -> tuple[TreeRender, TreeRender]:
-        """Remove the differences that exist only because one side couldn't be fully rendered."""
-        hidden = find_variables_to_hide(current.tree, proposed.tree)
-        current, proposed = await await_both_sides(
-            _hide_variables(current, hidden), _hide_variables(proposed, hidden)
-        )
-        before, after, notes = resolve_refusals(current.tree, proposed.tree)
-        if context.revisions:
-            before, after = resolve_old_errors(before, after)
-        gaps = [*after.gaps, *list_placeholder_gaps(before, after)]
-        gaps += list_new_uses(before, after) if context.has_mandatory_rules else ()
-        after = replace(after, gaps=gaps)
-        incomparable = find_incomparable_objects(before, after)
-        incomparable |= find_incomparable_objects(after, before)
-        if incomparable:
-            after = await self.tools.isolation.run(align_references, before, after, incomparable)
-        proposed = replace(proposed, tree=after, owner_notes=tuple(notes))
-        return replace(current, tree=before), proposed
+    updated = [replace(x, after=replacements.get(x.source, x.after)) for x in pairs.pairs]
+    return replace(pairs, pairs=updated)
 
 
-class KustomizeAgent(ManifestsAgent):
-    """Compares a kustomization, and what it deploys through Flux and Argo CD."""
-
-    type = "kustomize"
-    config_reader = make_config_reader(type)
-    subject = "the kustomization"
-    needs_kustomization = True
+def _find_source_doubts(change: Change, sides: ConfiguredSides[C]) -> list[Doubt]:
+    """Return the doubts of the affected sources, or with `--all` those of all sources."""
+    secrets = Secrets(values=sides.connection_secrets)
+    doubts = []
+    for pair in change.pairs.pairs:
+        if pair.is_affected or sides.context.plans_all:
+            doubts += find_doubts(pair, change)
+    if not sides.connection_secrets:
+        return doubts
+    return [replace(doubt, detail=secrets.mask_text(doubt.detail)) for doubt in doubts]
 
 
 def _changes_version(context: DispatchContext) -> bool:
     return len({side.version.tag for side in (context.current, context.proposed) if side}) > 1
 
 
-def _is_in_pull_request_repository(side: ConfiguredSide[FolderConfig]) -> bool:
-    if side.config.repo_url is None:
-        return side.raw.source is not None
-    url, head = parse_url_or_path(side.config.repo_url), side.context.head
+def _is_in_pull_request(config: FolderConfig, context: DispatchContext) -> bool:
+    url, head = parse_url_or_path(config.repo_url or ""), context.head
     name = f"{head.owner}/{head.repo}".lower() if head else None
     return isinstance(url, Url) and url.repository == name
-
-
-async def _hide_variables(side: TreeRender, hidden: Mapping[str, Sequence[str]]) -> TreeRender:
-    """Render `side` again, with placeholders for these Flux variables."""
-    if not hidden or side.render_without_variables is None:
-        return side
-    aligned = await side.render_without_variables(hidden)
-    values = [*side.tree.values, *aligned.tree.values]  # mask the secrets of both renders
-    return replace(aligned, tree=replace(aligned.tree, values=values))

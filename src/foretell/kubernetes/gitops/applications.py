@@ -1,4 +1,4 @@
-"""Divide a rendered tree into rows: one per application, and one for all other objects.
+"""Divide a target's objects into rows: one per application, and one for all other objects.
 
 An application is an Argo CD Application or a Flux Kustomization. Its row has its own manifest and
 the objects that it deploys, except for those of nested applications that have a row.
@@ -10,16 +10,15 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 from foretell.kubernetes.diff.releases import ReleaseObjects
-from foretell.kubernetes.gitops.follow import ObjectTree
-from foretell.kubernetes.gitops.readers import SPEC_READERS
+from foretell.kubernetes.gitops.pairs import OwnerKey, Render, SourcePair, list_objects
 from foretell.kubernetes.sources.objects import RenderedObject, join_documents
-from foretell.kubernetes.sources.specs import RenderGap
+from foretell.model.doubt import Doubt
 from foretell.text.wording import shorten
 
 CLUSTER_ROW = ""
 """The name of the row with the objects that belong to no application."""
 MAX_ROWS = 5000
-"""If a tree has more applications, all of them stay in the cluster's row."""
+"""If a target has more applications, all of them stay in the cluster's row."""
 _MAX_NAME_LENGTH = 253
 _APPLICATION_TYPES = frozenset(
     {("argoproj.io", "Application"), ("kustomize.toolkit.fluxcd.io", "Kustomization")}
@@ -28,7 +27,7 @@ _APPLICATION_TYPES = frozenset(
 
 @dataclass(slots=True)
 class RowSide:
-    """A row's share of one tree. `releases` has pairs of a cluster and a release without objects.
+    """A row's share of one side. `releases` has pairs of a cluster and a release without objects.
 
     `related` has the objects of nested rows, and `values` the Helm values and Flux variables of
     this and the nested rows. They may come from this row's objects, so their secrets are masked.
@@ -44,24 +43,24 @@ class RowSide:
 
 @dataclass(slots=True)
 class Row:
-    """What one target shows. `sides` has one entry per tree.
+    """What one target shows. `sides` has one entry for each side that exists.
 
     `titles` has `KIND/NAMESPACE/NAME` of the row's objects, and `owners` that of all Flux and Argo
-    CD objects above them. The title "" stands for the configured `path`.
+    CD objects above them. The title "" stands for the configured `path`. `pairs` are the sources
+    of the row's own Flux and Argo CD objects.
     """
 
     name: str
     sides: list[RowSide]
     titles: set[str] = field(default_factory=set)
     owners: set[str] = field(default_factory=set)
-    gaps: list[RenderGap] = field(default_factory=list)
+    pairs: list[SourcePair] = field(default_factory=list)
+    doubts: list[Doubt] = field(default_factory=list)
 
-    def is_unaffected(self, unchanged_owners: Collection[str], *, follows: bool) -> bool:
-        """Return whether both sides have the same objects, and the sources of these are unchanged.
-
-        `follows` says whether the sources of Flux and Argo CD objects are planned at all.
-        """
-        if self.gaps or len(self.sides) < 2:
+    @property
+    def is_unaffected(self) -> bool:
+        """Whether both sides have the same objects, and the row's own sources are unchanged."""
+        if self.doubts or len(self.sides) < 2 or any(pair.is_affected for pair in self.pairs):
             return False
         before, after = (
             {
@@ -70,13 +69,7 @@ class Row:
             }
             for side in self.sides
         )
-        owners = [
-            item.title
-            for item in self.sides[0].objects
-            if follows and (item.group, item.kind) in SPEC_READERS
-        ]
-        own_path = [""] if self.name == CLUSTER_ROW else []
-        return before == after and all(title in unchanged_owners for title in (*own_path, *owners))
+        return before == after
 
 
 def is_application_title(title: str) -> bool:
@@ -112,64 +105,69 @@ def name_rows(
     }
 
 
-def divide_trees(
-    trees: Sequence[ObjectTree], row_names: Mapping[str, str], listed: Iterable[str]
+def divide_into_rows(
+    sides: Sequence[Sequence[Render]],
+    rules: Sequence[Mapping[OwnerKey, ReleaseObjects]],
+    row_names: Mapping[str, str],
+    listed: Iterable[str],
 ) -> dict[str, Row]:
-    """Return the rows by name, still without gaps. `row_names` maps titles of applications to rows.
+    """Return the rows by name, with their objects. `rules` are those of each side's owners.
 
-    The names in `listed` get a row even if no application has them.
-    An object that moves between applications belongs to its new one, so it doesn't show as deleted.
-    If several applications define it, it belongs to the one whose definition changes.
+    `row_names` maps the titles of applications to rows. The names in `listed` get a row even if no
+    application has them. An object that moves between applications belongs to its new one, so it
+    doesn't show as deleted. If several define it, it belongs to the one whose definition changes.
     """
     rows = {
-        name: Row(name, [RowSide() for _ in trees])
+        name: Row(name, [RowSide() for _ in sides])
         for name in (CLUSTER_ROW, *sorted({*row_names.values(), *listed}))
     }
     rows[CLUSTER_ROW].titles.add("")
-    objects = [item for tree in trees for item in (*tree.second_render, *tree.objects)]
+    objects = [item for side in sides for item in list_objects(side, with_second_render=True)]
     row_by_key = {
         item.key: rows[_list_row_names(item, row_names)[-1]]
-        for item in (*objects, *_list_new_definitions(trees[0], trees[-1]))
+        for item in (*objects, *_list_new_definitions(sides[0], sides[-1]))
     }
-    for tree in trees:
-        for item in (*tree.objects, *tree.second_render):
-            row_by_key[item.key].titles.add(item.title)
-            row_by_key[item.key].owners.update(item.owners)
+    for item in objects:
+        row_by_key[item.key].titles.add(item.title)
+        row_by_key[item.key].owners.update(item.owners)
     rows_by_title = _index_rows(rows.values(), with_owners=True)
-    for index, tree in enumerate(trees):
-        for item in tree.objects:
-            row_by_key[item.key].sides[index].objects.append(item)
-        for item in tree.second_render:
-            row_by_key[item.key].sides[index].second_render.append(item)
-        for (cluster, owner), node in tree.nodes.items():
+    for index, side in enumerate(sides):
+        for render in side:
+            for item in render.objects:
+                row_by_key[item.key].sides[index].objects.append(item)
+            for item in render.second_render:
+                row_by_key[item.key].sides[index].second_render.append(item)
+        for (cluster, owner), release in rules[index].items():
             for row in rows_by_title[owner]:
-                row.sides[index].releases.append((cluster, node.release))
-        _add_nested(tree, {name: row.sides[index] for name, row in rows.items()}, row_names)
+                row.sides[index].releases.append((cluster, release))
+        _add_nested(side, {name: row.sides[index] for name, row in rows.items()}, row_names)
     return rows
 
 
-def _list_new_definitions(before: ObjectTree, after: ObjectTree) -> list[RenderedObject]:
+def _list_new_definitions(
+    before: Iterable[Render], after: Iterable[Render]
+) -> list[RenderedObject]:
     """Return the objects that a Flux or Argo CD object adds or changes."""
-    known = {(item.owners[-1], item.key, item.text) for item in before.objects}
-    owned = (item for item in after.objects if item.owners[-1])
+    known = {(item.owners[-1], item.key, item.text) for item in list_objects(before)}
+    owned = (item for item in list_objects(after) if item.owners[-1])
     return [item for item in owned if (item.owners[-1], item.key, item.text) not in known]
 
 
 def _add_nested(
-    tree: ObjectTree, sides: Mapping[str, RowSide], row_names: Mapping[str, str]
+    renders: Sequence[Render], sides: Mapping[str, RowSide], row_names: Mapping[str, str]
 ) -> None:
-    """Fill in `related`, `values` and `variants` of each row's share of `tree`."""
-    for item in tree.variants:
-        sides[_list_row_names(item, row_names)[-1]].variants.append(item)
+    """Fill in `related`, `values` and `variants` of each row's share of one side."""
     names_by_title = defaultdict(set)
-    for item in tree.objects:
+    for item in list_objects(renders):
         names = _list_row_names(item, row_names)
         names_by_title[item.title].update(names)
         for name in set(names) - {names[-1]}:
             sides[name].related.append(item)
-    for owner, values in tree.values:
-        for name in names_by_title[owner] or [CLUSTER_ROW]:
-            sides[name].values.append(values)
+    for render in renders:
+        for item in render.variants:
+            sides[_list_row_names(item, row_names)[-1]].variants.append(item)
+        for name in names_by_title[render.source.title] or [CLUSTER_ROW]:
+            sides[name].values += (*render.values, render.source.settings)
 
 
 def list_releases(
@@ -206,16 +204,27 @@ def _index_rows(rows: Iterable[Row], *, with_owners: bool) -> Mapping[str, list[
     return rows_by_title
 
 
-def assign_gaps(rows: Mapping[str, Row], gaps: Collection[RenderGap], *, inherit: bool) -> None:
-    """Add each gap to the row of the object that it concerns.
+def assign_to_rows(
+    rows: Mapping[str, Row],
+    pairs: Iterable[SourcePair],
+    doubts: Collection[Doubt],
+    *,
+    inherit: bool,
+) -> None:
+    """Add each source and each doubt to the row of the object that it concerns.
 
-    With `inherit`, a row also gets the gaps of the objects that deploy it. Use that if their rows
-    aren't shown. A listed row without objects gets all gaps, because it may be in any of them.
+    With `inherit`, a row also gets the doubts of the objects that deploy it. Use that if their rows
+    aren't shown. A listed row without objects gets all doubts, because it may be in any of them.
     """
-    rows_by_title = _index_rows(rows.values(), with_owners=inherit)
-    for gap in gaps:
-        for row in rows_by_title[gap.owner] or [rows[CLUSTER_ROW]]:
-            row.gaps.append(gap)
+    own_rows = _index_rows(rows.values(), with_owners=False)
+    for pair in pairs:
+        for row in own_rows[pair.source.title] or [rows[CLUSTER_ROW]]:
+            row.pairs.append(pair)
+    rows_below = _index_rows(rows.values(), with_owners=True) if inherit else own_rows
+    for doubt in doubts:
+        index = rows_below if doubt.hides_objects else own_rows
+        for row in index[doubt.subject] or [rows[CLUSTER_ROW]]:
+            row.doubts.append(doubt)
     for row in rows.values():
         if not row.titles:
-            row.gaps += gaps
+            row.doubts += (doubt for doubt in doubts if doubt.hides_objects)

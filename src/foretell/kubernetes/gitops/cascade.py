@@ -5,7 +5,7 @@ own manifest, on what that refers to, and on Namespaces and CRDs. This module de
 """
 
 from collections import defaultdict
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from foretell.kubernetes.diff.effects import (
@@ -21,15 +21,15 @@ from foretell.kubernetes.diff.effects import (
 from foretell.kubernetes.diff.identity import CRD, NAMESPACE
 from foretell.kubernetes.diff.owners import remove_ignored_fields
 from foretell.kubernetes.diff.pairing import Pair
-from foretell.kubernetes.diff.releases import ReleaseObjects
-from foretell.kubernetes.gitops.follow import ObjectTree
-from foretell.kubernetes.gitops.gaps import find_incomparable_objects
+from foretell.kubernetes.diff.releases import ChartVersion, ReleaseObjects
+from foretell.kubernetes.gitops.incomparable import find_left_out_objects
+from foretell.kubernetes.gitops.pairs import OwnerKey, Render, SourcePairs, list_objects
 from foretell.kubernetes.sources.objects import RenderedObject
+from foretell.kubernetes.sources.specs import RemoteChart
 from foretell.model.result import Effect
+from foretell.system.sandbox import Isolation
 from foretell.text.nested import is_equal
 
-OwnerKey = tuple[str, str]
-"""The cluster of an owner's objects, and the owner's title."""
 _Key = tuple[str, ...]
 _MAX_ROUNDS = 5
 """A deleted Namespace can hold an owner, which in turn deletes a Namespace, and so on."""
@@ -37,7 +37,7 @@ _MAX_ROUNDS = 5
 
 @dataclass(frozen=True, slots=True)
 class Cascade:
-    """What a change does to the owners of a tree.
+    """What a change does to the owners of a target.
 
     `current` and `proposed` have the owners' rules, with the consequences added. `disturbed` are
     the owners that may change objects although their sources stay the same. `installs` are the Helm
@@ -50,21 +50,16 @@ class Cascade:
     disturbed: frozenset[OwnerKey]
     installs: frozenset[OwnerKey]
 
-    def apply(self, current: ObjectTree, proposed: ObjectTree) -> tuple[ObjectTree, ObjectTree]:
-        """Return copies of both trees with these results."""
-        before, after = (
-            {key: replace(node, release=releases[key]) for key, node in tree.nodes.items()}
-            for tree, releases in ((current, self.current), (proposed, self.proposed))
-        )
-        proposed = replace(proposed, nodes=after, deleted_scopes=self.deleted_scopes)
-        return replace(current, nodes=before), proposed
+
+async def follow_cascade(pairs: SourcePairs, isolation: Isolation) -> Cascade:
+    """Return the effects on the owners."""
+    if len(pairs.pairs) == 1:  # no owner has rules that a repository's author wrote
+        return _follow(pairs)
+    return await isolation.run(_follow, pairs)
 
 
-def follow_cascade(
-    current: ObjectTree, proposed: ObjectTree, changed_files: Mapping[str, Collection[str]] | None
-) -> Cascade:
-    """Return the effects on the owners. Without `changed_files`, any file may have changed."""
-    follower = _Follower(current, proposed, changed_files)
+def _follow(pairs: SourcePairs) -> Cascade:
+    follower = _Follower(pairs)
     for _ in range(_MAX_ROUNDS):
         if not follower.run_round():
             break
@@ -90,14 +85,16 @@ def _select(releases: Mapping[OwnerKey, ReleaseObjects], cluster: str) -> list[R
 
 
 class _Follower:
-    def __init__(
-        self,
-        current: ObjectTree,
-        proposed: ObjectTree,
-        changed_files: Mapping[str, Collection[str]] | None,
-    ) -> None:
-        self._current, self._proposed, self._changed_files = current, proposed, changed_files
-        self._old, self._new = _index(current, proposed), _index(proposed, current)
+    def __init__(self, pairs: SourcePairs) -> None:
+        self._current, self._proposed = _index_owners(pairs.current), _index_owners(pairs.proposed)
+        left_out = find_left_out_objects(pairs)
+        self._old = _index_objects(pairs.current, left_out.current)
+        self._new = _index_objects(pairs.proposed, left_out.proposed)
+        self._with_changed_files = {
+            pair.source.title
+            for pair in pairs.pairs
+            if pair.changed_files or not pairs.tracks_files
+        }
         self._changed = {
             key
             for key in self._old.keys() | self._new.keys()
@@ -105,27 +102,28 @@ class _Follower:
         }
         changed = [item for key in self._changed for item in self._list_definitions(key)]
         self._references = [item for item in changed if _may_be_referenced(item)]
-        self._nodes = current.nodes | proposed.nodes
+        self._sources = {key: x.source for key, x in (self._current | self._proposed).items()}
         # An owner's own manifest is compared in its row, and a moved object in its new owner's.
-        manifests = {node.owner.key for node in self._nodes.values() if node.owner}
+        manifests = {source.owner.key for source in self._sources.values() if source.owner}
         self._changed_elsewhere = {
             _get_owner_key(item)
             for item in changed
             if item.key in manifests
             or len({*map(_get_owner_key, self._list_definitions(item.key))}) > 1
         }
-        self._filled = {_get_owner_key(item) for item in proposed.objects if not item.is_hook}
-        self._incomplete = {gap.owner for gap in proposed.gaps}
-        self._titles = {title for _, title in proposed.nodes}
-        self.owners = {key: self._read_owner(key) for key in self._nodes}
+        self._filled = {
+            _get_owner_key(item) for item in list_objects(pairs.proposed) if not item.is_hook
+        }
+        self._titles = {title for _, title in self._proposed}
+        self.owners = {key: self._read_owner(key) for key in self._sources}
         self.scopes: dict[str, tuple[DeletedScope, ...]] = {}
 
     def run_round(self) -> bool:
         """Update `owners` from the top down, and then `scopes`. Return whether one changed."""
         previous = self._get_state()
-        for key, node in sorted(self._nodes.items(), key=lambda item: len(item[1].owners)):
-            if node.owner and node.owner.text:  # a release of a helmfile has no manifest
-                self.owners[key] = self._follow(self._read_owner(key), node.owner)
+        for key, source in sorted(self._sources.items(), key=lambda item: len(item[1].owners)):
+            if source.owner and source.has_manifest:
+                self.owners[key] = self._follow(self._read_owner(key), source.owner)
         scopes = defaultdict[str, tuple[DeletedScope, ...]](tuple)
         for *_, item in self._old.values():
             if item.identity.group_kind in (NAMESPACE, CRD):
@@ -140,17 +138,16 @@ class _Follower:
 
     def _read_owner(self, key: OwnerKey) -> OwnerChange:
         """Return an owner with the facts about its own objects."""
-        before, after = self._current.nodes.get(key), self._proposed.nodes.get(key)
-        files, title = self._changed_files, key[1]
+        before, after = self._current.get(key), self._proposed.get(key)
         proposed = None
         if after:
             proposed = replace(
-                after.release,
-                is_empty=key not in self._filled and title not in self._incomplete,
-                has_changed_files=files is None or bool(files.get(title)),
+                _read_rules(after),
+                is_empty=key not in self._filled and not after.gaps,
+                has_changed_files=after.source.title in self._with_changed_files,
                 has_other_changes=key in self._changed_elsewhere,
             )
-        return OwnerChange(before.release if before else None, proposed)
+        return OwnerChange(_read_rules(before) if before else None, proposed)
 
     def _follow(self, owner: OwnerChange, manifest: RenderedObject) -> OwnerChange:
         """Return the owner with the consequences of what happens to its own manifest."""
@@ -235,11 +232,32 @@ class _Follower:
         return decide_effect(replace(case, scope=scope))
 
 
-def _index(tree: ObjectTree, other: ObjectTree) -> dict[_Key, list[RenderedObject]]:
+def _index_owners(renders: Iterable[Render]) -> dict[OwnerKey, Render]:
+    return {render.source.key: render for render in renders if render.source.rules}
+
+
+def _read_rules(render: Render) -> ReleaseObjects:
+    """Return an owner's rules, with the charts that its render or else its spec names."""
+    assert render.source.rules
+    rules, release = replace(render.source.rules, charts=render.charts), render.source.helm_release
+    if release and render.charts:
+        chart = render.charts[0]
+        if render.source.owner is None:  # the user's own helm deploys it
+            rules = replace(
+                rules, deployer=replace(rules.deployer, is_server_side=chart.is_rendered_by_helm_4)
+            )
+        return replace(rules, chart=chart)
+    if release and isinstance(release.chart, RemoteChart):
+        return replace(rules, chart=ChartVersion(release.chart.name.rpartition("/")[2]))
+    return rules
+
+
+def _index_objects(
+    renders: Iterable[Render], left_out: Collection[RenderedObject]
+) -> dict[_Key, list[RenderedObject]]:
     """Return the definitions of each object that can be compared with the other side."""
-    left_out = find_incomparable_objects(tree, other) if tree.gaps or other.gaps else ()
     definitions = defaultdict[_Key, list[RenderedObject]](list)
-    for item in tree.objects:
+    for item in list_objects(renders):
         if item not in left_out:
             definitions[item.key].append(item)
     return dict(definitions)

@@ -1,26 +1,15 @@
-"""Compare two rendered trees row by row, and only the rows that can change."""
+"""Compare the pairs of a target row by row, and only the rows that can change."""
 
 import posixpath
-from collections.abc import (
-    Awaitable,
-    Callable,
-    Collection,
-    Iterable,
-    Iterator,
-    Mapping,
-    Sequence,
-)
-from dataclasses import dataclass, field, replace
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from functools import cached_property
 from itertools import filterfalse
-from typing import Any, Self
 
 from foretell.engine.agent.errors import mask_errors
+from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentRejected
-from foretell.kubernetes.agent import (
-    UNAFFECTED,
-    Manifests,
-    TargetDiff,
-)
+from foretell.kubernetes.agent import UNAFFECTED, DiffConfig, Manifests, TargetDiff, compare_target
 from foretell.kubernetes.diff.chart_updates import assess_chart_updates
 from foretell.kubernetes.diff.comparison import SCHEME
 from foretell.kubernetes.diff.effects import find_scope
@@ -29,223 +18,149 @@ from foretell.kubernetes.diff.releases import ReleaseObjects
 from foretell.kubernetes.gitops.applications import (
     CLUSTER_ROW,
     Row,
-    RowSide,
-    assign_gaps,
-    divide_trees,
+    assign_to_rows,
+    divide_into_rows,
     list_applications,
     list_releases,
     name_rows,
 )
+from foretell.kubernetes.gitops.cascade import Cascade
 from foretell.kubernetes.gitops.findings import ComparedClusters
-from foretell.kubernetes.gitops.follow import ObjectTree
-from foretell.kubernetes.gitops.gaps import (
-    describe_gaps,
-    find_incomparable_objects,
-    find_overwritten_objects,
-    list_comparison_gaps,
-    list_gaps_for_duplicate_objects,
-    make_comparison_gap,
-)
+from foretell.kubernetes.gitops.incomparable import LeftOut, find_overwritten_objects
+from foretell.kubernetes.gitops.pairs import SourcePairs, list_objects
 from foretell.kubernetes.gitops.shared_secrets import find_shared_secrets
-from foretell.kubernetes.gitops.uses import lacks_only_owners, list_other_revisions, list_uses
+from foretell.kubernetes.gitops.uses import lacks_only_owners, list_idle_uses, list_uses
 from foretell.kubernetes.helm.rule_input import changes_an_owner
-from foretell.kubernetes.sources.config import ROOT_KEYS, FolderConfig
+from foretell.kubernetes.sources.config import FolderConfig
 from foretell.kubernetes.sources.objects import RenderedObject, join_documents
-from foretell.kubernetes.sources.rendering import RenderContext
-from foretell.kubernetes.sources.specs import (
-    RenderGap,
-)
 from foretell.kubernetes.unrendered import ChangedInputs, diff_inputs
 from foretell.model.context import DispatchContext
 from foretell.model.digest import digest
-from foretell.model.result import UNRENDERED, KindResult, RemoteChange, Unmasked, compare_remotes
+from foretell.model.doubt import Doubt, is_unknown
+from foretell.model.result import (
+    UNRENDERED,
+    KindResult,
+    RemoteChange,
+    Unmasked,
+    compare_remotes,
+)
+from foretell.reasons import Reason
 from foretell.secrets.masking import Secrets
 from foretell.secrets.names import get_name_patterns
-from foretell.system.api_server import ApiServers
+from foretell.secrets.sensitivity import is_secret_manifest
 from foretell.system.reads import Changes
-from foretell.system.sandbox import Isolation
+
+_NOTHING_UNRENDERED = KindResult(UNRENDERED, "", "", has_changes=None)
+_ADMISSION_POLICIES = Doubt(
+    Reason.NOT_CHECKED,
+    "the cluster's Kyverno or Gatekeeper policies weren't evaluated. To test them, pass them the "
+    "output of `foretell render`",
+    is_standing=True,
+)
 
 
 @dataclass(frozen=True, slots=True)
-class TreeRender(Manifests):
-    """The objects of one side. `text` is empty, because each cluster is compared separately.
+class Target:
+    """What the comparison needs to know about a target.
 
-    `render_without_variables` renders again, and leaves the given Flux variables unresolved.
-    `changes` is set if the tree knows its changed files. `render_context` renders its sources.
-    `computed_inputs` has the settings and values of owners that aren't objects, by title. They're
-    shown if the owner can't be rendered.
+    `subject` is what messages call its source, such as "the chart", and `name` is its path.
+    `config` is that of the last side. `links_files` means that the files of its objects are those
+    of the pull request. `placeholders` stand for secrets. `changes` is None if they're unknown.
     """
 
-    config: FolderConfig = field(kw_only=True, repr=False)
-    tree: ObjectTree = field(default_factory=ObjectTree)
-    is_in_pull_request_repository: bool = False
-    notes: tuple[str, ...] = ()
-    owner_notes: tuple[tuple[str, str], ...] = ()
-    """Pairs of an owner's title and a note, which only the row of that owner shows."""
-    changes: Changes | None = None
-    render_context: RenderContext | None = field(default=None, repr=False)
-    computed_inputs: Mapping[str, Mapping[str, Any]] = field(default_factory=dict, repr=False)
-    render_without_variables: (
-        Callable[[Mapping[str, Sequence[str]]], Awaitable["TreeRender"]] | None
-    ) = field(default=None, repr=False)
-
-
-@dataclass(frozen=True, slots=True)
-class _Trees:
-    """Both sides, and what all rows need to know about them.
-
-    `sides` are those that exist, and `left_out` has the objects of each that can't be compared.
-    `errors` are the gaps that make the proposed side invalid, and `unrendered` those of valid
-    sources.
-    """
-
-    current: TreeRender | None
-    proposed: TreeRender | None
-    sides: Sequence[TreeRender]
-    left_out: Sequence[Collection[RenderedObject]]
-    errors: Collection[RenderGap]
-    unrendered: Collection[RenderGap]
-
-    @classmethod
-    def pair(cls, current: TreeRender | None, proposed: TreeRender | None) -> Self:
-        sides = [side for side in (current, proposed) if side]
-        errors = {gap for gap in proposed.tree.gaps if gap.is_error} if proposed else set()
-        unrendered = {gap for side in sides for gap in side.tree.gaps if not gap.is_error}
-        if not (current and proposed):
-            return cls(current, proposed, sides, [()], errors, unrendered)
-        before, after = current.tree, proposed.tree
-        left_out = (
-            find_incomparable_objects(before, after),
-            find_incomparable_objects(after, before),
-        )
-        return cls(current, proposed, sides, left_out, errors, unrendered)
-
-    def affect(self, row: Row) -> bool:
-        """Return False if it's proven that the row can't change."""
-        side = self.sides[-1]
-        unchanged_owners, scopes = side.tree.unchanged_owners, side.tree.deleted_scopes
-        objects = row.sides[-1].objects if scopes else ()
-        if any(find_scope(scopes.get(item.cluster, ()), item.identity) for item in objects):
-            return True
-        return not (
-            unchanged_owners and row.is_unaffected(unchanged_owners, follows=side.config.follow)
-        )
-
-    def repair(self, row: Row) -> bool:
-        """Return whether the row has gaps only because the change fixes errors of the base.
-
-        Rules then get the objects that can't be compared as variants.
-        """
-        if not (self.current and self.proposed):
-            return False
-        gaps = set(row.gaps)
-        errors = {gap for gap in self.current.tree.gaps if gap.is_error or gap.is_ambiguous} & gaps
-        added = {make_comparison_gap(item, "added") for item in self.left_out[-1]}
-        is_rendered = gaps.isdisjoint(self.proposed.tree.gaps)
-        return bool(errors) and is_rendered and gaps <= errors | added
-
-    def leave_unchanged(self, gap: RenderGap) -> bool:
-        """Return whether a gap's objects are the same on both sides, whatever they are."""
-        if not (gap.depends_only_on_file and self.current and self.proposed):
-            return False
-        before, after = (
-            [node.spec for node in side.tree.nodes.values() if node.title == gap.owner]
-            for side in self.sides
-        )
-        changes = self.proposed.changes
-        is_on_both_sides = all(gap in side.tree.gaps for side in self.sides)
-        return bool(
-            changes and gap.file not in changes.paths and is_on_both_sides and before == after
-        )
-
-    def list_own_titles(self, row: Row) -> set[str]:
-        """Return the owners whose sources belong to the row, and not to one above it."""
-        nodes = (node for side in self.sides for node in side.tree.nodes.values())
-        without_manifest = {node.title for node in nodes if node.owner and not node.owner.text}
-        return row.titles | without_manifest if row.name == CLUSTER_ROW else row.titles
-
-    def list_own_releases(self, row: Row, side: Manifests | None) -> list[ReleaseObjects]:
-        """Return the releases of these owners."""
-        titles = self.list_own_titles(row)
-        return [release for release in (side.releases if side else ()) if release.owner in titles]
-
-    def compare_remotes(self, row: Row) -> tuple[tuple[RemoteChange, ...], Iterable[str]]:
-        """Return what changes in the versions that the row's sources fetch, and the notes."""
-        before = self.current.tree.remotes if self.current else {}
-        after = self.proposed.tree.remotes if self.proposed else {}
-        pairs = [
-            compare_remotes(before.get(title, frozenset()), after[title])
-            for title in sorted(after.keys() & self.list_own_titles(row))
-        ]
-        changes = tuple(change for changes, _ in pairs for change in changes)
-        return changes, dict.fromkeys(note for _, notes in pairs for note in notes)
-
-    def list_changed_files(self, row: Row) -> tuple[str, ...] | None:
-        """Return the changed files that the row's sources read, or None if that isn't tracked."""
-        files = self.sides[-1].tree.changed_files
-        if files is None:
-            return None
-        return tuple(sorted({file for title in row.titles for file in files.get(title, ())}))
-
-
-@dataclass(frozen=True, slots=True)
-class RowComparer:
-    """Compares two trees. `compare_objects` compares the objects of one row in one cluster."""
-
-    isolation: Isolation
-    api_servers: ApiServers | None
-    compare_objects: Callable[
-        [Manifests | None, Manifests | None, DispatchContext, frozenset[str]], Awaitable[TargetDiff]
-    ]
     context: DispatchContext
+    config: FolderConfig
+    subject: str
+    name: str
+    links_files: bool
+    placeholders: frozenset[str]
+    changes: Changes | None
+    unknown_current_hint: str
 
-    async def compare(
-        self, current: TreeRender | None, proposed: TreeRender | None, placeholders: frozenset[str]
-    ) -> TargetDiff:
+
+@dataclass(frozen=True)
+class RowComparer:
+    """Turns the pairs of a target, and the `doubts` about them, into its diff."""
+
+    tools: AgentTools
+    target: Target
+    pairs: SourcePairs
+    cascade: Cascade
+    left_out: LeftOut
+    doubts: Sequence[Doubt]
+
+    async def compare(self) -> TargetDiff:
         """Return the target's diff, with a part for each application that has a row."""
-        mask = Secrets(get_name_patterns(self.context.compare), placeholders).mask_text
-        trees = _Trees.pair(current, proposed)
-        latest, rows = trees.sides[-1], _make_rows(trees, self.context, mask)
-        sides = [side.tree for side in trees.sides]
-        affected = [row for row in rows.values() if trees.affect(row)]
-        shared_secrets = await self._find_shared_secrets(trees, affected)
+        context, placeholders = self.target.context, self.target.placeholders
+        mask = self._make_mask(placeholders)
+        rows = self._make_rows(mask)
+        affected = [row for row in rows.values() if self._is_affected(row)]
+        shared_secrets = await self._find_shared_secrets(affected)
         diffs = dict.fromkeys(rows, UNAFFECTED)
-        compared = ComparedClusters(
-            self.context.compare,
-            latest.config.kube_version or "",
-            proposed.tree if proposed else ObjectTree(),
-            placeholders=placeholders,
-            api_servers=self.api_servers,
-        )
         for row in affected:
             secrets = placeholders.union(shared_secrets.get(row.name, ()))
             try:
                 with mask_errors(secrets):
-                    diff = await self._compare_row(trees, row, secrets, compared)
+                    diff = await self._compare_row(row, secrets)
             except AgentRejected as error:
                 if len(rows) == 1:
                     raise
-                diff = TargetDiff((KindResult(UNRENDERED, "", "", None),), failure=error.message)
-            mask_row = Secrets(get_name_patterns(self.context.compare), secrets).mask_text
-            uses = list(list_uses(sides, latest.config, row, mask_row))
-            remotes, notes = trees.compare_remotes(row)
-            diffs[row.name] = replace(
-                diff,
-                warnings=(*diff.warnings, *map(mask_row, notes)),
-                remotes=remotes,
-                changed_files=trees.list_changed_files(row),
-                uses=tuple(uses),
-                lacks_only_owners=not diff.failure and lacks_only_owners(sides, row, uses),
-            )
-        diffs = await compared.add_findings(diffs, list(rows.values()), self.isolation)
+                diff = TargetDiff((_NOTHING_UNRENDERED,), failure=error.message)
+            diffs[row.name] = self._add_sources(diff, row, self._make_mask(secrets))
+        diffs = await self._clusters.add_findings(diffs, list(rows.values()), self.tools.isolation)
         parts = {name: diff for name, diff in diffs.items() if name != CLUSTER_ROW}
-        own = diffs[self.context.part]
-        revisions = list_other_revisions(latest.tree, latest.config, mask)
-        return replace(own, parts=parts, uses=(*own.uses, *revisions))
+        own = diffs[context.part]
+        idle_uses = list_idle_uses(self.pairs, self.target.config, mask)
+        return replace(own, parts=parts, uses=(*own.uses, *idle_uses))
 
-    async def _find_shared_secrets(
-        self, trees: _Trees, rows: Sequence[Row]
-    ) -> Mapping[str, Sequence[str]]:
+    @cached_property
+    def _clusters(self) -> ComparedClusters:
+        target = self.target
+        return ComparedClusters(
+            target.context.compare,
+            target.config.kube_version or "",
+            self.pairs,
+            target.placeholders,
+            self.tools.api_servers,
+        )
+
+    def _make_mask(self, secrets: Iterable[str]) -> Callable[[str], str]:
+        return Secrets(get_name_patterns(self.target.context.compare), secrets).mask_text
+
+    def _make_rows(self, mask: Callable[[str], str]) -> Mapping[str, Row]:
+        """Return the rows to show: those that the inventory lists, or else all."""
+        context, pairs = self.target.context, self.pairs
+        objects = list_objects((*pairs.current, *pairs.proposed))
+        listed = {context.part, *(part.name for part in context.parts)} - {CLUSTER_ROW}
+        row_names: Mapping[str, str] = {}
+        if listed:
+            applications = list_applications(objects)
+            row_names = {item.title: item.name for item in applications if item.name in listed}
+        elif self.target.config.application_rows:
+            # If a parent is broken, it's unknown whether its applications remain. They stay in its
+            # row.
+            left_out = self.left_out.current | self.left_out.proposed
+            row_names = name_rows(list_applications(x for x in objects if x not in left_out), mask)
+        sides = (
+            (self.cascade.current, pairs.has_current),
+            (self.cascade.proposed, pairs.has_proposed),
+        )
+        rules = [owners for owners, exists in sides if exists]
+        rows = divide_into_rows(pairs.sides, rules, row_names, listed)
+        assign_to_rows(rows, pairs.pairs, self.doubts, inherit=bool(context.part))
+        if context.part:
+            del rows[CLUSTER_ROW]
+        return rows
+
+    def _is_affected(self, row: Row) -> bool:
+        """Return False if it's proven that the row can't change."""
+        if self.target.context.plans_all or not (self.pairs.tracks_files and row.is_unaffected):
+            return True
+        scopes = self.cascade.deleted_scopes
+        objects = row.sides[-1].objects if scopes else ()
+        return any(find_scope(scopes.get(item.cluster, ()), item.identity) for item in objects)
+
+    async def _find_shared_secrets(self, rows: Sequence[Row]) -> Mapping[str, Sequence[str]]:
         """Return for each row the secrets of all Secrets and parent rows, if it has a copy."""
         row_objects = {
             row.name: _list_unique(
@@ -257,139 +172,205 @@ class RowComparer:
         if not row_objects:
             return {}
         parents = {title for row in rows for title in row.owners - row.titles}
-        objects = (item for side in trees.sides for item in side.tree.objects)
-        values, names = await self.isolation.run(
+        renders = (*self.pairs.current, *self.pairs.proposed)
+        objects = (x for x in list_objects(renders) if x.kind == "Secret" or x.title in parents)
+        values = [
+            item
+            for render in renders
+            for item in render.values
+            if render.source.title in parents or is_secret_manifest(item)
+        ]
+        secrets, names = await self.tools.isolation.run(
             find_shared_secrets,
-            _list_unique(x for x in objects if x.kind == "Secret" or x.title in parents),
-            [item for side in trees.sides for owner, item in side.tree.values if owner in parents],
+            _list_unique(objects),
+            values,
             row_objects,
-            self.context.compare,
+            self.target.context.compare,
         )
-        return dict.fromkeys(names, values)
+        return dict.fromkeys(names, secrets)
 
-    async def _compare_row(
-        self, trees: _Trees, row: Row, secrets: frozenset[str], compared: ComparedClusters
-    ) -> TargetDiff:
+    async def _compare_row(self, row: Row, secrets: frozenset[str]) -> TargetDiff:
         """Compare a row's objects, separately for each cluster that they're deployed to."""
-        current, proposed = trees.current, trees.proposed
-        mask = Secrets(get_name_patterns(self.context.compare), secrets).mask_text
-        diffs = []
-        warnings = list[str]()
-        if proposed:
-            warnings += proposed.notes
-            warnings += (note for owner, note in proposed.owner_notes if owner in row.titles)
-        # "" is the target's own cluster.
         objects = (item for side in row.sides for item in (*side.objects, *side.variants))
-        clusters = {item.cluster for item in objects} or {""}
-        for cluster in sorted(clusters):
-            old, new = row.sides[0], row.sides[-1]
-            before = current and _select_objects(current, old, new, trees.left_out[0], cluster)
-            after = proposed and _select_objects(proposed, new, old, trees.left_out[-1], cluster)
-            if after and (cluster or row.gaps or row.name or old.related or new.related):
-                after = replace(after, is_partial=True)
-            diff = await self.compare_objects(before, after, self.context, secrets)
-            old_own, new_own = (trees.list_own_releases(row, side) for side in (before, after))
-            updates = assess_chart_updates(old_own, new_own, diff.results[0].resources)
-            diff = diff.add_chart_updates(replace(updates, doubts=tuple(map(mask, updates.doubts))))
-            result = diff.results[0]
-            compared.add(cluster, row, result, before, after)
-            if proposed and proposed.is_in_pull_request_repository:
-                result = _attach_source_files(result, row.sides[-1].objects, cluster)
-            diffs.append(replace(diff, results=(_tag_cluster(result, mask(cluster)),)))
-            warnings += diff.warnings
+        # "" is the target's own cluster.
+        clusters = sorted({item.cluster for item in objects} or {""})
+        diffs = [await self._compare_cluster(row, cluster, secrets) for cluster in clusters]
         result = _merge_cluster_results([diff.results[0] for diff in diffs])
-        follows_changes = trees.sides[-1].config.follow or not changes_an_owner(result)
-        diff = TargetDiff(
-            (result,),
-            tuple(dict.fromkeys(warnings)),
-            is_input_complete=all(diff.is_input_complete for diff in diffs),
-            is_fully_shown=follows_changes and all(diff.is_fully_shown for diff in diffs),
-            has_doubt=any(diff.has_doubt for diff in diffs),
+        doubts = [*row.doubts, *(doubt for diff in diffs for doubt in diff.doubts)]
+        if self.pairs.has_admission_policies and result.has_changes:
+            doubts.append(_ADMISSION_POLICIES)
+        is_followed = self.target.config.follow or not changes_an_owner(result)
+        results = [result]
+        if any(doubt.hides_objects or doubt.is_assumption for doubt in row.doubts):
+            # The hash would not cover what is missing.
+            results = [replace(result, content_hash="", plan_key_id="")]
+        if is_unknown(row.doubts):
+            results.append(await self._diff_unrendered_inputs(row, result, secrets))
+        return TargetDiff(
+            tuple(results),
+            tuple(dict.fromkeys(warning for diff in diffs for warning in diff.warnings)),
+            doubts=tuple(doubts),
+            is_fully_shown=is_followed and all(diff.is_fully_shown for diff in diffs),
+            is_input_complete=self._gives_rules_all_objects(row, diffs),
         )
-        if not row.gaps:
-            return diff
-        if not self.context.has_mandatory_rules:
-            row = replace(row, gaps=[gap for gap in row.gaps if not trees.leave_unchanged(gap)])
-        if not row.gaps:
-            return replace(diff, results=(_remove_hash(diff.results[0]),))
-        unrendered = await self._diff_unrendered_inputs(trees, row, diff, secrets)
-        return _report_gaps(diff, unrendered, row, trees, mask)
+
+    def _gives_rules_all_objects(self, row: Row, diffs: Sequence[TargetDiff]) -> bool:
+        """Return whether rules get all that the row deploys, if only as variants."""
+        if any(diff.results[0].has_changes is None for diff in diffs):
+            return False
+        doubts = [x for x in row.doubts if is_unknown([x]) or x.reason is Reason.PLACEHOLDER]
+        # If the change makes the base's YAML plain, rules get the objects that can't be compared.
+        is_made_plain = any(doubt.reason is Reason.ODD_YAML for doubt in doubts) and all(
+            doubt.reason in (Reason.ODD_YAML, Reason.ONE_SIDE) for doubt in doubts
+        )
+        has_gaps = any(pair.after.gaps for pair in row.pairs if pair.after and pair.is_affected)
+        return not doubts or (is_made_plain and not has_gaps and not self.left_out.current)
+
+    async def _compare_cluster(self, row: Row, cluster: str, secrets: frozenset[str]) -> TargetDiff:
+        pairs, target = self.pairs, self.target
+        before = (
+            self._select_objects(row, cluster, is_proposed=False) if pairs.has_current else None
+        )
+        after = self._select_objects(row, cluster, is_proposed=True) if pairs.has_proposed else None
+        diff_config = DiffConfig(
+            target.context.compare,
+            secrets,
+            target.subject,
+            has_findings=False,
+            unknown_current_hint=target.unknown_current_hint,
+        )
+        diff = await compare_target(self.tools, before, after, diff_config, target.context)
+        result = diff.results[0]
+        self._clusters.add(cluster, row, result, before, after)
+        old, new = (_list_own_releases(row, side) for side in (before, after))
+        updates = assess_chart_updates(old, new, result.resources)
+        if target.links_files and after:
+            result = _attach_source_files(result, row.sides[-1].objects, cluster)
+        warnings = diff.warnings
+        if updates.has_unused_values and result.has_changes is False:
+            warnings = (*warnings, "the Helm values change, but no object does")
+        return TargetDiff(
+            (_tag_cluster(result, self._make_mask(secrets)(cluster)),),
+            warnings,
+            doubts=(*diff.doubts, *updates.doubts),
+            is_fully_shown=updates.is_fully_shown,
+        )
+
+    def _select_objects(self, row: Row, cluster: str, *, is_proposed: bool) -> Manifests:
+        """Return one side of a row's objects in a cluster, as far as they can be compared.
+
+        The result's `related` has objects that aren't compared, but whose secrets must be masked.
+        """
+        side, other_side = row.sides[0], row.sides[-1]
+        left_out: Collection[RenderedObject] = self.left_out.current
+        if is_proposed:
+            side, other_side, left_out = other_side, side, self.left_out.proposed
+
+        def is_compared(item: RenderedObject) -> bool:
+            return item.cluster == cluster and item not in left_out
+
+        objects = list(filter(is_compared, side.objects))
+        overwritten = find_overwritten_objects(objects, other_side.objects)
+        definitions = {(item.key, item.owners) for item in overwritten}
+        text, second_render = (
+            _join_unique(
+                x for x in items if is_compared(x) and (x.key, x.owners) not in definitions
+            )
+            for items in (objects, side.second_render)
+        )
+        all_objects = (*side.objects, *side.second_render)
+        variants = (*(item for item in all_objects if item in left_out), *side.variants)
+        related = (*filterfalse(is_compared, side.objects), *overwritten, *side.related)
+        is_whole = len(self.pairs.pairs) == 1 or not (cluster or row.name or _has_others(row))
+        return Manifests(
+            text,
+            # Reuse the same string if both are equal, so that pickle serializes it only once.
+            text if second_render == text else second_render,
+            name=self.target.name,
+            values=side.values,
+            is_partial=not is_whole or any(doubt.hides_objects for doubt in row.doubts),
+            related=join_documents(related),
+            parsed={join_documents([item]): item.value for item in (*all_objects, *side.related)},
+            releases=tuple(list_releases(side, objects, cluster)),
+            deleted_scopes=self.cascade.deleted_scopes.get(cluster, ()) if is_proposed else (),
+            variants=_join_unique(item for item in variants if item.cluster == cluster),
+        )
 
     async def _diff_unrendered_inputs(
-        self,
-        trees: _Trees,
-        row: Row,
-        diff: TargetDiff,
-        secrets: frozenset[str],
+        self, row: Row, result: KindResult, secrets: frozenset[str]
     ) -> KindResult:
         """Return the result `unrendered`, with the changed inputs of the sources that have gaps.
 
         The spec of a Flux or Argo CD object isn't among them, because it's compared as an object.
         """
-        side = trees.sides[-1]
-        owners = {gap.owner for gap in row.gaps if gap.lacks_objects}
-        if side.changes is None or side.tree.changed_files is None:
-            return KindResult(UNRENDERED, "", "", has_changes=None)
-        before, after = (
-            render.config.model_dump(include=ROOT_KEYS, by_alias=True, exclude_defaults=True)
-            if render and "" in owners
-            else {}
-            for render in (trees.current, trees.proposed)
-        )
-        files = {file for owner in owners for file in side.tree.changed_files.get(owner, ())}
-        unreadable = {gap.file for gap in row.gaps if gap.lacks_objects}
-        if unreadable and all(unreadable):  # the other files are shown as objects
-            files &= unreadable
-        computed = {
-            owner: [
-                render.computed_inputs.get(owner, {}) if render else {}
-                for render in (trees.current, trees.proposed)
-            ]
-            for owner in sorted(owners)
-            if any(owner in render.computed_inputs for render in trees.sides)
-        }
-        # Otherwise, each row would collect all secrets.
-        if not (files or computed) and before == after:
-            return KindResult(UNRENDERED, "", "", has_changes=None)
-        unmasked = diff.results[0].unmasked
+        changes, files, settings = self.target.changes, set[str](), {}
+        subjects = {doubt.subject for doubt in row.doubts if is_unknown([doubt])}
+        pairs = [pair for pair in row.pairs if pair.source.title in subjects]
+        for pair in pairs:
+            gaps = [gap for render in pair.renders for gap in render.gaps]
+            unreadable = {gap.file for gap in gaps if gap.lacks_objects or gap.has_placeholder}
+            # If each gap names its file, the other files are shown as objects.
+            files |= pair.changed_files & unreadable if all(unreadable) else pair.changed_files
+            sides = [x.source.settings if x else {} for x in (pair.before, pair.after)]
+            if unreadable and sides[0] != sides[1]:
+                settings[pair.source.title or "the agent's config"] = sides
+        if changes is None or not (files or settings):
+            return _NOTHING_UNRENDERED
+        renders = (*self.pairs.current, *self.pairs.proposed)
         inputs = ChangedInputs(
-            roots=(side.changes.base, side.changes.head),
+            roots=(changes.base, changes.head),
             files=files,
-            configs=(before, after),
-            computed=computed,
-            names=get_name_patterns(self.context.compare),
-            secrets=secrets.union(unmasked.secrets if unmasked else ()),
-            values=[values for _, values in side.tree.values],
-            related=_join_unique(item for item in side.tree.objects if item.kind == "Secret"),
-            generates_secrets=side.tree.generates_secrets,
+            settings=settings,
+            names=get_name_patterns(self.target.context.compare),
+            secrets=secrets.union(result.unmasked.secrets if result.unmasked else ()),
+            values=[values for render in renders for values in render.values],
+            related=_join_unique(item for item in list_objects(renders) if item.kind == "Secret"),
+            generates_secrets=any(pair.generates_secrets for pair in pairs),
         )
-        return await self.isolation.run(diff_inputs, inputs)
+        return await self.tools.isolation.run(diff_inputs, inputs)
+
+    def _add_sources(self, diff: TargetDiff, row: Row, mask: Callable[[str], str]) -> TargetDiff:
+        """Add what a row's sources read and fetch, and mask its doubts."""
+        remotes: list[RemoteChange] = []
+        for pair in row.pairs:
+            if pair.after and pair.is_affected:
+                old_remotes = pair.before.remotes if pair.before else frozenset()
+                remotes += compare_remotes(old_remotes, pair.after.remotes)[0]
+        files = {path for pair in row.pairs for path in pair.changed_files}
+        # The report's row already names the application. Without that name in the doubts, the
+        # report can merge those of several applications.
+        doubts = (
+            replace(doubt, subject="") if row.name and _is_about_row(doubt, row) else doubt
+            for doubt in diff.doubts
+        )
+        return replace(
+            diff,
+            doubts=tuple(
+                replace(x, detail=mask(x.detail), subject=mask(x.subject)) for x in doubts
+            ),
+            remotes=tuple(remotes),
+            changed_files=tuple(sorted(files)) if self.pairs.tracks_files else None,
+            uses=tuple(list_uses(self.pairs, self.target.config, row, mask)),
+            lacks_only_owners=not diff.failure and lacks_only_owners(row, diff.doubts),
+        )
 
 
-def _make_rows(
-    trees: _Trees, context: DispatchContext, mask: Callable[[str], str]
-) -> Mapping[str, Row]:
-    """Return the rows to show, with their gaps: those that the inventory lists, or else all."""
-    sides = [side.tree for side in trees.sides]
-    listed = {context.part, *(part.name for part in context.parts)} - {CLUSTER_ROW}
-    row_names: Mapping[str, str] = {}
-    if listed:
-        applications = list_applications(item for tree in sides for item in tree.objects)
-        row_names = {item.title: item.name for item in applications if item.name in listed}
-    elif trees.sides[-1].config.application_rows:
-        # If a parent is broken, it's unknown whether its applications remain. They stay in its row.
-        applications = list_applications(
-            item
-            for tree, left_out in zip(sides, trees.left_out, strict=True)
-            for item in tree.objects
-            if item not in left_out
-        )
-        row_names = name_rows(applications, mask)
-    rows = divide_trees(sides, row_names, listed)
-    assign_gaps(rows, list(_list_gaps(sides)), inherit=bool(context.part))
-    if context.part:
-        del rows[CLUSTER_ROW]
-    return rows
+def _has_others(row: Row) -> bool:
+    """Return whether other rows or releases have objects that belong to the same target."""
+    has_releases = any(x.source.owner and not x.source.has_manifest for x in row.pairs)
+    return has_releases or any(side.related for side in row.sides)
+
+
+def _is_about_row(doubt: Doubt, row: Row) -> bool:
+    if doubt.reason in (Reason.NEW_ERROR, Reason.ONE_SIDE, Reason.NOT_COMPARABLE):
+        return False
+    return any(pair.source.title == doubt.subject for pair in row.pairs)
+
+
+def _list_own_releases(row: Row, side: Manifests | None) -> list[ReleaseObjects]:
+    """Return the releases of the row's own sources, and not those of the rows above it."""
+    titles = {pair.source.title for pair in row.pairs}
+    return [release for release in (side.releases if side else ()) if release.owner in titles]
 
 
 def _list_unique(objects: Iterable[RenderedObject]) -> list[KubeObject]:
@@ -398,92 +379,6 @@ def _list_unique(objects: Iterable[RenderedObject]) -> list[KubeObject]:
 
 def _join_unique(objects: Iterable[RenderedObject]) -> str:
     return join_documents({item.text: item for item in objects}.values())
-
-
-def _select_objects(
-    render: TreeRender,
-    side: RowSide,
-    other_side: RowSide,
-    left_out: Collection[RenderedObject],
-    cluster: str,
-) -> Manifests:
-    """Return a row's objects in one cluster that can be compared with the other side.
-
-    The result's `related` has objects that aren't compared, but whose secrets must be masked in
-    the diff.
-    """
-
-    def is_compared(item: RenderedObject) -> bool:
-        return item.cluster == cluster and item not in left_out
-
-    objects = list(filter(is_compared, side.objects))
-    overwritten = find_overwritten_objects(objects, other_side.objects)
-    definitions = {(item.key, item.owners) for item in overwritten}
-    text, second_render = (
-        _join_unique(
-            item
-            for item in items
-            if is_compared(item) and (item.key, item.owners) not in definitions
-        )
-        for items in (objects, side.second_render)
-    )
-    uncompared = (item for item in (*side.objects, *side.second_render) if item in left_out)
-    return Manifests(
-        text,
-        # Reuse the same string if both are equal, so that pickle serializes it only once.
-        text if second_render == text else second_render,
-        name=render.name,
-        values=side.values,
-        is_partial=render.is_partial,
-        related=join_documents(
-            (*filterfalse(is_compared, side.objects), *overwritten, *side.related)
-        ),
-        parsed={
-            join_documents([item]): item.value
-            for item in (*side.objects, *side.second_render, *side.related)
-        },
-        releases=tuple(list_releases(side, objects, cluster)),
-        deleted_scopes=render.tree.deleted_scopes.get(cluster, ()),
-        variants=_join_unique(
-            item for item in (*uncompared, *side.variants) if item.cluster == cluster
-        ),
-    )
-
-
-def _list_gaps(trees: Sequence[ObjectTree]) -> Iterator[RenderGap]:
-    """Yield the reasons why the renders are incomplete or can't be compared."""
-    for tree in trees:
-        yield from tree.gaps
-    yield from list_gaps_for_duplicate_objects(trees)
-    if len(trees) == 2:
-        yield from list_comparison_gaps(*trees)
-
-
-def _report_gaps(
-    diff: TargetDiff, unrendered: KindResult, row: Row, trees: _Trees, mask: Callable[[str], str]
-) -> TargetDiff:
-    """Add notes, errors and an `unrendered` result for the sources that couldn't be rendered.
-
-    "No changes" becomes "unknown". The content hash is removed, because it doesn't cover them.
-    """
-    errors = [gap for gap in row.gaps if gap in trees.errors]
-    # The report's row already names the application. Leave the name out of the notes, so that the
-    # report can merge identical notes of several applications.
-    unknown = [
-        replace(gap, owner="") if row.name and gap in trees.unrendered else gap
-        for gap in row.gaps
-        if gap not in trees.errors
-    ]
-    notes = describe_gaps(unknown, "changes are unknown for")
-    (result,) = diff.results
-    result = replace(_remove_hash(result), has_changes=result.has_changes or None)
-    failure = mask("; ".join(describe_gaps(errors, "cannot render")))
-    warnings = (*map(mask, notes), *diff.warnings)
-    return TargetDiff((result, unrendered), warnings, failure, is_input_complete=trees.repair(row))
-
-
-def _remove_hash(result: KindResult) -> KindResult:
-    return replace(result, content_hash="", plan_key_id="")
 
 
 def _attach_source_files(

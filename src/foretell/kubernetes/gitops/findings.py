@@ -1,4 +1,4 @@
-"""Check the rows of a tree together, because their objects refer to each other."""
+"""Check the rows of a target together, because their objects refer to each other."""
 
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
@@ -9,7 +9,7 @@ from foretell.kubernetes.findings.cluster import ClusterInput, ComparedRow
 from foretell.kubernetes.findings.collect import collect_findings
 from foretell.kubernetes.findings.projects import APPLICATION, PROJECT
 from foretell.kubernetes.gitops.applications import Row
-from foretell.kubernetes.gitops.follow import ObjectTree
+from foretell.kubernetes.gitops.pairs import SourcePairs, list_objects
 from foretell.model.inventory import CompareSettings
 from foretell.model.result import KindResult
 from foretell.system.api_server import ApiServers
@@ -18,11 +18,11 @@ from foretell.system.sandbox import Isolation
 
 @dataclass(frozen=True, slots=True)
 class ComparedClusters:
-    """Collects the compared rows of each cluster of the proposed `tree`. "" is the target's own."""
+    """Collects the compared rows of each cluster. "" is the target's own."""
 
     settings: CompareSettings
     kube_version: str
-    tree: ObjectTree
+    pairs: SourcePairs
     placeholders: frozenset[str]
     api_servers: ApiServers | None
     _rows: dict[str, list[ComparedRow]] = field(default_factory=lambda: defaultdict(list))
@@ -41,11 +41,13 @@ class ComparedClusters:
         diffs = dict(diffs)
         unaffected = [row for row in rows if not diffs[row.name].is_affected]
         neighbors = [item for row in unaffected for item in row.sides[-1].objects]
-        # With `--all`, the tree also has the gaps of unaffected sources. Findings must be the same.
-        incomplete = {gap.owner for gap in self.tree.gaps if gap.lacks_objects}
+        # With `--all`, unaffected sources have gaps too. The findings must be the same.
+        affected = (pair.after for pair in self.pairs.pairs if pair.is_affected and pair.after)
+        has_gaps = any(render.lacks_objects for render in affected)
+        complete = {x.source.title for x in self.pairs.proposed if not x.lacks_objects}
         argo_objects = [
             item.value
-            for item in self.tree.objects
+            for item in list_objects(self.pairs.proposed)
             if item.identity.group_kind in (APPLICATION, PROJECT)
         ]
         for name, compared in self._rows.items():
@@ -53,10 +55,10 @@ class ComparedClusters:
                 compared,
                 self.settings,
                 [item.value for item in neighbors if item.cluster == name],
-                has_gaps=bool(incomplete - self.tree.unaffected_owners),
+                has_gaps=has_gaps,
                 kube_version="" if name else self.kube_version,
                 placeholders=self.placeholders,
-                rendered_owners={x.title for x in self.tree.nodes.values() if not x.has_gaps},
+                rendered_owners=complete,
                 argo_objects=argo_objects,
             )
             review = await collect_findings(cluster, isolation, self.api_servers)

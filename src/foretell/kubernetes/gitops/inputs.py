@@ -5,31 +5,32 @@ from dataclasses import replace
 
 from foretell.kubernetes.argocd import translate as argo
 from foretell.kubernetes.flux import references as flux
-from foretell.kubernetes.gitops.follow import Node
+from foretell.kubernetes.gitops.pairs import Source
 from foretell.kubernetes.inputs import Inputs, encode
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.rendering import SourceInspector, add_ignore_files
 from foretell.kubernetes.sources.specs import RenderGap, Variables
 
 
-async def find_node_inputs(
-    inspector: SourceInspector, node: Node, candidates: Sequence[RenderedObject]
+async def find_source_inputs(
+    inspector: SourceInspector, source: Source, candidates: Sequence[RenderedObject]
 ) -> Inputs:
-    """Return the inputs of all sources of a node. Its owner may refer to the `candidates`."""
-    spec = node.spec
+    """Return the inputs of a source. Its owner may refer to the `candidates`."""
+    spec = source.spec
     if isinstance(spec, RenderGap):
-        assert node.owner, "the config is always a spec"
-        inputs = await find_owner_inputs(inspector, node.owner, candidates)
+        if not (source.owner and source.has_manifest):
+            return source.inputs
+        inputs = await find_owner_inputs(inspector, source.owner, candidates)
         for item in candidates:
-            if item.kind == "HelmChart" and flux.FluxReference.to(item) in node.references:
+            if item.kind == "HelmChart" and flux.FluxReference.to(item) in source.references:
                 inputs |= await find_owner_inputs(inspector, item, candidates)
         return inputs
     # The names of the objects that it refers to would make it look like their source.
     variables = spec.variables and Variables(spec.variables.values)
     own = replace(spec, variables=variables, placeholders=(), notes=())
-    inputs = Inputs(settings=encode((own, spec.namespace or "default")))
-    for source in spec.sources:
-        inputs |= await inspector.find_inputs(source)
+    inputs = source.inputs | Inputs(settings=encode((own, spec.namespace or "default")))
+    for part in spec.sources:
+        inputs |= await inspector.find_inputs(part)
     return inputs
 
 

@@ -4,7 +4,7 @@ import json
 from dataclasses import replace
 
 from foretell.errors import AgentRejected
-from foretell.kubernetes.gitops.agent import ManifestsAgent
+from foretell.kubernetes.gitops.manifests_agent import ManifestsAgent
 from foretell.kubernetes.jsonnet.source import JsonnetSource, JsonnetVariable
 from foretell.kubernetes.sources.config import FolderConfig, JsonnetConfig, make_config_reader
 from foretell.kubernetes.sources.specs import DeploySpec, GitPath

@@ -5,7 +5,6 @@ from dataclasses import dataclass, replace
 
 from foretell.errors import (
     AgentRejected,
-    AmbiguousYaml,
     ForetellError,
     NotRenderable,
     ProgramUnusable,
@@ -21,6 +20,7 @@ from foretell.kubernetes.flux.references import FluxReference, list_references
 from foretell.kubernetes.flux.releases import read_helm_release
 from foretell.kubernetes.flux.resource_sets import read_resource_set
 from foretell.kubernetes.flux.translate import read_kustomization
+from foretell.kubernetes.helm.render import ChartError
 from foretell.kubernetes.inputs import encode
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.specs import (
@@ -30,6 +30,7 @@ from foretell.kubernetes.sources.specs import (
     UndeclaredField,
     find_placeholders,
 )
+from foretell.reasons import Reason
 from foretell.system.process import ExecutableNotFound
 
 _MAX_REFERENCED_BYTES = 100 * 1024**2
@@ -125,18 +126,17 @@ def _read_owner(owner: RenderedObject, objects: Sequence[RenderedObject]) -> Own
 
 def make_gap(owner: RenderedObject | None, error: ForetellError, *, may_fail: bool) -> RenderGap:
     """Record why the sources of an owner couldn't be rendered. `may_fail` is as in DeploySpec."""
-    title = owner.title if owner else ""
+    if isinstance(error, NotRenderable):
+        return RenderGap.from_error(error)
     if isinstance(error, UndeclaredField):
-        return RenderGap(str(error), title, is_error=True, check=FluxCheck.SCHEMA)
-    if isinstance(error, VersionNotFound):
-        return RenderGap(str(error), title, is_error=True)
+        return RenderGap(str(error), Reason.OLD_ERROR, is_error=True, check=FluxCheck.SCHEMA)
     # A Kustomization outside of git may apply the configured path, and substitute its variables.
     may_have_variables = owner is not None and owner.owners == ("",) and "${" in owner.text
-    is_unknown = isinstance(error, NotRenderable) or may_fail or may_have_variables
     return RenderGap(
         str(error),
-        title,
-        is_error=not is_unknown,
-        is_ambiguous=isinstance(error, AmbiguousYaml),
+        Reason.OLD_ERROR,
+        is_error=isinstance(error, VersionNotFound) or not (may_fail or may_have_variables),
         lacks_program=isinstance(error, ProgramUnusable | ExecutableNotFound),
+        lacks_apis=isinstance(error, ChartError) and error.lacks_apis,
+        error=error,
     )

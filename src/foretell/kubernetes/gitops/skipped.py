@@ -13,7 +13,7 @@ from typing import Any
 from foretell.errors import ForetellError
 from foretell.kubernetes.findings.topics import Topic
 from foretell.kubernetes.flux.references import SECRET_KINDS, FluxReference
-from foretell.kubernetes.gitops.follow import Node
+from foretell.kubernetes.gitops.pairs import Source
 from foretell.kubernetes.inputs import Vocabulary, read_input
 from foretell.kubernetes.sources.folders import KUSTOMIZATION_FILES
 from foretell.kubernetes.sources.specs import ArgoSource, Release, RenderGap, ResourceSet
@@ -26,6 +26,9 @@ from foretell.text.yaml import load_documents
 _DEPLOYS_FOLDERS = re.compile(rb"(?:kustomize\.toolkit\.fluxcd|fluxcd\.controlplane)\.io/[v{$<]")
 """The start of an `apiVersion`. The version may be a template or a variable."""
 _CLUSTER_LABEL = re.compile(re.escape(CLUSTER_LABEL.encode()))
+_ADMISSION_POLICY = re.compile(
+    rb"""apiVersion["']?: *+["']?(?:(?:policies\.)?kyverno\.io|constraints\.gatekeeper\.sh)/"""
+)
 _SECRET_GENERATOR = re.compile(b"secretGenerator")
 _MAX_BYTES_SEARCHED_FOR_SECRETS = 100_000
 
@@ -68,6 +71,12 @@ def may_generate_secrets(source: Vocabulary) -> bool:
     return source.has_match(_SECRET_GENERATOR, KUSTOMIZATION_FILES)
 
 
+def has_admission_policies(source: Vocabulary) -> bool:
+    """Return whether a source seems to have a policy of Kyverno or a constraint of Gatekeeper."""
+    is_mentioned = source.mentions("kyverno.io") or source.mentions("gatekeeper.sh")
+    return is_mentioned and source.has_match(_ADMISSION_POLICY)
+
+
 def has_any_topic(topics: Iterable[Topic], source: Vocabulary) -> bool:
     """Return whether the source has all words of one topic."""
     return any(source.mentions(*topic) for topic in topics)
@@ -92,19 +101,19 @@ def _may_provide(source: Vocabulary, reference: FluxReference) -> bool:
     return source.mentions(reference.kind, "source.toolkit")
 
 
-def list_values(node: Node) -> Iterator[Mapping[str, Any]]:
-    """Yield the variables and the inline Helm values of a node."""
-    if isinstance(node.spec, RenderGap):
+def list_values(source: Source) -> Iterator[Mapping[str, Any]]:
+    """Yield the variables and the inline Helm values of a source."""
+    if isinstance(source.spec, RenderGap):
         return
-    if node.spec.variables:
-        yield node.spec.variables.values
-    for source in node.spec.sources:
-        if isinstance(source, ArgoSource):
-            yield source.options
-        elif isinstance(source, ResourceSet):
-            yield from source.inputs
-        elif isinstance(source, Release):
-            yield from (layer for layer in source.values if isinstance(layer, Mapping))
+    if source.spec.variables:
+        yield source.spec.variables.values
+    for part in source.spec.sources:
+        if isinstance(part, ArgoSource):
+            yield part.options
+        elif isinstance(part, ResourceSet):
+            yield from part.inputs
+        elif isinstance(part, Release):
+            yield from (layer for layer in part.values if isinstance(layer, Mapping))
 
 
 def read_possible_secrets(

@@ -1,4 +1,7 @@
-"""Say which sources of a row read changed files, and which owners Foretell can't follow."""
+"""Say what the sources of a row do with the changed files, and which owners can't be followed.
+
+`gate/assumptions.py` uses that to render those files by other means.
+"""
 
 import posixpath
 from collections.abc import Callable, Iterator, Sequence
@@ -8,69 +11,83 @@ from foretell.kubernetes.argocd.source import list_named_paths
 from foretell.kubernetes.argocd.translate import list_paths
 from foretell.kubernetes.flux.references import FluxReference, list_references
 from foretell.kubernetes.gitops.applications import Row
-from foretell.kubernetes.gitops.follow import Node, ObjectTree
+from foretell.kubernetes.gitops.incomparable import list_own_gaps
+from foretell.kubernetes.gitops.pairs import Source, SourcePair, SourcePairs, list_objects
 from foretell.kubernetes.sources.config import FolderConfig
 from foretell.kubernetes.sources.remotes import is_other_revision
-from foretell.kubernetes.sources.specs import ArgoSource, DeploySpec, GitPath, Release
+from foretell.kubernetes.sources.specs import ArgoSource, DeploySpec, GitPath, Release, RenderGap
+from foretell.model.doubt import Doubt, is_unknown
 from foretell.model.result import SourceUse
 from foretell.text.nested import get_field
 
+Mask = Callable[[str], str]
+
 
 def list_uses(
-    trees: Sequence[ObjectTree], config: FolderConfig, row: Row, mask: Callable[[str], str]
+    pairs: SourcePairs, config: FolderConfig, row: Row, mask: Mask
 ) -> Iterator[SourceUse]:
-    """Yield what each affected owner in the row does with the changed files that it may read."""
-    deployers = {item.owners[-1] for side in row.sides for item in side.objects}
-    errors = {gap.owner for gap in row.gaps if gap.is_error}
-    reasons = {gap.owner: gap.reason for gap in row.gaps if gap.lacks_objects}
-    nodes = {key: (tree, node) for tree in trees for key, node in tree.nodes.items()}
-    for tree, node in nodes.values():
-        files = (tree.changed_files or {}).get(node.title)
-        if files is not None and node.title in row.titles:
-            use = _describe(node, config, SourceUse(tuple(sorted(files)), mask(node.title)))
-            use = replace(use, missing_source=mask(_find_missing_source(tree, node)))
-            is_generator = bool(node.owner and node.owner.kind.endswith("Set"))
-            is_followed = node.title in errors or (node.title in deployers and not is_generator)
-            if node.owner and node.title in reasons and not is_followed:
-                use = replace(use, obstacle=mask(reasons[node.title]))
-            yield use
+    """Yield what each affected source of the row does with the changed files that it may read."""
+    for pair in row.pairs:
+        if pair.is_affected and pairs.tracks_files:
+            source = pair.source
+            use = SourceUse(tuple(sorted(pair.changed_files)), mask(source.title))
+            use = replace(use, missing_source=mask(_find_missing_source(pairs, source)))
+            if gap := _find_obstacle(pair):
+                use = replace(use, obstacle=Doubt(gap.reason, mask(gap.message), use.owner))
+            yield _describe(source, config, use)
 
 
-def list_other_revisions(
-    tree: ObjectTree, config: FolderConfig, mask: Callable[[str], str]
-) -> list[SourceUse]:
-    """Return a use without files for each other branch or tag that an owner tracks."""
-    uses = (_describe(node, config, SourceUse((), "")) for node in tree.nodes.values())
-    revisions = sorted({use.revision for use in uses} - {""})
-    return [SourceUse((), "", revision=mask(revision)) for revision in revisions]
+def list_idle_uses(pairs: SourcePairs, config: FolderConfig, mask: Mask) -> Iterator[SourceUse]:
+    """Yield each other branch or tag that an owner tracks, and the files that owners exclude."""
+    uses = (_describe(render.source, config, SourceUse((), "")) for render in pairs.sides[-1])
+    for revision in sorted({use.revision for use in uses} - {""}):
+        yield SourceUse((), "", revision=mask(revision))
+    for pair in pairs.pairs:
+        if pair.excluded_files:
+            excluded = tuple(sorted(pair.excluded_files))
+            yield SourceUse((), mask(pair.source.title), excluded_files=excluded)
 
 
-def lacks_only_owners(trees: Sequence[ObjectTree], row: Row, uses: Sequence[SourceUse]) -> bool:
-    """Return whether all gaps of a row are owners that can't be followed, for the same reason."""
-    blocked = {use.owner for use in uses if use.obstacle}
-    sides = [({title for _, title in tree.nodes}, tree.gaps) for tree in trees]
-    return bool(row.gaps) and all(
-        gap.owner in blocked and all(gap in gaps for owners, gaps in sides if gap.owner in owners)
-        for gap in row.gaps
-    )
+def lacks_only_owners(row: Row, doubts: Sequence[Doubt]) -> bool:
+    """Return whether a row is unknown only because owners can't be followed, on either side."""
+    blocked = set()
+    for pair in row.pairs:
+        differs = list_own_gaps(pair.before, pair.after) or list_own_gaps(pair.after, pair.before)
+        if _find_obstacle(pair) and not (pair.before and pair.after and differs):
+            blocked.add(pair.source.title)
+    others = (doubt for doubt in doubts if doubt.subject not in blocked)
+    return is_unknown(doubts) and not is_unknown(others)
 
 
-def _find_missing_source(tree: ObjectTree, node: Node) -> str:
+def _find_obstacle(pair: SourcePair) -> RenderGap | None:
+    """Return why an owner can't be followed. One whose source is invalid has been followed."""
+    owner = pair.source.owner
+    gaps = [gap for render in pair.renders for gap in render.gaps if gap.lacks_objects]
+    if owner is None or not gaps or pair.source.rules is None:
+        return None
+    is_generator = owner.kind.endswith("Set")
+    if list_objects(pair.renders) and not is_generator:
+        return None
+    own_gaps = (*list_own_gaps(pair.before, pair.after), *list_own_gaps(pair.after, pair.before))
+    return None if any(gap.is_error for gap in own_gaps) else gaps[-1]
+
+
+def _find_missing_source(pairs: SourcePairs, source: Source) -> str:
     """Return the name of an owner's GitRepository, if no object defines it."""
-    references = list_references(node.owner, ()) if node.owner else ()
+    references = list_references(source.owner, ()) if source.owner else ()
     missing = {item for item in references if item.kind == "GitRepository"}
-    missing -= {FluxReference.to(item) for item in tree.objects if missing}
+    if missing:
+        missing -= set(map(FluxReference.to, list_objects(pairs.sides[-1])))
     return min((item.name for item in missing), default="")
 
 
-def _describe(node: Node, config: FolderConfig, use: SourceUse) -> SourceUse:
-    if node.owner and node.owner.kind == "ApplicationSet":
-        locations = list_paths(node.owner)
-        namespace = get_field(
-            node.owner.value, "spec", "template", "spec", "destination", "namespace"
-        )
-    elif isinstance(node.spec, DeploySpec):
-        locations, namespace = list(_list_locations(node.spec)), node.spec.namespace
+def _describe(source: Source, config: FolderConfig, use: SourceUse) -> SourceUse:
+    owner = source.owner
+    if owner and owner.kind == "ApplicationSet":
+        locations = list_paths(owner)
+        namespace = get_field(owner.value, "spec", "template", "spec", "destination", "namespace")
+    elif isinstance(source.spec, DeploySpec):
+        locations, namespace = list(_list_locations(source.spec)), source.spec.namespace
     else:
         return use
     return replace(
@@ -83,10 +100,9 @@ def _describe(node: Node, config: FolderConfig, use: SourceUse) -> SourceUse:
 
 def _list_locations(spec: DeploySpec) -> Iterator[GitPath]:
     """Yield the folders and charts in git, each with its values files after it."""
-    for source in spec.sources:
-        if isinstance(source, ArgoSource):
-            yield from list_named_paths(source)
-        elif isinstance(source.location, GitPath):
-            yield source.location
-            layers = source.values if isinstance(source, Release) else ()
-            yield from (layer for layer in layers if isinstance(layer, GitPath))
+    for part in spec.sources:
+        if isinstance(part, ArgoSource):
+            yield from list_named_paths(part)
+        elif isinstance(part.location, GitPath):
+            yield part.location
+            yield from part.values_files if isinstance(part, Release) else ()

@@ -1,224 +1,543 @@
-"""Walk from a path through the Flux and Argo CD objects, in the order of their references."""
+"""Walk both sides together, and render only the sources that their differences can affect.
 
-import posixpath
-from collections import defaultdict
-from collections.abc import Collection, Sequence
-from contextlib import suppress
-from dataclasses import replace
+docs/adr/0023-render-only-what-a-commit-can-affect.md explains why each shortcut is safe. If the
+changed files are unknown, every source is affected.
+"""
+
+from collections import Counter, defaultdict
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
 from functools import partial
+from typing import Any
 
-from foretell.errors import NotRenderable
-from foretell.kubernetes.argocd.clusters import add_clusters
-from foretell.kubernetes.diff.releases import APPLY, ReleaseObjects
-from foretell.kubernetes.flux.references import FluxReference, can_be_referenced, make_own_source
-from foretell.kubernetes.gitops.follow import (
-    Node,
-    ObjectTree,
-    find_helm_release,
-    render_node,
-    render_spec,
-    run_batches,
+from foretell.errors import AgentRejected
+from foretell.kubernetes.argocd.clusters import may_use_clusters
+from foretell.kubernetes.findings.operators import guess_chart_names, needs_crd
+from foretell.kubernetes.findings.projects import PROJECT_TOPIC
+from foretell.kubernetes.findings.topics import Topic, list_groups_without_crd, list_topics
+from foretell.kubernetes.flux.references import FluxReference
+from foretell.kubernetes.gitops.applications import is_application_title
+from foretell.kubernetes.gitops.cascade import follow_cascade
+from foretell.kubernetes.gitops.inputs import find_owner_inputs, find_source_inputs
+from foretell.kubernetes.gitops.knowledge import CRD_TOPIC, Knowledge, asks_for_apis
+from foretell.kubernetes.gitops.pairs import Render, Source, SourcePair, SourcePairs, list_objects
+from foretell.kubernetes.gitops.render import render_source, run_batches
+from foretell.kubernetes.gitops.side import COMPLETE, LACKS_REFERENCES, UNREADABLE, Node, Side
+from foretell.kubernetes.gitops.skipped import (
+    has_admission_policies,
+    has_any_topic,
+    list_values,
+    may_define_clusters,
+    may_deploy_files,
+    may_generate_secrets,
+    may_install_chart,
+    may_provide_any,
+    read_possible_secrets,
 )
-from foretell.kubernetes.gitops.readers import SPEC_READERS, OwnerReading, read_owners
-from foretell.kubernetes.inputs import encode
+from foretell.kubernetes.inputs import InputFinder, Inputs, Vocabulary, encode
 from foretell.kubernetes.sources.objects import RenderedObject
-from foretell.kubernetes.sources.rendering import RenderContext, check_render_size
-from foretell.kubernetes.sources.specs import DeploySpec, Folder, RenderGap
+from foretell.kubernetes.sources.rendering import RenderContext, SourceInspector
+from foretell.kubernetes.sources.specs import DeploySpec, RenderGap
+from foretell.model.context import DispatchContext
 from foretell.model.digest import digest
+from foretell.reasons import Reason
+from foretell.secrets.names import get_name_patterns
+from foretell.system.reads import Changes
+from foretell.text.paths import list_parents
 
-_Key = tuple[str, str]
-"""The cluster and the text of an owner."""
-Start = DeploySpec | Sequence[Node]
-"""Where a walk starts: at the configured path, or at owners such as the releases of a helmfile."""
+MAX_INPUT_BYTES = 1024**3
+"""The limit for the `Inputs` of all sources, which the worker's own process keeps."""
+_MAX_WALKS = 6
+_MAX_GUESSED_SOURCES = 20
+"""How many sources one guess may select, if each may pull a chart."""
+_OPERATOR_WORDS = ("operator", "controller", "installCRDs")
+_UNSETTLED = RenderGap(
+    "its ApplicationSets keep adding and removing clusters", Reason.UNKNOWN_CLUSTERS
+)
 
 
-class TreeWalk:
-    """The state of a walk from one side's path through the Flux and Argo CD objects.
+@dataclass(frozen=True, slots=True)
+class Start:
+    """Where the walk of one side starts."""
 
-    An owner may refer to a GitRepository or ConfigMap that another owner deploys. So it waits, and
-    its spec is read again, until no owner with a more complete spec is left. If the object appears
-    even later, the owner is visited again. `candidates` are the objects that it can refer to, and
-    `defined` has the references to them.
+    context: RenderContext
+    sources: Sequence[Source]
+
+
+async def walk_sources(
+    current: Start | None,
+    proposed: Start | None,
+    finder: InputFinder | None,
+    context: DispatchContext,
+) -> tuple[SourcePairs, list[RenderContext]]:
+    """Return the pairs of all sources, and the context in which each existing side was rendered.
+
+    The walk is repeated until it learns nothing new. The renders of its sources are cached.
+    Raises AgentUnavailable from any source, and AgentRejected if a side is too large. All other
+    errors become gaps.
+    """
+    starts = [start for start in (current, proposed) if start]
+    contexts = [start.context for start in starts]
+    knowledge = Knowledge.from_configs(contexts)
+    earlier_values: list[Mapping[str, Any]] = []
+    for _ in range(_MAX_WALKS):
+        contexts = knowledge.apply(contexts)
+        sides = [Side(own, start.sources) for own, start in zip(contexts, starts, strict=True)]
+        walk = _Walk(
+            sides[0] if current else None, sides[-1] if proposed else None, finder, context
+        )
+        pairs = await walk.run()
+        learned = await knowledge.learn(pairs, contexts)
+        if learned == knowledge:
+            return _extend_root(pairs, values=earlier_values), contexts
+        if learned.unresolved_variables != knowledge.unresolved_variables:
+            # The next walk hides these values, but copies of them must still be masked.
+            earlier_values += (item for side in pairs.sides for x in side for item in x.values)
+        knowledge = learned
+    return _extend_root(pairs, values=earlier_values, gaps=[_UNSETTLED]), contexts
+
+
+def _extend_root(
+    pairs: SourcePairs, *, values: Sequence[Mapping[str, Any]], gaps: Sequence[RenderGap] = ()
+) -> SourcePairs:
+    """Add values to mask and gaps to the last side of the first source."""
+    if not (values or gaps):
+        return pairs
+    root, *others = pairs.pairs
+    render = root.renders[-1]
+    render = replace(render, values=(*render.values, *values), gaps=(*render.gaps, *gaps))
+    root = replace(root, after=render) if root.after else replace(root, before=render)
+    return replace(
+        pairs, pairs=[replace(root, is_affected=root.is_affected or bool(gaps)), *others]
+    )
+
+
+@dataclass(eq=False, slots=True)
+class _Entry:
+    """A node of one side. Nodes with the same `key` render the same if they read the same files."""
+
+    side: Side
+    node: Node
+    key: str
+    inputs: Inputs
+
+    @property
+    def source(self) -> Source:
+        return self.node.source
+
+
+class _Walk:
+    """One walk of the current and the proposed side.
+
+    It renders the *affected* sources, whose objects may change, and the *needed* ones: those that
+    may lead to an affected source, or that checks and rules read together with it.
     """
 
-    def __init__(self, render_context: RenderContext, start: Start) -> None:
-        self.render_context = render_context.reset_limit()
-        if isinstance(start, DeploySpec):
-            start = [Node(None, start, _make_root_release(start))]
-        self.nodes = [replace(node) for node in start]
-        self.candidates: list[RenderedObject] = []
-        self.defined: set[FluxReference] = set()
-        self._unvisited: dict[_Key, RenderedObject] = {}
-        self._visited: dict[_Key, Node] = {}
-        self._parents: dict[_Key, Node] = {}
-        self._lacking = defaultdict[FluxReference, list[Node]](list)
-        self._waiting: list[Node] | None = []
-        self._size_bytes = 0
+    def __init__(
+        self,
+        current: Side | None,
+        proposed: Side | None,
+        finder: InputFinder | None,
+        context: DispatchContext,
+    ) -> None:
+        self._current, self._proposed = current, proposed
+        self._sides = [side for side in (current, proposed) if side]
+        self._finder, self._context = finder, context
+        self._isolation = self._sides[0].context.tools.isolation
+        self._renders_all = context.plans_all or finder is None or len(self._sides) == 1
+        self._all_entries: list[_Entry] = []
+        self._input_bytes = 0
+        self._affected: set[str] = set()
+        self._needed: set[str] = set()
+        self._shared_renders: dict[tuple[str, tuple[str, ...], str], Render] = {}
+        self._own_repositories: set[FluxReference] = set()
 
-    def add_tree(self, node: Node, tree: ObjectTree) -> None:
-        """Add the render of a node. Raises AgentRejected if the side gets too large."""
-        if node.is_discarded:
-            return
-        node.tree = tree
-        self._size_bytes += tree.measure_bytes()
-        check_render_size(self._size_bytes)
-        outdated: list[Node] = []
-        for item in tree.objects if self.render_context.config.follow else ():
-            key = item.cluster, item.text
-            if can_be_referenced(item):
-                self.candidates.append(item)
-                self.defined.add(FluxReference.to(item))
-                outdated += self._lacking.pop(FluxReference.to(item), ())
-                self._waiting = None
-            elif (item.group, item.kind) in SPEC_READERS and key not in self._visited:
-                self._unvisited[key], self._parents[key] = item, node
-                self._waiting = None
-        for other in outdated:
-            if other.owner and not other.is_discarded:
-                self._discard(other)
-                self._unvisited[_get_key(other)] = other.owner
+    async def run(self) -> SourcePairs:
+        """Return the pairs of all sources."""
+        for side in self._sides:
+            await self._add_entries(side, side.nodes)
+        await self._follow_owners()
+        while await self._find_consequences():
+            await self._follow_owners()
+        return await self._finish()
 
-    def _discard(self, node: Node) -> None:
-        node.is_discarded = True
-        self.nodes.remove(node)
-        del self._visited[_get_key(node)]
-        self._forget_objects(node)
+    # Down from the root: which sources exist, and which of them read a change?
 
-    def _forget_objects(self, node: Node, kept: _Key | None = None) -> None:
-        """Undo `add_tree`, except for the candidates and the owner `kept`."""
-        if node.tree and not node.replaced_by:
-            self._size_bytes -= node.tree.measure_bytes()
-        for key in [key for key, parent in self._parents.items() if parent is node and key != kept]:
-            del self._parents[key]
-            self._unvisited.pop(key, None)
-            if key in self._visited:
-                self._discard(self._visited[key])
+    async def _follow_owners(self) -> None:
+        """Render the needed sources, and add the sources of the owners in them, until none is left.
 
-    async def list_waiting(self) -> list[Node]:
-        """Return a node for each owner that hasn't been visited, with its spec as of now."""
-        if self._waiting is None and self._unvisited:
-            owners, render_context = list(self._unvisited.values()), self.render_context
-            # A reading depends on an object's placeholders and on who applies it.
-            inputs = (
-                [(x.cluster, x.text, x.owners[-1], encode(x.placeholders)) for x in items]
-                for items in (owners, self.candidates)
-            )
-            readings = await render_context.tools.cache.get_or_create(
-                digest("specs", *inputs),
-                lambda: render_context.tools.isolation.run(read_owners, owners, self.candidates),
-            )
-            nodes = list(map(self._make_node, owners, readings))
-            for node in nodes:
-                parent = self._parents.get(_get_key(node))
-                if parent and not parent.replaced_by and self._replaces(node, parent):
-                    self._forget_objects(parent, kept=_get_key(node))
-                    parent.replaced_by = node.title
-            self._waiting = [node for node in nodes if _get_key(node) in self._unvisited]
-        return self._waiting or []
-
-    def _make_node(self, owner: RenderedObject, reading: OwnerReading) -> Node:
-        spec, hidden = reading.spec, self.render_context.unresolved_variables.get(owner.title)
-        if isinstance(spec, DeploySpec) and spec.variables and hidden:
-            spec = replace(spec, variables=replace(spec.variables, hidden=tuple(hidden)))
-        if isinstance(spec, DeploySpec) and self.render_context.clusters is not None:
-            spec = add_clusters(spec, self.render_context.clusters, owner)
-        return Node(owner, spec, reading.release, references=reading.references)
-
-    def _replaces(self, node: Node, parent: Node) -> bool:
-        """Return whether a Flux Kustomization deploys the very folder that it was found in.
-
-        Flux is bootstrapped that way. Only its own render has its variables and patches.
+        An owner waits for the objects that it refers to, as long as another source may have them.
         """
-        match node.spec, parent.spec:
-            case DeploySpec((Folder(location),)), DeploySpec((Folder() as folder,)) as spec:
-                has_options = folder.overrides or folder.exclude or spec.variables
-            case _:
-                return False
-        is_same = parent.title == node.title if parent.owner else not has_options
-        if not is_same or location.path != posixpath.normpath(folder.location.path):
-            return False
-        with suppress(NotRenderable):
-            return node.cluster == parent.cluster and self.render_context.is_in_planned_revision(
-                location
+        while (
+            await self._render_needed()
+            or await self._visit(COMPLETE)
+            or await self._find_missing_objects()
+            or self._mark_needed(self._find_unpaired_keys())
+            or await self._visit(LACKS_REFERENCES)
+            or await self._define_own_repositories()
+            or await self._visit(UNREADABLE)
+        ):
+            pass
+
+    async def _visit(self, max_rank: int) -> bool:
+        count = len(self._all_entries)
+        for side in self._sides:
+            await self._add_entries(side, await side.visit(max_rank))
+        return len(self._all_entries) > count
+
+    async def _define_own_repositories(self) -> bool:
+        """Let a GitRepository that no source defines be this repository, if it seems to be.
+
+        Only the base can vouch for one, or a change could pass off any repository as this one.
+        """
+        has_defined = False
+        for side in self._sides:
+            missing = await side.list_missing_repositories()
+            for reference, owner in missing if side is self._sides[0] else ():
+                if side.names_this_repository(reference, owner):
+                    self._own_repositories.add(reference)
+            references = {reference for reference, _ in missing}
+            if not self._context.assumes_sources:
+                references &= self._own_repositories
+            side.define_as_this_repository(references)
+            has_defined = has_defined or bool(references)
+        return has_defined
+
+    async def _add_entries(self, side: Side, nodes: Sequence[Node]) -> None:
+        settings, finder = side.context.settings_key, self._finder
+        entries = [_Entry(side, node, _make_key(node.source, settings), Inputs()) for node in nodes]
+        self._all_entries += entries
+        for entry in entries:
+            if finder:
+                inspector = SourceInspector(finder, side.context)
+                entry.inputs = await find_source_inputs(inspector, entry.source, side.candidates)
+                self._count_bytes(entry.inputs)
+            if finder is None or entry.inputs.are_changed_by(finder.changes):
+                self._mark_affected([entry.key])
+        if self._renders_all:
+            self._mark_needed(entry.key for entry in entries)
+        elif finder and entries and side.context.config.follow:
+            await self._search(partial(may_deploy_files, await finder.list_charts()), entries)
+
+    def _count_bytes(self, inputs: Inputs) -> None:
+        self._input_bytes += inputs.estimate_bytes()
+        if self._input_bytes > MAX_INPUT_BYTES:
+            raise AgentRejected("the sources read too many files together: plan a smaller folder")
+
+    async def _render_needed(self) -> bool:
+        """Render the needed nodes of one side. The other side then reuses the unchanged ones."""
+        entries = [entry for entry in self._list_skipped() if entry.key in self._needed]
+        if self._finder:
+            entries = [entry for entry in entries if entry.side is entries[0].side]
+        async for entry, render in run_batches(self._render, entries):
+            entry.side.add_render(entry.node, render)
+            owner, finder = entry.source.owner, self._finder
+            is_generator = owner and owner.kind in ("ApplicationSet", "ResourceSet")
+            if finder and owner and is_generator and render.lacks_objects:
+                # The owners that it failed to generate would read files too.
+                inspector = SourceInspector(finder, entry.side.context)
+                entry.inputs |= await find_owner_inputs(inspector, owner)
+                if entry.inputs.are_changed_by(finder.changes):
+                    self._mark_affected([entry.key])
+        return bool(entries)
+
+    async def _render(self, entry: _Entry) -> Render:
+        context, source = entry.side.context, entry.source
+        if self._renders_all or entry.key in self._affected:
+            return await render_source(context, source)
+        key = entry.key, source.owners, source.owner.file if source.owner else ""
+        if key not in self._shared_renders:
+            self._shared_renders[key] = await render_source(context, source)
+        return replace(self._shared_renders[key], source=source)
+
+    async def _find_missing_objects(self) -> bool:
+        """Select the sources that may define what an owner refers to, or a cluster of Argo CD.
+
+        A Secret is only worth the search if its user is rendered.
+        """
+        missing = defaultdict[str, set[FluxReference]](set)
+        for side in self._sides:
+            waiting = (
+                item for node in await side.list_waiting() for item in node.source.references
             )
+            references = {item for item in waiting if item.kind != "Secret"}
+            for entry in self._entries:
+                if entry.side is side and entry.key in self._needed:
+                    references.update(entry.source.references)
+            for reference in references - side.defined:
+                missing[reference.cluster].add(reference)
+        owners = (entry.source.owner for entry in self._entries if entry.source.owner)
+        return await self._search_clusters(may_provide_any, missing) or (
+            any(map(may_use_clusters, owners))
+            and await self._search(may_define_clusters, self._entries)
+        )
+
+    # Outward from the changed objects: what else do they affect, and what do checks need?
+
+    async def _find_consequences(self) -> bool:
+        """Select the sources that the changes so far lead to. Return whether one is new."""
+        self._mark_affected(self._find_unpaired_keys())
+        if not self._affected or all(entry.key in self._affected for entry in self._entries):
+            return False
+        count = len(self._needed)
+        pairs = self._make_pairs()
+        before, after = list_objects(pairs.current), list_objects(pairs.proposed)
+        changed = _find_changed_objects(before, after)
+        cascade = await follow_cascade(pairs, self._isolation)
+        # An object that can't be read can change without a change in the specs that name it.
+        references = set(map(FluxReference.to, changed))
+        for entry in self._entries:
+            source = entry.source
+            if source.key in cascade.disturbed or references.intersection(source.references):
+                self._mark_affected([entry.key])
+        topics = await self._list_topics(before, after, {item.cluster for item in changed})
+        for cluster, scopes in cascade.deleted_scopes.items():
+            topics[cluster].update(scope.kind or (scope.namespace,) for scope in scopes)
+        if _may_need_project(before, changed):
+            await self._search(partial(has_any_topic, [PROJECT_TOPIC]), self._entries)
+        await self._search_clusters(has_any_topic, topics)
+        if any(map(asks_for_apis, (*pairs.current, *pairs.proposed))):
+            await self._search(partial(has_any_topic, [CRD_TOPIC]), self._entries)
+        if self._context.needs_all_objects:
+            rows = {_find_row(entry) for entry in self._entries if entry.key in self._affected}
+            self._mark_needed(entry.key for entry in self._entries if _find_row(entry) in rows)
+        return len(self._needed) > count or await self._find_crds(before, after, changed)
+
+    async def _find_crds(
+        self,
+        before: Sequence[RenderedObject],
+        after: Sequence[RenderedObject],
+        changed: Iterable[RenderedObject],
+    ) -> bool:
+        """Select the charts that may have a missing CRD, the likeliest first.
+
+        Only a render shows what a remote chart has. Return whether one is new.
+        """
+        if not (self._finder and self._finder.validates):
+            return False
+        custom = (item for item in changed if needs_crd(item.identity.group_kind))
+        for cluster in sorted({item.cluster for item in custom}):
+            sides = _list_values(before, cluster), _list_values(after, cluster)
+            groups = await self._isolation.run(list_groups_without_crd, *sides)
+            likely = [name for group in groups for name in guess_chart_names(group)]
+            entries = [entry for entry in self._entries if entry.source.cluster == cluster]
+            for names in (likely, _OPERATOR_WORDS, [""]) if groups else ():
+                keys = await self._select(partial(may_install_chart, names), entries)
+                if len(keys) <= _MAX_GUESSED_SOURCES and self._mark_needed(keys):
+                    return True
         return False
 
-    async def visit(self, max_rank: int) -> list[Node]:
-        """Move the waiting nodes up to this rank to `nodes`, and return them."""
-        if max_rank == 2 and self.render_context.assumes_sources:
-            self._assume_sources(await self.list_waiting())
-        waiting = await self.list_waiting()
-        ready = [node for node in waiting if node.rank <= max_rank]
-        self._waiting = [node for node in waiting if node.rank > max_rank]
-        self.nodes += ready
-        for node in ready:
-            self._visited[_get_key(node)] = node
-            del self._unvisited[_get_key(node)]
-            for reference in set(node.references) - self.defined:
-                self._lacking[reference].append(node)
-        return ready
+    async def _list_topics(
+        self,
+        before: Sequence[RenderedObject],
+        after: Sequence[RenderedObject],
+        clusters: Collection[str],
+    ) -> defaultdict[str, set[Topic]]:
+        topics = defaultdict[str, set[Topic]](set)
+        validates = bool(self._finder and self._finder.validates)
+        for cluster in {entry.source.cluster for entry in self._list_skipped()} & set(clusters):
+            sides = _list_values(before, cluster), _list_values(after, cluster)
+            topics[cluster] = await self._isolation.run(list_topics, *sides, validates=validates)
+        return topics
 
-    def _assume_sources(self, nodes: Sequence[Node]) -> None:
-        """Let each GitRepository that is still missing be the planned repository."""
-        references = {item for node in nodes for item in node.references} - self.defined
-        for reference in (item for item in references if item.kind == "GitRepository"):
-            self.candidates.append(make_own_source(reference))
-            self.defined.add(reference)
-            self._waiting = None
+    # The selection
 
-    def list_objects(self) -> list[RenderedObject]:
-        """Return the objects that are rendered so far."""
-        trees = (node.tree for node in self.nodes if node.tree and not node.replaced_by)
-        return [item for tree in trees for item in tree.objects]
+    @property
+    def _entries(self) -> list[_Entry]:
+        return [entry for entry in self._all_entries if not entry.node.is_discarded]
 
-    def build_tree(self, silent: Collection[Node] = ()) -> ObjectTree:
-        """Return the rendered nodes as one tree. The `silent` ones cause no gap or note."""
-        tree = ObjectTree(synced_by=self.nodes[0].replaced_by if self.nodes else "")
-        tree.crd_apis = self.render_context.crd_apis
-        # The last definition of an object wins, so the order must not depend on the walk.
-        for node in sorted(self.nodes, key=lambda node: (len(node.owners), node.owners)):
-            tree.nodes[node.cluster, node.title] = node.without_tree()
-            part = None if node.replaced_by else node.tree
-            if part and node in silent:
-                tree.extend(
-                    replace(part, second_render=part.objects, gaps=[], notes=set(), remotes={})
-                )
-            elif part:
-                tree.extend(part)
-        return tree
+    def _list_skipped(self) -> list[_Entry]:
+        return [entry for entry in self._entries if entry.node.render is None]
+
+    def _find_unpaired_keys(self) -> set[str]:
+        """Return the nodes that were added or removed, or whose spec changed."""
+        keys = [{item.key for item in self._entries if item.side is side} for side in self._sides]
+        return keys[0] ^ keys[-1] if len(keys) > 1 else keys[0]
+
+    async def _search(
+        self, matches: Callable[[Vocabulary], bool], entries: Iterable[_Entry]
+    ) -> bool:
+        """Mark the entries whose words match as needed. Return whether there are any."""
+        return self._mark_needed(await self._select(matches, entries))
+
+    async def _select(
+        self, matches: Callable[[Vocabulary], bool], entries: Iterable[_Entry]
+    ) -> list[str]:
+        """Return the keys of the skipped entries whose words match."""
+        return await self._match(matches, (x for x in entries if x.key not in self._needed))
+
+    async def _match(
+        self, matches: Callable[[Vocabulary], bool], entries: Iterable[_Entry]
+    ) -> list[str]:
+        """Return the keys of the entries whose words match in the head."""
+        if self._finder is None:
+            return []
+        inputs = {x.key: x.inputs for x in entries if isinstance(x.source.spec, DeploySpec)}
+        return await self._finder.select(self._finder.changes.head, inputs, matches)
+
+    async def _search_clusters(
+        self, matches: Callable[[Any, Vocabulary], bool], wanted: Mapping[str, object]
+    ) -> bool:
+        """Like `_search`, for what is `wanted` in each cluster."""
+        count = len(self._needed)
+        for cluster, items in wanted.items():
+            entries = (entry for entry in self._entries if entry.source.cluster == cluster)
+            await self._search(partial(matches, items), entries)
+        return len(self._needed) > count
+
+    def _mark_needed(self, keys: Iterable[str]) -> bool:
+        count = len(self._needed)
+        self._needed.update(keys)
+        return len(self._needed) > count
+
+    def _mark_affected(self, keys: Iterable[str]) -> None:
+        self._affected.update(keys)
+        self._needed |= self._affected
+
+    # The result
+
+    def _make_pairs(self, finish: Callable[[_Entry], Render] | None = None) -> SourcePairs:
+        """Pair the sources of both sides by their owner, and then in order."""
+        entries_by_owner = defaultdict[tuple[object, ...], dict[Side, _Entry]](dict)
+        counts = Counter[tuple[object, ...]]()
+        for entry in sorted(self._entries, key=lambda entry: entry.key in self._affected):
+            owner = entry.source.key, entry.source.rules is None
+            counts[entry.side, owner] += 1
+            entries_by_owner[owner, counts[entry.side, owner]][entry.side] = entry
+        changes = self._finder.changes if self._finder else None
+        pairs = []
+        for entries in entries_by_owner.values():
+            before, after = (
+                (finish or _finish_entry)(entries[side]) if side in entries else None
+                for side in (self._current, self._proposed)
+            )
+            is_affected = any(entry.key in self._affected for entry in entries.values())
+            pair = SourcePair(before, after, is_affected)
+            inputs = [entry.inputs for entry in entries.values()]
+            pairs.append(_add_files(pair, inputs, changes) if changes else pair)
+        pairs.sort(key=lambda pair: (len(pair.source.owners), pair.source.owners))
+        return SourcePairs(pairs, bool(self._current), bool(self._proposed), bool(changes))
+
+    async def _finish(self) -> SourcePairs:
+        """Return the pairs, with what the skipped sources and the old specs add."""
+        if not (self._finder and self._affected):
+            return self._make_pairs()
+        skipped_values = await self._read_skipped_values(self._finder)
+        old_spec_gaps = self._find_gaps_of_old_specs(self._finder.changes)
+
+        def finish(entry: _Entry) -> Render:
+            render = entry.node.finish()
+            values = (*render.values, *skipped_values.get(entry, ()))
+            return replace(
+                render, values=values, gaps=(*render.gaps, *old_spec_gaps.get(entry, ()))
+            )
+
+        pairs = self._make_pairs(finish)
+        generators = await self._find_secret_generators(self._finder)
+        policies = await self._match(has_admission_policies, self._entries)
+        return replace(
+            pairs,
+            pairs=[replace(x, generates_secrets=x.source.key in generators) for x in pairs.pairs],
+            has_admission_policies=bool(policies),
+        )
+
+    async def _find_secret_generators(self, finder: InputFinder) -> set[tuple[str, str]]:
+        """Return the affected sources with a gap whose files may be the values of a Secret."""
+        affected = [entry for entry in self._entries if entry.key in self._affected]
+        with_gaps = {entry.source.key for entry in affected if entry.node.finish().gaps}
+        sources = set()
+        for entry in (entry for entry in affected if entry.source.key in with_gaps):
+            root = entry.side.context.root
+            if await finder.select(root, {"": entry.inputs}, may_generate_secrets):
+                sources.add(entry.source.key)
+        return sources
+
+    def _find_gaps_of_old_specs(self, changes: Changes) -> dict[_Entry, list[RenderGap]]:
+        """Return a gap for each new or edited file that only an owner's old spec would read.
+
+        The cluster may keep that spec, for a while or for good, and then deploys the file. That
+        matters if a mandatory rule has to judge the file.
+        """
+        if not (self._context.has_mandatory_rules and self._proposed):
+            return {}
+        unpaired = self._find_unpaired_keys()
+        old = [x for x in self._entries if x.side is self._current and x.key in unpaired]
+        files = {path for path in changes.files if old and (changes.head / path).is_file()}
+        for entry in self._entries:
+            if entry.side is self._proposed:
+                files -= entry.inputs.paths
+        return {x: list(_list_reachable_files(x.inputs, files)) for x in old if x.source.owner}
+
+    async def _read_skipped_values(
+        self, finder: InputFinder
+    ) -> dict[_Entry, list[Mapping[str, Any]]]:
+        """Return the values and files of the skipped sources, so that their secrets are masked."""
+        side = self._sides[-1]
+        entries = [entry for entry in self._list_skipped() if entry.side is side]
+        if not entries:
+            return {}
+        paths = sorted({path for entry in entries for path in entry.inputs.paths})
+        names = get_name_patterns(side.context.compare)
+        documents = await finder.isolation.run(
+            read_possible_secrets, side.context.root, paths, names
+        )
+        values = {entry: list(list_values(entry.source)) for entry in entries}
+        for entry in entries:
+            for path in sorted(documents.keys() & entry.inputs.paths):
+                values[entry] += documents[path]
+        return values
 
 
-def _get_key(node: Node) -> _Key:
-    assert node.owner
-    return node.owner.cluster, node.owner.text
+def _finish_entry(entry: _Entry) -> Render:
+    return entry.node.finish()
 
 
-async def render_tree(render_context: RenderContext, start: Start) -> ObjectTree:
-    """Return the objects of the spec, and everything that its Flux and Argo CD objects deploy.
-
-    A source that can't be rendered is recorded in `gaps`. These errors are raised instead:
-    AgentUnavailable from any source, and any ForetellError other than NotRenderable from the
-    sources of the configured path. Also raises AgentRejected if the tree is too large.
-    """
-    walk = TreeWalk(render_context, start)
-    render_context = walk.render_context
-    if isinstance(start, DeploySpec):
-        (root,) = walk.nodes
-        try:
-            walk.add_tree(root, await render_spec(render_context, start, root))
-        except NotRenderable as error:
-            return ObjectTree(gaps=[RenderGap(error.message)])
-    else:
-        async for node, tree in run_batches(partial(render_node, render_context), walk.nodes):
-            walk.add_tree(node, tree)
-    while waiting := await walk.list_waiting():
-        nodes = await walk.visit(min(node.rank for node in waiting))
-        async for node, tree in run_batches(partial(render_node, render_context), nodes):
-            walk.add_tree(node, tree)
-    return walk.build_tree()
+def _make_key(source: Source, settings: str) -> str:
+    spec, owner = source.spec, source.owner
+    identity = spec if isinstance(spec, DeploySpec) else (spec.identity, owner and owner.text)
+    return digest("node", settings, *source.key, encode(identity), source.inputs.settings)
 
 
-def _make_root_release(deploy_spec: DeploySpec) -> ReleaseObjects:
-    if release := find_helm_release(deploy_spec):
-        return ReleaseObjects(release.deployer, name=f"{release.namespace}/{release.name}")
-    return ReleaseObjects(APPLY)
+def _add_files(pair: SourcePair, inputs: Sequence[Inputs], changes: Changes) -> SourcePair:
+    changed = frozenset(path for side in inputs for path in side.paths & changes.files)
+    excluded = set()
+    for path in changes.files if any(side.excluded for side in inputs) else ():
+        if any(not side.excluded.isdisjoint((path, *list_parents(path))) for side in inputs):
+            excluded.add(path)
+    return replace(pair, changed_files=changed, excluded_files=frozenset(excluded - changed))
+
+
+def _list_reachable_files(inputs: Inputs, files: Iterable[str]) -> Iterator[RenderGap]:
+    """Yield a gap for each of the files that a source with these inputs would deploy."""
+    for path in sorted(files):
+        is_found = path.endswith((".yaml", ".yml", ".json", ".jsonnet")) and any(
+            folder and folder in inputs.searched for folder in list_parents(path)
+        )
+        if is_found or path in inputs.paths:
+            message = f"its old spec can still deploy {path}. Change that file separately"
+            yield RenderGap(message, Reason.TIMING, lacks_objects=False)
+
+
+def _find_changed_objects(
+    before: Iterable[RenderedObject], after: Iterable[RenderedObject]
+) -> list[RenderedObject]:
+    """Return each version of an object that only one side has."""
+    old, new = ({(item.key, item.text): item for item in side} for side in (before, after))
+    return [item for key, item in (old | new).items() if (key in old) != (key in new)]
+
+
+def _list_values(objects: Iterable[RenderedObject], cluster: str) -> list[dict[str, Any]]:
+    return [item.value for item in objects if item.cluster == cluster]
+
+
+def _may_need_project(before: Iterable[RenderedObject], changed: Iterable[RenderedObject]) -> bool:
+    """Return whether an Application changes or gets a new object, in any cluster."""
+    known = {item.key for item in before}
+    titles = (item.title if item.key in known else item.owners[-1] for item in changed)
+    return any(title.startswith("Application/") for title in titles)
+
+
+def _find_row(entry: _Entry) -> str:
+    """Return the title of the application whose row has the entry's objects, or ""."""
+    owners = reversed(entry.source.owners) if entry.side.context.config.application_rows else ()
+    return next((title for title in owners if is_application_title(title)), "")

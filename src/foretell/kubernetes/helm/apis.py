@@ -2,7 +2,7 @@
 
 from foretell.text.versions import read_minor_version
 
-APIS_NOTE = "a chart reads .Capabilities.APIVersions: list your APIs in apiVersions"
+APIS_NOTE = "the chart asks which APIs the cluster has. To tell it, set `apiVersions`"
 _BUILT_IN = (
     (0, "v1", "ConfigMap Namespace PersistentVolumeClaim Pod Secret Service ServiceAccount"),
     (0, "apps/v1", "DaemonSet Deployment ReplicaSet StatefulSet"),

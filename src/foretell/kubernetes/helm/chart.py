@@ -20,7 +20,7 @@ from typing import Any
 
 from foretell.errors import AgentRejected, InvalidRequest
 from foretell.kubernetes.diff.releases import ValuesFingerprint
-from foretell.kubernetes.helm.config import ChartReference, HelmConfig, make_chart_reference
+from foretell.kubernetes.helm.config import ChartReference
 from foretell.kubernetes.helm.fingerprint import (
     ChartFingerprint,
     fingerprint_chart,
@@ -30,7 +30,6 @@ from foretell.kubernetes.helm.helmignore import HELMIGNORE, list_chart_files
 from foretell.kubernetes.helm.schema import SCHEMA_FILE, has_external_reference
 from foretell.kubernetes.helm.value_reads import ReadsCollector, ValueReads
 from foretell.kubernetes.helm.version_ranges import EXACT_VERSION, is_in_range
-from foretell.model.context import Source
 from foretell.system.sandbox import Isolation
 from foretell.system.scratch import make_staging_dir
 from foretell.system.sources import Sources, SourceTree
@@ -76,13 +75,15 @@ _KUBERNETES_APIS = (
 """Helm knows the APIs of Kubernetes itself without a cluster."""
 _CAPABILITIES = re.compile(
     rb"\.Capabilities\.APIVersions\b(?!\.Has\s+[\"`](?:" + _KUBERNETES_APIS + rb"))"
+    rb"|\.Capabilities\b(?!\.)"
 )
+_KUBE_VERSION = re.compile(rb"\.KubeVersion\b")
 _LOOKUP_FUNCTION = re.compile(_ACTION_START + rb"\blookup\b")
 RELEASE_REVISION = re.compile(rb"[.\"`]Revision\b")
 _RELEASE_ACTION = re.compile(rb"Is(?:Upgrade|Install)\b")
 _TEMPLATE_PATTERNS = frozenset(
     {RANDOM_FUNCTION, LOW_ENTROPY_FUNCTION, CLOCK_FUNCTION, _CAPABILITIES, _LOOKUP_FUNCTION}
-    | {RELEASE_REVISION, _RELEASE_ACTION}
+    | {RELEASE_REVISION, _RELEASE_ACTION, _KUBE_VERSION}
 )
 _TEMPLATE_COMMENT = re.compile(rb"\{\{(?:- )?/\*(?>[^*{]|\*(?!/)|\{(?!\{))*+\*/(?: -)?\}\}")
 """A comment may have words such as `now` and `values`, which would look like functions."""
@@ -138,6 +139,7 @@ class ChartInfo:
     vendored_names: frozenset[str]
     uses_capabilities: bool = False
     uses_lookup: bool = False
+    reads_kube_version: bool = False
     reads_clock: bool = False
     may_repeat_random_values: bool = False
     has_external_schema: bool = False
@@ -149,7 +151,7 @@ class ChartInfo:
     has_source_comment_in_crds: bool = False
     fingerprint: ChartFingerprint = field(default_factory=ChartFingerprint)
     defaults: ValuesFingerprint = field(default_factory=ValuesFingerprint)
-    """Stands for `values` and `dependency_values`."""
+    """Stands for `values`, `dependency_values` and each `appVersion`."""
     values_by_dependency: Mapping[str, dict[str, Any]] = field(default_factory=dict)
     """The defaults of each direct dependency, under its name or alias."""
     value_reads: ValueReads = field(default_factory=ValueReads)
@@ -198,7 +200,7 @@ PulledCharts = Mapping[Dependency, Path]
 
 @dataclass(frozen=True, slots=True)
 class ChartLoader:
-    """Finds charts in repositories, registries and folders of this machine.
+    """Opens the charts of a checkout.
 
     `pulls_dependencies` is false on a Foretell server. Otherwise, the author of a pull request
     could make the server connect to any host by adding a dependency to Chart.yaml.
@@ -209,30 +211,6 @@ class ChartLoader:
     pull: Callable[[ChartReference], Awaitable[Path]]
     isolation: Isolation
     pulls_dependencies: bool = False
-
-    async def find(self, config: HelmConfig, source: Source | None, plan_id: str) -> Chart:
-        """Return the chart of a config. `source` is the repository being planned.
-
-        Raises AgentRejected, or AgentUnavailable if the remote doesn't respond.
-        """
-        if reference := make_chart_reference(config):
-            if source and source.url:
-                raise AgentRejected(
-                    "a repository's own inventory can't pull a chart on a server: commit the "
-                    "chart, or add the deployment to the workspace's inventory"
-                )
-            path = await self.pull(reference)
-            info = await self.isolation.run(read_chart, path)
-            root = None if source is None else await self.sources.check_out_source(source)
-            return Chart(reference.name, path, root, info)
-        tree = await self.sources.find(
-            config.chart,
-            repo_url=config.repo_url,
-            revision=config.revision,
-            source=source,
-            plan_id=plan_id,
-        )
-        return await self.open(tree)
 
     async def open(self, tree: SourceTree) -> Chart:
         """Return the chart of a source tree, with its dependencies."""
@@ -303,17 +281,19 @@ def read_chart(path: Path, reader: "_ChartReader | None" = None) -> ChartInfo:
         dict(_read_dependency_values(metadata)),
         dict(_read_definitions(metadata)),
     )
+    app_versions = [{"appVersion": item.get("appVersion")} for item in definitions.values()]
     schemas = (content for name, content in files.items() if name.endswith(SCHEMA_FILE))
     return ChartInfo(
         content_digest=digest.hexdigest(),
         fingerprint=fingerprint_chart(files, definitions),
-        defaults=fingerprint_values([values, *defaults.values()]),
+        defaults=fingerprint_values([values, *defaults.values(), *app_versions]),
         values=values,
         uses_random_functions=RANDOM_FUNCTION in matched or LOW_ENTROPY_FUNCTION in matched,
         dependencies=read_dependencies(metadata),
         vendored_names=frozenset(vendored_names),
         uses_capabilities=_CAPABILITIES in matched,
         uses_lookup=_LOOKUP_FUNCTION in matched,
+        reads_kube_version=_KUBE_VERSION in matched,
         reads_clock=CLOCK_FUNCTION in matched,
         may_repeat_random_values=LOW_ENTROPY_FUNCTION in matched,
         has_external_schema=any(map(has_external_reference, schemas)),

@@ -7,6 +7,7 @@ names of their packed dependencies. None of that changes what the templates can 
 import hashlib
 import posixpath
 import re
+from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any
@@ -31,6 +32,8 @@ _LITERAL = rb'"(?>[^"\\\n]|\\.)*+"?|`[^`]*+`?|/\*(?>[^*]|\*(?!/))*+(?:\*/)?' + r
 _ACTION = re.compile(rb"\{\{(?>" + _LITERAL + rb"|[^}]|\}(?!\}))*+")
 """Matches from `{{` to its `}}`. A string or a comment in between can have those braces too."""
 _QUERY = re.compile(rb"(?<![.$\w])lookup\b|\bCapabilities\b")
+_DEFINITION = re.compile(rb'\bdefine\s++"([^"\n]{1,200}+)"')
+_HELPER_CALL = re.compile(rb'\b(?:include|template)\s++"([^"\n]{1,200}+)"')
 _VERSION_KEY = re.compile(r"(?i)(?:version|tag|revision|digest|sha|sha256)\Z")
 _FULL_VERSION = re.compile(r"v?\d++\.\d++\.\d++(?:[-+@]\S*+)?", re.ASCII)
 
@@ -56,17 +59,20 @@ def fingerprint_chart(
     """
     parts: list[tuple[str, str]] = []
     queries: list[str] = []
-    unused = find_unused_data_files(files)
+    unused, helpers = find_unused_data_files(files), _find_asking_helpers(files)
+    # With `tpl`, any value can be a template, and so can any file that `.Files` reads.
+    reads_files = any(
+        b"Files" in content for path, content in files.items() if "templates/" in path
+    )
     for path, content in files.items():
         folder = _CHART_FOLDER.findall(path)[0]
         name = path.removeprefix(folder)
-        chart_name = definitions.get(folder, {}).get("name")
-        location = f"{folder.count('/')}:{chart_name}/{name}"
-        if name == "values.yaml":  # with `tpl`, a value can be a template
-            queries += (digest("query", location, query) for query in _find_queries(content))
-        elif not (_NOT_FOR_TEMPLATES.fullmatch(name) or name in unused):
-            queries += (digest("query", location, query) for query in _find_queries(content))
+        location = f"{folder.count('/')}:{definitions.get(folder, {}).get('name')}/{name}"
+        is_code = not (_NOT_FOR_TEMPLATES.fullmatch(name) or name in unused)
+        if is_code:
             parts.append((location, hashlib.sha256(content).hexdigest()))
+        if is_code or reads_files or name == "values.yaml":
+            queries += (digest("query", location, x) for x in _find_queries(content, helpers))
     for definition in definitions.values():
         for entry in get_maps(definition, "dependencies"):
             settings = {key: value for key, value in entry.items() if key != "version"}
@@ -95,7 +101,8 @@ def find_unused_data_files(files: Mapping[str, bytes]) -> set[str]:
     unused = set()
     for path in candidates:
         folder, separator, _ = path.partition("/")
-        is_named = (folder + separator).encode(errors="replace") in text
+        start = (folder + separator).encode(errors="replace")
+        is_named = any(before + start in text for before in (b'"', b"`", b"'", b" "))
         if not (is_named or (not posixpath.dirname(path) and _GLOB_OF_TOP_FOLDER.search(text))):
             unused.add(path)
     return unused
@@ -107,13 +114,33 @@ def find_value_queries(values: Mapping[str, Any]) -> tuple[str, ...]:
     return tuple(digest("query", query) for text in templates for query in _find_queries(text))
 
 
-def _find_queries(content: bytes) -> Iterator[str]:
-    if not _QUERY.search(content):
+def _find_queries(content: bytes, helpers: frozenset[bytes] = frozenset()) -> Iterator[str]:
+    """Yield each action that asks the cluster, or that calls one of these `helpers`."""
+    if not (_QUERY.search(content) or helpers.intersection(_HELPER_CALL.findall(content))):
         return
     for action in _ACTION.findall(content):
         code = action.strip(b"{- \t\r\n")
-        if not code.startswith(b"/*") and _QUERY.search(code):
+        asks = _QUERY.search(code) or helpers.intersection(_HELPER_CALL.findall(code))
+        if asks and not code.startswith(b"/*"):
             yield " ".join(code.decode(errors="replace").split())
+
+
+def _find_asking_helpers(files: Mapping[str, bytes]) -> frozenset[bytes]:
+    """Return the named templates that ask the cluster, themselves or through others."""
+    pending, callers = [], defaultdict[bytes, list[bytes]](list)
+    for content in (content for path, content in files.items() if "templates/" in path):
+        _, *parts = _DEFINITION.split(content)
+        for name, body in zip(parts[::2], parts[1::2], strict=True):
+            if any(_find_queries(body)):
+                pending.append(name)
+            for called in _HELPER_CALL.findall(body):
+                callers[called].append(name)
+    helpers = set()
+    while pending:
+        name = pending.pop()
+        helpers.add(name)
+        pending += callers.pop(name, ())
+    return frozenset(helpers)
 
 
 def fingerprint_values(all_values: Iterable[Mapping[str, Any]]) -> ValuesFingerprint:

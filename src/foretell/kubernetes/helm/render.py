@@ -46,24 +46,37 @@ from foretell.system.network import Network
 from foretell.system.process import CompletedProcess
 from foretell.system.scratch import get_scratch_folder
 from foretell.system.tree import safe_join
-from foretell.text.nested import FieldPath, format_path, get_map, get_maps
+from foretell.text.nested import FieldPath, find_strings, format_path, get_map, get_maps
 from foretell.text.yaml import load_plain_values
 
 _LOW_ENTROPY_RENDERS = 6
 """How many times to render a chart whose random values are often equal by chance."""
 _UPGRADE_REVISIONS = (2, 1001)
 """Only the cluster knows an upgrade's revision. What differs between these counts as random."""
-_FIRST_UPGRADE_NOTE = (
+FIRST_UPGRADE_NOTE = (
     "the chart tells an install from an upgrade, so its first upgrade may deploy other objects"
 )
 _RENDERED_AS_INSTALL_NOTE = (
     "the chart is rendered as an install, because it fails as an upgrade if `lookup` finds nothing"
 )
+_FAILED_ACTION = re.compile(r"execution error at \((?P<file>[^:()\s]++):(?P<line>\d{1,6}):")
+_INSTALL_OR_UPGRADE = re.compile(r"Is(?:Upgrade|Install)\b|\.Revision\b")
 _KUBECONFIG = "kubeconfig"
 _EXEC_KEYS = ("exec", "auth-provider")
 _FILE_KEYS = ("tokenFile", "client-certificate", "client-key", "certificate-authority")
 _PERMANENT_ERRORS = ("unauthorized", "forbidden", "invalid configuration", "x509")
 """Parts of helm's messages for errors that a retry doesn't fix."""
+
+
+class ChartError(RendererError):
+    """helm can't render a chart.
+
+    `lacks_apis` means that the chart asks for the cluster's APIs. `position` is the template and
+    the line at which `required` or `fail` has stopped it.
+    """
+
+    lacks_apis = False
+    position: tuple[str, int] | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,6 +118,7 @@ class HelmInputs:
         reads = {
             "lookup": info.uses_lookup,
             "APIs": info.uses_capabilities and not self.api_versions,
+            "version": info.reads_kube_version and not self.kube_version,
         }
         # The values.yaml of a chart in git is often where its user sets values.
         is_own = self.chart.root is not None and self.chart.path.suffix != ".tgz"
@@ -126,6 +140,7 @@ class HelmInputs:
             value_queries=find_value_queries(self.values),
             values=fingerprint_values([self.values]),
             defaults=info.defaults,
+            tells_install_from_upgrade=self.tells_install_from_upgrade(),
         )
 
     def digest(self, binary: HelmBinary) -> str:
@@ -144,10 +159,11 @@ class HelmInputs:
             self.skips_schema_validation,
         )
 
-    def list_install_notes(self) -> list[str]:
-        """Return the notes for a new Helm release."""
+    def tells_install_from_upgrade(self) -> bool:
+        """Return whether the chart or a template in its values seems to ask which of them runs."""
         info = self.chart.info
-        return [_FIRST_UPGRADE_NOTE] if info.reads_is_upgrade or info.reads_revision else []
+        in_values = any(map(_INSTALL_OR_UPGRADE.search, find_strings(self.values)))
+        return info.reads_is_upgrade or info.reads_revision or in_values
 
 
 def _match_defaults(values: Any, defaults: Any, path: FieldPath) -> Iterator[tuple[str, bool]]:
@@ -239,7 +255,7 @@ class HelmRenderer:
     async def render_cached(
         self, tools: AgentTools, inputs: HelmInputs, compare: CompareSettings
     ) -> HelmOutput:
-        """Render a chart, cached by its inputs. Raises RendererError, with secrets masked."""
+        """Render a chart, cached by its inputs. Raises ChartError, with secrets masked."""
         binary = await get_helm(tools)
         try:
             return await tools.cache.get_or_create(
@@ -253,9 +269,14 @@ class HelmRenderer:
                 get_name_patterns(compare),
                 [inputs.release_name, inputs.namespace, *re.split("[/ ]", inputs.chart.name)],
             )
-            if inputs.chart.info.uses_capabilities and not inputs.api_versions:
-                message += f" ({APIS_NOTE})"
-            raise RendererError(message, reason=error.reason) from None
+            lacks_apis = inputs.chart.info.uses_capabilities and not inputs.api_versions
+            failure = ChartError(
+                f"{message} ({APIS_NOTE})" if lacks_apis else message, reason=error.reason
+            )
+            failure.lacks_apis = lacks_apis
+            if position := _FAILED_ACTION.search(error.message):
+                failure.position = position["file"], int(position["line"])
+            raise failure from None
 
     async def render(self, binary: HelmBinary, inputs: HelmInputs) -> HelmOutput:
         """Render a chart. Raises AgentRejected with helm's message.

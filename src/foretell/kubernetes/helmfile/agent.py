@@ -1,9 +1,13 @@
-"""The agent `helmfile`: see docs/guides/helmfile.md."""
+"""The agent `helmfile`: see docs/guides/helmfile.md.
+
+helmfile computes the releases, and each becomes a source. So does each step that a plan can't
+evaluate, such as a hook. Like any source, it matters only if its settings or its files change.
+"""
 
 import asyncio
 import os
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, fields, replace
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 
@@ -11,30 +15,36 @@ from pydantic import field_validator
 
 from foretell.engine.agent.config import OneLine
 from foretell.engine.agent.interface import AgentTools
-from foretell.kubernetes.agent import ConfiguredSide, Manifests, TargetDiff, has_same_config
-from foretell.kubernetes.gitops.affected import render_affected
-from foretell.kubernetes.gitops.agent import ManifestsAgent
-from foretell.kubernetes.gitops.clusters import render_with_clusters
-from foretell.kubernetes.gitops.compare import TreeRender
-from foretell.kubernetes.gitops.follow import Node, ObjectTree
+from foretell.kubernetes.agent import ConfiguredSides
+from foretell.kubernetes.diff.releases import APPLY, ReleaseObjects
+from foretell.kubernetes.gitops.agent import OpenSide
+from foretell.kubernetes.gitops.manifests_agent import ManifestsAgent
+from foretell.kubernetes.gitops.pairs import Source
 from foretell.kubernetes.gitops.skipped import may_deploy_files
-from foretell.kubernetes.gitops.walk import render_tree
 from foretell.kubernetes.helmfile.cli import build_helmfile
 from foretell.kubernetes.helmfile.inputs import add_possible_inputs
-from foretell.kubernetes.helmfile.releases import ReleaseSet, UnknownPart, read_releases
-from foretell.kubernetes.inputs import InputFinder
+from foretell.kubernetes.helmfile.releases import (
+    HelmfileRelease,
+    ReleaseSet,
+    UnknownPart,
+    read_releases,
+)
+from foretell.kubernetes.inputs import InputFinder, Inputs
 from foretell.kubernetes.sources.config import FolderConfig, make_config_reader
-from foretell.kubernetes.sources.rendering import RenderContext
-from foretell.kubernetes.sources.specs import RenderGap
-from foretell.model.context import DispatchContext
-from foretell.model.result import UNRENDERED, KindResult
+from foretell.kubernetes.sources.objects import RenderedObject
+from foretell.kubernetes.sources.specs import DeploySpec, RenderGap
+from foretell.model.doubt import Doubt
+from foretell.reasons import Reason
 from foretell.system.reads import Changes, Reads
-from foretell.system.sources import SourceTree
 from foretell.text.wording import join_names
 
 _NEW_USE = RenderGap(
     "it has a new use of a variable, a secret or `tpl`, whose value rules can't see",
+    Reason.NEW_USE,
     lacks_objects=False,
+)
+_NO_RELEASE = RenderGap(
+    "helmfile finds no release in this environment: check `environment`", Reason.MISSING_SETTING
 )
 
 
@@ -50,13 +60,6 @@ class HelmfileConfig(FolderConfig):
         raise ValueError("this key doesn't apply to a helmfile: remove it")
 
 
-@dataclass(frozen=True, slots=True)
-class _HelmfileRender(TreeRender):
-    """`needs` names what the helmfile uses and a plan doesn't have, such as `requiredEnv`."""
-
-    needs: frozenset[str] = frozenset()
-
-
 class HelmfileAgent(ManifestsAgent):
     """Compares the releases of one environment of a helmfile."""
 
@@ -70,69 +73,62 @@ class HelmfileAgent(ManifestsAgent):
         super().__init__(tools)
         self._semaphore = asyncio.Semaphore(os.cpu_count() or 1)
 
-    async def render_sides(
+    async def list_sources(
         self,
-        current: ConfiguredSide[FolderConfig] | None,
-        proposed: ConfiguredSide[FolderConfig] | None,
-    ) -> tuple[Manifests | None, Manifests | None]:
-        """Let helmfile compute the releases of both sides, and render those that can change."""
-        sides = [self._add_clusters(side) for side in (current, proposed) if side]
-        checkouts = [await self._check_out(side) for side in sides]
-        finder = await self.make_input_finder(sides[0].context)
-        roots = {checkout.root for checkout in checkouts}
-        if finder and not roots <= {finder.changes.base, finder.changes.head}:
-            finder = None
-        if finder and await _is_untouched(finder, current, proposed, checkouts):
-            return self.make_unaffected_sides(sides[0].config)
-        sets = await self._compute_sides(sides, checkouts, finder)
-        if any(item.has_failed for item in sets):
-            sets = _keep_only_failures(sets)
-        sets, notes = _mark_abandoned(sets, is_removed=proposed is None)
-
-        async def render(render_contexts: Sequence[RenderContext]) -> list[ObjectTree]:
-            starts = list(zip(render_contexts, _make_nodes(sets), strict=True))
-            if finder:
-                return await render_affected(finder, starts, sides[0].context)
-            return [await render_tree(*start) for start in starts]
-
-        render_contexts = list(map(self._make_render_context, sides, checkouts))
-        trees = await render_with_clusters(render_contexts, render)
-        await _add_unknown_parts(finder, trees, sets, plans_all=sides[0].context.plans_all)
-        old_uses = sets[0].uses if current else frozenset()
-        if sides[0].context.has_mandatory_rules and sets[-1].uses - old_uses:
-            trees[-1].gaps.append(_NEW_USE)
-        trees[-1].notes.update(notes)
-        renders = [
-            await self._finish_side(*arguments, finder)
-            for arguments in zip(sides, checkouts, trees, sets, strict=True)
+        sides: ConfiguredSides[FolderConfig],
+        opened: Sequence[OpenSide],
+        finder: InputFinder | None,
+    ) -> Sequence[Sequence[Source]]:
+        """Let helmfile compute the releases of each side, unless the change is far from it."""
+        is_strict = sides.context.has_mandatory_rules
+        # A template can compute any path. So under a mandatory rule, helmfile has to run.
+        if (
+            finder
+            and sides.have_same_config
+            and not is_strict
+            and await _is_untouched(finder, opened)
+        ):
+            return ()
+        sets = await self._compute_sides(sides, opened, finder)
+        if any(item.failure for item in sets):  # then the other side's releases can't be compared
+            is_repaired = sets[0].failure and sets[0].failure.is_error and not sets[-1].failure
+            sets = [x if is_repaired else replace(x, releases=(), unknown_parts=()) for x in sets]
+        elif len(sets) == 2 and not any(item.releases for item in sets):
+            sets = [replace(item, failure=_NO_RELEASE) for item in sets]
+        old_uses = sets[0].uses if sides.current else frozenset()
+        if is_strict and sets[-1].uses - old_uses:
+            sets[-1] = replace(
+                sets[-1], unknown_parts=[*sets[-1].unknown_parts, UnknownPart(_NEW_USE)]
+            )
+        sets[0], abandoned = _mark_abandoned(sets[0], sets[-1] if sides.proposed else ReleaseSet())
+        has_clusters = len({release.context for item in sets for release in item.releases}) > 1
+        sources = [
+            await _SourceMaker(side, release_set, finder, has_clusters).list_sources()
+            for side, release_set in zip(opened, sets, strict=True)
         ]
-        return renders[0] if current else None, renders[-1] if proposed else None
+        root = sources[-1][0]
+        sources[-1][0] = replace(root, notes=(*root.notes, *abandoned))
+        return sources
 
     async def _compute_sides(
         self,
-        sides: Sequence[ConfiguredSide[FolderConfig]],
-        checkouts: Sequence[SourceTree],
+        sides: ConfiguredSides[FolderConfig],
+        opened: Sequence[OpenSide],
         finder: InputFinder | None,
     ) -> list[ReleaseSet]:
-        last = await self._compute_side(sides[-1], checkouts[-1])
-        if len(sides) == 1:
+        compute = partial(self._compute_side, tries_variables=sides.context.has_mandatory_rules)
+        last = await compute(opened[-1])
+        if len(opened) == 1:
             return [last]
         is_same = (
             finder
-            and sides[0].config == sides[1].config
+            and opened[0].context.config == opened[1].context.config
             and await asyncio.to_thread(_edits_only_other_files, finder.changes, last.opened)
         )
-        first = last if is_same else await self._compute_side(sides[0], checkouts[0])
-        if not any(item.releases or item.has_failed for item in (first, last)):
-            gap = RenderGap("helmfile finds no release in this environment: check `environment`")
-            part = UnknownPart(gap, paths=tuple(sorted(first.opened | last.opened)))
-            return [replace(item, unknown_parts=[part]) for item in (first, last)]
-        return [first, last]
+        return [last if is_same else await compute(opened[0]), last]
 
-    async def _compute_side(
-        self, side: ConfiguredSide[FolderConfig], checkout: SourceTree
-    ) -> ReleaseSet:
-        config, root, path = side.config, checkout.root, checkout.path
+    async def _compute_side(self, side: OpenSide, *, tries_variables: bool) -> ReleaseSet:
+        config, root, path = side.context.config, side.checkout.root, side.checkout.path
         assert isinstance(config, HelmfileConfig)
         async with self._semaphore:
             build = await build_helmfile(
@@ -141,70 +137,15 @@ class HelmfileAgent(ManifestsAgent):
                 path,
                 config.environment,
                 config.timeout,
-                tries_variables=side.context.has_mandatory_rules,
+                tries_variables=tries_variables,
             )
         return await self.tools.isolation.run(read_releases, root, path, config.namespace, build)
 
-    async def _finish_side(
-        self,
-        side: ConfiguredSide[FolderConfig],
-        checkout: SourceTree,
-        tree: ObjectTree,
-        release_set: ReleaseSet,
-        finder: InputFinder | None,
-    ) -> TreeRender:
-        inputs = {release.owner.title: release.inputs for release in release_set.releases}
-        tree.values += (("", item.get("values", {})) for item in inputs.values())
-        render = await self._make_render(side, checkout, tree)
-        changes = finder.changes if finder else None
-        render = replace(render, changes=changes, computed_inputs=inputs, is_partial=True)
-        inherited = {field.name: getattr(render, field.name) for field in fields(render)}
-        return _HelmfileRender(**inherited, needs=release_set.needs)
 
-    async def compare_sides(
-        self,
-        current: Manifests | None,
-        proposed: Manifests | None,
-        context: DispatchContext,
-        placeholders: frozenset[str],
-    ) -> TargetDiff:
-        """Compare the objects. With placeholders, equal objects don't prove "No changes"."""
-        diff = await super().compare_sides(current, proposed, context, placeholders)
-        sides = [side for side in (current, proposed) if isinstance(side, _HelmfileRender)]
-        needs = join_names(sorted({name for side in sides for name in side.needs}), limit=6)
-        if not (needs and diff.is_affected):
-            return diff
-        result, *others = diff.results
-        if result.has_changes is False:
-            result = replace(result, has_changes=None, content_hash="", plan_key_id="")
-            others = [KindResult(UNRENDERED, "", "", has_changes=None)]
-        note = f"a plan doesn't evaluate {needs}, so changes that depend on that aren't shown"
-        is_complete = diff.is_input_complete and result.has_changes is not None
-        return replace(
-            diff,
-            results=(result, *others),
-            warnings=(*diff.warnings, note),
-            is_input_complete=is_complete,
-        )
-
-
-async def _is_untouched(
-    finder: InputFinder,
-    current: ConfiguredSide[FolderConfig] | None,
-    proposed: ConfiguredSide[FolderConfig] | None,
-    checkouts: Sequence[SourceTree],
-) -> bool:
-    """Return whether no changed file is near enough for the helmfile, or its releases, to read it.
-
-    A template can compute any path. So with a mandatory rule, only a run of helmfile can tell.
-    """
-    if (
-        not (proposed and has_same_config(current, proposed))
-        or proposed.context.has_mandatory_rules
-    ):
-        return False
-    for checkout in checkouts:
-        inputs, _ = await finder.run(checkout.root, add_possible_inputs, checkout.path)
+async def _is_untouched(finder: InputFinder, opened: Sequence[OpenSide]) -> bool:
+    """Return whether no changed file is near enough for the helmfile or its releases to read."""
+    for side in opened:
+        inputs, _ = await finder.run(side.checkout.root, add_possible_inputs, side.checkout.path)
         if inputs.are_changed_by(finder.changes):
             return False
     # Its releases can have Flux or Argo CD objects, which deploy files anywhere.
@@ -222,85 +163,65 @@ def _is_regular_file(path: Path) -> bool:
     return path.is_file() and not path.is_symlink()
 
 
-def _mark_abandoned(
-    sets: Sequence[ReleaseSet], *, is_removed: bool
-) -> tuple[list[ReleaseSet], list[str]]:
+def _mark_abandoned(current: ReleaseSet, proposed: ReleaseSet) -> tuple[ReleaseSet, list[Doubt]]:
     """Mark the releases that helmfile no longer manages, and return a note about them."""
-    first, *others = sets
-    managed = set() if is_removed else {release.key for release in sets[-1].releases}
-    releases = [item if item.key in managed else item.abandon() for item in first.releases]
-    names = {item.owner.name for item in first.releases if item.key not in managed and item.inputs}
-    note = (
+    managed = {release.key for release in proposed.releases}
+    releases = [item if item.key in managed else item.abandon() for item in current.releases]
+    names = {item.owner.name for item in current.releases if item.key not in managed and item.spec}
+    detail = (
         f"helmfile no longer manages {join_names(sorted(names))}, which stays in the cluster. To "
         "uninstall a release, keep it and set `installed: false`"
     )
-    return [replace(first, releases=releases), *others], [note] if names else []
+    return replace(current, releases=releases), [Doubt(Reason.REMARK, detail)] if names else []
 
 
-def _keep_only_failures(sets: Sequence[ReleaseSet]) -> list[ReleaseSet]:
-    """Drop the releases, which can't be compared. An error that both sides have isn't new."""
-    failures = [item.unknown_parts if item.has_failed else [] for item in sets]
-    if len(sets) == 2 and [part.gap for part in failures[0]] == [part.gap for part in failures[1]]:
-        failures = [
-            [replace(part, gap=replace(part.gap, is_error=False)) for part in parts]
-            for parts in failures
-        ]
-    return [ReleaseSet((), parts, item.opened) for item, parts in zip(sets, failures, strict=True)]
+@dataclass(frozen=True, slots=True)
+class _SourceMaker:
+    """Turns one side's releases into sources. If it `has_clusters`, each context is a cluster."""
 
+    side: OpenSide
+    releases: ReleaseSet
+    finder: InputFinder | None
+    has_clusters: bool
 
-def _make_nodes(sets: Sequence[ReleaseSet]) -> list[list[Node]]:
-    """Return a node for each release to render. Of several contexts, each is a cluster."""
-    has_clusters = len({release.context for item in sets for release in item.releases}) > 1
-    return [
-        [
-            Node(
-                release.owner,
-                replace(spec, cluster=release.context) if has_clusters else spec,
-                release.rules,
-            )
-            for release in item.releases
-            if (spec := release.spec)
-        ]
-        for item in sets
-    ]
+    async def list_sources(self) -> list[Source]:
+        """Return the helmfile itself, its releases, and the parts that can't be evaluated."""
+        sources = [await self._make_root()]
+        sources += [await self._make_part(None, part) for part in self.releases.unknown_parts]
+        for release in self.releases.releases:
+            sources += [await self._make_release(release)] if release.spec else []
+            sources += [await self._make_part(release.owner, x) for x in release.unknown_parts]
+        return sources
 
+    async def _make_root(self) -> Source:
+        failure, checkout = self.releases.failure, self.side.checkout
+        inputs = Inputs(self.releases.opened)
+        if failure and failure is not _NO_RELEASE and self.finder:
+            # Another version of helmfile may get further, and read more.
+            inputs |= (await self.finder.run(checkout.root, add_possible_inputs, checkout.path))[0]
+        spec = failure or DeploySpec(())
+        return Source(None, spec, ReleaseObjects(APPLY), inputs=inputs, notes=self._list_notes())
 
-async def _add_unknown_parts(
-    finder: InputFinder | None,
-    trees: Sequence[ObjectTree],
-    sets: Sequence[ReleaseSet],
-    *,
-    plans_all: bool,
-) -> None:
-    """Add the changed files that helmfile reads, and a gap for each unknown part that changes."""
-    if finder is None:
-        for tree, release_set in zip(trees, sets, strict=True):
-            tree.gaps += (part.gap for part in release_set.list_unknown_parts())
-        return
-    changes, files = finder.changes, dict(trees[0].changed_files or {})
-    parts = [item.list_unknown_parts() for item in sets]
-    in_both = set(parts[0]) & set(parts[-1]) if len(sets) == 2 and not plans_all else set()
-    for tree, own_parts in zip(trees, parts, strict=True):
-        for part in own_parts:
-            changed = await _find_changed_inputs(finder, part)
-            if changed or part not in in_both:
-                tree.gaps.append(part.gap)
-                files[part.gap.owner] = changed.union(files.get(part.gap.owner, ()))
-    opened = frozenset[str]().union(*(item.opened for item in sets))
-    titles = {"", *(release.owner.title for item in sets for release in item.releases)}
-    if plans_all or len(sets) == 1 or opened & changes.files or titles & files.keys():
-        files[""] = (opened & changes.files).union(*(files.get(title, ()) for title in titles))
-    for tree in trees:
-        tree.changed_files = files
-        tree.unchanged_owners = (tree.unchanged_owners | {""}) - files.keys()
+    async def _make_release(self, release: HelmfileRelease) -> Source:
+        spec = release.spec
+        if isinstance(spec, UnknownPart):
+            source = await self._make_part(release.owner, spec)
+            return replace(source, rules=release.rules, settings=release.inputs)
+        assert spec
+        spec = replace(spec, cluster=release.context) if self.has_clusters else spec
+        notes = self._list_notes()
+        return Source(release.owner, spec, release.rules, notes=notes, settings=release.inputs)
 
+    async def _make_part(self, owner: RenderedObject | None, part: UnknownPart) -> Source:
+        inputs = Inputs()
+        if self.finder:
+            inputs, _ = await self.finder.run(self.side.checkout.root, _add_paths, part.paths)
+        return Source(owner, part.gap, rules=None, inputs=inputs)
 
-async def _find_changed_inputs(finder: InputFinder, part: UnknownPart) -> frozenset[str]:
-    changes = finder.changes
-    inputs = [
-        (await finder.run(root, _add_paths, part.paths))[0] for root in (changes.base, changes.head)
-    ]
-    return (inputs[0].paths | inputs[1].paths) & changes.files
+    def _list_notes(self) -> tuple[Doubt, ...]:
+        needs = join_names(sorted(self.releases.needs), limit=6)
+        detail = f"a plan doesn't evaluate {needs}, so changes that depend on that aren't shown"
+        return (Doubt(Reason.NOT_EVALUATED, detail),) if needs else ()
 
 
 def _add_paths(reads: Reads, paths: Iterable[str]) -> None:

@@ -3,12 +3,21 @@
 import os
 import posixpath
 import re
+from collections.abc import Iterator, Set
 
 from foretell.kubernetes.inputs import read_input
-from foretell.system.reads import Reads
+from foretell.system.reads import Reads, list_paths_to_parents
 
 _HAS_OWN_PATHS = re.compile(rb"releases|helmfiles|readFile|readDir|isFile|isDir|include|ref\+")
 """Matches in a file whose paths may start at its own folder, such as a nested helmfile."""
+_RELEASE_FIELD = r"\{\{-? *+\.Release\.(?:Name|Namespace) *+-?\}\}"
+_PATH_BY_RELEASE = re.compile(
+    rf"(?<![\w./-])(?:\.\./)(?>[\w./-]|{_RELEASE_FIELD}){{1,300}}+(?![{{$*%])"
+    r'|(?<=printf ")\.\./(?>[\w./-]|%[sv]){1,300}+(?="(?> ++\.Release\.Name(?>space)?+)++ *+\))'
+)
+"""Matches a path in which nothing varies but a release's name and namespace."""
+_VARIABLE = re.compile(rf"{_RELEASE_FIELD}|%[sv]")
+_NAME = re.compile(r"[\w.-]++")
 
 
 def add_possible_inputs(reads: Reads, path: str) -> None:
@@ -16,20 +25,60 @@ def add_possible_inputs(reads: Reads, path: str) -> None:
 
     A path in a base or a values file starts at the helmfile that uses it. So each one is tried
     from every folder that may have a helmfile.
+
+    A helmfile that bootstraps a cluster often takes each release's values from a path such as
+    `../apps/NAMESPACE/NAME/…`. That counts only for the names that the helmfile has.
     """
     start = reads.add(path) or ""
-    folders = {start if os.path.isdir(reads.root / start) else posixpath.dirname(start)}
-    visited = set[str]()
+    own_folder = start if os.path.isdir(reads.root / start) else posixpath.dirname(start)
+    folders = {own_folder}
+    references, words, visited = {""}, {"default"}, set[str]()
     while True:
-        names = {name for file in reads.paths for name in reads.find_paths_to_parents(file)}
-        patterns = {posixpath.join(folder, name) for folder in folders for name in ("", *names)}
-        if not (patterns := patterns - visited):
+        patterns = {posixpath.join(folder, name) for folder in folders for name in references}
+        files = {file for pattern in patterns for file in _add_files(reads, pattern, words)}
+        if files <= visited:
             return
-        visited |= patterns
-        known = set(reads.paths)
-        for pattern in patterns:
-            reads.add_possible_inputs(pattern)
-        for file in reads.paths - known:
+        for file in files - visited:
+            content, folder = read_input(reads.root, file), posixpath.dirname(file)
             is_state = file.endswith((".yaml", ".yml", ".gotmpl")) and "/templates/" not in file
-            if is_state and _HAS_OWN_PATHS.search(read_input(reads.root, file)):
-                folders.add(posixpath.dirname(file))
+            if is_state and _HAS_OWN_PATHS.search(content):
+                folders.add(folder)
+            if is_state and (b"releases:" in content or file.startswith(own_folder)):
+                words.update(_NAME.findall(content.decode(errors="replace")))
+            for name in (
+                _list_references(content.decode(errors="replace")) if b".." in content else ()
+            ):
+                references.update((name, posixpath.join("/", folder, name)))
+        visited |= files
+
+
+def _list_references(text: str) -> Iterator[str]:
+    """Yield the paths to other folders. Those that vary by release keep their variables."""
+    by_release = [path for path in _PATH_BY_RELEASE.findall(text) if _VARIABLE.search(path)]
+    yield from by_release
+    for path in by_release:
+        text = text.replace(path, "")
+    yield from list_paths_to_parents(text.encode())
+
+
+def _add_files(reads: Reads, pattern: str, words: Set[str]) -> Iterator[str]:
+    """Record and yield the files that a path may stand for. A leading `/` means the top folder."""
+    pattern = pattern.removeprefix("/")
+    start, *others = _VARIABLE.split(pattern)
+    if not others:
+        yield from reads.add_files(pattern)
+        return
+    folder = reads.add(posixpath.dirname(start))
+    steps = pattern.split("/")[start.count("/") :]
+    for file in reads.list_files(folder) if folder is not None else ():
+        names = posixpath.relpath(file, folder or ".").split("/")
+        if all(_may_match(step, name, words) for step, name in zip(steps, names, strict=False)):
+            yield from reads.add_files(file)
+
+
+def _may_match(step: str, name: str, words: Set[str]) -> bool:
+    """Return whether a step of a path can be this name, if its variables are among the words."""
+    parts = _VARIABLE.split(step)
+    if len(parts) == 2 and name.startswith(parts[0]) and name.endswith(parts[1]):
+        return name.removeprefix(parts[0]).removesuffix(parts[1]) in words
+    return len(parts) > 2 or step in (name, "", ".", "..")

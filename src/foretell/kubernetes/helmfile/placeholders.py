@@ -8,9 +8,9 @@ import re
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-PLACEHOLDER = "placeholder-"
-"""Starts each text that stands for a value which a plan can't know."""
-SECRET = f"{PLACEHOLDER}secret"
+from foretell.kubernetes.sources.specs import PLACEHOLDER_PREFIX
+
+SECRET = f"{PLACEHOLDER_PREFIX}secret"
 EXEC, ENCRYPTED = "exec", "encrypted values"
 
 _STATE_KEY = re.compile(r"(?m)^(?:releases|templates|environments|hooks):")
@@ -83,7 +83,7 @@ def edit_file(path: str, text: str) -> EditedFile:
     if "ref+" in edited and _REFERENCE.search(edited):
         needs.add("secret references")
         uses.update(filter(_REFERENCE.search, edited.split("\n")))
-        edited = _REFERENCE.sub(PLACEHOLDER, edited)
+        edited = _REFERENCE.sub(PLACEHOLDER_PREFIX, edited)
     if _ENCRYPTED.search(edited):
         needs.add(ENCRYPTED)
         edited = _ENCRYPTED.sub(SECRET, edited)
@@ -117,12 +117,12 @@ def _edit_action(action: str, needs: set[str]) -> str:
                 return call[0]  # the variable is unset, so a default applies
             case "env" | "requiredEnv":
                 needs.add(function)
-                text = f"{PLACEHOLDER}{name.lower().replace('_', '-')}"
-                return f"{quote}{text}{quote}" if name else f'printf "{PLACEHOLDER}%v"'
+                text = f"{PLACEHOLDER_PREFIX}{name.lower().replace('_', '-')}"
+                return f"{quote}{text}{quote}" if name else f'printf "{PLACEHOLDER_PREFIX}%v"'
             case "now":
                 return '(toDate "2006" "2000")'
             case "uuidv4":
-                return f'"{PLACEHOLDER}random"'
+                return f'"{PLACEHOLDER_PREFIX}random"'
             case "exec" | "envExec":
                 needs.add(EXEC)
                 return _print_instead(call, "exec")
@@ -136,7 +136,7 @@ def _edit_action(action: str, needs: set[str]) -> str:
 
 def _print_instead(call: re.Match[str], name: str) -> str:
     # This format takes any arguments, and prints none of them.
-    return f'printf "{PLACEHOLDER}{name}%.0[1]T"' + call[0].removeprefix(call["function"])
+    return f'printf "{PLACEHOLDER_PREFIX}{name}%.0[1]T"' + call[0].removeprefix(call["function"])
 
 
 def _read_secrets_as_values(environments: re.Match[str]) -> str:

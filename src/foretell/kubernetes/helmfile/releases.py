@@ -13,10 +13,11 @@ from typing import Any, Self
 
 from foretell.errors import AgentRejected, NotRenderable
 from foretell.kubernetes.diff.releases import HELM, Deployer, ReleaseObjects
+from foretell.kubernetes.gitops.readers import make_gap
 from foretell.kubernetes.helm.render import merge_values
 from foretell.kubernetes.helmfile.cli import Build
-from foretell.kubernetes.helmfile.placeholders import ENCRYPTED, EXEC, PLACEHOLDER, SECRET
-from foretell.kubernetes.helmfile.values_files import State
+from foretell.kubernetes.helmfile.placeholders import ENCRYPTED, EXEC, SECRET
+from foretell.kubernetes.helmfile.values_files import UNREADABLE_KEY, State
 from foretell.kubernetes.inputs import encode
 from foretell.kubernetes.sources.allow_lists import AllowList
 from foretell.kubernetes.sources.fields import Fields
@@ -24,6 +25,7 @@ from foretell.kubernetes.sources.folders import RepositoryReader, is_chart
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.set_values import escape_value, set_values
 from foretell.kubernetes.sources.specs import (
+    PLACEHOLDER_PREFIX,
     DeploySpec,
     Folder,
     GitPath,
@@ -31,6 +33,8 @@ from foretell.kubernetes.sources.specs import (
     RemoteChart,
     RenderGap,
 )
+from foretell.model.digest import digest
+from foretell.reasons import Reason
 from foretell.system.reads import Reads
 from foretell.text.nested import find_strings
 
@@ -72,17 +76,29 @@ _OTHER_OPTIONS = frozenset(
     )
 )  # fmt: skip
 """The options of helm that neither change what it renders, nor start a program."""
+_FOLLOWED_OPTIONS = frozenset({"--include-crds", "--no-hooks", "--skip-crds", "--skip-tests"})
 _RELEASE_FIELD = re.compile(r"\{\{ *+\.Release\.(Name|Namespace) *+\}\}")
 _PATH_FIELDS = ("jsonPatches", "strategicMergePatches", "transformers", "dependencies")
-_NOT_SHOWN = ("chartPath", "labels", "hooks", "secrets", "set", "setString", "setTemplate")
+_NOT_SHOWN = (
+    "chartPath",
+    "labels",
+    "hooks",
+    "secrets",
+    "set",
+    "setString",
+    "setTemplate",
+    UNREADABLE_KEY,
+)
 
 
 @dataclass(frozen=True, slots=True)
 class UnknownPart:
-    """Something that a plan can't evaluate. It causes `gap` if `settings` or `paths` change."""
+    """Something that a plan can't evaluate, such as a hook. It may read the files in `paths`.
+
+    The gap's fingerprint covers its settings.
+    """
 
     gap: RenderGap
-    settings: str = field(default="", repr=False)
     paths: tuple[str, ...] = ()
 
 
@@ -90,13 +106,13 @@ class UnknownPart:
 class HelmfileRelease:
     """A release that helmfile installs or uninstalls. `owner` stands for it among the objects.
 
-    `spec` is None if it's uninstalled or can't be rendered. `inputs` are its settings and values.
+    `spec` is None if it's uninstalled. `inputs` are its settings and values.
     """
 
     owner: RenderedObject
     context: str
     deployer: Deployer
-    spec: DeploySpec | None = None
+    spec: DeploySpec | UnknownPart | None = None
     inputs: Mapping[str, Any] = field(default_factory=dict, repr=False)
     unknown_parts: tuple[UnknownPart, ...] = ()
 
@@ -119,30 +135,26 @@ class HelmfileRelease:
 
 @dataclass(frozen=True, slots=True)
 class ReleaseSet:
-    """One environment on one side. `needs` names what it uses and a plan doesn't have."""
+    """One environment on one side. `needs` names what it uses and a plan doesn't have.
+
+    With a `failure`, helmfile couldn't compute the releases.
+    """
 
     releases: Sequence[HelmfileRelease] = ()
     unknown_parts: Sequence[UnknownPart] = ()
     opened: frozenset[str] = frozenset()
     needs: frozenset[str] = frozenset()
-    has_failed: bool = False
+    failure: RenderGap | None = None
     uses: frozenset[str] = field(default=frozenset(), repr=False)
     """As `EditedFile.uses`, of all files."""
-
-    def list_unknown_parts(self) -> list[UnknownPart]:
-        """Return its own unknown parts, and those of its releases."""
-        nested = (part for release in self.releases for part in release.unknown_parts)
-        return [*self.unknown_parts, *nested]
 
 
 def read_releases(root: Path, path: str, namespace: str, build: Build) -> ReleaseSet:
     """Return the releases of the helmfile at `path`. `namespace` is the default namespace."""
     folder = path if (root / path).is_dir() else posixpath.dirname(path)
     if build.failure:
-        # The charts and values are unknown. Another version of helmfile may get further, too.
-        paths = (*sorted(build.opened), folder)
-        part = UnknownPart(RenderGap(build.failure, is_error=build.is_error), paths=paths)
-        return ReleaseSet(unknown_parts=[part], opened=build.opened, has_failed=True)
+        gap = RenderGap(build.failure, Reason.OLD_ERROR, is_error=build.is_error)
+        return ReleaseSet(opened=build.opened, failure=gap)
     reads = Reads(root.resolve())
     reader = RepositoryReader(reads.root, reads=reads)
     # `helm repo add` is global, so a state can use the repositories of another.
@@ -153,7 +165,7 @@ def read_releases(root: Path, path: str, namespace: str, build: Build) -> Releas
     needs = {name for file in build.edited.values() for name in file.needs}
     for state in build.states:
         translator = _Translator(reader, state, repositories, namespace)
-        parts += translator.read_hooks(state.fields, "")
+        parts += translator.read_hooks(state.fields)
         parts += translator.read_other_fields()
         selected = list(filter(translator.is_selected, state.fields.get_maps("releases")))
         releases += map(translator.translate, selected)
@@ -170,23 +182,32 @@ def _list_unknown_inputs(build: Build, folder: str) -> Iterator[UnknownPart]:
     for path, file in build.edited.items():
         if EXEC in file.needs:
             reason = f"{path} calls `exec`, which a plan never runs"
-            yield _make_part(reason, "", paths=(path, *folders))
+            yield _make_part(reason, Reason.PLUGIN, paths=(path, *folders))
         if ENCRYPTED in file.needs:
-            yield _make_part(f"{path} is encrypted", "", paths=(path,))
+            yield _make_part(f"{path} is encrypted", Reason.ENCRYPTED, paths=(path,))
         for name in file.references:
             paths = tuple(posixpath.join(start, name) for start in folders)
-            yield _make_part(f"{path} has a secret reference to a file", "", paths=paths)
+            yield _make_part(
+                f"{path} has a secret reference to a file", Reason.ENCRYPTED, paths=paths
+            )
 
 
 def _make_part(
-    reason: str, owner: str, settings: object = "", paths: tuple[str, ...] = ()
+    message: str, reason: Reason, settings: object = "", paths: tuple[str, ...] = ()
 ) -> UnknownPart:
-    return UnknownPart(RenderGap(reason, owner, lacks_objects=False), encode(settings), paths)
+    fingerprint = digest("settings", encode(settings))
+    gap = RenderGap(message, reason, lacks_objects=False, fingerprint=fingerprint)
+    return UnknownPart(gap, paths)
 
 
 def _read_deployer(fields: Fields) -> Deployer:
     hint = "set takeOwnership on the release"
-    return replace(HELM, takes_ownership=fields.get_bool("takeOwnership"), ownership_hint=hint)
+    return replace(
+        HELM,
+        takes_ownership=fields.get_bool("takeOwnership"),
+        ownership_hint=hint,
+        runs_after=tuple(name.rpartition("/")[2] for name in fields.get_strs("needs")),
+    )
 
 
 def _prepares_files(fields: Fields) -> bool:
@@ -215,7 +236,7 @@ class _Translator:
             values = values.get_map(key)
         return values.value.get(last) is True
 
-    def read_hooks(self, fields: Fields, owner: str) -> Iterator[UnknownPart]:
+    def read_hooks(self, fields: Fields) -> Iterator[UnknownPart]:
         """Yield a part for the hooks of a state or a release, if it has any."""
         if hooks := fields.value.get("hooks"):
             reason = "a hook or its files changed, and a plan never runs hooks"
@@ -227,17 +248,17 @@ class _Translator:
             values = (
                 self.state.fields.value.get("renderedvalues") if "Values" in str(texts) else None
             )
-            yield _make_part(reason, owner, [hooks, values], self._find_paths(texts))
+            yield _make_part(reason, Reason.PLUGIN, [hooks, values], self._find_paths(texts))
 
     def read_other_fields(self) -> Iterator[UnknownPart]:
         """Yield a part for each field of the state that a plan doesn't follow."""
         for key in _STATE.check(self.state.fields):
             if (value := self.state.fields.value[key]) != _STATE_DEFAULTS.get(key):
                 reason = f"{key} or its files changed, and a plan doesn't evaluate it"
-                yield _make_part(reason, "", value, self._find_paths(value))
+                yield _make_part(reason, Reason.UNSUPPORTED, value, self._find_paths(value))
 
     def translate(self, own_fields: Fields) -> HelmfileRelease:
-        """Return the release. If it isn't supported, it has an unknown part instead of a spec."""
+        """Return the release. If it can't be rendered, its spec is an unknown part."""
         state = self.state.fields
         fields = Fields({**state.get_map("helmDefaults").value, **own_fields.value})
         namespace = state.get_str("namespace") or fields.get_str("namespace") or self.namespace
@@ -248,25 +269,36 @@ class _Translator:
         release = HelmfileRelease(replace(owner, owners=("",)), context, _read_deployer(fields))
         if fields.value.get("installed") is False:
             return release
-        parts = list(self.read_hooks(fields, owner.title))
+        parts = list(self.read_hooks(fields))
         if secrets := fields.value.get("secrets"):
             reason = "its `secrets` changed, and a plan never decrypts them"
-            parts.append(_make_part(reason, owner.title, secrets))
+            parts.append(_make_part(reason, Reason.ENCRYPTED, secrets))
         inputs = {key: value for key, value in own_fields.value.items() if key not in _NOT_SHOWN}
+        spec: DeploySpec | UnknownPart
+        unreadable = own_fields.value.get(UNREADABLE_KEY)
         try:
+            if unreadable:
+                raise unreadable.error
             inputs["values"] = self._read_values(fields)
             source = self._read_source(fields, namespace, inputs["values"])
             may_fail = (
-                PLACEHOLDER in encode(inputs)
+                PLACEHOLDER_PREFIX in encode(inputs)
                 or fields.get_bool("skipSchemaValidation")
                 or _prepares_files(fields)
             )
             spec = DeploySpec((source,), namespace, may_fail=may_fail)
         except AgentRejected as error:
-            gap = RenderGap(error.message, owner.title, not isinstance(error, NotRenderable))
             named = fields.pick("chart", "postRenderer", *_OPTION_FIELDS, *_PATH_FIELDS)
-            parts.append(UnknownPart(gap, encode([named, inputs]), self._find_paths(named)))
-            spec = None
+            gap = make_gap(None, error, may_fail=False)
+            gap = replace(
+                gap,
+                fingerprint=digest(
+                    "settings", encode([named, inputs, unreadable and unreadable.digest])
+                ),
+            )
+            spec = UnknownPart(
+                gap, (*self._find_paths(named), *(unreadable.files if unreadable else ()))
+            )
         return replace(release, spec=spec, inputs=inputs, unknown_parts=tuple(parts))
 
     def _to_path(self, name: str) -> str:
@@ -307,9 +339,12 @@ class _Translator:
     ) -> Release | Folder:
         if undeclared := _RELEASE.check(fields):
             raise NotRenderable(f"{undeclared[0]} isn't supported")
+        options = set[str]()
         for key in _OPTION_FIELDS:
-            if not _OTHER_OPTIONS.issuperset(_OPTION.findall(" ".join(fields.get_strs(key)))):
+            own = set(_OPTION.findall(" ".join(fields.get_strs(key))))
+            if not own <= _OTHER_OPTIONS | _FOLLOWED_OPTIONS:
                 raise NotRenderable(f"helmDefaults.{key} has an option that may change the render")
+            options |= own if key != "diffArgs" else set()
         chart = self._find_chart(fields.get_str("chart"), fields.get_str("version"))
         if isinstance(chart, GitPath):
             folder = self.reader.find(chart.path)
@@ -322,7 +357,8 @@ class _Translator:
             fields.get_str("name"),
             namespace,
             (values,),
-            includes_crds=not fields.get_bool("skipCRDs"),
+            includes_crds=not (fields.get_bool("skipCRDs") or "--skip-crds" in options),
+            skips_hooks="--no-hooks" in options,
             capabilities=fields.pick("kubeVersion", "apiVersions"),
             deployer=_read_deployer(fields),
         )

@@ -18,14 +18,17 @@ from string import Template
 from typing import Any
 
 from foretell.errors import AgentRejected, AmbiguousYaml, InvalidRequest, NotRenderable
-from foretell.kubernetes.helmfile.placeholders import PLACEHOLDER
+from foretell.kubernetes.inputs import encode
 from foretell.kubernetes.sources.fields import Fields
+from foretell.kubernetes.sources.specs import PLACEHOLDER_PREFIX
+from foretell.model.digest import digest
 from foretell.system.tree import safe_join
 from foretell.text.yaml import load_plain_values
 
 ORIGINAL_SUFFIX = ".original"
+UNREADABLE_KEY = "foretell: unreadable values"
 _KEYS = ("values", "secrets")
-_REFERENCE = rf"ref\+|{PLACEHOLDER}[\w%]{{1,40}}://"
+_REFERENCE = rf"ref\+|{PLACEHOLDER_PREFIX}[\w%]{{1,40}}://"
 """If a file has a secret reference, helmfile parses it in a deployment too."""
 _TEXT_KEY = "foretellText"
 _WRAPPER = Template("""\
@@ -44,6 +47,15 @@ class State:
 
     file: str
     fields: Fields
+
+
+@dataclass(frozen=True, slots=True)
+class UnreadableValues:
+    """Why a release's values can't be read, their `files`, and a `digest` of their content."""
+
+    error: NotRenderable
+    files: tuple[str, ...]
+    digest: str
 
 
 def wrap_templates(copy: Path, states: Sequence[State]) -> None:
@@ -65,24 +77,33 @@ def embed_values(copy: Path, states: Sequence[State], wrapped: Sequence[State]) 
     """Return the states with the content of each values file in place of its name.
 
     `wrapped` are the same states, built with `--embed-values` after `wrap_templates`.
-    Raises NotRenderable if the values are unknown, and InvalidRequest if they're invalid.
+    A release whose values are unknown gets `UNREADABLE_KEY`. Raises NotRenderable if the releases
+    are unknown, and InvalidRequest if values are invalid.
     """
     results = []
     for state, other in _pair(states, wrapped):
         releases = [
-            {**release.value, **dict(_embed_release(copy, state, release, embedded))}
+            _embed_release(copy, state, release, embedded)
             for release, embedded in _pair(*(x.fields.get_maps("releases") for x in (state, other)))
         ]
         results.append(State(state.file, Fields({**state.fields.value, "releases": releases})))
     return results
 
 
-def _embed_release(
-    copy: Path, state: State, release: Fields, embedded: Fields
-) -> Iterator[tuple[str, list[Any]]]:
-    for key in filter(release.value.get, _KEYS):
-        pairs = _pair(list(_list_layers(copy, state, release, key)), embedded.get_maps(key))
-        yield key, [_read(copy, *pair) if isinstance(pair[0], Path) else pair[0] for pair in pairs]
+def _embed_release(copy: Path, state: State, release: Fields, embedded: Fields) -> dict[str, Any]:
+    fields, files = dict(release.value), list[str]()
+    fields.pop(UNREADABLE_KEY, None)
+    try:
+        for key in filter(release.value.get, _KEYS):
+            layers = list(_list_layers(copy, state, release, key))
+            files += (str(layer.relative_to(copy)) for layer in layers if isinstance(layer, Path))
+            pairs = _pair(layers, embedded.get_maps(key))
+            fields[key] = [_read(copy, *x) if isinstance(x[0], Path) else x[0] for x in pairs]
+    except NotRenderable as error:
+        content = digest("values", encode(embedded.pick(*_KEYS)))
+        unreadable = UnreadableValues(error, tuple(files), content)
+        return {**fields, "values": [], "secrets": [], UNREADABLE_KEY: unreadable}
+    return fields
 
 
 def _list_layers(copy: Path, state: State, release: Fields, key: str) -> Iterator[Any]:

@@ -19,6 +19,7 @@ from foretell.kubernetes.jsonnet.program import JsonnetProgram
 from foretell.kubernetes.jsonnet.source import JsonnetSource
 from foretell.kubernetes.sources.objects import RenderResult, YamlDocument
 from foretell.model.digest import digest
+from foretell.reasons import Reason
 from foretell.secrets.names import SecretNames
 from foretell.system.process import CompletedProcess, Limits, ProcessError, TimedOut, run
 
@@ -85,12 +86,13 @@ def _raise_error(
     reason = completed.stderr.rpartition(b"\0")[2].decode(errors="replace")
     if status == child.MISSING_LIBRARY:
         raise NotRenderable(
-            f"{file} needs the Python package gojsonnet. Install it, which needs Go"
+            f"{file} needs the Python package gojsonnet. Install it, which needs Go",
+            Reason.MISSING_SETTING,
         )
     if status == child.MISSING_IMPORT:
         message = f"cannot find the import {reason} of {file}"
         if program.missing_import_hint:
-            raise NotRenderable(f"{message}. {program.missing_import_hint}")
+            raise NotRenderable(f"{message}. {program.missing_import_hint}", Reason.MISSING_SETTING)
         raise AgentRejected(f"{message}: check the path")
     if status != child.INVALID_PROGRAM:
         raise AgentRejected(f"cannot evaluate {file}: Jsonnet ended with status {status}")
@@ -107,7 +109,8 @@ def _reject_missing_input(reason: str, file: str) -> None:
     if match := _MISSING_VARIABLE.match(reason):
         key = "extVars" if match[1] else "tlas"
         raise NotRenderable(
-            f"{file} needs {match[1] or match[2]}. Add it to `{key}` in the agent's config"
+            f"{file} needs {match[1] or match[2]}. Add it to `{key}` in the agent's config",
+            Reason.MISSING_SETTING,
         )
     if reason.startswith("RUNTIME ERROR: failed to execute native callback"):
         raise NotRenderable(

@@ -12,12 +12,13 @@ from pathlib import Path
 
 from foretell.engine.agent.errors import RendererError
 from foretell.engine.agent.interface import AgentTools
-from foretell.errors import AgentRejected
+from foretell.errors import AgentRejected, AmbiguousYaml
 from foretell.kubernetes.diff import collect_secrets
 from foretell.kubernetes.helm.client import GO_MEMORY_ENV, MAX_MEMORY_BYTES, MAX_OUTPUT_BYTES
 from foretell.kubernetes.kustomize.kustomization import ROOT_FOLDER, KustomizeBuild
 from foretell.kubernetes.sources.fields import Fields
-from foretell.kubernetes.sources.objects import YamlDocument, parse_objects
+from foretell.kubernetes.sources.objects import RenderResult, YamlDocument, parse_objects
+from foretell.kubernetes.sources.odd_documents import split_off_odd_documents
 from foretell.secrets.masking import Secrets
 from foretell.system.output import tail
 from foretell.system.process import Limits, TimedOut, run
@@ -44,7 +45,7 @@ _NOISE = re.compile(
 
 async def run_kustomize(
     tools: AgentTools, build: KustomizeBuild, timeout: timedelta
-) -> tuple[YamlDocument, ...]:
+) -> RenderResult:
     """Run kustomize, and return each rendered object with the path of its source file.
 
     If the build fails, raises AgentRejected with kustomize's message.
@@ -66,7 +67,7 @@ async def run_kustomize(
         reason = await tools.isolation.run(_format_error, completed.stderr, folder, build)
         raise RendererError(f"kustomize could not build {build.folders[0]}: {reason}")
     without_content = replace(build, files=dict.fromkeys(build.files, b""))
-    return await tools.isolation.run(_parse_output, completed.stdout, without_content)
+    return await tools.isolation.run(_read_output, completed.stdout, without_content)
 
 
 async def get_kustomize_version(tools: AgentTools) -> tuple[int, ...]:
@@ -90,12 +91,22 @@ def _write_files(folder: Path, build: KustomizeBuild) -> None:
         (folder / name).write_bytes(content)
 
 
-def _parse_output(output: bytes, build: KustomizeBuild) -> tuple[YamlDocument, ...]:
+def _read_output(output: bytes, build: KustomizeBuild) -> RenderResult:
+    """Return the objects, and a gap for each one whose YAML isn't plain."""
+    text = output.decode("utf-8", "replace")
+    try:
+        return RenderResult(_parse_output(text, build))
+    except AmbiguousYaml:
+        plain = split_off_odd_documents(text, "the output of kustomize")
+        return RenderResult(_parse_output(plain.text, build), gaps=plain.gaps, values=plain.values)
+
+
+def _parse_output(text: str, build: KustomizeBuild) -> tuple[YamlDocument, ...]:
     """Parse kustomize's output, and take each object's file from its origin annotation."""
     # Accept only files of this build, because a patch can forge the annotation.
     files = {path.partition("/files/")[2] for path in build.files}
     documents = []
-    for value in parse_objects(output.decode("utf-8", "replace"), "the output of kustomize"):
+    for value in parse_objects(text, "the output of kustomize"):
         annotations = dict(Fields(value).get_map("metadata").get_map("annotations").value)
         origin = _COPIED_FILE.search(str(annotations.get(_ORIGIN, "")))
         for option, key in _ANNOTATIONS.items():

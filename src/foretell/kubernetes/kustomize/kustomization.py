@@ -16,7 +16,7 @@ from foretell.errors import AgentRejected, NotRenderable
 from foretell.kubernetes.kustomize import ksops
 from foretell.kubernetes.kustomize.helm_charts import ChartNamespaces, read_helm_chart
 from foretell.kubernetes.kustomize.overrides import apply_overrides
-from foretell.kubernetes.sources.artifacts import ArtifactFiles
+from foretell.kubernetes.sources.artifacts import ArtifactFiles, is_ignored_by_git
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.folders import RepositoryReader, is_chart
 from foretell.kubernetes.sources.objects import RenderResult, YamlDocument
@@ -28,8 +28,10 @@ from foretell.kubernetes.sources.specs import (
     RemoteChart,
     RemoteFile,
     RenderGap,
+    make_placeholder_gap,
 )
 from foretell.model.digest import digest
+from foretell.reasons import Reason
 from foretell.system.reads import Reads
 from foretell.text.yaml import check_key_case, dump, load_plain_documents
 
@@ -76,6 +78,8 @@ class KustomizeBuild:
     chart_namespaces: dict[str, ChartNamespaces] = field(default_factory=dict)
     origins: dict[str, str] = field(default_factory=dict)
     annotations: list[str] = field(default_factory=list)
+    copies_fields: bool = False
+    """Whether it may copy a field from one object to another, as `replacements` do."""
 
 
 FetchedRemotes = Mapping[Remote, Path | bytes | RenderGap]
@@ -262,13 +266,16 @@ class _KustomizationCopier:
         name = key.lower()
         if name in ("nameprefix", "namesuffix", "prefix", "suffix"):
             self._build.name_affixes.append(str(fields.value[key]))
+        if name in ("replacements", "vars", "transformers") and fields.value[key]:
+            self._build.copies_fields = True
         if copy := _PATH_LIST_COPIERS.get(name):
             paths = [copy(self, entry) for entry in fields.get_strs(key) if entry]
             return [path for path in paths if path]
         if name in _NESTED_LIST_FIELDS and not isinstance(fields.value[key], str):
             return [self._rewrite(entry) for entry in fields.get_maps(key)]
         if name in ("path", "env") and fields.get_str(key):
-            return self.copy_file(fields.get_str(key))
+            copy_path = self.copy_generator_input if name == "env" else self.copy_file
+            return copy_path(fields.get_str(key))
         return self._rewrite(fields.get_map(key)) if name == "openapi" else fields.value[key]
 
     def copy_file(self, reference: str) -> str:
@@ -287,7 +294,23 @@ class _KustomizationCopier:
     def copy_generator_file(self, entry: str) -> str:
         """Copy the file of a generator's `[KEY=]PATH` entry, and return the new entry."""
         key, _, reference = entry.rpartition("=")
-        return f"{key or posixpath.basename(reference)}={self.copy_file(reference)}"
+        return f"{key or posixpath.basename(reference)}={self.copy_generator_input(reference)}"
+
+    def copy_generator_input(self, reference: str) -> str:
+        """Copy a file that a generator reads. An empty one stands in for one that isn't in git."""
+        if parse_remote(reference) or self._is_remote:
+            return self.copy_file(reference)
+        path = self._reader.find(posixpath.join(self._path, reference))
+        if path.exists():
+            return self.copy_file(reference)
+        name = self._reader.relative_path(path)
+        gap = make_placeholder_gap(
+            f"{name} doesn't exist: check the path",
+            f"the file {name}",
+            is_ignored=is_ignored_by_git(self._reader.reads or Reads(self._reader.root), name),
+        )
+        self._build.gaps.append(replace(gap, file=name))
+        return self._add_file(f"missing/{name}", b"")
 
     def copy_patch(self, entry: str) -> str:
         return self._add_inline_file(entry) if _is_inline(entry) else self.copy_file(entry)
@@ -335,7 +358,7 @@ class _KustomizationCopier:
         if remote not in self._fetched:
             raise _NeedsFetch(remote)
         if isinstance(content := self._fetched[remote], RenderGap):
-            raise NotRenderable(content.reason)
+            raise NotRenderable(content.message, content.reason)
         return content
 
     def copy_generator(self, entry: str) -> str:
@@ -347,7 +370,7 @@ class _KustomizationCopier:
             is_local_path = not (_is_inline(entry) or parse_remote(entry))
             if is_local_path and (path := self._resolve_local(entry)).is_file():
                 config = self._reader.read(path)
-            gap = RenderGap(error.message, plugin_digest=digest("plugin", config))
+            gap = RenderGap(error.message, error.doubt, plugin_digest=digest("plugin", config))
             self._build.gaps.append(gap)
             self._reader.record_possible_inputs(self._folder)
             return ""
@@ -383,7 +406,9 @@ class _KustomizationCopier:
                 case {"apiVersion": version} if version != "builtin" and self._reader.artifact:
                     raise AgentRejected(f"{self._path} needs a plug-in: external plugins disabled")
                 case _:
-                    raise NotRenderable(f"{self._path} needs a plug-in, which Foretell doesn't run")
+                    raise NotRenderable(
+                        f"{self._path} needs a plug-in, which Foretell doesn't run", Reason.PLUGIN
+                    )
         return self._add_inline_file("---\n".join(plugins))
 
     def _read_plugins(self, path: Path, depth: int = 0) -> Iterator[bytes]:
@@ -402,7 +427,9 @@ class _KustomizationCopier:
         edits = kustomization.value.keys() - _LISTING_FIELDS
         entries = [*kustomization.get_strs("resources"), *kustomization.get_strs("bases")]
         if edits or any(map(parse_remote, entries)):
-            raise NotRenderable(f"{name} edits or fetches plug-in configs, which isn't supported")
+            raise NotRenderable(
+                f"{name} edits or fetches plug-in configs, which isn't supported", Reason.PLUGIN
+            )
         for entry in entries:
             yield from self._read_plugins(self._reader.resolve(path, entry), depth + 1)
 
@@ -463,7 +490,7 @@ _PATH_LIST_COPIERS: Mapping[str, Callable[[_KustomizationCopier, str], str]] = {
     "components": _KustomizationCopier.copy_folder,
     "crds": _KustomizationCopier.copy_file,
     "configurations": _KustomizationCopier.copy_file,
-    "envs": _KustomizationCopier.copy_file,
+    "envs": _KustomizationCopier.copy_generator_input,
     "files": _KustomizationCopier.copy_generator_file,
     "patchesstrategicmerge": _KustomizationCopier.copy_patch,
     "paths": _KustomizationCopier.copy_patch,

@@ -19,8 +19,9 @@ from foretell.kubernetes.sources.rendering import (
     add_ignore_files,
     check_render_size,
 )
-from foretell.kubernetes.sources.specs import Folder, Release, RenderGap
+from foretell.kubernetes.sources.specs import Folder, GapScope, Release, RenderGap
 from foretell.model.digest import digest
+from foretell.reasons import Reason
 from foretell.system.reads import Reads
 
 
@@ -61,7 +62,7 @@ class FolderRenderer(Renderer[Folder]):
                     return await run_build(context, build)
                 case remote:  # a base or file that must be fetched first
                     fetched[remote] = await context.fetch_source(remote)
-        raise NotRenderable(f"it has more than {MAX_REMOTES} remote bases and files")
+        raise NotRenderable(f"it has more than {MAX_REMOTES} remote bases and files", Reason.LIMIT)
 
 
 def _add_folder(
@@ -103,28 +104,30 @@ async def run_build(context: RenderContext, build: KustomizeBuild) -> RenderResu
         try:
             charts[file] = await context.render(release)
         except NotRenderable as error:
-            charts[file] = RenderResult(gaps=(RenderGap(error.message),))
+            charts[file] = RenderResult(gaps=(RenderGap.from_error(error),))
         size_bytes += sum(len(document.text) for document in charts[file].documents)
         check_render_size(size_bytes)
-    gaps = (*build.gaps, *(gap for chart in charts.values() for gap in chart.gaps))
+    all_gaps = (*build.gaps, *(gap for chart in charts.values() for gap in chart.gaps))
+    gaps = tuple(_widen_scope(gap, build) for gap in all_gaps)
     first_docs = {file: chart.documents for file, chart in charts.items()}
     second_docs = {file: chart.second_render or chart.documents for file, chart in charts.items()}
     try:
-        documents = await _run_kustomize(context, build, first_docs)
+        output = await _run_kustomize(context, build, first_docs)
         second_render = None
         if second_docs != first_docs:
-            second_render = await _run_kustomize(context, build, second_docs)
+            second_render = (await _run_kustomize(context, build, second_docs)).documents
     except RendererError:
-        if not (gaps := tuple(gap for gap in gaps if not gap.check)):
+        if not (gaps := tuple(gap for gap in gaps if not (gap.check or gap.has_placeholder))):
             raise
         # The cause may be a patch for an object that couldn't be rendered.
-        reason = f"{gaps[0].reason}. The kustomization doesn't build without it"
-        return RenderResult(gaps=(replace(gaps[0], reason=reason), *gaps[1:]))
-    values = tuple(values for chart in charts.values() for values in chart.values)
+        message = f"{gaps[0].message}. The kustomization doesn't build without it"
+        first = replace(gaps[0], message=message, scope=GapScope.SOURCE)
+        return RenderResult(gaps=(first, *gaps[1:]))
+    values = (*(values for chart in charts.values() for values in chart.values), *output.values)
     return RenderResult(
-        documents,
+        output.documents,
         second_render,
-        gaps,
+        (*gaps, *output.gaps),
         values,
         tuple(build.generators),
         tuple(build.name_affixes),
@@ -133,19 +136,33 @@ async def run_build(context: RenderContext, build: KustomizeBuild) -> RenderResu
     )
 
 
+def _widen_scope(gap: RenderGap, build: KustomizeBuild) -> RenderGap:
+    """Return a gap with the scope that its objects have once they go through the build."""
+    if gap.has_placeholder or gap.is_error:
+        return gap
+    if build.copies_fields:
+        return replace(gap, scope=GapScope.SOURCE)
+    if gap.scope is GapScope.FINGERPRINT and not build.origins:
+        # A post-renderer has no files but its patches.
+        patches = [content.decode() for content in build.files.values()]
+        return replace(gap, fingerprint=digest("patched", gap.fingerprint, patches))
+    return replace(gap, scope=GapScope.BUILD) if gap.lacks_objects else gap
+
+
 async def _run_kustomize(
     context: RenderContext, build: KustomizeBuild, charts: Mapping[str, Sequence[YamlDocument]]
-) -> tuple[YamlDocument, ...]:
+) -> RenderResult:
     skipped = [item for chart in charts.values() for item in chart if item.skips_post_renderers]
     files = build.files | {
         file: join_documents(item for item in chart if not item.skips_post_renderers).encode()
         for file, chart in charts.items()
     }
 
-    async def run() -> tuple[YamlDocument, ...]:
+    async def run() -> RenderResult:
         async with context.shared_state.program_semaphore:
             build_with_charts = replace(build, files=files)
             return await run_kustomize(context.tools, build_with_charts, context.config.timeout)
 
     key = digest("kustomize", [*files], *files.values(), build.annotations and build.origins)
-    return (*skipped, *await context.tools.cache.get_or_create(key, run))
+    output = await context.tools.cache.get_or_create(key, run)
+    return replace(output, documents=(*skipped, *output.documents))

@@ -19,9 +19,10 @@ from foretell.kubernetes.helm.render import (
 )
 from foretell.kubernetes.helm.template_files import find_template_files
 from foretell.kubernetes.sources.fields import Fields
-from foretell.kubernetes.sources.objects import YamlDocument, parse_objects
+from foretell.kubernetes.sources.objects import RenderResult, YamlDocument, parse_objects
+from foretell.kubernetes.sources.odd_documents import split_off_odd_documents
 from foretell.kubernetes.sources.set_values import set_values
-from foretell.kubernetes.sources.specs import GitPath, Release
+from foretell.kubernetes.sources.specs import PLACEHOLDER_PREFIX, EncryptedValues, GitPath, Release
 from foretell.system.tree import safe_join
 from foretell.text.nested import get_map
 from foretell.text.yaml import load_documents
@@ -38,10 +39,15 @@ def read_inputs(
     """
     layers = []
     for layer in release.values:
-        if not isinstance(layer, GitPath):
+        if isinstance(layer, Mapping):
             layers.append(ValuesFile(dict(layer)))
-        elif safe_join(checkouts[layer], layer.path).exists() or not release.ignores_missing_files:
-            layers.append(read_values_file(replace(chart, root=checkouts[layer]), layer.path))
+            continue
+        file = layer.file if isinstance(layer, EncryptedValues) else layer
+        if safe_join(checkouts[file], file.path).exists() or not release.ignores_missing_files:
+            content = read_values_file(replace(chart, root=checkouts[file]), file.path)
+            if isinstance(layer, EncryptedValues):
+                content = ValuesFile(replace_encrypted_values(content.values))
+            layers.append(content)
     inputs = make_helm_inputs(config, chart, release.name, layers)
     values = copy.deepcopy(inputs.values) if release.assignments else inputs.values
     for item in release.assignments:
@@ -50,15 +56,39 @@ def read_inputs(
     return replace(inputs, values=values, skips_schema_validation=release.skips_schema_validation)
 
 
-def read_release_output(text: str, release: Release, chart: Chart) -> tuple[YamlDocument, ...]:
+def replace_encrypted_values(values: Any) -> Any:
+    """Return the content of a file of SOPS, with a placeholder for each encrypted value."""
+    if isinstance(values, dict):
+        return {
+            key: replace_encrypted_values(item) for key, item in values.items() if key != "sops"
+        }
+    if isinstance(values, list):
+        return [replace_encrypted_values(item) for item in values]
+    is_encrypted = isinstance(values, str) and values.startswith("ENC[")
+    return f"{PLACEHOLDER_PREFIX}secret" if is_encrypted else values
+
+
+def read_release_output(text: str, release: Release, chart: Chart) -> RenderResult:
     """Parse helm's output into the objects that the release deploys.
 
-    If the chart is in a git repository, each object gets the path of its template file.
+    If the chart is in a git repository, each object gets the path of its template file. An object
+    whose YAML isn't plain becomes a gap.
     """
+    source = f"the output of chart {chart.name}"
+    try:
+        return RenderResult(_read_documents(text, source, release, chart))
+    except AmbiguousYaml:
+        plain = split_off_odd_documents(text, source)
+        documents = _read_documents(plain.text, source, release, chart)
+        return RenderResult(documents, gaps=plain.gaps, values=plain.values)
+
+
+def _read_documents(
+    text: str, source: str, release: Release, chart: Chart
+) -> tuple[YamlDocument, ...]:
     files: Mapping[tuple[str, str], str] = {}
     if isinstance(release.chart, GitPath):
         files = find_template_files(text, chart, release.chart.path)
-    source = f"the output of chart {chart.name}"
     if release.goes_through_kustomize:
         _reject_repeated_keys(text, source)
     templates, crds = (parse_objects(part, source) for part in split_crds_folder(text))

@@ -1,27 +1,50 @@
 """Render a Helm release, with its post-renderers."""
 
+from collections.abc import Iterator
 from dataclasses import replace
+from typing import Any
 
-from foretell.errors import NotRenderable
-from foretell.kubernetes.helm.apis import APIS_NOTE
+from foretell.errors import AmbiguousYaml, NotRenderable
 from foretell.kubernetes.helm.chart import Chart, ChartLoader
+from foretell.kubernetes.helm.client import get_helm
 from foretell.kubernetes.helm.config import CONFIG, HelmConfig
 from foretell.kubernetes.helm.inputs import find_chart_inputs
+from foretell.kubernetes.helm.render import (
+    FIRST_UPGRADE_NOTE,
+    ChartError,
+    HelmInputs,
+    HelmOutput,
+    merge_values,
+)
 from foretell.kubernetes.helm.schema import SKIPPED_SCHEMA_NOTE
 from foretell.kubernetes.inputs import Inputs
 from foretell.kubernetes.kustomize.kustomization import prepare_post_renderer
 from foretell.kubernetes.kustomize.renderer import run_build
 from foretell.kubernetes.releases.flux_charts import build_chart, read_artifact
 from foretell.kubernetes.releases.objects import read_inputs, read_release_output
-from foretell.kubernetes.sources.objects import RenderResult
+from foretell.kubernetes.releases.required_values import find_required_value
+from foretell.kubernetes.sources.objects import RenderResult, YamlDocument
 from foretell.kubernetes.sources.remotes import to_chart_reference
 from foretell.kubernetes.sources.rendering import RenderContext, Renderer, SourceInspector
-from foretell.kubernetes.sources.specs import GitPath, Release, RemoteChart, RenderGap
+from foretell.kubernetes.sources.specs import (
+    PLACEHOLDER_PREFIX,
+    EncryptedValues,
+    GapScope,
+    GitPath,
+    Release,
+    RemoteChart,
+    RenderGap,
+    make_placeholder_gap,
+)
+from foretell.model.doubt import Doubt
+from foretell.reasons import Reason
 from foretell.system.sources import SourceTree
 
 _MAX_POST_RENDERERS = 20
+_MAX_REQUIRED_VALUES = 10
 _OUTDATED_DEPENDENCY = RenderGap(
     "a chart has an outdated dependency, which `helm dependency build` would replace",
+    Reason.OUTDATED_DEPENDENCY,
     lacks_objects=False,
 )
 
@@ -33,8 +56,7 @@ class ReleaseRenderer(Renderer[Release]):
 
     async def find_inputs(self, inspector: SourceInspector, source: Release) -> Inputs:
         finder, root, chart = inspector.finder, inspector.context.root, source.chart
-        files = [layer for layer in source.values if isinstance(layer, GitPath)]
-        paths = [file.path for file in files if inspector.may_be_local(file)]
+        paths = [file.path for file in source.values_files if inspector.may_be_local(file)]
         inputs = await finder.find_files(root, paths)
         if isinstance(chart, RemoteChart) or not inspector.may_be_local(chart):
             return inputs | Inputs(has_remote_charts=True)
@@ -47,41 +69,127 @@ class ReleaseRenderer(Renderer[Release]):
     async def render(self, context: RenderContext, source: Release) -> RenderResult:
         run_isolated = context.tools.isolation.run
         if len(source.post_renderers) > _MAX_POST_RENDERERS:
-            raise NotRenderable(f"it has more than {_MAX_POST_RENDERERS} post-renderers")
+            raise NotRenderable(
+                f"it has more than {_MAX_POST_RENDERERS} post-renderers", Reason.LIMIT
+            )
         if source.post_renderers:
             return await run_build(context, await run_isolated(prepare_post_renderer, source))
-        config = _make_helm_config(context, source)
-        chart = await _find_chart(context, source)
-        files = [layer for layer in source.values if isinstance(layer, GitPath)]
-        checkouts = {file: await context.check_out(file) for file in files}
-        inputs = await run_isolated(read_inputs, source, config, chart, checkouts)
-        runs_helm = source.deployer.runs_helm
-        apis = () if context.cluster_apis is None else (*inputs.known_apis, *context.cluster_apis)
-        inputs = replace(inputs, is_upgrade=runs_helm and not source.is_install, known_apis=apis)
-        rendered = await context.run_helm(inputs)
-        notes = [*chart.warnings, *rendered.notes]
-        if source.is_install:
-            notes += inputs.list_install_notes()
-        if chart.info.uses_lookup:
-            notes.append("a chart calls `lookup`, which returns nothing in a plan")
-        if chart.info.uses_capabilities and not inputs.api_versions:
-            notes.append(APIS_NOTE)
-        if chart.info.has_external_schema and not inputs.skips_schema_validation:
-            notes.append(SKIPPED_SCHEMA_NOTE)
-        documents = await run_isolated(read_release_output, rendered.text, source, chart)
-        second_render = None
+        inputs = await _read_inputs(context, source)
+        inputs, rendered, missing = await _run_helm(context, inputs)
+        chart = inputs.chart
+        output = await run_isolated(read_release_output, rendered.text, source, chart)
         if rendered.second_render not in (None, rendered.text):
-            second_render = await run_isolated(
-                read_release_output, rendered.second_render, source, chart
-            )
-        gaps = (_OUTDATED_DEPENDENCY,) if chart.may_deploy_other_dependencies else ()
-        values = tuple(inputs.values_to_mask)
-        version = replace(inputs.describe_chart(), is_random=second_render is not None)
-        # Flux gives the chart another version if the list of its values files changes.
-        version = replace(version, version="+".join((version.version, *source.default_values)))
-        return RenderResult(
-            documents, second_render, gaps, values, notes=tuple(notes), charts=(version,)
+            second = await run_isolated(read_release_output, rendered.second_render, source, chart)
+            if second.documents != output.documents:  # often, only a skipped test is random
+                output = replace(output, second_render=second.documents)
+        if source.has_variants:
+            output = replace(output, variants=await _render_variants(context, source, inputs))
+        version = inputs.describe_chart()
+        version = replace(
+            version,
+            # Flux gives the chart another version if the list of its values files changes.
+            version="+".join((version.version, *source.default_values)),
+            is_random=output.second_render is not None,
+            is_rendered_by_helm_4=not (await get_helm(context.tools)).is_version_3,
         )
+        return replace(
+            output,
+            gaps=(*output.gaps, *missing, *_list_gaps(source, chart)),
+            values=(*inputs.values_to_mask, *output.values),
+            notes=tuple(_list_notes(source, inputs, rendered)),
+            charts=(version,),
+        )
+
+
+async def _read_inputs(context: RenderContext, release: Release) -> HelmInputs:
+    config = _make_helm_config(context, release)
+    chart = await _find_chart(context, release)
+    checkouts = {file: await context.check_out(file) for file in release.values_files}
+    inputs = await context.tools.isolation.run(read_inputs, release, config, chart, checkouts)
+    apis = () if context.cluster_apis is None else (*inputs.known_apis, *context.cluster_apis)
+    is_upgrade = release.deployer.runs_helm and not release.is_install
+    return replace(inputs, is_upgrade=is_upgrade, known_apis=apis)
+
+
+async def _run_helm(
+    context: RenderContext, inputs: HelmInputs
+) -> tuple[HelmInputs, HelmOutput, list[RenderGap]]:
+    """Render a chart, with a placeholder for each value that it requires and doesn't get.
+
+    Return the inputs with the placeholders, helm's output, and a gap for each placeholder.
+    """
+    gaps: list[RenderGap] = []
+    first_error = None
+    while True:
+        try:
+            return inputs, await context.run_helm(inputs), gaps
+        except ChartError as error:
+            first_error, path = first_error or error, None
+            if error.position and context.base and len(gaps) < _MAX_REQUIRED_VALUES:
+                path = await context.tools.isolation.run(
+                    find_required_value, inputs.chart, error.position, inputs.computed_values
+                )
+            if path is None:
+                raise first_error from None  # a later one may be due to a placeholder
+            gaps.append(make_placeholder_gap(error.message, f"the value {'.'.join(path)}"))
+        value: Any = PLACEHOLDER_PREFIX + "-".join(path).lower().replace("_", "-")
+        for key in reversed(path):
+            value = {key: value}
+        inputs = replace(inputs, values=merge_values(inputs.values, value))
+
+
+async def _render_variants(
+    context: RenderContext, release: Release, inputs: HelmInputs
+) -> tuple[YamlDocument, ...]:
+    """Return what an upgrade of a new release deploys, or an install of an existing one.
+
+    Later plans have these objects on both sides, so rules can judge them only now.
+    """
+    try:
+        other = await context.run_helm(replace(inputs, is_upgrade=not inputs.is_upgrade))
+    except ChartError:
+        return ()  # then it deploys nothing
+    documents: list[YamlDocument] = []
+    for text in filter(None, (other.text, other.second_render)):
+        output = await context.tools.isolation.run(read_release_output, text, release, inputs.chart)
+        if output.gaps:
+            raise AmbiguousYaml(output.gaps[0].message)
+        documents += output.documents
+    return tuple(documents)
+
+
+def _list_gaps(release: Release, chart: Chart) -> Iterator[RenderGap]:
+    if chart.may_deploy_other_dependencies:
+        yield _OUTDATED_DEPENDENCY
+    for layer in release.values:
+        if isinstance(layer, EncryptedValues):
+            yield RenderGap(
+                f"{layer.file.path} is encrypted",
+                Reason.ENCRYPTED,
+                lacks_objects=False,
+                scope=GapScope.FILE,
+                file=layer.file.path,
+                has_placeholder=True,
+            )
+
+
+def _list_notes(release: Release, inputs: HelmInputs, rendered: HelmOutput) -> Iterator[Doubt]:
+    info = inputs.chart.info
+    for text in (*inputs.chart.warnings, *rendered.notes):
+        yield Doubt(Reason.REMARK, text)
+    if release.is_install and inputs.tells_install_from_upgrade():
+        yield Doubt(Reason.REMARK, FIRST_UPGRADE_NOTE)
+    if info.uses_lookup:
+        detail = f"the chart {info.name} calls `lookup`, which returns nothing in a plan"
+        yield Doubt(Reason.ASKS_CLUSTER, detail)
+    if info.uses_capabilities and not inputs.api_versions:
+        detail = (
+            f"the chart {info.name} renders some objects only if the cluster has certain APIs. To "
+            "see them, set `apiVersions`"
+        )
+        yield Doubt(Reason.ASKS_CLUSTER, detail)
+    if info.has_external_schema and not inputs.skips_schema_validation:
+        yield Doubt(Reason.NOT_CHECKED, SKIPPED_SCHEMA_NOTE)
 
 
 def _make_helm_config(context: RenderContext, release: Release) -> HelmConfig:
@@ -104,7 +212,11 @@ async def _find_chart(context: RenderContext, release: Release) -> Chart:
         chart = await context.open_chart(reference.name, await context.pull(reference))
     else:
         charts = ChartLoader(
-            context.checkouts, cache, context.pull, context.tools.isolation, pulls_dependencies=True
+            context.checkouts,
+            cache,
+            context.pull,
+            context.tools.isolation,
+            release.pulls_dependencies,
         )
         chart = await charts.open(SourceTree(await context.check_out(origin), origin.path))
     if release.default_values or (isinstance(origin, GitPath) and origin.artifact):

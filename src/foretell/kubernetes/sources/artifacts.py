@@ -15,6 +15,7 @@ from pathlib import Path
 from foretell.errors import AgentRejected, NotRenderable
 from foretell.kubernetes.inputs import read_input
 from foretell.kubernetes.sources.specs import Artifact, GitPath
+from foretell.reasons import Reason
 from foretell.system.reads import Reads
 from foretell.system.tree import link_or_copy, list_entries
 from foretell.text.paths import list_parents
@@ -68,6 +69,18 @@ def _parse_rules(text: str) -> list[_Rule]:
             globs = glob.removesuffix("/").split("/")
             rules.append(_Rule(globs, not line.startswith("!"), glob.endswith("/")))
     return rules
+
+
+def is_ignored_by_git(reads: Reads, path: str) -> bool:
+    """Return whether a `.gitignore` of the checkout excludes a file, or a folder around it."""
+    for folder in list_parents(path):
+        file = reads.add(posixpath.join(folder, ".gitignore"))
+        text = read_input(reads.root, file).decode(errors="replace") if file else ""
+        names = path.removeprefix(folder).lstrip("/").split("/")
+        for rule in reversed(_parse_rules(text)):
+            if rule.matches(names, is_folder=False):
+                return rule.excludes
+    return False
 
 
 class ArtifactFiles:
@@ -148,7 +161,9 @@ def copy_with_includes(
     for count, (source, name) in enumerate(_list_copies(artifact, root.resolve(), checkouts)):
         size_bytes += source.stat().st_size
         if count > _MAX_COPIED_FILES or size_bytes > _MAX_COPIED_BYTES:
-            raise NotRenderable("its GitRepository has `include`, and too many files to combine")
+            raise NotRenderable(
+                "its GitRepository has `include`, and too many files to combine", Reason.LIMIT
+            )
         try:
             (destination / name).parent.mkdir(parents=True, exist_ok=True)
             if source.is_dir():

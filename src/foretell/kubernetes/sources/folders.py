@@ -12,7 +12,8 @@ from foretell.errors import AgentRejected, AmbiguousYaml, InvalidRequest
 from foretell.kubernetes.helm.chart import MAX_CHART_BYTES
 from foretell.kubernetes.sources.artifacts import ArtifactFiles
 from foretell.kubernetes.sources.objects import YamlDocument
-from foretell.kubernetes.sources.specs import FluxCheck, Folder, RenderGap
+from foretell.kubernetes.sources.specs import FluxCheck, Folder, GapScope, RenderGap
+from foretell.reasons import Reason
 from foretell.system.reads import Reads
 from foretell.system.tree import join_without_links, safe_join
 from foretell.text.nested import get_map
@@ -43,11 +44,20 @@ class RepositoryReader:
     """Whether Flux's kustomize may change the objects of a file that `list_resources` has found."""
     _real_paths: dict[str, Path] = field(default_factory=dict, init=False)
 
-    def record_gap(self, reason: str, source: Path | None = None) -> None:
+    def record_gap(self, gap: RenderGap, source: Path) -> None:
         """Record why some objects are missing. `source` is the path that they come from."""
-        self.gaps.append(RenderGap(reason))
-        if source:
-            self.record_possible_inputs(source)
+        self.gaps.append(replace(gap, scope=GapScope.BUILD))
+        self.record_possible_inputs(source)
+
+    def record_submodule(self, folder: Path) -> None:
+        """Record a gap for an empty folder, which a checkout has in place of a submodule."""
+        message = f"{self.relative_path(folder)} is empty: submodules aren't read"
+        self.record_gap(RenderGap(message, Reason.MISSING_SOURCE), folder)
+
+    def record_exclusion(self, path: Path) -> None:
+        """Record that the deployer's settings leave a file or a folder out on purpose."""
+        if self.reads and self.reads.root == self.root:
+            self.reads.excluded.add(self.relative_path(path))
 
     def record_possible_inputs(self, path: Path) -> None:
         """Record what a program that Foretell doesn't run may read, if it starts at `path`."""
@@ -139,13 +149,11 @@ class RepositoryReader:
         """
         paths = sorted((base / subfolder).iterdir())
         if not paths and (self.artifact is None or self.artifact.settings.has_submodules):
-            self.record_gap(
-                f"{self.relative_path(base / subfolder)} is empty: submodules aren't read",
-                base / subfolder,
-            )
+            self.record_submodule(base / subfolder)
         for path in paths:
             name = subfolder / path.name
             if path.name == ".git" or _matches_any(name, folder.exclude):
+                self.record_exclusion(path)
                 continue
             if path.is_symlink() and self.artifact:
                 continue
@@ -166,7 +174,7 @@ class RepositoryReader:
             yield path
         elif not self.artifact and (path.is_symlink() or is_chart(path)):
             reason = f"{self.relative_path(path)} is a chart or a link: plan it separately"
-            self.record_gap(reason, path)
+            self.record_gap(RenderGap(reason), path)
         else:
             yield from self.list_resources(base, folder, name)
 
@@ -176,7 +184,7 @@ class RepositoryReader:
         Records a gap for Jsonnet and for an unreadable file, because kubectl applies the others.
         """
         if path.suffix == ".jsonnet":
-            self.record_gap(f"{self.relative_path(path)} needs Jsonnet", path.parent)
+            self.record_gap(RenderGap(f"{self.relative_path(path)} needs Jsonnet"), path.parent)
         if not path.name.endswith((".yaml", ".yml", ".json")):
             return False
         content = replace(self, reads=None).read(path)  # it's an input only if it has manifests
@@ -184,19 +192,23 @@ class RepositoryReader:
         try:
             if not content.startswith(_GIT_CRYPT_HEADER):
                 return any(map(_is_object, self._parse(path, content)))
-            gap = RenderGap(f"{name} is encrypted with git-crypt")
+            gap = RenderGap(f"{name} is encrypted with git-crypt", Reason.ENCRYPTED)
         except AmbiguousYaml as error:
-            gap = RenderGap(error.message, is_ambiguous=True)
+            gap = RenderGap.from_error(error)
         except InvalidRequest as error:
             gap = RenderGap(error.message, is_error=True)
         is_alone = not (gap.is_error or folder.overrides or path.is_symlink())
-        self.gaps.append(replace(gap, file=name, depends_only_on_file=is_alone))
+        scope = GapScope.FILE if is_alone else GapScope.SOURCE
+        self.gaps.append(replace(gap, file=name, scope=scope))
         self.record_possible_inputs(path)
         return False
 
     def _is_applied_by_flux(self, path: Path) -> bool:
         """Return whether Flux finds objects in the file. Records a gap if Flux refuses it."""
-        if not (path.name.endswith((".yaml", ".yml")) and self.exists(path.parent, path.name)):
+        if not path.name.endswith((".yaml", ".yml")):
+            return False
+        if not self.exists(path.parent, path.name):
+            self.record_exclusion(path)
             return False
         documents = self._parse(path, self.read(path))
         self.needs_kustomize |= any(map(may_change_in_kustomize, documents))

@@ -9,6 +9,7 @@ from foretell.kubernetes.diff.manifests import RawRender, parse_renders
 from foretell.kubernetes.diff.releases import ChartVersion
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.specs import Placeholder, RenderGap
+from foretell.model.doubt import Doubt
 from foretell.model.result import RemoteVersion
 from foretell.text.yaml import dump
 
@@ -42,6 +43,7 @@ class RenderResult:
     Charts may be rendered twice to detect random values, such as generated passwords. If the two
     renders differ, `second_render` has the objects of the second one. `values` are the charts'
     Helm values. `generators` has the names of Kustomize's ConfigMap and Secret generators.
+    `variants` are other objects that the source can deploy. Only rules get them.
     """
 
     documents: tuple[YamlDocument, ...] = ()
@@ -50,9 +52,10 @@ class RenderResult:
     values: tuple[Mapping[str, Any], ...] = field(default=(), repr=False)
     generators: tuple[str, ...] = ()
     name_affixes: tuple[str, ...] = ()
-    notes: tuple[str, ...] = ()
+    notes: tuple[Doubt, ...] = ()
     charts: tuple[ChartVersion, ...] = ()
     remotes: frozenset[RemoteVersion] = frozenset()
+    variants: tuple[YamlDocument, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

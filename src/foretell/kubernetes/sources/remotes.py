@@ -12,6 +12,7 @@ from foretell.kubernetes.helm.config import ChartReference
 from foretell.kubernetes.sources.config import FolderConfig
 from foretell.kubernetes.sources.specs import GitPath, RemoteChart, RemoteFile
 from foretell.model.result import RemoteVersion
+from foretell.reasons import Reason
 from foretell.system.tree import join_without_links
 from foretell.text.urls import HTTP_SCHEMES, Url, parse_url_or_path, to_git_syntax
 
@@ -96,7 +97,9 @@ def describe_remote(source: Remote, resolved: str) -> RemoteVersion:
 def authorize_file(file: RemoteFile, config: FolderConfig, *, unlisted: bool) -> Url:
     """Return the URL to download. Raises NotRenderable if the config doesn't allow it."""
     if file.url not in config.allowed_sources and not (unlisted and _find_pin(file)):
-        raise NotRenderable(f"it uses {file.url}. To download that, add it to allowedSources")
+        raise NotRenderable(
+            f"it uses {file.url}. To download that, add it to allowedSources", Reason.NOT_ALLOWED
+        )
     return _require_url(file.url)
 
 
@@ -120,7 +123,8 @@ def choose_repository(
             return to_git_syntax(planned_repo_urls[0])
         raise NotRenderable(
             f"it tracks {location.revision}. If you merge into that branch, set `branch` in the "
-            "agent's config to its name"
+            "agent's config to its name",
+            Reason.OTHER_REVISION,
         )
     for candidate in config.allowed_sources:
         if is_same_repository(url, candidate):
@@ -130,7 +134,8 @@ def choose_repository(
         return to_git_syntax(location.url)
     raise NotRenderable(
         f"its files are in {url}. If that is the repository being planned, add the URL to "
-        "repoAliases. Otherwise, add it to allowedSources"
+        "repoAliases. Otherwise, add it to allowedSources",
+        Reason.NOT_ALLOWED,
     )
 
 
@@ -216,7 +221,8 @@ def authorize_chart(
             return replace(chart, url=allowed if chart.chart else allowed.add_path(name))
     if not unlisted:
         raise NotRenderable(
-            f"a Foretell server pulls chart {name} only if you add {url} to allowedSources"
+            f"a Foretell server pulls chart {name} only if you add {url} to allowedSources",
+            Reason.NOT_ALLOWED,
         )
     return None
 

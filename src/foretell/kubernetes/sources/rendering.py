@@ -51,6 +51,7 @@ from foretell.model.context import Source
 from foretell.model.digest import digest
 from foretell.model.inventory import COMPARE_ALL, CompareSettings
 from foretell.model.result import RemoteVersion
+from foretell.reasons import Reason
 from foretell.system.memory_cache import MemoryCache
 from foretell.system.network import Network
 from foretell.system.reads import Reads
@@ -149,7 +150,8 @@ class RenderContext:
     `${NAME}` in its objects, because the other side can't resolve them. `clusters` are those of
     Argo CD, or None if they're unknown. `base` is the revision that the plan compares with.
     `crd_apis` has the APIs of each cluster's CRDs. `cluster_apis` are those for the source being
-    rendered, or None if its deployer tells charts nothing about the cluster.
+    rendered, or None if its deployer tells charts nothing about the cluster. `own_chart` is a chart
+    that the config itself names, which needs no entry in `allowedSources`.
     """
 
     tools: AgentTools
@@ -166,6 +168,7 @@ class RenderContext:
     base: Source | None = None
     crd_apis: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     cluster_apis: tuple[str, ...] | None = ()
+    own_chart: ChartReference | None = field(default=None, repr=False)
     _fetched: set[RemoteVersion] = field(default_factory=set)
     _source_numbers: Iterator[int] = field(default_factory=count)
 
@@ -192,6 +195,7 @@ class RenderContext:
             self.plan_id,
             self.settings_key,
             encode((str(self.root), self.compare, source, self.cluster_apis)),
+            self.own_chart and (self.own_chart.url.user, self.own_chart.url.password),
         )
 
         async def render_and_record() -> RenderResult:
@@ -257,7 +261,7 @@ class RenderContext:
                 case RemoteFile():
                     return await self._download(source)
         except NotRenderable as error:
-            return RenderGap(error.message)
+            return RenderGap.from_error(error)
 
     async def open_chart(self, name: str, path: Path) -> Chart:
         """Return a chart that has all its dependencies."""
@@ -293,22 +297,41 @@ class RenderContext:
         archive = await self.pull(to_chart_reference(artifact))
         root = await self.tools.isolation.run(unpack_artifact, archive)
         if not (root / path).exists() and (self.root / path).exists():
-            raise NotRenderable(f"its artifact lacks {path}, unless it's built from this change")
+            raise NotRenderable(
+                f"its artifact lacks {path}, unless it's built from this change",
+                Reason.MISSING_SOURCE,
+            )
         return root
 
     async def pull(self, reference: ChartReference) -> Path:
         """Return a packed chart. Raises NotRenderable if it can't be fetched."""
-        from foretell.kubernetes.helm.pull.puller import pull_chart  # slow to import
-
-        unlisted = self.tools.settings.allows_unlisted_sources
-        listed = authorize_chart(reference, self.config, unlisted=unlisted)
-        chart = listed or reference
-        pull = partial(pull_chart, self.tools, self.checkouts, chart, self.plan_id, self.base)
+        chart, is_listed = self._authorize_chart(reference)
         key = [repr(chart), chart.url.user, chart.url.password]
         name = f"a chart from {chart.url.server}"
-        pulled = await self.fetch_once(name, key, partial(pull, is_listed=bool(listed)))
+        pulled = await self.fetch_once(name, key, partial(self._pull, chart, is_listed))
         self._fetched.add(pulled.version)
         return pulled.path
+
+    async def pull_or_fail(self, reference: ChartReference) -> None:
+        """Put a chart into the cache. Raises AgentRejected or AgentUnavailable if that fails."""
+        await self._pull(*self._authorize_chart(reference))
+
+    def _authorize_chart(self, reference: ChartReference) -> tuple[ChartReference, bool]:
+        """Return the chart with its credentials, and whether the inventory lists it."""
+        own = self.own_chart
+        if own and (own.name, own.chart) == (reference.name, reference.chart):
+            # A pull request can change the name of the chart, so the base decides if there is one.
+            return own, not self.base
+        unlisted = self.tools.settings.allows_unlisted_sources
+        listed = authorize_chart(reference, self.config, unlisted=unlisted)
+        return listed or reference, bool(listed)
+
+    async def _pull(self, chart: ChartReference, is_listed: bool) -> PulledChart:
+        from foretell.kubernetes.helm.pull.puller import pull_chart  # slow to import
+
+        return await pull_chart(
+            self.tools, self.checkouts, chart, self.plan_id, self.base, is_listed=is_listed
+        )
 
     async def _download(self, file: RemoteFile) -> bytes:
         from foretell.system.download import Downloader  # slow to import
@@ -343,7 +366,7 @@ class RenderContext:
             digest("fetch", self.plan_id, key), try_fetch
         )
         if isinstance(fetched, str):
-            raise NotRenderable(fetched)
+            raise NotRenderable(fetched, Reason.NOT_FETCHED)
         return fetched
 
 

@@ -3,11 +3,16 @@
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
-from typing import Any, Protocol
+from typing import Any, Protocol, Self
 
-from foretell.errors import AgentRejected
+from foretell.errors import AgentRejected, ForetellError, NotRenderable
 from foretell.kubernetes.diff.releases import APPLY, Deployer
-from foretell.kubernetes.helm.config import OciChoice
+from foretell.kubernetes.helm.config import ChartReference, OciChoice
+from foretell.kubernetes.unrendered import strip_positions
+from foretell.reasons import Reason
+
+PLACEHOLDER_PREFIX = "placeholder-"
+"""Starts each text that stands for a value which a plan can't know."""
 
 
 class UndeclaredField(AgentRejected):
@@ -24,35 +29,77 @@ class FluxCheck(StrEnum):
     VARIABLES = "variables"
 
 
+class GapScope(StrEnum):
+    """What the objects behind a gap depend on. If that stays the same, so do they."""
+
+    SOURCE = "source"
+    """All inputs of the source."""
+    BUILD = "build"
+    """All inputs of the source, except for the manifests of its other objects."""
+    FILE = "file"
+    """Only the gap's `file`."""
+    FINGERPRINT = "fingerprint"
+    """Only what the gap's `fingerprint` covers."""
+
+
 @dataclass(frozen=True, slots=True)
 class RenderGap:
-    """Why a render is incomplete.
+    """Why the render of one source is incomplete, on one side.
 
-    `owner` is the Flux or Argo CD object that deploys the missing objects, such as
-    "Application/argocd/web", or "" if they come directly from the path in the agent's config. If
-    the gap is about one object that can't be compared, `owner` is that object.
+    `gitops/doubts.py` compares the gaps of both sides, and turns them into doubts.
 
     `is_error` means that the real deployment would fail too. If `lacks_objects` is false, all
-    objects were rendered, but some of their field values are unknown.
-
-    `plugin_digest` is set for a Kustomize generator plug-in, and hashes its config. `check` is set
-    for a fault that is an error only if it's new: see `gitops.refusals`.
+    objects were rendered, but some of their field values are unknown. `check` is set for a fault
+    that an older version of Flux accepts.
     """
 
-    reason: str
-    owner: str = ""
+    message: str
+    reason: Reason = Reason.UNSUPPORTED
     is_error: bool = False
     lacks_objects: bool = True
-    plugin_digest: str = field(default="", compare=False, repr=False)
     check: FluxCheck | None = None
-    is_ambiguous: bool = False
-    """Whether the cause is YAML that isn't plain. Like an error, a change can repair that."""
+    scope: GapScope = GapScope.SOURCE
     file: str = ""
-    """The file that can't be read, if the source's other files are rendered."""
-    depends_only_on_file: bool = False
-    """Whether the missing objects are those in `file`, and no other file changes them."""
+    """The file that is missing or can't be read, if the source's other files are rendered."""
+    fingerprint: str = field(default="", repr=False)
+    """A digest of the text that can't be read."""
+    plugin_digest: str = field(default="", compare=False, repr=False)
+    """For a generator plug-in of Kustomize: a digest of its config."""
     lacks_program: bool = False
     """Whether a program such as helm isn't installed. That is an error even if it isn't new."""
+    lacks_apis: bool = False
+    """Whether a chart has failed that asks which APIs the cluster has."""
+    error: ForetellError | None = field(default=None, compare=False, repr=False)
+    missing_input: str = ""
+    """What isn't in git, such as "the value image.tag"."""
+    has_placeholder: bool = False
+    """Whether the source was rendered with a placeholder for what is missing or can't be read."""
+
+    @classmethod
+    def from_error(cls, error: NotRenderable) -> Self:
+        """Return the gap of a source that may be valid."""
+        return cls(error.message, error.doubt)
+
+    @property
+    def identity(self) -> tuple[object, ...]:
+        """What is equal if both sides have the same gap, even on another line."""
+        subject = self.missing_input or strip_positions(self.message)
+        return self.reason, self.is_error, subject, self.fingerprint
+
+
+def make_placeholder_gap(error: str, missing_input: str, *, is_ignored: bool = False) -> RenderGap:
+    """Return the gap for an input that isn't in git. If it's new, it's reported as this `error`.
+
+    An input that git `is_ignored` was never meant to be there, so that is no error.
+    """
+    return RenderGap(
+        error,
+        Reason.PLACEHOLDER,
+        is_error=not is_ignored,
+        lacks_objects=False,
+        missing_input=missing_input,
+        has_placeholder=True,
+    )
 
 
 @dataclass(frozen=True, slots=True, order=True)
@@ -103,6 +150,14 @@ class RemoteChart:
     version: str
     choice: OciChoice = field(default_factory=OciChoice)
 
+    @classmethod
+    def from_reference(cls, reference: ChartReference) -> Self:
+        """Return the chart without the credentials of its URL."""
+        url, name = str(reference.url), reference.chart
+        if not name:
+            url, _, name = url.rpartition("/")
+        return cls(url, name, reference.version)
+
 
 @dataclass(frozen=True, slots=True)
 class GitPath:
@@ -136,6 +191,13 @@ class Assignment:
 
 
 @dataclass(frozen=True, slots=True)
+class EncryptedValues:
+    """A values file that SOPS has encrypted. A plan reads its keys, with placeholders as values."""
+
+    file: GitPath
+
+
+@dataclass(frozen=True, slots=True)
 class Release:
     """A Helm release. `values` are files and maps: later ones override earlier ones.
 
@@ -149,7 +211,9 @@ class Release:
     chart: GitPath | RemoteChart
     name: str
     namespace: str
-    values: tuple[GitPath | Mapping[str, Any], ...] = field(default=(), repr=False)
+    values: tuple[GitPath | EncryptedValues | Mapping[str, Any], ...] = field(
+        default=(), repr=False
+    )
     assignments: tuple[Assignment, ...] = ()
     default_values: tuple[str, ...] = ()
     ignores_missing_files: bool = False
@@ -166,10 +230,19 @@ class Release:
     deployer: Deployer = APPLY
     is_install: bool = False
     """Whether a deployer that runs Helm installs it. Other deployers always render an install."""
+    has_variants: bool = False
+    """Whether it's also rendered the other way, as an install or an upgrade, for the rules."""
+    pulls_dependencies: bool = True
 
     @property
     def location(self) -> GitPath | RemoteChart:
         return self.chart
+
+    @property
+    def values_files(self) -> list[GitPath]:
+        """The files among its `values`."""
+        layers = (item.file if isinstance(item, EncryptedValues) else item for item in self.values)
+        return [layer for layer in layers if isinstance(layer, GitPath)]
 
 
 @dataclass(frozen=True, slots=True)

@@ -142,7 +142,7 @@ class EditRow:
             Notice(
                 _format_notice(section, remark), remark, target_names, section.title == VIOLATIONS
             )
-            for section in collect_remarks(self.edit.targets)
+            for section in collect_remarks(self.edit.targets, with_standing=True)
             for remark, target_names in section.remarks.items()
         ]
 

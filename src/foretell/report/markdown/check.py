@@ -53,7 +53,7 @@ from foretell.report.markdown.escape import (
     truncate_lines,
 )
 from foretell.report.markdown.excerpts import RankedDiff, select_hunks
-from foretell.report.markdown.findings import format_finding_lines
+from foretell.report.markdown.findings import format_about, format_finding_lines
 from foretell.report.markdown.table import (
     format_highlights,
     format_target_table,
@@ -157,7 +157,8 @@ def make_plan_check(report: PlanReport, limit: int = CHECK_LIMIT) -> CheckConten
 def make_commit_check(report: CommitReport, limit: int = CHECK_LIMIT) -> CheckContent:
     """Return the one check for all deployments. Its title is the headline."""
     outline = Outline(report)
-    footer = f"\n\n{format_footer(outline)}"
+    about = format_about(outline.list_standing_doubts(), limit // 16)
+    footer = f"\n\n{about}{format_footer(outline)}"
     return CheckContent(
         title=truncate_with_hash(format_headline(build_commit_headline(report)), NAME_LIMIT),
         summary=(format_overview(outline, limit - len(footer)) + footer).lstrip(),

@@ -25,7 +25,7 @@ from foretell.report.edits import count_charts, group_edits
 from foretell.report.files import list_commit_notices
 from foretell.report.findings import list_finding_lines
 from foretell.report.markdown.escape import escape_inline, format_code
-from foretell.report.markdown.findings import format_finding_lines
+from foretell.report.markdown.findings import format_about, format_finding_lines
 from foretell.report.markdown.table import (
     format_change_table,
     format_highlights,
@@ -38,6 +38,7 @@ from foretell.report.markdown.truncation import (
     describe_omitted_diffs,
     join_lines_within_limit,
 )
+from foretell.report.rows import describe_standing_doubts
 
 COMMENT_LIMIT = 65_536
 """The maximum length of a comment on GitHub, in characters. Longer ones get a 422."""
@@ -53,6 +54,7 @@ MAX_NOTES = 20
 MARKER_LENGTH = 136
 """The space reserved for the hidden line that identifies the comment."""
 
+_MAX_ABOUT_LENGTH = 2000
 _TITLE = "### Foretell Deployment Plan"
 _DRIFT_ADVICE = (
     "An apply would make the changes below. Either something was changed by hand, or a merged "
@@ -178,6 +180,8 @@ def _format_below_table(report: PlanReport) -> Iterator[str]:
         yield f"**Summary:** {format_summary_line(report.targets, report.summary)}"
     if report.push is not None:
         yield _describe_push(report.push)
+    if about := format_about(describe_standing_doubts(report.targets), _MAX_ABOUT_LENGTH):
+        yield about.rstrip()
 
 
 def _describe_push(push: PushChanges) -> str:

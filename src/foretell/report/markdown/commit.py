@@ -18,7 +18,11 @@ from foretell.report.markdown.comment import (
     make_collapsible,
 )
 from foretell.report.markdown.escape import escape_inline, format_code_block, to_single_line
-from foretell.report.markdown.findings import format_finding_line, format_finding_lines
+from foretell.report.markdown.findings import (
+    format_about,
+    format_finding_line,
+    format_finding_lines,
+)
 from foretell.report.markdown.table import format_edit_table, format_folded_targets
 from foretell.report.markdown.truncation import append_diffs_within_limit
 from foretell.report.outline import Outline
@@ -44,7 +48,8 @@ def format_commit_comment(
     outline = Outline(report)
     approvals = format_approvals(select_affected(report.targets), limit // 3) if has_hashes else ""
     headline = f"### Foretell: {escape_inline(format_headline(build_commit_headline(report)))}"
-    ending = f"\n{format_footer(outline)}\n"
+    about = format_about(outline.list_standing_doubts(), limit // 16)
+    ending = f"\n{about}{format_footer(outline)}\n"
     limit -= len(approvals) + len(ending)
     folded, open_diffs = outline.diffs, _format_open_diffs(outline)
     if open_diffs and len(open_diffs) <= limit // 8:

@@ -26,6 +26,16 @@ def format_finding_lines(lines: Sequence[FindingLine], budget: int) -> str:
     return "\n\n".join(filter(None, (_format_box(group, share) for group in groups)))
 
 
+def format_about(sentences: Sequence[str], budget: int) -> str:
+    """Return the folded section "About this plan" and an empty line, or "" if it's empty."""
+    start, end = "<details>\n<summary>About this plan</summary>\n", "\n\n</details>\n\n"
+    items = {index: f"- {_format_text(sentence)}" for index, sentence in enumerate(sentences)}
+    text = join_lines_within_limit(
+        start, items, budget - len(end), len(items), lambda omitted: f"- … and {omitted} more"
+    )
+    return text + end if items and text else ""
+
+
 def _format_box(lines: Sequence[FindingLine], budget: int) -> str:
     # The labels take turns, so that a thousand denials can't displace the one error.
     counters = defaultdict[str, Iterator[int]](count)

@@ -10,6 +10,7 @@ from operator import itemgetter
 
 from foretell.engine.store.rows import Token
 from foretell.model.context import AgentRef, DispatchContext
+from foretell.model.doubt import Doubt
 from foretell.model.finding import Finding
 from foretell.model.plan import (
     Plan,
@@ -177,7 +178,8 @@ def _decode_invocations(rows: Iterable[Row]) -> tuple[InvocationState, ...]:
 
 def _decode_invocation_state(rows: Sequence[Row]) -> InvocationState:
     id, _, agent_id, agent_name, agent_type, *state = rows[0][TARGET_COLUMN_COUNT:]
-    status, reason, message, phases, has_results, seconds, is_affected, changed_files, *_ = state
+    status, reason, message, phases, has_results, seconds, *state = state
+    is_affected, changed_files, doubts, *_ = state
     return InvocationState(
         id=id,
         agent=AgentRef(agent_id, agent_name, agent_type),
@@ -190,6 +192,7 @@ def _decode_invocation_state(rows: Sequence[Row]) -> InvocationState:
         seconds=seconds,
         is_affected=is_affected,
         changed_files=None if changed_files is None else decode_all(str, changed_files),
+        doubts=decode_all(Doubt, doubts),
     )
 
 

@@ -54,6 +54,6 @@ def _list_module_blocks(
     module: Mapping[str, Any], prefix: str
 ) -> Iterator[tuple[str, Mapping[str, Any]]]:
     for resource in module.get("resources") or ():
-        yield prefix + resource.get("address", ""), resource
+        yield f"{prefix}{resource.get('address', '')}", resource
     for name, call in list_child_objects(module.get("module_calls")):
         yield from _list_module_blocks(get_map(call, "module"), f"{prefix}module.{name}.")

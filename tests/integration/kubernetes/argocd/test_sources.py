@@ -247,7 +247,7 @@ def test_the_dry_source_of_the_hydrator_is_rendered() -> None:
 
 def test_a_field_of_a_newer_version_is_named() -> None:
     (gap,) = read_spec(source={"repoURL": URL, "path": "app", "tagPrefix": "a/"}).gaps
-    assert gap.reason.startswith("spec.source.tagPrefix isn't")
+    assert gap.message.startswith("spec.source.tagPrefix isn't")
 
 
 def test_a_plugin_is_rendered_by_its_equivalent(tmp_path: Path) -> None:
@@ -259,4 +259,4 @@ def test_a_plugin_is_rendered_by_its_equivalent(tmp_path: Path) -> None:
     source = replace(source, plugins=plugins, plugin_variables={"KUBE_VERSION": "1.33"})
     assert resolve_release(tmp_path, {}, source).assignments[0].text == "a=web-1.33"
     (gap,) = resolve(tmp_path, {}, source).gaps
-    assert "spec.source.plugin.env B" in gap.reason
+    assert "spec.source.plugin.env B" in gap.message

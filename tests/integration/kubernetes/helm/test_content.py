@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from foretell.errors import AgentRejected, AgentUnavailable
-from foretell.kubernetes.helm.agent import HelmAgent
+from foretell.kubernetes.gitops.helm_agent import HelmAgent
 from foretell.kubernetes.helm.chart import Chart, add_dependencies, read_chart
 from foretell.kubernetes.helm.client import HelmBinary
 from foretell.kubernetes.helm.config import HelmConfig

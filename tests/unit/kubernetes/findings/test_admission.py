@@ -64,8 +64,10 @@ def test_destination(permitted: list[str], expected: list[str]) -> None:
 
 
 def test_an_empty_project_only_adopts_the_one_of_argo_cd() -> None:
-    team = make("argoproj.io/v1alpha1/AppProject", "team", spec={})
-    assert summarize(find([team], [team, application()])) == []
+    default = make("argoproj.io/v1alpha1/AppProject", "default", spec={})
+    assert summarize(find([default], [default, application(project="default")])) == []
+    emptied = make("argoproj.io/v1alpha1/AppProject", "team", spec={})
+    assert summarize(find([project("app"), application()], [emptied, application()])) == BREAKS
 
 
 @pytest.mark.parametrize(

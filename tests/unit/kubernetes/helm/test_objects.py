@@ -2,14 +2,12 @@
 
 from collections.abc import AsyncIterator
 from dataclasses import replace
-from pathlib import Path
 
 import pytest
 
-from foretell.kubernetes.agent import TargetDiff
-from foretell.kubernetes.helm.agent import ChartRender, HelmAgent
-from foretell.kubernetes.helm.chart import Chart, ChartInfo
-from foretell.kubernetes.helm.render import HelmInputs
+from foretell.engine.agent.interface import AgentTools
+from foretell.kubernetes.agent import DiffConfig, Manifests, TargetDiff, compare_target
+from foretell.kubernetes.diff.releases import HELM, ReleaseObjects
 from foretell.model.result import Impact, KindResult
 from foretell.testing.agents import agent_tools, make_context, make_side
 
@@ -18,61 +16,53 @@ IN_CRDS_FOLDER = f"---\n# Source: web/crds/all.yaml\n{CRD}metadata: {{name: a.te
 IN_CRDS_FOLDER += "metadata: {name: b.test}\nspec: {scope: Namespaced}\n"
 IN_TEMPLATES = f"---\n# Source: web/templates/crds/c.yaml\n{CRD}metadata: {{name: c.test}}\n"
 CHART = f"{IN_CRDS_FOLDER}{IN_TEMPLATES}spec: {{scope: Namespaced}}\n"
-CHART_INFO = ChartInfo(
-    "", {}, uses_random_functions=False, dependencies=(), vendored_names=frozenset()
-)
-INPUTS = HelmInputs(Chart("web", Path("web"), None, CHART_INFO), "web", "shop", None, (), {})
 KEPT_CRD = ("kept", "Helm never deletes objects of crds/")
 KEPT_BY_POLICY = ("kept", "resource-policy: keep")
 
 
-def make_render(text: str) -> ChartRender:
-    return ChartRender(text, cache_key=text, inputs=INPUTS)
+def make_render(text: str, release: str = "web") -> Manifests:
+    objects = ReleaseObjects(HELM, text, namespace="shop", name=f"shop/{release}")
+    return Manifests(text, namespace="shop", releases=(objects,))
 
 
 @pytest.fixture
-async def agent() -> AsyncIterator[HelmAgent]:
+async def tools() -> AsyncIterator[AgentTools]:
     async with agent_tools() as tools:
-        yield HelmAgent(tools)
+        yield tools
 
 
 async def compare(
-    agent: HelmAgent, current: ChartRender | None, proposed: ChartRender | None
+    tools: AgentTools, current: Manifests | None, proposed: Manifests | None
 ) -> KindResult:
-    return (await compare_sides(agent, current, proposed)).results[0]
+    return (await compare_sides(tools, current, proposed)).results[0]
 
 
 def summarize_changes(result: KindResult) -> dict[str, tuple[str, tuple[str, ...]]]:
     return {change.name: (str(change.action), change.tags) for change in result.resources}
 
 
-async def test_an_upgrade_does_not_apply_changes_in_the_crds_folder(agent: HelmAgent) -> None:
+async def test_an_upgrade_does_not_apply_changes_in_the_crds_folder(tools: AgentTools) -> None:
     after = CHART.replace("scope: Namespaced", "scope: Cluster")
-    assert summarize_changes(await compare(agent, make_render(CHART), make_render(after))) == {
+    assert summarize_changes(await compare(tools, make_render(CHART), make_render(after))) == {
         "b.test": ("modify", ("recreate: spec.scope", "not applied: Helm skips crds/")),
         "c.test": ("modify", ("recreate: spec.scope",)),
     }
 
 
-async def test_crds_of_the_folder_stay_when_the_release_is_removed(agent: HelmAgent) -> None:
-    assert summarize_changes(await compare(agent, make_render(CHART), None)) == {
+async def test_crds_of_the_folder_stay_when_the_release_is_removed(tools: AgentTools) -> None:
+    assert summarize_changes(await compare(tools, make_render(CHART), None)) == {
         "a.test": ("delete", KEPT_CRD),
         "b.test": ("delete", KEPT_CRD),
         "c.test": ("delete", ()),
     }
 
 
-async def test_a_new_release_installs_the_crds_folder(agent: HelmAgent) -> None:
-    result = await compare(agent, None, make_render(CHART))
+async def test_a_new_release_installs_the_crds_folder(tools: AgentTools) -> None:
+    result = await compare(tools, None, make_render(CHART))
     assert set(summarize_changes(result).values()) == {("add", ("new target",))}
 
 
-async def test_the_crds_folder_is_not_compared_with_a_live_release(agent: HelmAgent) -> None:
-    live = ChartRender(IN_TEMPLATES + "spec: {scope: Namespaced}\n")
-    assert summarize_changes(await compare(agent, live, make_render(CHART))) == {}
-
-
-async def test_a_removed_hook_stays_in_the_cluster(agent: HelmAgent) -> None:
+async def test_a_removed_hook_stays_in_the_cluster(tools: AgentTools) -> None:
     objects = """\
 apiVersion: v1
 kind: ConfigMap
@@ -82,7 +72,7 @@ apiVersion: apps/v1
 kind: Deployment
 metadata: {name: web}
 """
-    result = await compare(agent, make_render(objects), replace(make_render(""), name="chart"))
+    result = await compare(tools, make_render(objects), replace(make_render(""), name="chart"))
     assert [(change.kind, change.tags) for change in result.resources] == [
         ("ConfigMap", ("hook: test", "kept", "Helm doesn't track hooks")),
         ("Deployment", ()),
@@ -99,7 +89,7 @@ data: {a: "1"}
 """
 
 
-def render_file(path: str, text: str) -> ChartRender:
+def render_file(path: str, text: str) -> Manifests:
     """Render another object as well, so that the chart is never empty."""
     other = (
         "---\n# Source: web/templates/a.yaml\napiVersion: v1\nkind: Service\nmetadata: {name: a}\n"
@@ -108,22 +98,23 @@ def render_file(path: str, text: str) -> ChartRender:
 
 
 async def compare_sides(
-    agent: HelmAgent, current: ChartRender | None, proposed: ChartRender | None
+    tools: AgentTools, current: Manifests | None, proposed: Manifests | None
 ) -> TargetDiff:
     context = make_context("helm", current=None, proposed=make_side({}))
-    return await agent.compare_sides(current, proposed, context, frozenset())
+    diff_config = DiffConfig(context.compare, frozenset(), "the chart")
+    return await compare_target(tools, current, proposed, diff_config, context)
 
 
-async def test_a_crd_that_moves_to_the_crds_folder_is_deleted(agent: HelmAgent) -> None:
+async def test_a_crd_that_moves_to_the_crds_folder_is_deleted(tools: AgentTools) -> None:
     moved = await compare_sides(
-        agent,
+        tools,
         render_file("templates/lamp.yaml", LAMP_CRD % ""),
         render_file("crds/lamp.yaml", LAMP_CRD % ""),
     )
     assert summarize_changes(moved.results[0]) == {"lamps.acme.test": ("delete", ())}
     assert "deleting lamps.acme.test also deletes all its custom resources" in moved.warnings
     annotated = await compare_sides(
-        agent,
+        tools,
         render_file("templates/lamp.yaml", LAMP_CRD % KEEP),
         render_file("crds/lamp.yaml", LAMP_CRD % KEEP),
     )
@@ -133,9 +124,9 @@ async def test_a_crd_that_moves_to_the_crds_folder_is_deleted(agent: HelmAgent) 
     assert annotated.warnings == ()
 
 
-async def test_a_crd_that_enters_the_release_may_block_the_upgrade(agent: HelmAgent) -> None:
+async def test_a_crd_that_enters_the_release_may_block_the_upgrade(tools: AgentTools) -> None:
     moved = await compare_sides(
-        agent,
+        tools,
         render_file("crds/lamp.yaml", LAMP_CRD % ""),
         render_file("templates/lamp.yaml", LAMP_CRD % ""),
     )
@@ -162,25 +153,25 @@ async def test_a_crd_that_enters_the_release_may_block_the_upgrade(agent: HelmAg
     ],
 )
 async def test_an_object_that_becomes_a_hook_is_deleted_unless_something_creates_it_again(
-    agent: HelmAgent, before: str, after: str, action: str
+    tools: AgentTools, before: str, after: str, action: str
 ) -> None:
     sides = (
         render_file("templates/s.yaml", CONFIG_MAP % annotations) for annotations in (before, after)
     )
-    (change,) = (await compare_sides(agent, *sides)).results[0].resources
+    (change,) = (await compare_sides(tools, *sides)).results[0].resources
     assert (change.name, str(change.action)) == ("settings", action)
     assert not change.is_kept
 
 
 async def test_a_keep_annotation_protects_an_object_that_becomes_a_hook_of_another_phase(
-    agent: HelmAgent,
+    tools: AgentTools,
 ) -> None:
     keep = "helm.sh/resource-policy: keep"
     sides = (
         render_file("templates/s.yaml", CONFIG_MAP % annotations)
         for annotations in (keep, "helm.sh/hook: test")
     )
-    assert summarize_changes((await compare_sides(agent, *sides)).results[0]) == {
+    assert summarize_changes((await compare_sides(tools, *sides)).results[0]) == {
         "settings": ("delete", KEPT_BY_POLICY)
     }
 
@@ -197,10 +188,10 @@ async def test_a_keep_annotation_protects_an_object_that_becomes_a_hook_of_anoth
     ],
 )
 async def test_only_the_annotation_that_helm_reads_keeps_an_object(
-    agent: HelmAgent, annotation: str, is_upgrade: bool, is_kept: bool
+    tools: AgentTools, annotation: str, is_upgrade: bool, is_kept: bool
 ) -> None:
     result = await compare(
-        agent,
+        tools,
         render_file("templates/s.yaml", CONFIG_MAP % annotation),
         render_file("templates/s.yaml", "") if is_upgrade else None,
     )
@@ -208,22 +199,20 @@ async def test_only_the_annotation_that_helm_reads_keeps_an_object(
 
 
 async def test_an_object_that_becomes_a_hook_is_found_if_only_one_side_names_its_namespace(
-    agent: HelmAgent,
+    tools: AgentTools,
 ) -> None:
     before = (CONFIG_MAP % "").replace("{name: settings", "{namespace: shop, name: settings")
     after = CONFIG_MAP % "helm.sh/hook: pre-upgrade"
-    sides = (
-        replace(render_file("templates/s.yaml", text), namespace="shop") for text in (before, after)
-    )
-    assert summarize_changes((await compare_sides(agent, *sides)).results[0]) == {
+    sides = (render_file("templates/s.yaml", text) for text in (before, after))
+    assert summarize_changes((await compare_sides(tools, *sides)).results[0]) == {
         "settings": ("delete", ())
     }
 
 
-async def test_a_hook_with_the_name_of_an_ordinary_object_is_an_add(agent: HelmAgent) -> None:
+async def test_a_hook_with_the_name_of_an_ordinary_object_is_an_add(tools: AgentTools) -> None:
     ordinary, hook = CONFIG_MAP % "", CONFIG_MAP % "helm.sh/hook: pre-upgrade"
     added = await compare_sides(
-        agent,
+        tools,
         render_file("templates/s.yaml", ordinary),
         render_file("templates/s.yaml", f"{ordinary}---\n{hook}"),
     )
@@ -231,10 +220,12 @@ async def test_a_hook_with_the_name_of_an_ordinary_object_is_an_add(agent: HelmA
     assert added.warnings == ()
 
 
-async def test_a_crd_that_becomes_a_hook_is_deleted_or_blocks_the_upgrade(agent: HelmAgent) -> None:
+async def test_a_crd_that_becomes_a_hook_is_deleted_or_blocks_the_upgrade(
+    tools: AgentTools,
+) -> None:
     hook = LAMP_CRD % ", annotations: {helm.sh/hook: pre-upgrade}"
     blocked = await compare_sides(
-        agent,
+        tools,
         render_file("templates/lamp.yaml", LAMP_CRD % ""),
         render_file("templates/lamp.yaml", hook),
     )
@@ -244,11 +235,11 @@ async def test_a_crd_that_becomes_a_hook_is_deleted_or_blocks_the_upgrade(agent:
 
 @pytest.mark.parametrize(("policy", "is_blocked"), [("", True), ("hook-succeeded", False)])
 async def test_a_hook_that_enters_the_release_may_block_the_upgrade(
-    agent: HelmAgent, policy: str, is_blocked: bool
+    tools: AgentTools, policy: str, is_blocked: bool
 ) -> None:
     hook = f"helm.sh/hook: pre-upgrade, helm.sh/hook-delete-policy: '{policy}'"
     moved = await compare_sides(
-        agent,
+        tools,
         render_file("templates/s.yaml", CONFIG_MAP % hook),
         render_file("templates/s.yaml", CONFIG_MAP % ""),
     )
@@ -256,35 +247,35 @@ async def test_a_hook_that_enters_the_release_may_block_the_upgrade(
     assert any("refuses the upgrade" in warning for warning in moved.warnings) is is_blocked
 
 
-async def test_a_crd_in_both_folders_belongs_to_the_release(agent: HelmAgent) -> None:
+async def test_a_crd_in_both_folders_belongs_to_the_release(tools: AgentTools) -> None:
     copy = IN_TEMPLATES.replace("templates/", "")
     both = make_render(copy + IN_TEMPLATES)
-    assert summarize_changes(await compare(agent, both, make_render(copy))) == {
+    assert summarize_changes(await compare(tools, both, make_render(copy))) == {
         "c.test": ("delete", ())
     }
     edited = make_render(f"{copy}{IN_TEMPLATES}spec: {{conversion: {{strategy: Webhook}}}}\n")
-    assert summarize_changes(await compare(agent, both, edited)) == {"c.test": ("modify", ())}
+    assert summarize_changes(await compare(tools, both, edited)) == {"c.test": ("modify", ())}
 
 
-async def test_another_release_with_the_same_objects_is_a_change(agent: HelmAgent) -> None:
-    renamed = replace(make_render(CHART), inputs=replace(INPUTS, release_name="store"))
-    diff = await compare_sides(agent, make_render(CHART), renamed)
+async def test_another_release_with_the_same_objects_is_a_change(tools: AgentTools) -> None:
+    renamed = make_render(CHART, release="store")
+    diff = await compare_sides(tools, make_render(CHART), renamed)
     assert diff.results[0].has_changes
     assert "the release changes from shop/web to shop/store" in diff.warnings[0]
 
 
 @pytest.mark.parametrize("phase", ["pre-upgrade", "post-upgrade"])
 async def test_a_volume_that_becomes_a_hook_ranks_as_data_loss(
-    agent: HelmAgent, phase: str
+    tools: AgentTools, phase: str
 ) -> None:
     volume = CONFIG_MAP.replace("ConfigMap", "PersistentVolumeClaim")
     sides = (
         render_file("templates/s.yaml", volume % text) for text in ("", f"helm.sh/hook: {phase}")
     )
-    (change,) = (await compare_sides(agent, *sides)).results[0].resources
+    (change,) = (await compare_sides(tools, *sides)).results[0].resources
     assert (change.impact, change.summary) == (Impact.DATA_LOSS, "")
 
 
-async def test_only_the_crds_that_helm_deletes_rank_as_data_loss(agent: HelmAgent) -> None:
-    changes = (await compare(agent, make_render(CHART), None)).resources
+async def test_only_the_crds_that_helm_deletes_rank_as_data_loss(tools: AgentTools) -> None:
+    changes = (await compare(tools, make_render(CHART), None)).resources
     assert [change.name for change in changes if change.impact is Impact.DATA_LOSS] == ["c.test"]

@@ -9,7 +9,7 @@ import pytest
 from foretell.engine.agent.errors import mask_errors, reject_unreachable_hosts
 from foretell.errors import AgentRejected, AgentUnavailable
 from foretell.kubernetes.diff import collect_secrets
-from foretell.kubernetes.helm.agent import compare_values
+from foretell.kubernetes.helm.values_diff import compare_values
 from foretell.model.digest import Key
 from foretell.secrets.masking import MASK, Secrets
 from foretell.secrets.names import SecretNames

@@ -178,6 +178,7 @@ CREATE TABLE deployment_plan_target_result (
     phases JSON,
     is_affected BOOLEAN NOT NULL DEFAULT TRUE,
     changed_files JSON,
+    doubts JSON NOT NULL DEFAULT '[]',
     started_at TIMESTAMPTZ,
     completed_at TIMESTAMPTZ,
     kind TEXT NOT NULL DEFAULT '',

@@ -1,0 +1,308 @@
+"""Decide what each pair of renders leaves open.
+
+A render only knows its own gaps. Whether a gap is an error of the change, hides a part of it, or
+was there before and doesn't matter, depends on the other side. Each function in `DOUBTS` looks at
+one kind of doubt, and none depends on another.
+"""
+
+import posixpath
+import re
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from dataclasses import dataclass, replace
+from functools import cached_property
+
+from foretell.kubernetes.argocd.clusters import LOCAL_CLUSTER
+from foretell.kubernetes.diff.releases import has_new_queries
+from foretell.kubernetes.gitops.incomparable import (
+    is_repaired,
+    list_new_gaps,
+    list_own_gaps,
+    list_toggled_namespaces,
+)
+from foretell.kubernetes.gitops.pairs import Render, SourcePair, SourcePairs, list_objects
+from foretell.kubernetes.sources.folders import KUSTOMIZATION_FILES
+from foretell.kubernetes.sources.objects import RenderedObject
+from foretell.kubernetes.sources.specs import (
+    DeploySpec,
+    GapScope,
+    Placeholder,
+    RenderGap,
+    find_placeholders,
+)
+from foretell.model.doubt import Doubt
+from foretell.model.result import compare_remotes
+from foretell.reasons import Reason
+from foretell.text.nested import find_strings, get_field
+
+CURRENT_SIDE = "the current side: "
+_CHART_CODE = re.compile(r"(?:^|/)(?:templates/|Chart\.yaml\Z|values\.yaml\Z)|\.tgz\Z")
+
+
+@dataclass(frozen=True)
+class Change:
+    """All pairs of a target, and what the doubts of one pair need to know about them.
+
+    Unless it `compares_revisions`, the current side is only a record of what was deployed.
+    `knows_clusters` says whether the clusters of Argo CD are known.
+    """
+
+    pairs: SourcePairs
+    compares_revisions: bool
+    has_mandatory_rules: bool
+    knows_clusters: bool
+
+    @cached_property
+    def current_objects(self) -> dict[tuple[str, ...], RenderedObject]:
+        return {item.key: item for item in list_objects(self.pairs.current)}
+
+    @cached_property
+    def edited_objects(self) -> list[RenderedObject]:
+        """The objects whose text only one side has."""
+        before, after = list_objects(self.pairs.current), list_objects(self.pairs.proposed)
+        texts = {item.text for item in before} ^ {item.text for item in after}
+        return [item for item in (*before, *after) if item.text in texts]
+
+    @cached_property
+    def edited_titles(self) -> set[str]:
+        return {item.title for item in self.edited_objects}
+
+    @cached_property
+    def edited_owners(self) -> set[str]:
+        return {item.owners[-1] for item in self.edited_objects}
+
+
+def find_doubts(pair: SourcePair, change: Change) -> list[Doubt]:
+    """Return all doubts about one source and its objects."""
+    return [doubt for find in DOUBTS for doubt in find(pair, change)]
+
+
+# Gaps
+
+
+def _doubt_new_gaps(pair: SourcePair, change: Change) -> Iterator[Doubt]:
+    """A gap that only the change has is its error, or hides its effect."""
+    title = pair.source.title
+    for gap in list_new_gaps(pair, change.pairs):
+        is_deleted = gap.missing_input and gap.file in pair.changed_files
+        if is_deleted or (gap.is_error and not _may_be_due_to_cluster_name(pair, change)):
+            yield Doubt(Reason.NEW_ERROR, gap.message, title)
+        elif gap.has_placeholder and (gap.missing_input or pair.before is None):
+            yield _assume_placeholder(gap, title)
+        else:
+            yield Doubt(_get_reason(gap), gap.message, title)
+
+
+def _doubt_old_gaps(pair: SourcePair, change: Change) -> Iterator[Doubt]:
+    """A gap that both sides have isn't the fault of the change, but may still hide its effect."""
+    title, new_gaps = pair.source.title, list_new_gaps(pair, change.pairs)
+    refusals = set()
+    for gap in pair.after.gaps if pair.after else ():
+        if gap in new_gaps:
+            continue
+        if gap.check and not gap.lacks_objects:
+            # The cluster may run a version of Flux that accepts it. One example is enough.
+            if gap.check not in refusals:
+                detail = f"Flux would refuse {title} with or without this change: {gap.message}"
+                yield Doubt(Reason.REMARK, detail, title, is_standing=True)
+            refusals.add(gap.check)
+        elif (
+            gap.is_error and not gap.check and (gap.lacks_program or not change.compares_revisions)
+        ):
+            yield Doubt(Reason.NEW_ERROR, gap.message, title)
+        elif gap.has_placeholder and gap.file not in pair.changed_files:
+            yield replace(_assume_placeholder(gap, title), is_standing=True)
+        else:
+            prefix = "it fails with or without this change: " if gap.is_error else ""
+            is_standing = _is_untouched(gap, pair, change) and not change.has_mandatory_rules
+            yield Doubt(_get_reason(gap), prefix + gap.message, title, is_standing)
+
+
+def _doubt_lost_gaps(pair: SourcePair, change: Change) -> Iterator[Doubt]:
+    """With a gap that only the base has, there is nothing to compare with."""
+    title = pair.source.title
+    gaps = list_own_gaps(pair.before, pair.after)
+    if is_repaired(pair):
+        error = next(gap.message for gap in gaps if gap.is_error and not gap.has_placeholder)
+        yield Doubt(Reason.REPAIRED, f"it renders again. Before, it failed: {error}", title)
+        return
+    for gap in gaps:
+        if gap.missing_input:
+            yield _assume_placeholder(gap, title)
+        elif gap.lacks_objects or not gap.check:
+            prefix = CURRENT_SIDE if gap.is_error else ""
+            yield Doubt(_get_reason(gap), prefix + gap.message, title)
+
+
+def _get_reason(gap: RenderGap) -> Reason:
+    return Reason.OLD_ERROR if gap.is_error else gap.reason
+
+
+def _assume_placeholder(gap: RenderGap, title: str) -> Doubt:
+    cause = f"{gap.missing_input} isn't in git" if gap.missing_input else gap.message
+    return Doubt(Reason.PLACEHOLDER, f"{cause}, so the plan uses a placeholder", title)
+
+
+def _is_untouched(gap: RenderGap, pair: SourcePair, change: Change) -> bool:
+    """Return whether it's proven that the objects behind an old gap stay the same."""
+    if gap.reason is Reason.UNKNOWN_FIELD or not pair.is_affected:
+        return _has_same_spec(pair)
+    if gap.scope is GapScope.FINGERPRINT:
+        return _has_same_destination(pair)
+    if not (change.pairs.tracks_files and _has_same_spec(pair)):
+        return False
+    if gap.scope is GapScope.FILE:
+        return gap.file not in pair.changed_files
+    if gap.scope is GapScope.BUILD:
+        files = {item.file for item in list_objects(pair.renders)}
+        manifests = {file for file in files if posixpath.basename(file) not in KUSTOMIZATION_FILES}
+        return bool(pair.changed_files) and pair.changed_files <= manifests
+    return False
+
+
+def _has_same_spec(pair: SourcePair) -> bool:
+    return bool(pair.before and pair.after and pair.before.source.spec == pair.after.source.spec)
+
+
+def _has_same_destination(pair: SourcePair) -> bool:
+    """Return whether the owner does the same to a rendered object, such as adding labels."""
+    specs = [render.source.spec for render in pair.renders]
+    edits = [(x.namespace, x.variables, x.metadata) for x in specs if isinstance(x, DeploySpec)]
+    return len(edits) == 2 and edits[0] == edits[1]
+
+
+def _may_be_due_to_cluster_name(pair: SourcePair, change: Change) -> bool:
+    """Return whether a generated source has the local cluster's name, which a Secret can change."""
+    owner = pair.source.owner
+    if change.knows_clusters or not (owner and "ApplicationSet/" in owner.owners[-1]):
+        return False
+    sources = [get_field(owner.value, "spec", key) for key in ("source", "sources")]
+    return any(LOCAL_CLUSTER.name in text for text in find_strings(sources))
+
+
+def _list_notes(pair: SourcePair, change: Change) -> Iterator[Doubt]:
+    """A render's notes are standing if the base has them too."""
+    old_notes = pair.before.notes if pair.before else ()
+    for note in pair.after.notes if pair.after else ():
+        yield replace(note, subject=pair.source.title, is_standing=note in old_notes)
+    if pair.after:
+        old_remotes = pair.before.remotes if pair.before else frozenset()
+        for note in compare_remotes(old_remotes, pair.after.remotes)[1]:
+            yield replace(note, subject=pair.source.title)
+
+
+# Flux
+
+
+def _doubt_namespaces(pair: SourcePair, change: Change) -> Iterator[Doubt]:
+    """Flux refuses an object of a custom kind without a namespace, unless it needs none."""
+    for _, item in list_toggled_namespaces(pair):
+        detail = (
+            f"{item.kind}/{item.name} has a namespace on only one side. Unless its kind is "
+            "cluster-scoped, Flux refuses it without one: namespace not specified"
+        )
+        yield Doubt(Reason.CLUSTER_DATA, detail, pair.source.title)
+
+
+def _doubt_new_sync(pair: SourcePair, change: Change) -> Iterator[Doubt]:
+    """Otherwise, a pull request could add this Kustomization to hide files from the rules."""
+    before, after = pair.before, pair.after
+    if before and after and not pair.source.owner and after.replaced_by and not before.replaced_by:
+        detail = "it now deploys the planned path, so files that Flux skips aren't compared"
+        yield Doubt(Reason.TIMING, detail, after.replaced_by)
+
+
+# Placeholders look the same on both sides, although their values may not be.
+
+
+def _doubt_hidden_values_of_objects(pair: SourcePair, change: Change) -> Iterator[Doubt]:
+    for item in pair.after.objects if pair.after and change.pairs.has_current else ():
+        old = change.current_objects.get(item.key)
+        previous, text = (old.placeholders, old.text) if old else ((), "")
+        # A placeholder can also become plain text, if the substitution is turned off.
+        previous = tuple(placeholder for placeholder in previous if placeholder.text in item.text)
+        differing = set(previous) ^ set(item.placeholders)
+        kept = {placeholder for placeholder in differing if placeholder.text in text}
+        yield from _doubt_placeholders(item.title, kept, differing - kept, change)
+
+
+def _doubt_hidden_values_of_charts(pair: SourcePair, change: Change) -> Iterator[Doubt]:
+    before, after, title = pair.before, pair.after, pair.source.title
+    if not (
+        after and change.pairs.has_current and (placeholders := _list_chart_placeholders(after))
+    ):
+        return
+    previous = _list_chart_placeholders(before) if before else ()
+    added = set(placeholders) - set(previous)
+    previous_texts = {placeholder.text for placeholder in previous}
+    kept = {placeholder for placeholder in added if placeholder.text in previous_texts}
+    yield from _doubt_placeholders(title, kept, added - kept, change)
+    if not (before and previous) or title in change.edited_owners:
+        return
+    old_input, new_input = ((x.charts[0].templates_digest, x.values) for x in (before, after))
+    if old_input != new_input:
+        # With the real value, a template may take another branch.
+        detail = (
+            f"no object changes with a placeholder for {placeholders[0].source}, but one may with "
+            "the real value"
+        )
+        yield Doubt(Reason.HIDDEN_VALUE, detail, title)
+
+
+def _list_chart_placeholders(render: Render) -> tuple[Placeholder, ...]:
+    spec = render.source.spec
+    return spec.placeholders if render.charts and isinstance(spec, DeploySpec) else ()
+
+
+def _doubt_placeholders(
+    title: str, kept: Collection[Placeholder], added: Collection[Placeholder], change: Change
+) -> Iterator[Doubt]:
+    """`kept` placeholders stand for another value now. `added` ones weren't used before."""
+    differing = {placeholder.source for placeholder in kept} - {""}
+    if added:
+        differing |= {placeholder.source for placeholder in added} & change.edited_titles
+    undefined = {placeholder.source for placeholder in added if not placeholder.is_defined}
+    for source in sorted(differing | undefined - {""}):
+        state = "may change with this commit" if source in differing else "only the cluster has"
+        yield Doubt(Reason.HIDDEN_VALUE, f"it uses a value from {source} that {state}", title)
+
+
+# A mandatory rule must see what a change deploys.
+
+
+def _doubt_new_queries(pair: SourcePair, change: Change) -> Iterator[Doubt]:
+    after = pair.after
+    if not (after and change.has_mandatory_rules and change.compares_revisions):
+        return
+    known = pair.before.charts if pair.before else ()
+    edits_chart = after.remotes or any(map(_CHART_CODE.search, pair.changed_files))
+    if not (known or edits_chart):  # a new release of a chart that the base has too
+        known = tuple(replace(chart, value_queries=()) for chart in after.charts)
+    if has_new_queries(known, after.charts):
+        detail = "its chart has a new use of `lookup` or .Capabilities, which rules can't see"
+        yield Doubt(Reason.NEW_USE, detail, pair.source.title)
+
+
+def _doubt_new_placeholders(pair: SourcePair, change: Change) -> Iterator[Doubt]:
+    if not (pair.after and change.has_mandatory_rules and change.pairs.has_current):
+        return
+    for item in (item for item in pair.after.objects if item.placeholders):
+        old = change.current_objects.get(item.key)
+        old_lines = old.text.split("\n") if old else ()
+        added = "\n".join(set(item.text.split("\n")).difference(old_lines))
+        for source in sorted({x.source for x in find_placeholders(item.placeholders, added)}):
+            detail = f"it has a new use of a value from {source}, which rules can't see"
+            yield Doubt(Reason.NEW_USE, detail, item.title)
+
+
+DOUBTS: Sequence[Callable[[SourcePair, Change], Iterable[Doubt]]] = (
+    _doubt_new_gaps,
+    _doubt_old_gaps,
+    _doubt_lost_gaps,
+    _doubt_namespaces,
+    _doubt_new_sync,
+    _doubt_hidden_values_of_objects,
+    _doubt_hidden_values_of_charts,
+    _doubt_new_queries,
+    _doubt_new_placeholders,
+    _list_notes,
+)

@@ -1,0 +1,266 @@
+"""The agent `helm`: see docs/guides/helm.md.
+
+It has one source, its release. Unlike the other agents, it also compares the values, and can read
+the current side from a live release.
+"""
+
+from collections.abc import Sequence
+from dataclasses import asdict, replace
+from datetime import timedelta
+from functools import partial
+
+from foretell.engine.agent.errors import RendererError, mask_errors
+from foretell.errors import AgentRejected
+from foretell.kubernetes.agent import (
+    CURRENT_ERROR_PREFIX,
+    ConfiguredSide,
+    ConfiguredSides,
+    TargetDiff,
+)
+from foretell.kubernetes.diff.releases import HELM, ReleaseObjects
+from foretell.kubernetes.gitops.agent import OpenSide, SourceAgent
+from foretell.kubernetes.gitops.pairs import Render, Source, SourcePair, SourcePairs
+from foretell.kubernetes.gitops.readers import SPEC_READERS
+from foretell.kubernetes.gitops.render import add_output, render_source
+from foretell.kubernetes.helm.client import get_helm
+from foretell.kubernetes.helm.config import CONFIG, ChartReference, HelmConfig, make_chart_reference
+from foretell.kubernetes.helm.live_secrets import (
+    has_same_secrets,
+    mask_live_secrets,
+    restore_placeholders,
+    swap_placeholders,
+)
+from foretell.kubernetes.helm.render import LiveRelease, read_live_release
+from foretell.kubernetes.helm.rule_input import changes_an_owner
+from foretell.kubernetes.helm.values_diff import compare_masked_values
+from foretell.kubernetes.inputs import InputFinder
+from foretell.kubernetes.sources.config import FolderConfig
+from foretell.kubernetes.sources.objects import RenderResult, YamlDocument, join_documents
+from foretell.kubernetes.sources.rendering import RenderContext
+from foretell.kubernetes.sources.specs import DeploySpec, GitPath, Release, RemoteChart
+from foretell.model.digest import derive_key_with_id, digest
+from foretell.model.doubt import Doubt
+from foretell.model.plan import JsonObject
+from foretell.model.result import KindResult
+from foretell.reasons import Reason
+from foretell.secrets.masking import MASK
+from foretell.secrets.names import get_name_patterns
+from foretell.system.network import Network
+from foretell.system.scratch import get_scratch_folder
+from foretell.system.sources import SourceTree
+
+_PLACEHOLDER_HINT = (
+    "*** may be a placeholder that the chart got in place of a secret. If the chart expects a "
+    "certain format, add `placeholder` to the secret's reference in the inventory"
+)
+_HAS_OWNERS_NOTE = (
+    "the chart has Flux or Argo CD objects. To compare what they deploy, use the agent "
+    "`manifests` and set `helm` in its config"
+)
+
+
+class HelmAgent(SourceAgent[HelmConfig]):
+    """Renders a chart for both sides and compares the objects and the values."""
+
+    type = "helm"
+    timeout = timedelta(minutes=10)
+    request_keys = frozenset({"revision", "values"})
+    optional_request_keys = frozenset({"apiVersions", "kubeVersion", "namespace", "releaseName"})
+    repository_keys = optional_request_keys | {
+        "chart",
+        "revision",
+        "timeout",
+        "values",
+        "valuesFiles",
+    }
+    config_reader = CONFIG
+    subject = "the chart"
+    unknown_current_hint = (
+        "record the current version, compare with a base revision, or set a kubeconfig"
+    )
+
+    def reads_live_state(self, config: JsonObject) -> bool:
+        """Return whether the config has a kubeconfig."""
+        return "kubeconfig" in config
+
+    def reads_other_repository(self, config: HelmConfig) -> bool:
+        """Return whether the chart and its values files are in another git repository."""
+        return config.repo_url is not None and make_chart_reference(config) is None
+
+    async def diff_sides(self, sides: ConfiguredSides[HelmConfig]) -> TargetDiff:
+        """Compare both sides. If helm fails on a placeholder, say how to choose a better one."""
+        try:
+            return await super().diff_sides(sides)
+        except RendererError as error:
+            if not (sides.placeholders and MASK in error.message):
+                raise
+            message = f"{error.message}\n{_PLACEHOLDER_HINT}"
+            raise RendererError(message, reason=error.reason) from None
+
+    async def open_side(self, side: ConfiguredSide[HelmConfig]) -> OpenSide:
+        """Check out the chart, or for a chart that is pulled, the files with its values."""
+        config, source = side.config, side.raw.source
+        # The chart's own config has validated these values.
+        settings = FolderConfig.model_construct(
+            path=config.chart,
+            kube_version=config.kube_version,
+            api_versions=config.api_versions,
+            timeout=config.timeout,
+            follow=False,
+        )
+        if (reference := make_chart_reference(config)) is None:
+            location = {"repo_url": config.repo_url, "revision": config.revision}
+            return await self.check_out(side, settings.model_copy(update=location))
+        if source and source.url:
+            raise AgentRejected(
+                "a repository's own inventory can't pull a chart on a server: commit the "
+                "chart, or add the deployment to the workspace's inventory"
+            )
+        if config.values_files and not source:
+            raise AgentRejected(
+                f"cannot read values file {config.values_files[0]}: {reference.name} does not come "
+                "from a repository"
+            )
+        root = await self.sources.check_out_source(source) if source else get_scratch_folder()
+        checkout = SourceTree(root, reference.name)
+        context = replace(self.make_context(checkout, settings, side.context), own_chart=reference)
+        if not side.context.revisions:
+            await context.pull_or_fail(reference)  # nothing else could be shown
+        return OpenSide(checkout, context, links_files=bool(source))
+
+    async def list_sources(
+        self,
+        sides: ConfiguredSides[HelmConfig],
+        opened: Sequence[OpenSide],
+        finder: InputFinder | None,
+    ) -> Sequence[Sequence[Source]]:
+        """Return one source for each side: the release."""
+        pairs = zip(sides.existing, opened, strict=True)
+        return [[self._make_source(side, files)] for side, files in pairs]
+
+    def _make_source(self, side: ConfiguredSide[HelmConfig], opened: OpenSide) -> Source:
+        config, reference = side.config, opened.context.own_chart
+        release = Release(
+            RemoteChart.from_reference(reference) if reference else GitPath(opened.checkout.path),
+            _choose_release_name(side),
+            config.namespace,
+            (*map(GitPath, config.values_files), config.values),
+            # A live release has the tests among its hooks, and `helm test` would get past a rule.
+            skips_tests=config.kubeconfig is None and not side.context.has_mandatory_rules,
+            deployer=HELM,
+            has_variants=side.context.has_mandatory_rules,
+            pulls_dependencies=self.tools.settings.allows_unlisted_sources,
+        )
+        rules = ReleaseObjects(HELM, name=f"{release.namespace}/{release.name}")
+        spec = DeploySpec((release,), config.namespace)
+        return Source(None, spec, rules, settings=_describe_config(config, reference))
+
+    async def add_deployed(
+        self, pairs: SourcePairs, sides: ConfiguredSides[HelmConfig], context: RenderContext
+    ) -> SourcePairs:
+        """Add the live release as the current side, if the config has a kubeconfig."""
+        side, (pair,) = sides.existing[-1], pairs.pairs
+        if side.config.kubeconfig is None or pair.after is None:
+            return pairs
+        with mask_errors(prefix=CURRENT_ERROR_PREFIX):
+            binary, network = await get_helm(self.tools), Network.from_settings(self.tools.settings)
+            live = await read_live_release(binary, _choose_release_name(side), side.config, network)
+        if live is None:
+            return pairs
+        after = await self._align_with_live_release(pair.after, live, side, context)
+        text = await self.tools.isolation.run(
+            mask_live_secrets, live.text, join_documents(after.objects), side.placeholders
+        )
+        spec = DeploySpec((), side.config.namespace)
+        before = await _read_text(context, Source(None, spec, pair.source.rules), text)
+        if live.note:
+            after = replace(after, notes=(*after.notes, Doubt(Reason.REMARK, live.note)))
+        pair = SourcePair(replace(before, values=(live.values,)), after)
+        return replace(pairs, pairs=[pair], has_current=True)
+
+    async def _align_with_live_release(
+        self,
+        render: Render,
+        live: LiveRelease,
+        side: ConfiguredSide[HelmConfig],
+        context: RenderContext,
+    ) -> Render:
+        """Remove what would differ from a live release although nothing changes.
+
+        A live release never lists the objects of `crds/`. And a value that is derived from a secret
+        always differs, such as a password's checksum, because the chart got a placeholder. A second
+        render with other placeholders makes such a value count as random. But if the live release
+        has other secrets, the checksum really changes.
+        """
+        source, release, values = render.source, render.source.helm_release, side.config.values
+        assert release
+        second_render = render.second_render
+        if has_same_secrets(live.values, values, side.placeholders):
+            layers = (*release.values[:-1], swap_placeholders(values, side.placeholders))
+            spec = DeploySpec((replace(release, values=layers),), side.config.namespace)
+            other = await render_source(context, replace(source, spec=spec))
+            text = await self.tools.isolation.run(
+                restore_placeholders, join_documents(other.second_render), side.placeholders
+            )
+            second_render = (await _read_text(context, source, text)).objects
+        crds = {item.key for item in render.objects if item.is_in_crds}
+        return replace(
+            render,
+            objects=[item for item in render.objects if item.key not in crds],
+            second_render=[item for item in second_render if item.key not in crds],
+        )
+
+    async def add_results(
+        self, diff: TargetDiff, pairs: SourcePairs, sides: ConfiguredSides[HelmConfig]
+    ) -> TargetDiff:
+        """Add the diff of the values, if each side has rendered its chart."""
+        (pair,) = pairs.pairs
+        objects = pair.renders[-1].objects
+        if any((item.group, item.kind) in SPEC_READERS for item in objects):
+            diff = replace(diff, warnings=(*diff.warnings, _HAS_OWNERS_NOTE))
+        if changes_an_owner(diff.results[0]):
+            diff = replace(diff, is_input_complete=False)
+        is_live = pair.before is not None and sides.current is None
+        if is_live or not pair.renders[-1].charts:
+            return diff
+        return replace(diff, results=(*diff.results, await self._compare_values(pair, sides)))
+
+    async def _compare_values(
+        self, pair: SourcePair, sides: ConfiguredSides[HelmConfig]
+    ) -> KindResult:
+        names, placeholders = get_name_patterns(sides.context.compare), sides.placeholders
+        hmac_key = derive_key_with_id(self.tools.secret_key, "content")
+        manifests = [join_documents(render.objects) for render in pair.renders]
+        before, after = (x.values[0] if x and x.charts else None for x in (pair.before, pair.after))
+        # The defaults of dependencies, and the objects whose YAML isn't plain.
+        related = [values for render in pair.renders for values in render.values[1:]]
+        inputs = (before, after), manifests, related
+        return await self.tools.cache.get_or_create(
+            digest("helm-values", *inputs, asdict(names), sorted(placeholders)),
+            partial(
+                self.tools.isolation.run,
+                compare_masked_values,
+                *inputs,
+                names,
+                placeholders,
+                hmac_key,
+            ),
+        )
+
+
+async def _read_text(context: RenderContext, source: Source, text: str) -> Render:
+    """Return a render that has the objects of this text."""
+    assert isinstance(source.spec, DeploySpec)
+    output = RenderResult((YamlDocument(text),))
+    return await add_output(context, Render(source), source.spec, output)
+
+
+def _describe_config(config: HelmConfig, reference: ChartReference | None) -> JsonObject:
+    """Return the keys that a render depends on, without those that may have credentials."""
+    keys = config.model_dump(by_alias=True, exclude_defaults=True)
+    shown = {key: keys[key] for key in keys.keys() - {"repoURL", "kubeconfig", "timeout"}}
+    return shown | ({"chart": reference.name} if reference else {})
+
+
+def _choose_release_name(side: ConfiguredSide[HelmConfig]) -> str:
+    return side.config.release_name or str(side.raw.deployment.get("slug", "release"))

@@ -1,0 +1,279 @@
+"""Find the objects that can't be compared, so that a gap neither invents nor hides a change."""
+
+from collections import Counter, defaultdict
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from typing import Any
+
+from foretell.kubernetes.diff.identity import CLUSTER_SCOPED, KUSTOMIZE_HASH
+from foretell.kubernetes.gitops.pairs import Render, SourcePair, SourcePairs, list_objects
+from foretell.kubernetes.sources.objects import RenderedObject
+from foretell.kubernetes.sources.specs import RenderGap
+from foretell.model.doubt import Doubt
+from foretell.reasons import Reason
+from foretell.text.yaml import dump
+
+
+@dataclass(frozen=True, slots=True)
+class LeftOut:
+    """The objects of each side that may differ only because a side wasn't fully rendered."""
+
+    current: frozenset[RenderedObject] = frozenset()
+    proposed: frozenset[RenderedObject] = frozenset()
+
+
+def list_own_gaps(render: Render | None, other: Render | None) -> list[RenderGap]:
+    """Return the gaps of one side of a source that its `other` side doesn't have."""
+    remaining = Counter(gap.identity for gap in other.gaps) if other else Counter()
+    checks = {gap.check for gap in other.gaps if gap.check} if other else set()
+    gaps = []
+    for gap in render.gaps if render else ():
+        remaining[gap.identity] -= 1
+        # If Flux accepts one fault of a kind, it's an older version that accepts them all.
+        if remaining[gap.identity] < 0 and gap.check not in checks:
+            gaps.append(gap)
+    return gaps
+
+
+def list_new_gaps(pair: SourcePair, pairs: SourcePairs) -> list[RenderGap]:
+    """Return the gaps that the change adds. A fault that only moves to this source isn't new."""
+    gaps = list_own_gaps(pair.after, pair.before)
+    if not any(gap.check for gap in gaps):
+        return gaps
+    known = {gap.identity for render in pairs.current for gap in render.gaps if gap.check}
+    return [gap for gap in gaps if gap.identity not in known]
+
+
+def is_repaired(pair: SourcePair) -> bool:
+    """Return whether the base can't be deployed, and the change renders completely."""
+    if pair.after is None or pair.after.lacks_objects:
+        return False
+    gaps = [gap for gap in list_own_gaps(pair.before, pair.after) if not gap.has_placeholder]
+    may_have_worked = any(gap.lacks_objects and not gap.is_error for gap in gaps)
+    return any(gap.is_error for gap in gaps) and not may_have_worked
+
+
+def list_toggled_namespaces(pair: SourcePair) -> Iterator[tuple[RenderedObject, RenderedObject]]:
+    """Yield both versions of each object of Flux that has a namespace on only one side.
+
+    If its kind is cluster-scoped, they're the same object. Only the cluster may know that.
+    """
+    is_of_flux = pair.source.title.startswith(("Kustomization/", "ResourceSet/"))
+    if not (pair.before and pair.after and is_of_flux):
+        return
+    keys = {item.key for item in pair.after.objects}
+    removed = {(x.group, x.kind, x.name): x for x in pair.before.objects if x.key not in keys}
+    for new in pair.after.objects:
+        old = removed.get((new.group, new.kind, new.name))
+        is_built_in = (new.group, new.kind) in CLUSTER_SCOPED
+        if old and not (old.namespace and new.namespace) and not is_built_in:
+            yield old, new
+
+
+def find_left_out_objects(pairs: SourcePairs) -> LeftOut:
+    """Return the objects that can't be compared. All objects of a repaired source can."""
+    if not (pairs.has_current and pairs.has_proposed):
+        return LeftOut()
+    incomplete_before, incomplete_after, refused = set[str](), set[str](), set[str]()
+    generators = set[tuple[str, str]]()
+    toggled: list[tuple[RenderedObject, RenderedObject]] = []
+    for pair in (pair for pair in pairs.pairs if pair.is_affected):
+        title = pair.source.title
+        new_gaps = list_new_gaps(pair, pairs)
+        if any(gap.lacks_objects or gap.check for gap in new_gaps):
+            incomplete_after.add(title)
+        if any(gap.check for gap in new_gaps):
+            refused.add(title)
+        old_gaps = [] if is_repaired(pair) else list_own_gaps(pair.before, pair.after)
+        if any(gap.lacks_objects for gap in old_gaps):
+            incomplete_before.add(title)
+        generators.update((title, name) for name in _find_replaced_generators(pair))
+        toggled += list_toggled_namespaces(pair)
+    if not (incomplete_before or incomplete_after or generators or toggled):
+        return LeftOut()
+    before = _select_objects(pairs.current, pairs.proposed, incomplete_after, refused, generators)
+    after = _select_objects(pairs.proposed, pairs.current, incomplete_before, refused, generators)
+    return LeftOut(before | {old for old, _ in toggled}, after | {new for _, new in toggled})
+
+
+def _select_objects(
+    side: Sequence[Render],
+    other_side: Sequence[Render],
+    incomplete: set[str],
+    refused: set[str],
+    generators: Collection[tuple[str, str]],
+) -> frozenset[RenderedObject]:
+    """Return the objects that the other side may only seem to lack, or to have in another form.
+
+    `incomplete` are the owners that lack objects there, and `refused` those that Flux won't apply.
+    """
+    other_objects = list_objects(other_side)
+    other_keys = {item.key for item in other_objects}
+    other_texts = {item.text for item in other_objects}
+    selected = set()
+    for item in list_objects(side, with_second_render=True):
+        # Kustomize adds prefixes, suffixes and a hash to a generator's name.
+        is_generated = item.kind in ("ConfigMap", "Secret") and any(
+            owner == item.owners[-1] and name in item.name for owner, name in generators
+        )
+        is_missing = item.key not in other_keys and not incomplete.isdisjoint(item.owners)
+        is_unsure = is_generated or not refused.isdisjoint(item.owners)
+        if is_missing or (is_unsure and item.text not in other_texts):
+            selected.add(item)
+    return frozenset(selected)
+
+
+def _find_replaced_generators(pair: SourcePair) -> Iterator[str]:
+    """Yield the ConfigMap and Secret generators that a plug-in may replace on the other side.
+
+    For example, one side has a `secretGenerator` entry, and the other has a new plug-in instead.
+    Foretell doesn't run the plug-in, so the Secret would wrongly show as deleted.
+    """
+    if not (pair.before and pair.after):
+        return
+    for render, other in ((pair.before, pair.after), (pair.after, pair.before)):
+        plugins = {gap.plugin_digest for gap in render.gaps}
+        if any(gap.plugin_digest and gap.plugin_digest not in plugins for gap in other.gaps):
+            yield from Counter(render.generators) - Counter(other.generators)
+
+
+def align_references(pairs: SourcePairs, left_out: LeftOut) -> tuple[SourcePairs, list[Doubt]]:
+    """Make the proposed objects refer to the objects that are left out by their current names.
+
+    Kustomize adds a prefix, suffix or hash to a reference only if it built the referenced object.
+    So a Deployment may refer to `db-7h2k5m9c4t` on the side that built this Secret, and to `db` on
+    the other side. This function reverts that difference. It could also be a real edit, so each
+    object with a reverted reference gets a doubt.
+    """
+    current_objects = {item.key: item for item in list_objects(pairs.current)}
+    incomparable = left_out.current | left_out.proposed
+    doubts, aligned = [], []
+
+    def revert_references(item: RenderedObject) -> RenderedObject:
+        before = current_objects.get(item.key, item)
+        if before.text == item.text:
+            return item
+        siblings = [other for other in incomparable if other.owners[-1] == item.owners[-1]]
+        value = _revert_names(before.value, item.value, siblings)
+        if (text := dump(value)) != item.text:
+            detail = "references to objects that only one side can render aren't compared"
+            doubts.append(Doubt(Reason.ONE_SIDE, detail, item.title))
+        return replace(item, text=text, value=value)
+
+    for pair in pairs.pairs:
+        after = pair.after and replace(
+            pair.after,
+            objects=list(map(revert_references, pair.after.objects)),
+            second_render=list(map(revert_references, pair.after.second_render)),
+        )
+        aligned.append(replace(pair, after=after))
+    return replace(pairs, pairs=aligned), doubts
+
+
+def _revert_names(
+    before: Any, after: Any, objects: Sequence[RenderedObject], field: str = ""
+) -> Any:
+    """Return a copy of `after` in which references to `objects` use the names from `before`.
+
+    A name field is reverted only if it differs by the prefix, suffix or hash that kustomize adds.
+    """
+    match before, after:
+        case dict(), dict():
+            return {
+                key: _revert_names(before.get(key), value, objects, str(key))
+                for key, value in after.items()
+            }
+        case list(), list():
+            reverted = [
+                _revert_names(old, new, objects) for old, new in zip(before, after, strict=False)
+            ]
+            return reverted + after[len(before) :]
+        case str(), str() if field.endswith(("name", "Name")):
+            shorter, longer = sorted((before, after), key=len)
+            if any(item.name == longer and _is_original_name(shorter, item) for item in objects):
+                return before
+            return after
+        case _:
+            return after
+
+
+def _is_original_name(name: str, item: RenderedObject) -> bool:
+    """Return whether `name` may be the object's name without kustomize's prefix, suffix or hash."""
+    original, final = KUSTOMIZE_HASH.sub("", name), KUSTOMIZE_HASH.sub("", item.name)
+    if original not in final:
+        return False
+    for affix in sorted(item.name_affixes, key=len, reverse=True):
+        original, final = original.replace(affix, ""), final.replace(affix, "")
+    return original == final
+
+
+def doubt_left_out_objects(
+    pairs: SourcePairs, left_out: LeftOut, failing: Collection[str]
+) -> Iterator[Doubt]:
+    """Yield a doubt for each object that is left out, unless a `failing` owner explains it."""
+    sides = (
+        (left_out.proposed, pairs.current, "added"),
+        (left_out.current, pairs.proposed, "deleted"),
+    )
+    for objects, other_side, action in sides:
+        keys = {item.key for item in list_objects(other_side)} if objects else set()
+        for item in objects:
+            if action == "added" or not any(owner in failing for owner in item.owners):
+                change = "modified" if item.key in keys else action
+                detail = f"may be {change}, but one side isn't fully rendered"
+                yield Doubt(Reason.ONE_SIDE, detail, item.title)
+
+
+def find_overwritten_objects(
+    objects: Iterable[RenderedObject], other_side: Iterable[RenderedObject]
+) -> list[RenderedObject]:
+    """Return the definitions to skip for objects whose owners overwrite each other.
+
+    The one to compare is the last that the other side doesn't have, or else the last one.
+    """
+    other_texts = {item.text for item in other_side}
+    overwritten = []
+    for definitions in filter(_have_separate_owners, _group_definitions(objects).values()):
+        changed = [item for item in definitions if item.text not in other_texts]
+        compared = (changed or definitions)[-1]
+        overwritten += [item for item in definitions if item.text != compared.text]
+    return overwritten
+
+
+def doubt_duplicate_objects(pairs: SourcePairs) -> Iterator[Doubt]:
+    """Yield a doubt for each object with several definitions, if one that isn't shown changes."""
+    sides = [_group_definitions(list_objects(side)) for side in pairs.sides]
+    for side, other in zip(sides, reversed(sides), strict=True):
+        for key, definitions in side.items():
+            texts = {item.text for item in definitions}
+            if len(texts) == 1:
+                continue
+            other_texts, title = {item.text for item in other.get(key, ())}, definitions[0].title
+            if not _have_separate_owners(definitions):
+                if texts != other_texts:
+                    detail = "it has several definitions. Plan each cluster as its own target"
+                    yield Doubt(Reason.SEVERAL_DEFINITIONS, detail, title)
+            elif len(texts - other_texts) > 1:
+                detail = "only the change of one of its owners is shown"
+                yield Doubt(Reason.SEVERAL_DEFINITIONS, detail, title)
+
+
+def _have_separate_owners(definitions: Sequence[RenderedObject]) -> bool:
+    """Return whether several Flux or Argo CD objects define the object, each of them once.
+
+    The configured path may repeat a definition, because one of these owners may deploy that path.
+    """
+    owned = [item for item in definitions if item.owners[-1]]
+    are_all_owned = {item.text for item in owned} == {item.text for item in definitions}
+    return are_all_owned and len({item.owners[-1] for item in owned}) == len(owned) > 1
+
+
+def _group_definitions(
+    objects: Iterable[RenderedObject],
+) -> Mapping[tuple[str, ...], list[RenderedObject]]:
+    """Return the definitions of each object, by its key."""
+    definitions = defaultdict(list)
+    for item in objects:
+        if not item.is_hook:  # hooks can share a name
+            definitions[item.key].append(item)
+    return definitions

@@ -1,0 +1,183 @@
+"""What the walk passes on: sources, their renders, and the pair of renders of each source.
+
+An object's *title* is `KIND/NAMESPACE/NAME`. Its *owner* is the Flux or Argo CD object, or the
+release of a helmfile, that deploys it. What the target's config names itself has no owner, and
+goes by the title "".
+"""
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from functools import cached_property
+from typing import Any
+
+from foretell.kubernetes.diff.releases import ChartVersion, ReleaseObjects
+from foretell.kubernetes.flux.references import FluxReference
+from foretell.kubernetes.inputs import Inputs
+from foretell.kubernetes.sources.objects import RenderedObject
+from foretell.kubernetes.sources.specs import DeploySpec, Release, RenderGap
+from foretell.model.doubt import Doubt
+from foretell.model.result import RemoteVersion
+
+OwnerKey = tuple[str, str]
+"""The cluster of an owner's objects, and the owner's title."""
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class Source:
+    """What one owner deploys, or what the config names. `spec` is a gap if that can't be read.
+
+    `rules` say how the objects are deployed. They're None for a step of a deployment that has no
+    objects, such as a helmfile's hook. `references` are as in `OwnerReading`.
+
+    The last three fields are for a source that an agent has computed. `inputs` are what it has read
+    for that, `notes` what it has to add, and `settings` are shown if the source can't be rendered.
+    """
+
+    owner: RenderedObject | None
+    spec: DeploySpec | RenderGap
+    rules: ReleaseObjects | None
+    references: Sequence[FluxReference] = ()
+    inputs: Inputs = field(default_factory=Inputs)
+    notes: tuple[Doubt, ...] = ()
+    settings: Mapping[str, Any] = field(default_factory=dict, repr=False)
+
+    @property
+    def title(self) -> str:
+        return self.owner.title if self.owner else ""
+
+    @property
+    def owners(self) -> tuple[str, ...]:
+        """The chain of owners of its objects."""
+        return (*self.owner.owners, self.title) if self.owner else ("",)
+
+    @property
+    def cluster(self) -> str:
+        """The cluster of its objects."""
+        destination = self.spec.cluster if isinstance(self.spec, DeploySpec) else ""
+        return destination or (self.owner.cluster if self.owner else "")
+
+    @property
+    def key(self) -> OwnerKey:
+        return self.cluster, self.title
+
+    @property
+    def has_manifest(self) -> bool:
+        """Whether its owner is an object. A release of a helmfile is none."""
+        return bool(self.owner and self.owner.text)
+
+    @property
+    def helm_release(self) -> Release | None:
+        """Its release, if Helm itself installs it."""
+        parts = self.spec.sources if isinstance(self.spec, DeploySpec) else ()
+        releases = (part for part in parts if isinstance(part, Release))
+        return next((release for release in releases if release.deployer.runs_helm), None)
+
+
+@dataclass(frozen=True, slots=True)
+class Render:
+    """One source on one side. It has no objects if the plan could skip it.
+
+    `second_render` has the objects of another render of the same input, to find random values.
+    `variants` are other objects that the source can deploy, which only rules get. `values` are its
+    Helm values and Flux variables. `generators` has the names of Kustomize's generators.
+    `variable_sources` maps a variable to the objects that hide its value. `replaced_by` is the
+    Flux Kustomization that deploys this very source, and so has its objects.
+    """
+
+    source: Source
+    objects: Sequence[RenderedObject] = ()
+    second_render: Sequence[RenderedObject] = ()
+    variants: Sequence[RenderedObject] = ()
+    gaps: tuple[RenderGap, ...] = ()
+    notes: tuple[Doubt, ...] = ()
+    values: tuple[Mapping[str, Any], ...] = field(default=(), repr=False)
+    charts: tuple[ChartVersion, ...] = ()
+    remotes: frozenset[RemoteVersion] = frozenset()
+    generators: tuple[str, ...] = ()
+    variable_sources: Mapping[str, str] = field(default_factory=dict)
+    replaced_by: str = ""
+
+    @property
+    def lacks_objects(self) -> bool:
+        """Whether some of its objects can't be rendered."""
+        spec_gaps = [self.source.spec] if isinstance(self.source.spec, RenderGap) else []
+        return any(gap.lacks_objects for gap in (*spec_gaps, *self.gaps))
+
+    def measure_bytes(self) -> int:
+        """Return the size of the larger render."""
+        renders = self.objects, self.second_render
+        return max(sum(len(item.text) for item in objects) for objects in renders)
+
+
+@dataclass(frozen=True, slots=True)
+class SourcePair:
+    """One source before and after the change. A side that doesn't have it is None.
+
+    Unless it `is_affected`, it's proven that both sides render the same. `changed_files` are those
+    that it reads on either side, and `excluded_files` those that it leaves out on purpose.
+    `generates_secrets` means that a changed source may have a `secretGenerator` of Kustomize.
+    """
+
+    before: Render | None
+    after: Render | None
+    is_affected: bool = True
+    changed_files: frozenset[str] = frozenset()
+    excluded_files: frozenset[str] = frozenset()
+    generates_secrets: bool = False
+
+    @property
+    def renders(self) -> list[Render]:
+        """The sides that exist."""
+        return [render for render in (self.before, self.after) if render]
+
+    @property
+    def source(self) -> Source:
+        """The proposed source, or else the current one."""
+        return self.renders[-1].source
+
+
+@dataclass(frozen=True)
+class SourcePairs:
+    """All sources of a target, the outermost first.
+
+    A new target has no current side, and a removed one no proposed side. `tracks_files` says
+    whether the pairs know their changed files. `has_admission_policies` means that a source seems
+    to have policies of Kyverno or Gatekeeper.
+    """
+
+    pairs: Sequence[SourcePair]
+    has_current: bool = True
+    has_proposed: bool = True
+    tracks_files: bool = False
+    has_admission_policies: bool = False
+
+    @cached_property
+    def current(self) -> list[Render]:
+        return sort_renders(pair.before for pair in self.pairs if pair.before)
+
+    @cached_property
+    def proposed(self) -> list[Render]:
+        return sort_renders(pair.after for pair in self.pairs if pair.after)
+
+    @property
+    def sides(self) -> list[list[Render]]:
+        """The renders of each side that exists."""
+        sides = (self.current, self.has_current), (self.proposed, self.has_proposed)
+        return [renders for renders, exists in sides if exists]
+
+
+def sort_renders(renders: Iterable[Render]) -> list[Render]:
+    """Sort by owner. The last definition of an object wins, so the walk's order must not count."""
+    return sorted(renders, key=lambda item: (len(item.source.owners), item.source.owners))
+
+
+def list_objects(
+    renders: Iterable[Render], *, with_second_render: bool = False
+) -> list[RenderedObject]:
+    """Return the objects of some renders."""
+    objects = list[RenderedObject]()
+    for render in renders:
+        objects += render.objects
+        if with_second_render and render.second_render is not render.objects:
+            objects += render.second_render
+    return objects

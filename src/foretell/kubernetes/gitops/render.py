@@ -1,0 +1,117 @@
+"""Render one source of one side."""
+
+import asyncio
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from dataclasses import replace
+from typing import TypeVar
+
+from foretell.errors import AgentRejected, AgentUnavailable, ForetellError, NotRenderable
+from foretell.kubernetes.gitops.pairs import Render, Source
+from foretell.kubernetes.gitops.readers import make_gap
+from foretell.kubernetes.sources.objects import RenderedObject, RenderResult, YamlDocument
+from foretell.kubernetes.sources.reading import SourceObjects, read_objects
+from foretell.kubernetes.sources.rendering import RenderContext, check_render_size
+from foretell.kubernetes.sources.specs import DeploySpec, Folder, RenderGap, SourceSpec
+from foretell.model.doubt import Doubt
+from foretell.reasons import Reason
+
+_BATCH_SIZE = 8
+"""How many sources are rendered at the same time."""
+_MAX_DEPTH = 20
+T = TypeVar("T")
+
+
+async def run_batches(
+    render: Callable[[T], Awaitable[Render]], items: Sequence[T]
+) -> AsyncIterator[tuple[T, Render]]:
+    """Render a few items at a time, and yield each with its render."""
+    for start in range(0, len(items), _BATCH_SIZE):
+        batch = items[start : start + _BATCH_SIZE]
+        for pair in zip(batch, await asyncio.gather(*map(render, batch)), strict=True):
+            yield pair
+
+
+async def render_source(context: RenderContext, source: Source) -> Render:
+    """Return the objects of a source, and a gap for each error. Raises AgentUnavailable."""
+    spec = source.spec
+    if isinstance(spec, RenderGap):
+        return Render(source, gaps=(spec,))
+    try:
+        return await _render_spec(context, source, spec)
+    except AgentUnavailable:
+        raise
+    except ForetellError as error:
+        return Render(source, gaps=(make_gap(source.owner, error, may_fail=spec.may_fail),))
+
+
+async def _render_spec(context: RenderContext, source: Source, spec: DeploySpec) -> Render:
+    if len(source.owners) > _MAX_DEPTH:
+        raise AgentRejected(f"it's nested more than {_MAX_DEPTH} levels deep: remove the cycle")
+    render = Render(
+        source,
+        gaps=spec.gaps,
+        notes=(*source.notes, *(Doubt(Reason.REMARK, text) for text in spec.notes)),
+        values=(spec.variables.values,) if spec.variables else (),
+    )
+    for part in spec.sources:
+        output = await _render_part(context, part, source.cluster)
+        render = await add_output(context, render, spec, output)
+        check_render_size(render.measure_bytes())
+    if render.charts:
+        origins = sorted({item.source for item in spec.placeholders if item.text})
+        details = (f"a chart gets a placeholder for a value from {origin}" for origin in origins)
+        notes = (Doubt(Reason.REMARK, detail) for detail in details)
+        render = replace(render, notes=(*render.notes, *notes))
+    return render
+
+
+async def _render_part(context: RenderContext, part: SourceSpec, cluster: str) -> RenderResult:
+    # Unless Argo CD runs it, kustomize doesn't know the cluster.
+    apis = None if isinstance(part, Folder) else context.crd_apis.get(cluster, ())
+    try:
+        return await replace(context, cluster_apis=apis).render(part)
+    except NotRenderable as error:
+        return RenderResult(gaps=(RenderGap.from_error(error),))
+
+
+async def add_output(
+    context: RenderContext, render: Render, spec: DeploySpec, output: RenderResult
+) -> Render:
+    """Return the render with what one of its folders or charts has produced."""
+    source = render.source
+
+    async def read(documents: Sequence[YamlDocument]) -> SourceObjects:
+        result = await context.tools.isolation.run(read_objects, documents, spec)
+        return replace(result, objects=[_add_owner(x, source, output) for x in result.objects])
+
+    first = await read(output.documents)
+    second = first if output.second_render is None else await read(output.second_render)
+    variants = (await read(output.variants)).objects if output.variants else []
+    # If several sources of an Application have an object, the last one wins.
+    keys = {item.key for item in first.objects}
+    objects = [*(item for item in render.objects if item.key not in keys), *first.objects]
+    second_render = [*(x for x in render.second_render if x.key not in keys), *second.objects]
+    return Render(
+        source,
+        objects=objects,
+        second_render=objects if second_render == objects else second_render,
+        variants=(*render.variants, *variants),
+        gaps=(*render.gaps, *dict.fromkeys((*first.refusals, *second.refusals)), *output.gaps),
+        notes=(*render.notes, *output.notes),
+        values=(*render.values, *output.values),
+        charts=(*render.charts, *output.charts),
+        remotes=render.remotes | output.remotes,
+        generators=(*render.generators, *output.generators),
+        variable_sources={**render.variable_sources, **first.variable_sources},
+    )
+
+
+def _add_owner(item: RenderedObject, source: Source, output: RenderResult) -> RenderedObject:
+    owner = source.owner
+    return replace(
+        item,
+        owners=source.owners,
+        cluster=source.cluster if owner else item.cluster,
+        file=item.file or (owner.file if owner else ""),
+        name_affixes=output.name_affixes,
+    )

@@ -1,0 +1,209 @@
+"""Follow one side's Flux and Argo CD objects to their sources, in the order of their references."""
+
+import posixpath
+from collections import defaultdict
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+
+from foretell.errors import NotRenderable
+from foretell.kubernetes.argocd.clusters import add_clusters
+from foretell.kubernetes.flux.references import FluxReference, can_be_referenced, make_own_source
+from foretell.kubernetes.gitops.pairs import Render, Source
+from foretell.kubernetes.gitops.readers import SPEC_READERS, OwnerReading, read_owners
+from foretell.kubernetes.inputs import encode
+from foretell.kubernetes.sources.objects import RenderedObject
+from foretell.kubernetes.sources.remotes import parse_source_url
+from foretell.kubernetes.sources.rendering import RenderContext, check_render_size
+from foretell.kubernetes.sources.specs import DeploySpec, Folder, RenderGap
+from foretell.model.digest import digest
+from foretell.system.tree import join_without_links
+from foretell.text.nested import get_field
+
+COMPLETE, LACKS_REFERENCES, UNREADABLE = range(3)
+"""The ranks of an owner's spec. The walk visits the most complete specs first."""
+_Key = tuple[str, str]
+"""The cluster and the text of an owner."""
+
+
+@dataclass(eq=False, slots=True)
+class Node:
+    """A source during the walk. `render` is None until it's rendered.
+
+    A node is discarded if its owner, or one above it, has to be read again.
+    """
+
+    source: Source
+    render: Render | None = None
+    is_discarded: bool = False
+    replaced_by: str = ""
+
+    @property
+    def rank(self) -> int:
+        if isinstance(self.source.spec, RenderGap):
+            return UNREADABLE
+        return LACKS_REFERENCES if self.source.spec.lacks_references else COMPLETE
+
+    def finish(self) -> Render:
+        """Return its render, which is empty if it was skipped or replaced."""
+        if self.render is None or self.replaced_by:
+            return Render(self.source, replaced_by=self.replaced_by)
+        return self.render
+
+
+class Side:
+    """The sources of one side, as far as the walk has found them.
+
+    An owner may refer to a GitRepository or ConfigMap that another owner deploys. So it waits, and
+    its spec is read again, until no owner with a more complete spec is left. If the object appears
+    even later, the owner is visited again. `candidates` are the objects that it can refer to, and
+    `defined` has the references to them.
+    """
+
+    def __init__(self, context: RenderContext, sources: Sequence[Source]) -> None:
+        self.context = context.reset_limit()
+        self.nodes = [Node(source) for source in sources]
+        self.candidates: list[RenderedObject] = []
+        self.defined: set[FluxReference] = set()
+        self._unvisited: dict[_Key, RenderedObject] = {}
+        self._visited: dict[_Key, Node] = {}
+        self._parents: dict[_Key, Node] = {}
+        self._lacking = defaultdict[FluxReference, list[Node]](list)
+        self._waiting: list[Node] | None = []
+        self._size_bytes = 0
+
+    def add_render(self, node: Node, render: Render) -> None:
+        """Add the render of a node. Raises AgentRejected if the side gets too large."""
+        if node.is_discarded:
+            return
+        node.render = render
+        self._size_bytes += render.measure_bytes()
+        check_render_size(self._size_bytes)
+        outdated: list[Node] = []
+        for item in render.objects if self.context.config.follow else ():
+            key = item.cluster, item.text
+            if can_be_referenced(item):
+                self.candidates.append(item)
+                self.defined.add(FluxReference.to(item))
+                outdated += self._lacking.pop(FluxReference.to(item), ())
+                self._waiting = None
+            elif (item.group, item.kind) in SPEC_READERS and key not in self._visited:
+                self._unvisited[key], self._parents[key] = item, node
+                self._waiting = None
+        for other in outdated:
+            if other.source.owner and not other.is_discarded:
+                self._discard(other)
+                self._unvisited[_get_key(other)] = other.source.owner
+
+    def _discard(self, node: Node) -> None:
+        node.is_discarded = True
+        self.nodes.remove(node)
+        del self._visited[_get_key(node)]
+        self._forget_objects(node)
+
+    def _forget_objects(self, node: Node, kept: _Key | None = None) -> None:
+        """Undo `add_render`, except for the candidates and the owner `kept`."""
+        if node.render and not node.replaced_by:
+            self._size_bytes -= node.render.measure_bytes()
+        for key in [key for key, parent in self._parents.items() if parent is node and key != kept]:
+            del self._parents[key]
+            self._unvisited.pop(key, None)
+            if key in self._visited:
+                self._discard(self._visited[key])
+
+    async def list_waiting(self) -> list[Node]:
+        """Return a node for each owner that hasn't been visited, with its spec as of now."""
+        if self._waiting is None and self._unvisited:
+            owners, tools = list(self._unvisited.values()), self.context.tools
+            # A reading depends on an object's placeholders and on who applies it.
+            inputs = (
+                [(x.cluster, x.text, x.owners[-1], encode(x.placeholders)) for x in items]
+                for items in (owners, self.candidates)
+            )
+            readings = await tools.cache.get_or_create(
+                digest("specs", *inputs),
+                lambda: tools.isolation.run(read_owners, owners, self.candidates),
+            )
+            nodes = list(map(self._make_node, owners, readings))
+            for node in nodes:
+                parent = self._parents.get(_get_key(node))
+                if parent and not parent.replaced_by and self._replaces(node.source, parent.source):
+                    self._forget_objects(parent, kept=_get_key(node))
+                    parent.replaced_by = node.source.title
+            self._waiting = [node for node in nodes if _get_key(node) in self._unvisited]
+        return self._waiting or []
+
+    def _make_node(self, owner: RenderedObject, reading: OwnerReading) -> Node:
+        spec, hidden = reading.spec, self.context.unresolved_variables.get(owner.title)
+        if isinstance(spec, DeploySpec) and spec.variables and hidden:
+            spec = replace(spec, variables=replace(spec.variables, hidden=tuple(hidden)))
+        if isinstance(spec, DeploySpec) and self.context.clusters is not None:
+            spec = add_clusters(spec, self.context.clusters, owner)
+        return Node(Source(owner, spec, reading.release, reading.references))
+
+    def _replaces(self, source: Source, parent: Source) -> bool:
+        """Return whether a Flux Kustomization deploys the very folder that it was found in.
+
+        Flux is bootstrapped that way. Only its own render has its variables and patches.
+        """
+        match source.spec, parent.spec:
+            case DeploySpec((Folder(location),)), DeploySpec((Folder() as folder,)) as spec:
+                has_options = folder.overrides or folder.exclude or spec.variables
+            case _:
+                return False
+        is_same = parent.title == source.title if parent.owner else not has_options
+        if not is_same or location.path != posixpath.normpath(folder.location.path):
+            return False
+        with suppress(NotRenderable):
+            return source.cluster == parent.cluster and self.context.is_in_planned_revision(
+                location
+            )
+        return False
+
+    async def visit(self, max_rank: int) -> list[Node]:
+        """Move the waiting nodes up to this rank to `nodes`, and return them."""
+        waiting = await self.list_waiting()
+        ready = [node for node in waiting if node.rank <= max_rank]
+        self._waiting = [node for node in waiting if node.rank > max_rank]
+        self.nodes += ready
+        for node in ready:
+            self._visited[_get_key(node)] = node
+            del self._unvisited[_get_key(node)]
+            for reference in set(node.source.references) - self.defined:
+                self._lacking[reference].append(node)
+        return ready
+
+    async def list_missing_repositories(self) -> list[tuple[FluxReference, RenderedObject]]:
+        """Return each GitRepository that no object defines, with an owner that waits for it."""
+        return [
+            (reference, node.source.owner)
+            for node in await self.list_waiting()
+            for reference in node.source.references
+            if reference.kind == "GitRepository" and reference not in self.defined
+            if node.source.owner
+        ]
+
+    def names_this_repository(self, reference: FluxReference, owner: RenderedObject) -> bool:
+        """Return whether a GitRepository has this repository's name, and its user's path is here.
+
+        A platform team often defines the GitRepository of each tenant in a repository of its own.
+        """
+        urls = filter(None, map(parse_source_url, self.context.config.repo_aliases))
+        names = {url.repository.rpartition("/")[2] for url in urls if url.repository}
+        path = get_field(owner.value, "spec", "path")
+        if reference.name not in names or not isinstance(path, str):
+            return False
+        folder = join_without_links(self.context.root, posixpath.normpath(path).lstrip("/"))
+        return folder is not None and folder.is_dir()
+
+    def define_as_this_repository(self, references: Iterable[FluxReference]) -> None:
+        """Let these GitRepositories be the planned repository."""
+        for reference in set(references) - self.defined:
+            self.candidates.append(make_own_source(reference))
+            self.defined.add(reference)
+            self._waiting = None
+
+
+def _get_key(node: Node) -> _Key:
+    assert node.source.owner
+    return node.source.owner.cluster, node.source.owner.text

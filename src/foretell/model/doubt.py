@@ -1,0 +1,85 @@
+"""Doubts: what a plan can't see, what it has assumed, and what that means for its result.
+
+Agents collect doubts, and `is_unknown` alone decides which of them make a result Unknown. Code
+reads a doubt's reason. Its detail is only shown.
+"""
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
+
+from foretell.reasons import Reason
+from foretell.text.wording import join_names
+
+ASSUMPTIONS = frozenset(
+    {Reason.PLACEHOLDER, Reason.ASSUMED_SOURCE, Reason.RENDERED_ALONE, Reason.REPAIRED}
+)
+"""With one of these, a change is shown, but needs review."""
+REMARKS = frozenset({Reason.ASKS_CLUSTER, Reason.NOT_EVALUATED, Reason.NOT_CHECKED, Reason.REMARK})
+"""These change neither the result nor the risk. All other reasons hide a part of the deployment."""
+_MAX_SENTENCES = 10
+_MAX_SENTENCE_LENGTH = 2000
+
+
+@dataclass(frozen=True, slots=True)
+class Doubt:
+    """One thing that a plan isn't sure of. Its texts are masked before it leaves the agent.
+
+    `subject` is the title of the object, or of the Flux or Argo CD object or the release whose
+    source it's about. It's "" for the target's own source. A doubt `is_standing` if the base has it
+    too, and the change doesn't touch what it's about.
+    """
+
+    reason: Reason
+    detail: str
+    subject: str = ""
+    is_standing: bool = False
+
+    @property
+    def is_assumption(self) -> bool:
+        """Whether the change is shown on an assumption."""
+        return self.reason in ASSUMPTIONS
+
+    @property
+    def hides_objects(self) -> bool:
+        """Whether a part of the deployment is missing from the plan, or can't be compared."""
+        return self.reason not in ASSUMPTIONS and self.reason not in REMARKS
+
+
+def is_unknown(doubts: Iterable[Doubt]) -> bool:
+    """Return whether the change may have an effect that the plan doesn't show."""
+    return any(doubt.hides_objects and not doubt.is_standing for doubt in doubts)
+
+
+def doubt_no_changes(doubts: Iterable[Doubt]) -> list[Doubt]:
+    """Return what keeps equal objects from proving "No changes", such as a placeholder."""
+    for doubt in doubts:
+        if doubt.is_assumption or doubt.reason is Reason.NOT_EVALUATED:
+            detail = f"no object changes, but {doubt.detail}"
+            return [Doubt(Reason.UNSEEN_CHANGE, detail, doubt.subject)]
+    return []
+
+
+def describe_doubts(doubts: Iterable[Doubt]) -> Iterator[str]:
+    """Yield a sentence for each doubt. Those that differ only in their subject share one."""
+    subjects = defaultdict[Doubt, set[str]](set)
+    for doubt in doubts:
+        subjects[Doubt(doubt.reason, doubt.detail, "", doubt.is_standing)].add(doubt.subject)
+    for doubt, titles in list(subjects.items())[:_MAX_SENTENCES]:
+        names = join_names(sorted(titles - {""}), limit=1)
+        yield _describe(doubt, names)[:_MAX_SENTENCE_LENGTH]
+    if len(subjects) > _MAX_SENTENCES:
+        yield f"and {len(subjects) - _MAX_SENTENCES} more"
+
+
+def _describe(doubt: Doubt, names: str) -> str:
+    if not doubt.hides_objects or doubt.reason is Reason.RESUMED:
+        return f"{names}: {doubt.detail}" if names and doubt.is_assumption else doubt.detail
+    if doubt.reason is Reason.NEW_ERROR:
+        return f"cannot render {names}: {doubt.detail}" if names else doubt.detail
+    if doubt.reason is Reason.NOT_COMPARABLE:
+        return f"it is unknown whether {names} changes: {doubt.detail}"
+    if doubt.is_standing:
+        subject = f"some objects of {names}" if names else "some objects"
+        return f"{subject} can't be shown, but this change doesn't touch them: {doubt.detail}"
+    return f"changes are unknown{names and ' for '}{names}: {doubt.detail}"

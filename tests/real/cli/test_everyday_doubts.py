@@ -1,0 +1,265 @@
+"""A doubt stays where it is, and only one about the change makes it Unknown."""
+
+import json
+from dataclasses import replace
+
+import pytest
+
+from tests.canary import assert_absent
+from tests.everyday.plans import Run, Shop
+from tests.everyday.routes import (
+    ROUTES,
+    TEMPLATE,
+    URL,
+    App,
+    Apps,
+    Files,
+    write_argo_cd,
+    write_flux,
+    write_helm,
+    write_helmfile,
+)
+from tests.everyday.table import CANARY
+from tests.real.gitops import manifest
+
+APPS = {"web": App({"tag": "1.0.0"}), "api": App()}
+BUMPED = {**APPS, "web": App({"tag": "1.0.1"})}
+ODD_OBJECT = """\
+apiVersion: v1
+kind: ConfigMap
+metadata: {name: alerts}
+data:
+  matchType: !=
+  limit: "%s"
+"""
+DEPLOYMENT = """\
+apiVersion: apps/v1
+kind: Deployment
+metadata: {name: web}
+spec:
+  selector: {matchLabels: {app: web}}
+  template:
+    metadata: {labels: {app: web}}
+    spec: {containers: [{name: app, image: "web:%s"}]}
+"""
+ABOUT = "About this plan"
+
+
+def with_files(apps: Apps, files: Files) -> Apps:
+    return {**apps, "web": replace(apps["web"], files=files)}
+
+
+def list_doubts(run: Run) -> set[tuple[str, bool]]:
+    """Return the reason of each doubt, and whether it's standing."""
+    agents = (agent for target in run.targets for agent in target["agents"])
+    return {(doubt["reason"], doubt["standing"]) for agent in agents for doubt in agent["doubts"]}
+
+
+def list_changes(run: Run) -> list[str]:
+    return [
+        f"{x['kind']}/{x['name']}" for x in run.changes if x["kind"] in ("Deployment", "Secret")
+    ]
+
+
+def get_headline(run: Run) -> str:
+    return next(line for line in run.comment.split("\n") if line.startswith("###"))
+
+
+@pytest.mark.parametrize("route", ["helm", "flux", "argo-cd", "helmfile"])
+async def test_an_odd_object_does_not_hide_the_others(shop: Shop, route: str) -> None:
+    odd = {"templates/alerts.yaml": ODD_OBJECT % 1}
+    before, after = (ROUTES[route](with_files(apps, odd)) for apps in (APPS, BUMPED))
+    run = await shop.plan_pull_request(shop.propose(before, after))
+    assert (run.risk, list_changes(run)) == ("routine", ["Deployment/web"])
+    assert list_doubts(run) == {("odd-yaml", True)}
+    assert "unknown" not in get_headline(run).lower()
+    opening, about = run.comment.split(ABOUT)
+    assert "differ in how they read" not in opening
+    assert about.count("differ in how they read") == 1
+
+
+async def test_an_odd_object_that_changes_is_unknown(shop: Shop) -> None:
+    before = write_helm(with_files(APPS, {"templates/alerts.yaml": ODD_OBJECT % 1}))
+    after = write_helm(with_files(BUMPED, {"templates/alerts.yaml": ODD_OBJECT % 2}))
+    shop.propose(before, after)
+    run = await shop.plan_on_laptop()
+    assert (run.risk, list_changes(run)) == ("unknown", ["Deployment/web"])
+    assert list_doubts(run) == {("odd-yaml", False)}
+
+
+async def test_the_secret_of_an_odd_object_stays_masked(shop: Shop) -> None:
+    secret = (
+        f"apiVersion: v1\nkind: Secret\nmetadata: {{name: a}}\nstringData:\n  a: !=\n  b: {CANARY}"
+    )
+    odd = {"templates/odd.yaml": secret}
+    after = with_files({**APPS, "web": App({"greeting": CANARY})}, odd)
+    run = await shop.plan_pull_request(
+        shop.propose(write_helm(with_files(APPS, odd)), write_helm(after))
+    )
+    assert "GREETING" in run.comment
+    assert_absent(CANARY, run.text)
+
+
+async def test_a_standing_doubt_blocks_under_a_mandatory_rule(shop: Shop) -> None:
+    rule = {"name": "any", "rego": "package any\n\ndeny contains 1 if false"}
+    policies = {"policies": [{"name": "all", "rules": [{"planValidationOpa": rule}]}]}
+    inventory = {"inventory.yaml": json.dumps(policies | {"discovery": {}})}
+    odd = {"templates/alerts.yaml": ODD_OBJECT % 1}
+    before, after = (write_helm(with_files(apps, odd)) for apps in (APPS, BUMPED))
+    shop.propose(before | inventory, after)
+    run = await shop.plan_on_laptop()
+    assert (run.code, run.risk) == (3, "blocked")
+
+
+async def test_an_odd_values_file_does_not_hide_other_releases(shop: Shop) -> None:
+    odd = {"charts/api/values-prod.yaml": "greeting: !=\n"}
+    shop.propose(write_helmfile(APPS) | odd, write_helmfile(BUMPED) | odd)
+    run = await shop.plan_on_laptop()
+    assert (run.risk, list_changes(run)) == ("routine", ["Deployment/web"])
+
+
+async def test_a_broken_helmfile_does_not_doubt_an_update_of_flux(shop: Shop) -> None:
+    bootstrap = {
+        "bootstrap/helmfile.yaml": (
+            "bases: [https://bases.example.com/defaults.yaml]\n"
+            "releases: [{name: api, chart: ../charts/api}]\n"
+        )
+    }
+    shop.propose(write_flux(APPS) | bootstrap, write_flux(BUMPED))
+    run = await shop.plan_on_laptop()
+    assert (run.risk, list_changes(run)) == ("routine", ["Deployment/web"])
+
+
+async def test_harmless_arguments_of_helm_are_followed(shop: Shop) -> None:
+    before, after = write_helmfile(APPS), write_helmfile(BUMPED)
+    del after["helmfile.yaml"]
+    before["helmfile.yaml"] += "helmDefaults: {args: [--include-crds, --no-hooks]}\n"
+    shop.propose(before, after)
+    run = await shop.plan_on_laptop()
+    assert (run.risk, list_changes(run), list_doubts(run)) == ("routine", ["Deployment/web"], set())
+
+
+async def test_a_field_of_an_old_version_of_flux_is_followed(shop: Shop) -> None:
+    before, after = write_flux(APPS), write_flux(BUMPED)
+    owner = after.pop("clusters/prod/web.yaml").replace("fluxcd.io/v1\n", "fluxcd.io/v1beta2\n")
+    before["clusters/prod/web.yaml"] = owner.replace('"prune"', '"validation": "client", "prune"')
+    shop.propose(before, after)
+    run = await shop.plan_on_laptop()
+    assert (run.risk, list_changes(run)) == ("routine", ["Deployment/web"])
+
+
+GENERATOR = "resources: [web.yaml]\nsecretGenerator: [{name: web, envs: [.env]}]\n"
+OVERLAY = {"prod/kustomization.yaml": GENERATOR, "prod/web.yaml": DEPLOYMENT % "1.0"}
+
+
+async def test_a_file_that_git_lacks_gets_a_placeholder(shop: Shop) -> None:
+    shop.propose(OVERLAY | {".gitignore": ".env"}, {"prod/web.yaml": DEPLOYMENT % "1.1"})
+    run = await shop.plan_on_laptop()
+    assert (run.code, run.risk, list_changes(run)) == (0, "review", ["Deployment/web"])
+    assert list_doubts(run) == {("placeholder", True)}
+
+
+async def test_a_file_that_the_change_loses_is_an_error(shop: Shop) -> None:
+    shop.propose(OVERLAY | {"prod/.env": "A=1"}, {"prod/.env": None})
+    run = await shop.plan_on_laptop()
+    assert (run.code, run.risk) == (1, "blocked")
+
+
+async def test_values_from_helm_secrets_get_a_placeholder(shop: Shop) -> None:
+    before, after = write_argo_cd(APPS), write_argo_cd(BUMPED)
+    owner = after.pop("argocd/prod/web.yaml")
+    files = '"secrets://keys.yaml", "values-prod.yaml"'
+    before["argocd/prod/web.yaml"] = owner.replace('"values-prod.yaml"', files)
+    before["charts/web/keys.yaml"] = "password: ENC[AES256_GCM,data:abc,type:str]\nsops: {}\n"
+    shop.propose(before, after)
+    run = await shop.plan_on_laptop()
+    assert (run.risk, list_changes(run)) == ("review", ["Deployment/web"])
+
+
+@pytest.mark.parametrize("route", ["helm", "argo-cd"])
+async def test_a_required_value_gets_a_placeholder(shop: Shop, route: str) -> None:
+    required = 'required "pass a build number" .Values.buildNumber'
+    files = {"templates/app.yaml": TEMPLATE.replace(".Values.greeting", required)}
+    shop.propose(*(ROUTES[route](with_files(apps, files)) for apps in (APPS, BUMPED)))
+    run = await shop.plan_on_laptop()
+    assert (run.code, run.risk, list_changes(run)) == (0, "review", ["Deployment/web"])
+    assert list_doubts(run) == {("placeholder", True)}
+
+
+async def test_a_tenant_names_this_repository(shop: Shop) -> None:
+    source = {"kind": "GitRepository", "name": "shop"}
+    spec = {"path": "./apps/web", "prune": True, "sourceRef": source, "targetNamespace": "web"}
+    owner = manifest("Kustomization", "web", **spec)
+    files = {"deploy/prod/web.yaml": owner, "apps/web/web.yaml": DEPLOYMENT % "1.0"}
+    shop.propose(files, {"apps/web/web.yaml": DEPLOYMENT % "1.1"})
+    run = await shop.plan_on_laptop()
+    assert (run.risk, list_changes(run), list_doubts(run)) == ("routine", ["Deployment/web"], set())
+
+
+@pytest.mark.parametrize(
+    ("path", "risk"), [("config/locales/en.yml", "review"), ("config/values-eu.yml", "unknown")]
+)
+async def test_only_yaml_that_may_be_deployed_gets_a_warning(
+    shop: Shop, path: str, risk: str
+) -> None:
+    branches = shop.propose(write_helm(APPS) | {path: "hello: Hi"}, {path: "hello: Hello"})
+    run = await shop.plan_pull_request(branches)
+    assert (run.risk, "not covered" in run.comment.lower()) == (risk, risk == "unknown")
+
+
+async def test_a_file_that_its_application_excludes_is_not_deployed(shop: Shop) -> None:
+    source = {"repoURL": URL, "path": "web", "directory": {"exclude": "old.yaml"}}
+    destination = {"server": "https://kubernetes.default.svc", "namespace": "web"}
+    files = {
+        "argocd/web.yaml": manifest("Application", "web", source=source, destination=destination),
+        "web/web.yaml": DEPLOYMENT % "1.0",
+        "web/old.yaml": manifest("ConfigMap", "old", data={"a": "1"}),
+    }
+    edit = {"web/old.yaml": manifest("ConfigMap", "old", data={"a": "2"})}
+    run = await shop.plan_pull_request(shop.propose(files, edit))
+    assert run.changes == []
+    assert "it isn't deployed" in run.comment
+
+
+async def test_a_new_error_comes_first_also_on_an_assumption(shop: Shop) -> None:
+    tools = {"tools/kustomization.yaml": "resources: [a.yaml]", "tools/a.yaml": DEPLOYMENT % "1.0"}
+    edit = {"tools/kustomization.yaml": "resources: [a.yaml, b.yaml]"}
+    run = await shop.plan_pull_request(shop.propose(write_flux(APPS) | tools, edit))
+    assert run.code == 0
+    assert "can't be rendered" in get_headline(run)
+    assert "b.yaml" in "".join(run.comment.split("\n")[:8])
+
+
+async def test_a_repair_renders_again(shop: Shop) -> None:
+    files = {"prod/kustomization.yaml": "resources: [wbe.yaml]", "prod/web.yaml": DEPLOYMENT % "1"}
+    branches = shop.propose(files, {"prod/kustomization.yaml": "resources: [web.yaml]"})
+    run = await shop.plan_pull_request(branches)
+    assert (run.risk, list_changes(run)) == ("review", ["Deployment/web"])
+    assert "renders again" in get_headline(run)
+    assert "unknown" not in run.comment.lower()
+
+
+async def test_a_random_name_of_a_test_is_no_doubt(shop: Shop) -> None:
+    pod = "apiVersion: v1\nkind: Pod\nmetadata:\n  name: test-{{ randAlpha 5 | lower }}\n"
+    test = {"templates/test.yaml": pod + "  annotations: {helm.sh/hook: test}\n"}
+    after = {**APPS, "web": App({"tag": "1.0.0", "metrics": {"interval": "5s"}})}
+    shop.propose(*(write_helm(with_files(apps, test)) for apps in (APPS, after)))
+    run = await shop.plan_on_laptop()
+    assert (run.risk, list_doubts(run)) == ("review", set())
+
+
+async def test_a_release_is_named_after_its_chart(shop: Shop) -> None:
+    before, after = (
+        {path.replace("charts/web", "helm_deploy"): text for path, text in write_helm(apps).items()}
+        for apps in ({"web": APPS["web"]}, {"web": BUMPED["web"]})
+    )
+    shop.propose(before, after)
+    assert list_changes(await shop.plan_on_laptop()) == ["Deployment/web"]
+
+
+async def test_policies_of_kyverno_are_said_not_to_be_evaluated(shop: Shop) -> None:
+    policy = "apiVersion: kyverno.io/v1\nkind: ClusterPolicy\nmetadata: {name: tags}\nspec: {}\n"
+    branches = shop.propose(write_flux(APPS) | {"apps/api/policy.yaml": policy}, write_flux(BUMPED))
+    run = await shop.plan_pull_request(branches)
+    opening, about = run.comment.split(ABOUT)
+    assert (run.risk, "Kyverno" in opening, "foretell render" in about) == ("routine", False, True)
