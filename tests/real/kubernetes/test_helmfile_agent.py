@@ -15,7 +15,16 @@ from foretell.kubernetes.helmfile.cli import Build
 from foretell.model.result import Done
 from foretell.system.settings import make_settings
 from foretell.testing.agents import agent_tools
-from tests.real.gitops import CANARY, CHART, OVERLAY, SCALED, Files, Planner, list_changes
+from tests.real.gitops import (
+    CANARY,
+    CHART,
+    OVERLAY,
+    SCALED,
+    Files,
+    Planner,
+    describe_standing,
+    list_changes,
+)
 
 FILE = "helmfile.yaml.gotmpl"
 ENVIRONMENTS = "environments:\n  prod:\n    values: [prod.yaml]\n  dev:\n    values: [dev.yaml]\n"
@@ -281,3 +290,13 @@ async def test_an_untouched_helmfile_is_not_run(
     done = await plan(planner, NESTED, {path: "a: new"}, path="web/helmfile.yaml")
     assert bool(runs) == is_run
     assert is_run or not done.is_affected
+
+
+async def test_templates_for_helmfile_before_version_1_are_evaluated(planner: Planner) -> None:
+    text = str(helmfile(release())[FILE]) + "{{ if false }}\nhelmBinary: other\n{{ end }}\n"
+    done = await plan(planner, {"helmfile.yaml": text}, LARGE, path="helmfile.yaml")
+    assert (list_changes(done), done.message) == (["modify ConfigMap/default/web"], "")
+    assert "assumes an older version" in describe_standing(done)
+    edit = {"helmfile.yaml": text.replace("web.yaml.gotmpl", "plain.yaml"), "plain.yaml": "a: 1"}
+    done = await plan(planner, {"helmfile.yaml": text}, edit, path="helmfile.yaml")
+    assert done.changed_files == ("helmfile.yaml", "plain.yaml")

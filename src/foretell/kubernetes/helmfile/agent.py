@@ -139,7 +139,10 @@ class HelmfileAgent(ManifestsAgent):
                 config.timeout,
                 tries_variables=tries_variables,
             )
-        return await self.tools.isolation.run(read_releases, root, path, config.namespace, build)
+        releases = await self.tools.isolation.run(
+            read_releases, root, path, config.namespace, build
+        )
+        return replace(releases, is_version_0=build.is_version_0)
 
 
 async def _is_untouched(finder: InputFinder, opened: Sequence[OpenSide]) -> bool:
@@ -221,7 +224,14 @@ class _SourceMaker:
     def _list_notes(self) -> tuple[Doubt, ...]:
         needs = join_names(sorted(self.releases.needs), limit=6)
         detail = f"a plan doesn't evaluate {needs}, so changes that depend on that aren't shown"
-        return (Doubt(Reason.NOT_EVALUATED, detail),) if needs else ()
+        notes = [Doubt(Reason.NOT_EVALUATED, detail)] if needs else []
+        if self.releases.is_version_0 and not self.releases.failure:
+            detail = (
+                f"helmfile 1 refuses the templates in {self.side.checkout.path}, so the plan "
+                "assumes an older version. To upgrade, add .gotmpl to the file's name"
+            )
+            notes.append(Doubt(Reason.REMARK, detail))
+        return tuple(notes)
 
 
 def _add_paths(reads: Reads, paths: Iterable[str]) -> None:

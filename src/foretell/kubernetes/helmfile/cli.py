@@ -63,6 +63,7 @@ _CONFINED = re.compile(
     r"|fork/exec"
 )
 """Matches the errors that only a plan has."""
+_NEEDS_TEMPLATE_SUFFIX = b"Add the .gotmpl file extension"
 _TEMPLATE_ERROR = re.compile(r"map has no entry|not defined|unclosed action|unexpected EOF")
 
 
@@ -72,7 +73,8 @@ class Build:
 
     `opened` are the files that it has read, and `edited` those of them that need something that a
     plan doesn't have. `is_error` means that the deployment would fail too. `has_hidden_variable`
-    means that the result depends on a variable that no template names in a call.
+    means that the result depends on a variable that no template names in a call. `is_version_0`
+    means that the file has templates that only helmfile before version 1 evaluates.
     """
 
     states: Sequence[State] = ()
@@ -81,21 +83,29 @@ class Build:
     failure: str = ""
     is_error: bool = False
     has_hidden_variable: bool = False
+    is_version_0: bool = False
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class _Command:
     """Runs `helmfile build` on the `copy`. `folder` is for its temporary folders.
 
-    `programs` is its PATH, with links to `helm`.
+    `file` is the helmfile or its folder. `programs` is its PATH, with links to `helm`.
     """
 
     argv: Sequence[str]
+    file: Path
     helm: Path
     programs: Path
     copy: Path
     folder: Path
     timeout: timedelta
+    has_template_link: bool = False
+
+    @property
+    def template_link(self) -> Path:
+        """A second name for the file, under which helmfile evaluates it as a template."""
+        return self.file.with_name(f"{self.file.name}.foretell.gotmpl")
 
     async def run(self, *arguments: str, variables: Iterable[str] = ()) -> CompletedProcess:
         limits = Limits(
@@ -113,7 +123,8 @@ class _Command:
             "HELMFILE_CACHE_HOME": str(self.folder),
             **GO_MEMORY_ENV,
         }
-        argv = [*self.argv, "build", *arguments]
+        file = self.template_link if self.has_template_link else self.file
+        argv = [*self.argv, f"--file={file}", "build", *arguments]
         if can_confine():
             argv = confine(argv, read=[self.copy], scratch=[self.folder], execute=[self.helm])
         try:
@@ -136,6 +147,17 @@ class _Command:
                 break
             name = missing[1].decode()
         return completed
+
+    async def run_as_any_version(self) -> CompletedProcess:
+        """Run it, and if necessary evaluate the file as a template, as helmfile 0.x always did."""
+        completed = await self.run_with_any_helm()
+        is_template = _NEEDS_TEMPLATE_SUFFIX in completed.stderr and self.file.is_file()
+        if not is_template or os.path.lexists(self.template_link):
+            return completed
+        self.template_link.symlink_to(self.file.name)
+        self.has_template_link = True
+        second = await self.run_with_any_helm()
+        return second if second.returncode == 0 else completed
 
 
 async def build_helmfile(
@@ -168,9 +190,8 @@ async def build_helmfile(
         folder.mkdir()
         (folder / "Chart.yaml").touch()
         # With this chart in place of all others, helmfile neither pulls nor converts any.
-        argv = [str(helmfile), f"--chart={folder}", f"--file={copy / path}"]
-        argv.append(f"--environment={environment}")
-        command = _Command(argv, helm, programs, copy, folder, timeout)
+        argv = [str(helmfile), f"--chart={folder}", f"--environment={environment}"]
+        command = _Command(argv, copy / path, helm, programs, copy, folder, timeout)
         try:
             if can_confine():
                 with closing(OpenedFiles(copy, folders)) as watch:
@@ -182,6 +203,7 @@ async def build_helmfile(
         except Unavailable as error:
             return Build(failure=error.message)
         build = Build((), opened, {file: edited[file] for file in opened & edited.keys()})
+        build = replace(build, is_version_0=command.has_template_link)
         build = await tools.isolation.run(_read_outputs, copy, build, outputs)
         if tries_variables and not build.failure:
             names = await tools.isolation.run(_list_unused_variables, root, build)
@@ -208,7 +230,7 @@ def _estimate_opened_files(root: Path, path: str) -> frozenset[str]:
 
 async def _run_twice(tools: AgentTools, command: _Command) -> list[CompletedProcess]:
     """Return the output with the names of the values files, and then that with their content."""
-    completed = await command.run_with_any_helm()
+    completed = await command.run_as_any_version()
     if completed.returncode != 0:
         return [completed]
     with suppress(NotRenderable):  # `_read_outputs` reports it

@@ -147,6 +147,7 @@ class ReleaseSet:
     failure: RenderGap | None = None
     uses: frozenset[str] = field(default=frozenset(), repr=False)
     """As `EditedFile.uses`, of all files."""
+    is_version_0: bool = False
 
 
 def read_releases(root: Path, path: str, namespace: str, build: Build) -> ReleaseSet:
