@@ -263,3 +263,77 @@ async def test_policies_of_kyverno_are_said_not_to_be_evaluated(shop: Shop) -> N
     run = await shop.plan_pull_request(branches)
     opening, about = run.comment.split(ABOUT)
     assert (run.risk, "Kyverno" in opening, "foretell render" in about) == ("routine", False, True)
+
+
+ODD_ANNOTATION = "  annotations:\n    op: !=\n"
+
+
+def write_owner(name: str, path: str, metadata: str = "") -> str:
+    source = {"repoURL": URL, "path": path}
+    destination = {"server": "https://kubernetes.default.svc", "namespace": name}
+    return (
+        f"apiVersion: argoproj.io/v1alpha1\nkind: Application\nmetadata:\n  name: {name}\n"
+        f"{metadata}spec: {json.dumps({'source': source, 'destination': destination})}\n"
+    )
+
+
+@pytest.mark.parametrize("folder", ["apps", "apps/templates"])
+async def test_an_odd_application_may_deploy_the_changed_file(shop: Shop, folder: str) -> None:
+    files = {
+        "argocd/root.yaml": write_owner("root", "apps"),
+        f"{folder}/a.yaml": write_owner("a", "web"),
+        f"{folder}/b.yaml": write_owner("b", "web", ODD_ANNOTATION),
+        "web/web.yaml": DEPLOYMENT % "1.0",
+    }
+    if folder.endswith("templates"):
+        files["apps/Chart.yaml"] = "apiVersion: v2\nname: apps\nversion: 1.0.0"
+    shop.propose(files, {"web/web.yaml": DEPLOYMENT % "1.1"})
+    run = await shop.plan_on_laptop()
+    assert (run.risk, list_changes(run)) == ("unknown", ["Deployment/web"])
+    assert ("odd-yaml", False) in list_doubts(run)
+
+
+async def test_an_odd_file_does_not_hide_its_folder_from_flux(shop: Shop) -> None:
+    shop.propose(write_flux(APPS) | {"apps/web/alerts.yaml": ODD_OBJECT % 1}, write_flux(BUMPED))
+    run = await shop.plan_on_laptop()
+    assert (run.risk, list_changes(run)) == ("routine", ["Deployment/web"])
+
+
+async def test_an_odd_file_does_not_hide_its_folder_from_argo_cd(shop: Shop) -> None:
+    files = {"argocd/web.yaml": write_owner("web", "web"), "web/alerts.yaml": ODD_OBJECT % 1}
+    shop.propose(files | {"web/web.yaml": DEPLOYMENT % "1.0"}, {"web/web.yaml": DEPLOYMENT % "1.1"})
+    run = await shop.plan_on_laptop()
+    assert list_changes(run) == ["Deployment/web"]
+    assert list_doubts(run) == {("odd-yaml", True)}
+
+
+async def test_an_odd_hook_that_starts_to_run_is_unknown(shop: Shop) -> None:
+    hook = (ODD_OBJECT % 1).replace("alerts", "alerts, annotations: {helm.sh/hook: pre-upgrade}")
+    after = write_helmfile(with_files(APPS, {"templates/hook.yaml": hook}))
+    skipping = {"helmfile.yaml": after["helmfile.yaml"] + "helmDefaults: {args: [--no-hooks]}\n"}
+    shop.propose(after | skipping, after)
+    assert (await shop.plan_on_laptop()).risk == "unknown"
+
+
+async def test_an_encrypted_file_behind_a_link_is_unknown_if_it_changes(shop: Shop) -> None:
+    keys = "password: ENC[AES256_GCM,data:%s,type:str]\nsops: {}\n"
+    files = write_argo_cd(APPS) | {"shared/keys.yaml": keys % "abc"}
+    owner = files["argocd/prod/web.yaml"]
+    files["argocd/prod/web.yaml"] = owner.replace('"values-', '"secrets://keys.yaml", "values-')
+    branches = shop.propose(files, {})
+    (branches.folder / "charts/web/keys.yaml").symlink_to("../../shared/keys.yaml")
+    branches.git("branch", "-f", "main", branches.commit({}))
+    branches.commit({"shared/keys.yaml": keys % "def", **write_helm(BUMPED)})
+    assert ("encrypted", False) in list_doubts(await shop.plan_on_laptop())
+
+
+@pytest.mark.parametrize("folder", ["", "charts/db/"])
+async def test_a_new_chart_gets_a_placeholder_for_a_required_value(shop: Shop, folder: str) -> None:
+    required = manifest("ConfigMap", "build", data={"a": "{{ required `set it` .Values.build }}"})
+    files = {
+        "charts/db/Chart.yaml": "apiVersion: v2\nname: db\nversion: 1.0.0",
+        f"{folder}templates/build.yaml": required,
+    }
+    shop.propose(write_helm({"api": App()}), write_helm(with_files(APPS, files)))
+    run = await shop.plan_on_laptop()
+    assert (run.code, run.risk, list_doubts(run)) == (0, "review", {("placeholder", False)})

@@ -7,14 +7,14 @@ from dataclasses import replace
 from fnmatch import fnmatchcase
 from pathlib import Path
 
-from foretell.errors import AgentRejected, InvalidRequest, NotRenderable
+from foretell.errors import AgentRejected, AmbiguousYaml, InvalidRequest, NotRenderable
 from foretell.kubernetes.argocd.environment import BuildEnvironment
 from foretell.kubernetes.argocd.patterns import expand_braces
 from foretell.kubernetes.jsonnet.source import JsonnetSource, JsonnetVariable
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.folders import RepositoryReader
 from foretell.kubernetes.sources.objects import YamlDocument
-from foretell.kubernetes.sources.specs import GitPath
+from foretell.kubernetes.sources.specs import GitPath, RenderGap
 from foretell.reasons import Reason
 from foretell.text.yaml import load_plain_documents
 
@@ -43,8 +43,12 @@ def read_directory(
             continue
         if name.endswith(".jsonnet"):
             programs.append(_read_jsonnet(location, file, options.get_map("jsonnet"), environment))
-        elif _has_manifests(content, file):
-            documents.append(reader.read_document(path))
+            continue
+        try:
+            if _has_manifests(content, file):
+                documents.append(reader.read_document(path))
+        except AmbiguousYaml as error:
+            reader.skip_file(RenderGap.from_error(error), path, content, is_alone=True)
     return documents, programs
 
 

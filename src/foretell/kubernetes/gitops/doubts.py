@@ -84,7 +84,11 @@ def _doubt_new_gaps(pair: SourcePair, change: Change) -> Iterator[Doubt]:
     title = pair.source.title
     for gap in list_new_gaps(pair, change.pairs):
         is_deleted = gap.missing_input and gap.file in pair.changed_files
-        if is_deleted or (gap.is_error and not _may_be_due_to_cluster_name(pair, change)):
+        # No controller passes a value with `--set`, but the job that deploys a new chart may.
+        is_new_chart = pair.before is None and not pair.source.owner
+        if gap.has_placeholder and is_new_chart and not is_deleted:
+            yield _assume_placeholder(gap, title)
+        elif is_deleted or (gap.is_error and not _may_be_due_to_cluster_name(pair, change)):
             yield Doubt(Reason.NEW_ERROR, gap.message, title)
         elif gap.has_placeholder and (gap.missing_input or pair.before is None):
             yield _assume_placeholder(gap, title)
@@ -105,9 +109,7 @@ def _doubt_old_gaps(pair: SourcePair, change: Change) -> Iterator[Doubt]:
                 detail = f"Flux would refuse {title} with or without this change: {gap.message}"
                 yield Doubt(Reason.REMARK, detail, title, is_standing=True)
             refusals.add(gap.check)
-        elif (
-            gap.is_error and not gap.check and (gap.lacks_program or not change.compares_revisions)
-        ):
+        elif gap.is_error and not gap.check and not _may_be_old(gap, change):
             yield Doubt(Reason.NEW_ERROR, gap.message, title)
         elif gap.has_placeholder and gap.file not in pair.changed_files:
             yield replace(_assume_placeholder(gap, title), is_standing=True)
@@ -131,6 +133,14 @@ def _doubt_lost_gaps(pair: SourcePair, change: Change) -> Iterator[Doubt]:
         elif gap.lacks_objects or not gap.check:
             prefix = CURRENT_SIDE if gap.is_error else ""
             yield Doubt(_get_reason(gap), prefix + gap.message, title)
+
+
+def _may_be_old(gap: RenderGap, change: Change) -> bool:
+    """Return whether an error of both sides can be blamed on the base.
+
+    A missing program is a fault of this machine. And a recorded version was deployed, so it worked.
+    """
+    return change.compares_revisions and not gap.lacks_program
 
 
 def _get_reason(gap: RenderGap) -> Reason:

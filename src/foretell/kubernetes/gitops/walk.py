@@ -43,7 +43,9 @@ from foretell.model.digest import digest
 from foretell.reasons import Reason
 from foretell.secrets.names import get_name_patterns
 from foretell.system.reads import Changes
+from foretell.text.nested import get_field
 from foretell.text.paths import list_parents
+from foretell.text.yaml import dump
 
 MAX_INPUT_BYTES = 1024**3
 """The limit for the `Inputs` of all sources, which the worker's own process keeps."""
@@ -231,15 +233,18 @@ class _Walk:
             entries = [entry for entry in entries if entry.side is entries[0].side]
         async for entry, render in run_batches(self._render, entries):
             entry.side.add_render(entry.node, render)
-            owner, finder = entry.source.owner, self._finder
-            is_generator = owner and owner.kind in ("ApplicationSet", "ResourceSet")
-            if finder and owner and is_generator and render.lacks_objects:
-                # The owners that it failed to generate would read files too.
-                inspector = SourceInspector(finder, entry.side.context)
-                entry.inputs |= await find_owner_inputs(inspector, owner)
-                if entry.inputs.are_changed_by(finder.changes):
-                    self._mark_affected([entry.key])
+            await self._add_hidden_inputs(entry, render)
         return bool(entries)
+
+    async def _add_hidden_inputs(self, entry: _Entry, render: Render) -> None:
+        """Add the files that the owners which are missing from a render would read."""
+        if self._finder is None:
+            return
+        inspector = SourceInspector(self._finder, entry.side.context)
+        for owner in _list_hidden_owners(render):
+            entry.inputs |= await find_owner_inputs(inspector, owner, entry.side.candidates)
+            if entry.inputs.are_changed_by(self._finder.changes):
+                self._mark_affected([entry.key])
 
     async def _render(self, entry: _Entry) -> Render:
         context, source = entry.side.context, entry.source
@@ -486,6 +491,18 @@ class _Walk:
             for path in sorted(documents.keys() & entry.inputs.paths):
                 values[entry] += documents[path]
         return values
+
+
+def _list_hidden_owners(render: Render) -> Iterator[RenderedObject]:
+    """Yield the owners that can't be read, and a generator that has failed to generate its own."""
+    owner = render.source.owner
+    if owner and owner.kind in ("ApplicationSet", "ResourceSet") and render.lacks_objects:
+        yield owner
+    for value in (value for gap in render.gaps for value in gap.hidden_owners):
+        group, kind = str(value["apiVersion"]).partition("/")[0], str(value.get("kind"))
+        namespace = str(get_field(value, "metadata", "namespace") or "")
+        hidden = RenderedObject(group, kind, namespace, "", dump(value), dict(value), "")
+        yield replace(hidden, cluster=render.source.cluster)
 
 
 def _finish_entry(entry: _Entry) -> Render:

@@ -78,7 +78,8 @@ def read_release_output(text: str, release: Release, chart: Chart) -> RenderResu
     try:
         return RenderResult(_read_documents(text, source, release, chart))
     except AmbiguousYaml:
-        plain = split_off_odd_documents(text, source)
+        options = release.name, release.skips_hooks, release.skips_tests, release.includes_crds
+        plain = split_off_odd_documents(text, source, options)
         documents = _read_documents(plain.text, source, release, chart)
         return RenderResult(documents, gaps=plain.gaps, values=plain.values)
 

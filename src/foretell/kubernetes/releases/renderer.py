@@ -1,5 +1,6 @@
 """Render a Helm release, with its post-renderers."""
 
+import os
 from collections.abc import Iterator
 from dataclasses import replace
 from typing import Any
@@ -39,6 +40,7 @@ from foretell.kubernetes.sources.specs import (
 from foretell.model.doubt import Doubt
 from foretell.reasons import Reason
 from foretell.system.sources import SourceTree
+from foretell.system.tree import safe_join
 
 _MAX_POST_RENDERERS = 20
 _MAX_REQUIRED_VALUES = 10
@@ -92,9 +94,12 @@ class ReleaseRenderer(Renderer[Release]):
             is_random=output.second_render is not None,
             is_rendered_by_helm_4=not (await get_helm(context.tools)).is_version_3,
         )
+        gaps = [*output.gaps, *missing, *await _list_encrypted_files(context, source)]
+        if chart.may_deploy_other_dependencies:
+            gaps.append(_OUTDATED_DEPENDENCY)
         return replace(
             output,
-            gaps=(*output.gaps, *missing, *_list_gaps(source, chart)),
+            gaps=tuple(gaps),
             values=(*inputs.values_to_mask, *output.values),
             notes=tuple(_list_notes(source, inputs, rendered)),
             charts=(version,),
@@ -158,19 +163,16 @@ async def _render_variants(
     return tuple(documents)
 
 
-def _list_gaps(release: Release, chart: Chart) -> Iterator[RenderGap]:
-    if chart.may_deploy_other_dependencies:
-        yield _OUTDATED_DEPENDENCY
+async def _list_encrypted_files(context: RenderContext, release: Release) -> list[RenderGap]:
+    """Return a gap for each encrypted values file. For a link, it names the file itself."""
+    gaps = []
     for layer in release.values:
         if isinstance(layer, EncryptedValues):
-            yield RenderGap(
-                f"{layer.file.path} is encrypted",
-                Reason.ENCRYPTED,
-                lacks_objects=False,
-                scope=GapScope.FILE,
-                file=layer.file.path,
-                has_placeholder=True,
-            )
+            root = await context.check_out(layer.file)
+            path = os.path.relpath(safe_join(root, layer.file.path).resolve(), root.resolve())
+            gap = RenderGap(f"{path} is encrypted", Reason.ENCRYPTED, lacks_objects=False)
+            gaps.append(replace(gap, scope=GapScope.FILE, file=path, has_placeholder=True))
+    return gaps
 
 
 def _list_notes(release: Release, inputs: HelmInputs, rendered: HelmOutput) -> Iterator[Doubt]:

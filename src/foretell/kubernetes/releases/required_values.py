@@ -11,6 +11,7 @@ from foretell.kubernetes.helm.chart import Chart, read_chart_files
 from foretell.text.nested import get_field
 
 _VALUE = re.compile(r"\.Values((?>\.\w++)++)")
+_SUBCHART = re.compile(r"/charts/([^/]{1,100})(?=/)")
 _REQUIRING_ACTION = re.compile(r"\{\{[^{}]{0,300}\brequired\b[^{}]{0,300}")
 
 
@@ -28,9 +29,11 @@ def find_required_value(
     if "required" not in text and re.search(r"\b(?:include|template)\b", text):
         helpers = (content for name, content in files.items() if name.startswith("templates/_"))
         text = b"\n".join(helpers).decode(errors="replace")
+    subcharts = _SUBCHART.findall(file)
     for action in _REQUIRING_ACTION.findall(text):
         for reference in _VALUE.findall(action):
-            path = tuple(reference.split(".")[1:])
+            keys = tuple(reference.split(".")[1:])
+            path = keys if keys[0] == "global" else (*subcharts, *keys)
             if get_field(values, *path) in (None, ""):
                 return path
     return None

@@ -12,6 +12,7 @@ from foretell.errors import AgentRejected, AmbiguousYaml, InvalidRequest
 from foretell.kubernetes.helm.chart import MAX_CHART_BYTES
 from foretell.kubernetes.sources.artifacts import ArtifactFiles
 from foretell.kubernetes.sources.objects import YamlDocument
+from foretell.kubernetes.sources.odd_documents import add_hidden_owners
 from foretell.kubernetes.sources.specs import FluxCheck, Folder, GapScope, RenderGap
 from foretell.reasons import Reason
 from foretell.system.reads import Reads
@@ -197,11 +198,15 @@ class RepositoryReader:
             gap = RenderGap.from_error(error)
         except InvalidRequest as error:
             gap = RenderGap(error.message, is_error=True)
-        is_alone = not (gap.is_error or folder.overrides or path.is_symlink())
-        scope = GapScope.FILE if is_alone else GapScope.SOURCE
-        self.gaps.append(replace(gap, file=name, scope=scope))
-        self.record_possible_inputs(path)
+        self.skip_file(gap, path, content, is_alone=not (gap.is_error or folder.overrides))
         return False
+
+    def skip_file(self, gap: RenderGap, path: Path, content: bytes, *, is_alone: bool) -> None:
+        """Record the gap of an unreadable file. If it `is_alone`, no other file affects it."""
+        scope = GapScope.FILE if is_alone and not path.is_symlink() else GapScope.SOURCE
+        gap = replace(gap, file=self.relative_path(path), scope=scope)
+        self.gaps.append(add_hidden_owners(gap, content.decode(errors="replace")))
+        self.record_possible_inputs(path)
 
     def _is_applied_by_flux(self, path: Path) -> bool:
         """Return whether Flux finds objects in the file. Records a gap if Flux refuses it."""
@@ -210,7 +215,12 @@ class RepositoryReader:
         if not self.exists(path.parent, path.name):
             self.record_exclusion(path)
             return False
-        documents = self._parse(path, self.read(path))
+        content = self.read(path)
+        try:
+            documents = self._parse(path, content)
+        except AmbiguousYaml as error:
+            self.skip_file(RenderGap.from_error(error), path, content, is_alone=True)
+            return False
         self.needs_kustomize |= any(map(may_change_in_kustomize, documents))
         are_objects = list(map(_is_object, documents))
         if are_objects and not any(are_objects):

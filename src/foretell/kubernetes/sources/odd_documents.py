@@ -1,8 +1,9 @@
 """Set aside the documents that deployers may read differently, so that the others can be shown."""
 
 import re
+from collections.abc import Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 from foretell.errors import AmbiguousYaml, InvalidRequest
@@ -12,6 +13,7 @@ from foretell.model.digest import digest
 from foretell.reasons import Reason
 from foretell.text.yaml import load_documents
 
+_OWNER_API = re.compile(r"argoproj\.io/|fluxcd\.")
 _DOCUMENT_START = re.compile(r"(?m)^(?=---[ \t]*+$)")
 _MAX_ODD_DOCUMENTS = 20
 
@@ -28,9 +30,10 @@ class SplitStream:
     values: tuple[dict[str, Any], ...] = field(default=(), repr=False)
 
 
-def split_off_odd_documents(text: str, source: str) -> SplitStream:
+def split_off_odd_documents(text: str, source: str, options: Sequence[object] = ()) -> SplitStream:
     """Return a YAML stream without the documents that aren't plain.
 
+    `options` are the settings that decide whether and where a document is deployed.
     Raises AmbiguousYaml if there are many, or if they can't be told apart from the others.
     """
     parts: list[str] = []
@@ -53,12 +56,26 @@ def split_off_odd_documents(text: str, source: str) -> SplitStream:
                 error.message,
                 Reason.ODD_YAML,
                 scope=GapScope.FINGERPRINT,
-                fingerprint=digest("document", document),
+                fingerprint=digest("document", document, options),
             )
-            gaps.append(gap)
+            gaps.append(add_hidden_owners(gap, document))
             parts.append("\n" * document.count("\n"))
         line_count += document.count("\n")
     return SplitStream("".join(parts), tuple(gaps), tuple(values))
+
+
+def add_hidden_owners(gap: RenderGap, text: str) -> RenderGap:
+    """Return the gap of an odd text, with the Flux and Argo CD objects that the text seems to have.
+
+    What these deploy can change although the text doesn't.
+    """
+    owners = []
+    with suppress(InvalidRequest):
+        for document in load_documents(text, source=gap.file):
+            value = document.value
+            if isinstance(value, dict) and _OWNER_API.search(str(value.get("apiVersion"))):
+                owners.append(value)
+    return replace(gap, hidden_owners=tuple(owners), scope=GapScope.SOURCE) if owners else gap
 
 
 def _check_document(document: str, source: str, line_count: int) -> None:

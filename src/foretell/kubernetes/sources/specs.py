@@ -74,6 +74,8 @@ class RenderGap:
     """What isn't in git, such as "the value image.tag"."""
     has_placeholder: bool = False
     """Whether the source was rendered with a placeholder for what is missing or can't be read."""
+    hidden_owners: tuple[Mapping[str, Any], ...] = field(default=(), compare=False, repr=False)
+    """The Flux and Argo CD objects behind it, as far as they can be read. They name more inputs."""
 
     @classmethod
     def from_error(cls, error: NotRenderable) -> Self:
