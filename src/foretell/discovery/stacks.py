@@ -29,7 +29,7 @@ _STATE_KEYS = ("workspace", "backendConfig", "backendFiles")
 
 
 @dataclass(frozen=True, slots=True)
-class Doubt:
+class StackQuestion:
     """What the repository doesn't say. Each of the agent's config `keys` would answer it."""
 
     question: str
@@ -47,7 +47,7 @@ class StackVariant:
     backend_files: tuple[str, ...] = ()
     backend_values: tuple[tuple[str, str], ...] = ()
     values: tuple[tuple[str, str], ...] = ()
-    doubts: tuple[Doubt, ...] = ()
+    doubts: tuple[StackQuestion, ...] = ()
 
 
 class RootModules:
@@ -76,7 +76,9 @@ class RootModules:
         projects = self._projects[first].get(folder, ())
         if problem := self._problems[first]:
             question = f"How does Atlantis plan it? Foretell can't read {problem}."
-            return [StackVariant(doubts=(Doubt(question, ("varFiles",), "correct that file"),))]
+            return [
+                StackVariant(doubts=(StackQuestion(question, ("varFiles",), "correct that file"),))
+            ]
         if any(project.options for project in projects):
             return [self._convert(folder, revision, project) for project in projects]
         listed = sorted({project.workspace for project in projects})
@@ -91,7 +93,7 @@ class RootModules:
         if len({(x.workspace, x.backend_files) for x in variants}) == len(variants):
             return variants
         question = f"Where does each of {join_names([x.name for x in variants])} have its state?"
-        return _add_doubt(variants, Doubt(question, _STATE_KEYS, _LIST_WORKSPACES))
+        return _add_doubt(variants, StackQuestion(question, _STATE_KEYS, _LIST_WORKSPACES))
 
     def _convert(self, folder: str, revision: int, project: AtlantisProject) -> StackVariant:
         def list_values(option: str) -> list[str]:
@@ -110,7 +112,7 @@ class RootModules:
             tuple(join(folder, entry) for entry in backend if "=" not in entry),
             tuple(entry.partition("=")[::2] for entry in backend if "=" in entry),
             tuple(entry.partition("=")[::2] for entry in list_values("var")),
-            (Doubt(question, ("varFiles", "vars", "backendConfig")),) if is_unclear else (),
+            (StackQuestion(question, ("varFiles", "vars", "backendConfig")),) if is_unclear else (),
         )
 
     def _select_files(self, folder: str, revision: int) -> list[StackFile]:
@@ -132,7 +134,11 @@ class RootModules:
         unclear = [x.path for n in own if not self._is_clear(folder, n, own) for x in own[n]]
         question = f"In which environments is it planned with {join_names(unclear)}?"
         answer = "list the files under `discovery.exclude` or `discovery.sharedValues`"
-        return _add_doubt(variants, Doubt(question, ("varFiles",), answer)) if unclear else variants
+        return (
+            _add_doubt(variants, StackQuestion(question, ("varFiles",), answer))
+            if unclear
+            else variants
+        )
 
     def _is_clear(self, folder: str, name: str, own: Mapping[str, Sequence[StackFile]]) -> bool:
         """Return whether a name is that of an environment which has all of its files."""
@@ -158,7 +164,7 @@ class RootModules:
         names = old.names | (self._read_workspaces(folder, revision) or old).names
         known = f", besides {join_names(sorted(names))}" if names else ""
         question = f"It uses `terraform.workspace`. Which workspaces does it have{known}?"
-        unclear = _add_doubt(variants, Doubt(question, ("workspace",), _LIST_WORKSPACES))
+        unclear = _add_doubt(variants, StackQuestion(question, ("workspace",), _LIST_WORKSPACES))
         if not any(file.name for file in self._stack_files.get(folder, ())):
             named = _assign_workspaces(variants, sorted(names), files)
             return named if old.are_all else [*(x for x in named if x.name), *unclear]
@@ -235,11 +241,11 @@ def _assign_workspaces(
         variant = _make_variant(max(matches, key=len, default=""), stack_files)
         if not variant.name and not names <= set(workspaces):
             question = f"Which variables files does its workspace {workspace} get?"
-            variant = replace(variant, doubts=(Doubt(question, ("varFiles",)),))
+            variant = replace(variant, doubts=(StackQuestion(question, ("varFiles",)),))
         name = "" if workspace == DEFAULT_WORKSPACE else workspace
         assigned.append(replace(variant, name=name, workspace=workspace))
     return assigned
 
 
-def _add_doubt(variants: Sequence[StackVariant], doubt: Doubt) -> list[StackVariant]:
+def _add_doubt(variants: Sequence[StackVariant], doubt: StackQuestion) -> list[StackVariant]:
     return [replace(variant, doubts=(*variant.doubts, doubt)) for variant in variants]

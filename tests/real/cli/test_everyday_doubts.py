@@ -317,13 +317,13 @@ async def test_an_odd_hook_that_starts_to_run_is_unknown(shop: Shop) -> None:
 
 async def test_an_encrypted_file_behind_a_link_is_unknown_if_it_changes(shop: Shop) -> None:
     keys = "password: ENC[AES256_GCM,data:%s,type:str]\nsops: {}\n"
-    files = write_argo_cd(APPS) | {"shared/keys.yaml": keys % "abc"}
+    files = write_argo_cd(APPS) | {"common/keys.yaml": keys % "abc"}
     owner = files["argocd/prod/web.yaml"]
     files["argocd/prod/web.yaml"] = owner.replace('"values-', '"secrets://keys.yaml", "values-')
     branches = shop.propose(files, {})
-    (branches.folder / "charts/web/keys.yaml").symlink_to("../../shared/keys.yaml")
+    (branches.folder / "charts/web/keys.yaml").symlink_to("../../common/keys.yaml")
     branches.git("branch", "-f", "main", branches.commit({}))
-    branches.commit({"shared/keys.yaml": keys % "def", **write_helm(BUMPED)})
+    branches.commit({"common/keys.yaml": keys % "def", **write_helm(BUMPED)})
     assert ("encrypted", False) in list_doubts(await shop.plan_on_laptop())
 
 

@@ -24,7 +24,7 @@ from foretell.operator.decisions.history import (
 )
 from foretell.operator.decisions.lifecycle import find_supersede_reason, sync_plans
 from foretell.operator.decisions.names import CLUSTER, TargetRef
-from foretell.operator.decisions.plan import Reason, TerraformPlan
+from foretell.operator.decisions.plan import ApprovalReason, TerraformPlan
 from foretell.terraform.plan.hash import EMPTY_HASH
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
@@ -41,7 +41,7 @@ def update(snapshot: Snapshot, **changes: Any) -> Snapshot:
 
 
 def pending_plan(reason: str, inputs_hash: str = "new") -> TerraformPlan:
-    return TerraformPlan("p", Reason(reason), "p2:x", inputs_hash)
+    return TerraformPlan("p", ApprovalReason(reason), "p2:x", inputs_hash)
 
 
 def approved_plan(reason: str, inputs_hash: str = "new") -> TerraformPlan:

@@ -1,7 +1,7 @@
 import pytest
 
 from foretell.operator.decisions.names import CLUSTER, POOL, TargetRef
-from foretell.operator.decisions.plan import Reason, TerraformPlan, make_plan_summary
+from foretell.operator.decisions.plan import ApprovalReason, TerraformPlan, make_plan_summary
 from foretell.terraform.plan.counts import describe_counts
 
 
@@ -19,14 +19,14 @@ from foretell.terraform.plan.counts import describe_counts
     ],
 )
 def test_phase_and_conditions(label, approver, ready, approved):
-    plan = TerraformPlan("p", Reason.MANUAL, "p2:x", "h2:x", {}, approver, label)
+    plan = TerraformPlan("p", ApprovalReason.MANUAL, "p2:x", "h2:x", {}, approver, label)
     assert plan.phase == ready[1]
     assert (plan.conditions["Ready"][:2], plan.conditions["Approved"][:2]) == (ready, approved)
 
 
 @pytest.mark.parametrize("count", ["replace", "delete", "update", "forget", "import", "move"])
 def test_only_replace_and_delete_are_destructive(count):
-    labels = TerraformPlan("p", Reason.MANUAL, "p2:x", "h2:x", {count: 1}).labels
+    labels = TerraformPlan("p", ApprovalReason.MANUAL, "p2:x", "h2:x", {count: 1}).labels
     assert labels["captf.io/destructive"] == ("true" if count in ("replace", "delete") else "false")
 
 

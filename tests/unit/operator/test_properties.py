@@ -27,7 +27,7 @@ from foretell.operator.decisions.lifecycle import (
     sync_plans,
 )
 from foretell.operator.decisions.names import CLUSTER, TargetRef
-from foretell.operator.decisions.plan import PlanPhase, Reason, TerraformPlan
+from foretell.operator.decisions.plan import ApprovalReason, PlanPhase, TerraformPlan
 from foretell.terraform.plan.hash import EMPTY_HASH
 from tests import admission_cases
 
@@ -137,7 +137,7 @@ def test_an_approval_is_never_withdrawn(before, after):
 @for_every_step
 def test_at_most_one_plan_is_unfinished(before, after):
     assert sum(not plan.is_finished for plan in after.plans) <= 1
-    injected = [TerraformPlan("injected", Reason.MANUAL, "p2:x", "h1"), *after.plans]
+    injected = [TerraformPlan("injected", ApprovalReason.MANUAL, "p2:x", "h1"), *after.plans]
     assert (
         sum(not plan.is_finished for plan in sync_plans(TARGET, injected, None, is_manual=True))
         == 1

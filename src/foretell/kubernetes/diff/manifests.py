@@ -57,7 +57,7 @@ class Manifest:
 
 
 @dataclass(frozen=True, slots=True)
-class Render:
+class ParsedRender:
     """The objects of one render, in their order.
 
     If an object is defined several times, `manifests` has the last definition and `overridden` has
@@ -73,14 +73,14 @@ class Render:
         """The identities of the objects. Several hooks may have the same identity."""
         return frozenset(manifest.identity for manifest in self.manifests)
 
-    def filter_by_kind(self, kind: GroupKind) -> "Render":
+    def filter_by_kind(self, kind: GroupKind) -> "ParsedRender":
         """Return only the objects of one kind."""
         manifests = (
             manifest for manifest in self.manifests if manifest.identity.group_kind == kind
         )
         return replace(self, manifests=tuple(manifests))
 
-    def rename(self, make_identity: Callable[[Manifest], Identity]) -> "Render":
+    def rename(self, make_identity: Callable[[Manifest], Identity]) -> "ParsedRender":
         """Return the same objects with new identities."""
         manifests = (
             replace(manifest, identity=make_identity(manifest)) for manifest in self.manifests
@@ -90,7 +90,7 @@ class Render:
 
 def parse_renders(
     raw_renders: Sequence[RawRender], known: Mapping[str, Any] | None = None
-) -> list[Render]:
+) -> list[ParsedRender]:
     """Read the renders of one comparison.
 
     They are read together for two reasons. The scope that a CRD declares in one render applies to
@@ -113,7 +113,7 @@ def _read_render(
     warnings: Sequence[str],
     namespaces: "_NamespaceResolver",
     default_namespace: str,
-) -> Render:
+) -> ParsedRender:
     """Give each object its identity. If one is defined twice, warn and use the last definition."""
     unique: dict[Identity, Manifest] = {}
     hooks_and_generated: list[Manifest] = []
@@ -138,7 +138,9 @@ def _read_render(
                 f"{manifest.identity.title} is defined twice, {locations}; the last definition wins"
             )
         unique[manifest.identity] = manifest
-    return Render((*unique.values(), *hooks_and_generated), tuple(warnings), tuple(overridden))
+    return ParsedRender(
+        (*unique.values(), *hooks_and_generated), tuple(warnings), tuple(overridden)
+    )
 
 
 def _read_identity(

@@ -15,7 +15,7 @@ from collections.abc import Hashable, Iterator, Mapping, Sequence, Set
 from dataclasses import dataclass
 
 from foretell.kubernetes.diff.identity import GENERATED_SUFFIX, Identity, read_hook_phases
-from foretell.kubernetes.diff.manifests import Manifest, Render
+from foretell.kubernetes.diff.manifests import Manifest, ParsedRender
 from foretell.kubernetes.diff.pairing import (
     dump_without_name,
     extract_indented_lines,
@@ -30,11 +30,11 @@ _DATE = re.compile(r"[0-9]{6,}")
 _MAX_COLLISION_LENGTH = 3
 """Random text of up to this length may be the same in two renders by chance."""
 
-SideRenders = Sequence[Render]
+SideRenders = Sequence[ParsedRender]
 """One side of a comparison, rendered once or twice."""
 
 
-def stabilize_identities(sides: Sequence[SideRenders]) -> list[list[Render]]:
+def stabilize_identities(sides: Sequence[SideRenders]) -> list[list[ParsedRender]]:
     """Rename objects with random or duplicate names, so that they match across renders."""
     return _number_duplicates(_replace_random_names(_replace_random_namespaces(sides)))
 
@@ -83,7 +83,9 @@ def _replace_random_namespaces(sides: Sequence[SideRenders]) -> Sequence[SideRen
     if replaced is namespaces:
         return sides
 
-    def rename_namespaces(render: Render, old: Render, new: Render) -> Render:
+    def rename_namespaces(
+        render: ParsedRender, old: ParsedRender, new: ParsedRender
+    ) -> ParsedRender:
         """Move the objects in `render` to the renamed namespaces.
 
         `old` and `new` are the render's Namespace objects before and after they were renamed.
@@ -104,7 +106,9 @@ def _replace_random_namespaces(sides: Sequence[SideRenders]) -> Sequence[SideRen
     ]
 
 
-def _find_random_patterns(first: Render, second: Render) -> Iterator[tuple[Hashable, str]]:
+def _find_random_patterns(
+    first: ParsedRender, second: ParsedRender
+) -> Iterator[tuple[Hashable, str]]:
     """Yield (scope, regex) for each object whose name differs between two renders of one input.
 
     The scope is the object's group, kind and namespace. The regex matches both of its names.
@@ -120,7 +124,7 @@ def _find_random_patterns(first: Render, second: Render) -> Iterator[tuple[Hasha
                 yield scope, pattern
 
 
-def _group_by_scope(render: Render, exclude: Set[Identity]) -> dict[Hashable, list[Manifest]]:
+def _group_by_scope(render: ParsedRender, exclude: Set[Identity]) -> dict[Hashable, list[Manifest]]:
     groups: dict[Hashable, list[Manifest]] = defaultdict(list)
     for manifest in sorted(render.manifests, key=lambda manifest: manifest.identity):
         if manifest.identity not in exclude:
@@ -153,7 +157,7 @@ def _replace_random_parts(
     renders: SideRenders,
     patterns: Mapping[Hashable, Sequence[re.Pattern[str]]],
     stable_identities: Set[Identity],
-) -> list[Render]:
+) -> list[ParsedRender]:
     """Put `<random>` in the object names that match a pattern.
 
     `stable_identities` are in every render of both sides, so their names aren't random.
@@ -247,7 +251,7 @@ def _match_remaining(
     return similar | dict(zip(old_unmatched, new_unmatched, strict=False))
 
 
-def _number_duplicates(sides: Sequence[SideRenders]) -> list[list[Render]]:
+def _number_duplicates(sides: Sequence[SideRenders]) -> list[list[ParsedRender]]:
     """Number the objects that share an identity, so that similar objects have the same number."""
     numbers: dict[int, int] = {}
     for manifests_by_render in _find_duplicates([render for side in sides for render in side]):
@@ -273,7 +277,7 @@ def _number_duplicates(sides: Sequence[SideRenders]) -> list[list[Render]]:
     return [[render.rename(add_number) if numbers else render for render in side] for side in sides]
 
 
-def _find_duplicates(renders: Sequence[Render]) -> list[list[list[Manifest]]]:
+def _find_duplicates(renders: Sequence[ParsedRender]) -> list[list[list[Manifest]]]:
     """For each identity that occurs twice in a render, return its objects in every render."""
     duplicate_identities = {
         identity

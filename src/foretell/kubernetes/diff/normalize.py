@@ -8,7 +8,7 @@ import re
 from typing import Any
 
 from foretell.kubernetes.diff.identity import Identity, KubeObject
-from foretell.kubernetes.diff.manifests import Manifest, Render
+from foretell.kubernetes.diff.manifests import Manifest, ParsedRender
 from foretell.kubernetes.diff.secret_values import normalize_secret
 from foretell.secrets.sensitivity import is_secret_manifest
 
@@ -26,7 +26,7 @@ class Normalizer:
     def __init__(self) -> None:
         self._cache: dict[tuple[int, str], tuple[KubeObject, KubeObject]] = {}
 
-    def normalize_render(self, render: Render) -> dict[Identity, KubeObject]:
+    def normalize_render(self, render: ParsedRender) -> dict[Identity, KubeObject]:
         """Return the normalized objects by identity."""
         return {manifest.identity: self.normalize(manifest) for manifest in render.manifests}
 

@@ -7,7 +7,7 @@ from typing import Any
 
 from foretell.kubernetes.diff.identity import Identity, summarize_titles
 from foretell.kubernetes.diff.live import has_controller, records_applied_fields, select_applied
-from foretell.kubernetes.diff.manifests import Manifest, RawRender, Render, parse_renders
+from foretell.kubernetes.diff.manifests import Manifest, ParsedRender, RawRender, parse_renders
 from foretell.kubernetes.diff.naming import stabilize_identities
 from foretell.kubernetes.diff.normalize import Normalizer
 from foretell.kubernetes.diff.options import CompareOptions, ManifestInput
@@ -101,7 +101,7 @@ def read_sides(
 
 
 def _read_variants(
-    renders: tuple[Render, Render], options: CompareOptions, normalizer: Normalizer
+    renders: tuple[ParsedRender, ParsedRender], options: CompareOptions, normalizer: Normalizer
 ) -> Iterator[list[Definition]]:
     """Yield for the current and the proposed side its variants and its overridden definitions."""
 
@@ -119,7 +119,7 @@ def _read_variants(
         yield normalize((*render.overridden, *extra.overridden, *extra.manifests))
 
 
-def _map_identities(renamed: Render, original: Render) -> dict[Identity, Identity]:
+def _map_identities(renamed: ParsedRender, original: ParsedRender) -> dict[Identity, Identity]:
     pairs = zip(renamed.manifests, original.manifests, strict=True)
     return {manifest.identity: other.identity for manifest, other in pairs}
 
@@ -141,7 +141,9 @@ def _list_raw_renders(
 
 
 def _find_changed_overridden_definitions(
-    renders: tuple[Render, Render], objects: tuple[Objects, Objects], normalizer: Normalizer
+    renders: tuple[ParsedRender, ParsedRender],
+    objects: tuple[Objects, Objects],
+    normalizer: Normalizer,
 ) -> list[Identity]:
     """Return the objects that are defined several times, and change only in an unused definition.
 

@@ -18,15 +18,15 @@ from foretell.kubernetes.agent import (
     TargetDiff,
 )
 from foretell.kubernetes.gitops.cascade import Cascade, follow_cascade
-from foretell.kubernetes.gitops.compare import RowComparer, Target
-from foretell.kubernetes.gitops.doubts import Change, find_doubts
+from foretell.kubernetes.gitops.compare import ComparedTarget, RowComparer
+from foretell.kubernetes.gitops.doubts import TargetChange, find_doubts
 from foretell.kubernetes.gitops.incomparable import (
     align_references,
     doubt_duplicate_objects,
     doubt_left_out_objects,
     find_left_out_objects,
 )
-from foretell.kubernetes.gitops.pairs import Render, Source, SourcePair, SourcePairs
+from foretell.kubernetes.gitops.pairs import ObjectSource, Render, SourcePair, SourcePairs
 from foretell.kubernetes.gitops.render import render_source, run_batches
 from foretell.kubernetes.gitops.walk import Start, walk_sources
 from foretell.kubernetes.inputs import InputFinder
@@ -80,7 +80,7 @@ class SourceAgent(KubernetesAgent[C]):
     @abstractmethod
     async def list_sources(
         self, sides: ConfiguredSides[C], opened: Sequence[OpenSide], finder: InputFinder | None
-    ) -> Sequence[Sequence[Source]]:
+    ) -> Sequence[Sequence[ObjectSource]]:
         """Return the sources of each side that exists. The first one has no owner.
 
         Return nothing if it's proven that the change can't affect them.
@@ -122,7 +122,7 @@ class SourceAgent(KubernetesAgent[C]):
                 pairs = await _render_installs(pairs, installs, contexts[-1])
                 cascade = await follow_cascade(pairs, self.tools.isolation)
         sides.phases.begin("compare")
-        target = Target(
+        target = ComparedTarget(
             context,
             contexts[-1].config,
             self.subject,
@@ -132,7 +132,7 @@ class SourceAgent(KubernetesAgent[C]):
             finder.changes if finder else None,
             self.unknown_current_hint,
         )
-        change = Change(
+        change = TargetChange(
             pairs,
             compares_revisions=bool(context.revisions),
             has_mandatory_rules=context.has_mandatory_rules,
@@ -166,7 +166,7 @@ class SourceAgent(KubernetesAgent[C]):
         return await self._finders.get_or_create(repr(context.revisions), create)
 
     async def _compare(
-        self, target: Target, pairs: SourcePairs, cascade: Cascade, doubts: list[Doubt]
+        self, target: ComparedTarget, pairs: SourcePairs, cascade: Cascade, doubts: list[Doubt]
     ) -> TargetDiff:
         """Set aside the objects that can't be compared, with a doubt for each, and compare."""
         left_out = find_left_out_objects(pairs)
@@ -281,7 +281,7 @@ async def _render_installs(
     return replace(pairs, pairs=updated)
 
 
-def _find_source_doubts(change: Change, sides: ConfiguredSides[C]) -> list[Doubt]:
+def _find_source_doubts(change: TargetChange, sides: ConfiguredSides[C]) -> list[Doubt]:
     """Return the doubts of the affected sources, or with `--all` those of all sources."""
     secrets = Secrets(values=sides.connection_secrets)
     doubts = []

@@ -60,7 +60,7 @@ _ADMISSION_POLICIES = Doubt(
 
 
 @dataclass(frozen=True, slots=True)
-class Target:
+class ComparedTarget:
     """What the comparison needs to know about a target.
 
     `subject` is what messages call its source, such as "the chart", and `name` is its path.
@@ -83,7 +83,7 @@ class RowComparer:
     """Turns the pairs of a target, and the `doubts` about them, into its diff."""
 
     tools: AgentTools
-    target: Target
+    target: ComparedTarget
     pairs: SourcePairs
     cascade: Cascade
     left_out: LeftOut

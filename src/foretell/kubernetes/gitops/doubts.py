@@ -39,7 +39,7 @@ _CHART_CODE = re.compile(r"(?:^|/)(?:templates/|Chart\.yaml\Z|values\.yaml\Z)|\.
 
 
 @dataclass(frozen=True)
-class Change:
+class TargetChange:
     """All pairs of a target, and what the doubts of one pair need to know about them.
 
     Unless it `compares_revisions`, the current side is only a record of what was deployed.
@@ -71,7 +71,7 @@ class Change:
         return {item.owners[-1] for item in self.edited_objects}
 
 
-def find_doubts(pair: SourcePair, change: Change) -> list[Doubt]:
+def find_doubts(pair: SourcePair, change: TargetChange) -> list[Doubt]:
     """Return all doubts about one source and its objects."""
     return [doubt for find in DOUBTS for doubt in find(pair, change)]
 
@@ -79,7 +79,7 @@ def find_doubts(pair: SourcePair, change: Change) -> list[Doubt]:
 # Gaps
 
 
-def _doubt_new_gaps(pair: SourcePair, change: Change) -> Iterator[Doubt]:
+def _doubt_new_gaps(pair: SourcePair, change: TargetChange) -> Iterator[Doubt]:
     """A gap that only the change has is its error, or hides its effect."""
     title = pair.source.title
     for gap in list_new_gaps(pair, change.pairs):
@@ -96,7 +96,7 @@ def _doubt_new_gaps(pair: SourcePair, change: Change) -> Iterator[Doubt]:
             yield Doubt(_get_reason(gap), gap.message, title)
 
 
-def _doubt_old_gaps(pair: SourcePair, change: Change) -> Iterator[Doubt]:
+def _doubt_old_gaps(pair: SourcePair, change: TargetChange) -> Iterator[Doubt]:
     """A gap that both sides have isn't the fault of the change, but may still hide its effect."""
     title, new_gaps = pair.source.title, list_new_gaps(pair, change.pairs)
     refusals = set()
@@ -119,7 +119,7 @@ def _doubt_old_gaps(pair: SourcePair, change: Change) -> Iterator[Doubt]:
             yield Doubt(_get_reason(gap), prefix + gap.message, title, is_standing)
 
 
-def _doubt_lost_gaps(pair: SourcePair, change: Change) -> Iterator[Doubt]:
+def _doubt_lost_gaps(pair: SourcePair, change: TargetChange) -> Iterator[Doubt]:
     """With a gap that only the base has, there is nothing to compare with."""
     title = pair.source.title
     gaps = list_own_gaps(pair.before, pair.after)
@@ -135,7 +135,7 @@ def _doubt_lost_gaps(pair: SourcePair, change: Change) -> Iterator[Doubt]:
             yield Doubt(_get_reason(gap), prefix + gap.message, title)
 
 
-def _may_be_old(gap: RenderGap, change: Change) -> bool:
+def _may_be_old(gap: RenderGap, change: TargetChange) -> bool:
     """Return whether an error of both sides can be blamed on the base.
 
     A missing program is a fault of this machine. And a recorded version was deployed, so it worked.
@@ -152,7 +152,7 @@ def _assume_placeholder(gap: RenderGap, title: str) -> Doubt:
     return Doubt(Reason.PLACEHOLDER, f"{cause}, so the plan uses a placeholder", title)
 
 
-def _is_untouched(gap: RenderGap, pair: SourcePair, change: Change) -> bool:
+def _is_untouched(gap: RenderGap, pair: SourcePair, change: TargetChange) -> bool:
     """Return whether it's proven that the objects behind an old gap stay the same."""
     if gap.reason is Reason.UNKNOWN_FIELD or not pair.is_affected:
         return _has_same_spec(pair)
@@ -180,7 +180,7 @@ def _has_same_destination(pair: SourcePair) -> bool:
     return len(edits) == 2 and edits[0] == edits[1]
 
 
-def _may_be_due_to_cluster_name(pair: SourcePair, change: Change) -> bool:
+def _may_be_due_to_cluster_name(pair: SourcePair, change: TargetChange) -> bool:
     """Return whether a generated source has the local cluster's name, which a Secret can change."""
     owner = pair.source.owner
     if change.knows_clusters or not (owner and "ApplicationSet/" in owner.owners[-1]):
@@ -189,7 +189,7 @@ def _may_be_due_to_cluster_name(pair: SourcePair, change: Change) -> bool:
     return any(LOCAL_CLUSTER.name in text for text in find_strings(sources))
 
 
-def _list_notes(pair: SourcePair, change: Change) -> Iterator[Doubt]:
+def _list_notes(pair: SourcePair, change: TargetChange) -> Iterator[Doubt]:
     """A render's notes are standing if the base has them too."""
     old_notes = pair.before.notes if pair.before else ()
     for note in pair.after.notes if pair.after else ():
@@ -203,7 +203,7 @@ def _list_notes(pair: SourcePair, change: Change) -> Iterator[Doubt]:
 # Flux
 
 
-def _doubt_namespaces(pair: SourcePair, change: Change) -> Iterator[Doubt]:
+def _doubt_namespaces(pair: SourcePair, change: TargetChange) -> Iterator[Doubt]:
     """Flux refuses an object of a custom kind without a namespace, unless it needs none."""
     for _, item in list_toggled_namespaces(pair):
         detail = (
@@ -213,7 +213,7 @@ def _doubt_namespaces(pair: SourcePair, change: Change) -> Iterator[Doubt]:
         yield Doubt(Reason.CLUSTER_DATA, detail, pair.source.title)
 
 
-def _doubt_new_sync(pair: SourcePair, change: Change) -> Iterator[Doubt]:
+def _doubt_new_sync(pair: SourcePair, change: TargetChange) -> Iterator[Doubt]:
     """Otherwise, a pull request could add this Kustomization to hide files from the rules."""
     before, after = pair.before, pair.after
     if before and after and not pair.source.owner and after.replaced_by and not before.replaced_by:
@@ -224,7 +224,7 @@ def _doubt_new_sync(pair: SourcePair, change: Change) -> Iterator[Doubt]:
 # Placeholders look the same on both sides, although their values may not be.
 
 
-def _doubt_hidden_values_of_objects(pair: SourcePair, change: Change) -> Iterator[Doubt]:
+def _doubt_hidden_values_of_objects(pair: SourcePair, change: TargetChange) -> Iterator[Doubt]:
     for item in pair.after.objects if pair.after and change.pairs.has_current else ():
         old = change.current_objects.get(item.key)
         previous, text = (old.placeholders, old.text) if old else ((), "")
@@ -235,7 +235,7 @@ def _doubt_hidden_values_of_objects(pair: SourcePair, change: Change) -> Iterato
         yield from _doubt_placeholders(item.title, kept, differing - kept, change)
 
 
-def _doubt_hidden_values_of_charts(pair: SourcePair, change: Change) -> Iterator[Doubt]:
+def _doubt_hidden_values_of_charts(pair: SourcePair, change: TargetChange) -> Iterator[Doubt]:
     before, after, title = pair.before, pair.after, pair.source.title
     if not (
         after and change.pairs.has_current and (placeholders := _list_chart_placeholders(after))
@@ -264,7 +264,7 @@ def _list_chart_placeholders(render: Render) -> tuple[Placeholder, ...]:
 
 
 def _doubt_placeholders(
-    title: str, kept: Collection[Placeholder], added: Collection[Placeholder], change: Change
+    title: str, kept: Collection[Placeholder], added: Collection[Placeholder], change: TargetChange
 ) -> Iterator[Doubt]:
     """`kept` placeholders stand for another value now. `added` ones weren't used before."""
     differing = {placeholder.source for placeholder in kept} - {""}
@@ -279,7 +279,7 @@ def _doubt_placeholders(
 # A mandatory rule must see what a change deploys.
 
 
-def _doubt_new_queries(pair: SourcePair, change: Change) -> Iterator[Doubt]:
+def _doubt_new_queries(pair: SourcePair, change: TargetChange) -> Iterator[Doubt]:
     after = pair.after
     if not (after and change.has_mandatory_rules and change.compares_revisions):
         return
@@ -292,7 +292,7 @@ def _doubt_new_queries(pair: SourcePair, change: Change) -> Iterator[Doubt]:
         yield Doubt(Reason.NEW_USE, detail, pair.source.title)
 
 
-def _doubt_new_placeholders(pair: SourcePair, change: Change) -> Iterator[Doubt]:
+def _doubt_new_placeholders(pair: SourcePair, change: TargetChange) -> Iterator[Doubt]:
     if not (pair.after and change.has_mandatory_rules and change.pairs.has_current):
         return
     for item in (item for item in pair.after.objects if item.placeholders):
@@ -304,7 +304,7 @@ def _doubt_new_placeholders(pair: SourcePair, change: Change) -> Iterator[Doubt]
             yield Doubt(Reason.NEW_USE, detail, item.title)
 
 
-DOUBTS: Sequence[Callable[[SourcePair, Change], Iterable[Doubt]]] = (
+DOUBTS: Sequence[Callable[[SourcePair, TargetChange], Iterable[Doubt]]] = (
     _doubt_new_gaps,
     _doubt_old_gaps,
     _doubt_lost_gaps,

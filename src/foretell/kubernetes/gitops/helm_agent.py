@@ -19,7 +19,7 @@ from foretell.kubernetes.agent import (
 )
 from foretell.kubernetes.diff.releases import HELM, ReleaseObjects
 from foretell.kubernetes.gitops.agent import OpenSide, SourceAgent
-from foretell.kubernetes.gitops.pairs import Render, Source, SourcePair, SourcePairs
+from foretell.kubernetes.gitops.pairs import ObjectSource, Render, SourcePair, SourcePairs
 from foretell.kubernetes.gitops.readers import SPEC_READERS
 from foretell.kubernetes.gitops.render import add_output, render_source
 from foretell.kubernetes.helm.client import get_helm
@@ -133,12 +133,12 @@ class HelmAgent(SourceAgent[HelmConfig]):
         sides: ConfiguredSides[HelmConfig],
         opened: Sequence[OpenSide],
         finder: InputFinder | None,
-    ) -> Sequence[Sequence[Source]]:
+    ) -> Sequence[Sequence[ObjectSource]]:
         """Return one source for each side: the release."""
         pairs = zip(sides.existing, opened, strict=True)
         return [[self._make_source(side, files)] for side, files in pairs]
 
-    def _make_source(self, side: ConfiguredSide[HelmConfig], opened: OpenSide) -> Source:
+    def _make_source(self, side: ConfiguredSide[HelmConfig], opened: OpenSide) -> ObjectSource:
         config, reference = side.config, opened.context.own_chart
         release = Release(
             RemoteChart.from_reference(reference) if reference else GitPath(opened.checkout.path),
@@ -153,7 +153,7 @@ class HelmAgent(SourceAgent[HelmConfig]):
         )
         rules = ReleaseObjects(HELM, name=f"{release.namespace}/{release.name}")
         spec = DeploySpec((release,), config.namespace)
-        return Source(None, spec, rules, settings=_describe_config(config, reference))
+        return ObjectSource(None, spec, rules, settings=_describe_config(config, reference))
 
     async def add_deployed(
         self, pairs: SourcePairs, sides: ConfiguredSides[HelmConfig], context: RenderContext
@@ -172,7 +172,7 @@ class HelmAgent(SourceAgent[HelmConfig]):
             mask_live_secrets, live.text, join_documents(after.objects), side.placeholders
         )
         spec = DeploySpec((), side.config.namespace)
-        before = await _read_text(context, Source(None, spec, pair.source.rules), text)
+        before = await _read_text(context, ObjectSource(None, spec, pair.source.rules), text)
         if live.note:
             after = replace(after, notes=(*after.notes, Doubt(Reason.REMARK, live.note)))
         pair = SourcePair(replace(before, values=(live.values,)), after)
@@ -248,7 +248,7 @@ class HelmAgent(SourceAgent[HelmConfig]):
         )
 
 
-async def _read_text(context: RenderContext, source: Source, text: str) -> Render:
+async def _read_text(context: RenderContext, source: ObjectSource, text: str) -> Render:
     """Return a render that has the objects of this text."""
     assert isinstance(source.spec, DeploySpec)
     output = RenderResult((YamlDocument(text),))

@@ -5,7 +5,7 @@ from dataclasses import replace
 
 from foretell.kubernetes.argocd import translate as argo
 from foretell.kubernetes.flux import references as flux
-from foretell.kubernetes.gitops.pairs import Source
+from foretell.kubernetes.gitops.pairs import ObjectSource
 from foretell.kubernetes.inputs import Inputs, encode
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.rendering import SourceInspector, add_ignore_files
@@ -13,7 +13,7 @@ from foretell.kubernetes.sources.specs import RenderGap, Variables
 
 
 async def find_source_inputs(
-    inspector: SourceInspector, source: Source, candidates: Sequence[RenderedObject]
+    inspector: SourceInspector, source: ObjectSource, candidates: Sequence[RenderedObject]
 ) -> Inputs:
     """Return the inputs of a source. Its owner may refer to the `candidates`."""
     spec = source.spec

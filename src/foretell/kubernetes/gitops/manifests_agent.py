@@ -6,7 +6,7 @@ from foretell.errors import AgentRejected
 from foretell.kubernetes.agent import ConfiguredSide, ConfiguredSides
 from foretell.kubernetes.diff.releases import APPLY, HELM, ReleaseObjects
 from foretell.kubernetes.gitops.agent import OpenSide, SourceAgent
-from foretell.kubernetes.gitops.pairs import Source
+from foretell.kubernetes.gitops.pairs import ObjectSource
 from foretell.kubernetes.inputs import InputFinder
 from foretell.kubernetes.kustomize.kustomization import parse_image
 from foretell.kubernetes.renderers import find_file_renderer
@@ -57,16 +57,16 @@ class ManifestsAgent(SourceAgent[FolderConfig]):
         sides: ConfiguredSides[FolderConfig],
         opened: Sequence[OpenSide],
         finder: InputFinder | None,
-    ) -> Sequence[Sequence[Source]]:
+    ) -> Sequence[Sequence[ObjectSource]]:
         """Return one source for each side: the path."""
         return [[self._make_source(side.context.config, side.checkout.path)] for side in opened]
 
-    def _make_source(self, config: FolderConfig, path: str) -> Source:
+    def _make_source(self, config: FolderConfig, path: str) -> ObjectSource:
         rules = ReleaseObjects(APPLY)
         if config.helm:
             rules = ReleaseObjects(HELM, name=f"{config.namespace}/{config.helm.release_name}")
         settings = config.model_dump(include=ROOT_KEYS, by_alias=True, exclude_defaults=True)
-        return Source(None, self._make_deploy_spec(config, path), rules, settings=settings)
+        return ObjectSource(None, self._make_deploy_spec(config, path), rules, settings=settings)
 
     def _make_deploy_spec(self, config: FolderConfig, path: str) -> DeploySpec:
         overrides = dict(config.kustomization)

@@ -23,7 +23,7 @@ OwnerKey = tuple[str, str]
 
 
 @dataclass(frozen=True, slots=True, eq=False)
-class Source:
+class ObjectSource:
     """What one owner deploys, or what the config names. `spec` is a gap if that can't be read.
 
     `rules` say how the objects are deployed. They're None for a step of a deployment that has no
@@ -84,7 +84,7 @@ class Render:
     Flux Kustomization that deploys this very source, and so has its objects.
     """
 
-    source: Source
+    source: ObjectSource
     objects: Sequence[RenderedObject] = ()
     second_render: Sequence[RenderedObject] = ()
     variants: Sequence[RenderedObject] = ()
@@ -131,7 +131,7 @@ class SourcePair:
         return [render for render in (self.before, self.after) if render]
 
     @property
-    def source(self) -> Source:
+    def source(self) -> ObjectSource:
         """The proposed source, or else the current one."""
         return self.renders[-1].source
 

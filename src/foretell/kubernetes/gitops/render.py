@@ -6,7 +6,7 @@ from dataclasses import replace
 from typing import TypeVar
 
 from foretell.errors import AgentRejected, AgentUnavailable, ForetellError, NotRenderable
-from foretell.kubernetes.gitops.pairs import Render, Source
+from foretell.kubernetes.gitops.pairs import ObjectSource, Render
 from foretell.kubernetes.gitops.readers import make_gap
 from foretell.kubernetes.sources.objects import RenderedObject, RenderResult, YamlDocument
 from foretell.kubernetes.sources.reading import SourceObjects, read_objects
@@ -31,7 +31,7 @@ async def run_batches(
             yield pair
 
 
-async def render_source(context: RenderContext, source: Source) -> Render:
+async def render_source(context: RenderContext, source: ObjectSource) -> Render:
     """Return the objects of a source, and a gap for each error. Raises AgentUnavailable."""
     spec = source.spec
     if isinstance(spec, RenderGap):
@@ -44,7 +44,7 @@ async def render_source(context: RenderContext, source: Source) -> Render:
         return Render(source, gaps=(make_gap(source.owner, error, may_fail=spec.may_fail),))
 
 
-async def _render_spec(context: RenderContext, source: Source, spec: DeploySpec) -> Render:
+async def _render_spec(context: RenderContext, source: ObjectSource, spec: DeploySpec) -> Render:
     if len(source.owners) > _MAX_DEPTH:
         raise AgentRejected(f"it's nested more than {_MAX_DEPTH} levels deep: remove the cycle")
     render = Render(
@@ -106,7 +106,7 @@ async def add_output(
     )
 
 
-def _add_owner(item: RenderedObject, source: Source, output: RenderResult) -> RenderedObject:
+def _add_owner(item: RenderedObject, source: ObjectSource, output: RenderResult) -> RenderedObject:
     owner = source.owner
     return replace(
         item,

@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 from foretell.errors import NotRenderable
 from foretell.kubernetes.argocd.clusters import add_clusters
 from foretell.kubernetes.flux.references import FluxReference, can_be_referenced, make_own_source
-from foretell.kubernetes.gitops.pairs import Render, Source
+from foretell.kubernetes.gitops.pairs import ObjectSource, Render
 from foretell.kubernetes.gitops.readers import SPEC_READERS, OwnerReading, read_owners
 from foretell.kubernetes.inputs import encode
 from foretell.kubernetes.sources.objects import RenderedObject
@@ -33,7 +33,7 @@ class Node:
     A node is discarded if its owner, or one above it, has to be read again.
     """
 
-    source: Source
+    source: ObjectSource
     render: Render | None = None
     is_discarded: bool = False
     replaced_by: str = ""
@@ -51,7 +51,7 @@ class Node:
         return self.render
 
 
-class Side:
+class WalkedSide:
     """The sources of one side, as far as the walk has found them.
 
     An owner may refer to a GitRepository or ConfigMap that another owner deploys. So it waits, and
@@ -60,7 +60,7 @@ class Side:
     `defined` has the references to them.
     """
 
-    def __init__(self, context: RenderContext, sources: Sequence[Source]) -> None:
+    def __init__(self, context: RenderContext, sources: Sequence[ObjectSource]) -> None:
         self.context = context.reset_limit()
         self.nodes = [Node(source) for source in sources]
         self.candidates: list[RenderedObject] = []
@@ -139,9 +139,9 @@ class Side:
             spec = replace(spec, variables=replace(spec.variables, hidden=tuple(hidden)))
         if isinstance(spec, DeploySpec) and self.context.clusters is not None:
             spec = add_clusters(spec, self.context.clusters, owner)
-        return Node(Source(owner, spec, reading.release, reading.references))
+        return Node(ObjectSource(owner, spec, reading.release, reading.references))
 
-    def _replaces(self, source: Source, parent: Source) -> bool:
+    def _replaces(self, source: ObjectSource, parent: ObjectSource) -> bool:
         """Return whether a Flux Kustomization deploys the very folder that it was found in.
 
         Flux is bootstrapped that way. Only its own render has its variables and patches.

@@ -13,7 +13,7 @@ from typing import Any
 from foretell.errors import ForetellError
 from foretell.kubernetes.findings.topics import Topic
 from foretell.kubernetes.flux.references import SECRET_KINDS, FluxReference
-from foretell.kubernetes.gitops.pairs import Source
+from foretell.kubernetes.gitops.pairs import ObjectSource
 from foretell.kubernetes.inputs import Vocabulary, read_input
 from foretell.kubernetes.sources.folders import KUSTOMIZATION_FILES
 from foretell.kubernetes.sources.specs import ArgoSource, Release, RenderGap, ResourceSet
@@ -101,7 +101,7 @@ def _may_provide(source: Vocabulary, reference: FluxReference) -> bool:
     return source.mentions(reference.kind, "source.toolkit")
 
 
-def list_values(source: Source) -> Iterator[Mapping[str, Any]]:
+def list_values(source: ObjectSource) -> Iterator[Mapping[str, Any]]:
     """Yield the variables and the inline Helm values of a source."""
     if isinstance(source.spec, RenderGap):
         return

@@ -12,7 +12,7 @@ from foretell.kubernetes.argocd.translate import list_paths
 from foretell.kubernetes.flux.references import FluxReference, list_references
 from foretell.kubernetes.gitops.applications import Row
 from foretell.kubernetes.gitops.incomparable import list_own_gaps
-from foretell.kubernetes.gitops.pairs import Source, SourcePair, SourcePairs, list_objects
+from foretell.kubernetes.gitops.pairs import ObjectSource, SourcePair, SourcePairs, list_objects
 from foretell.kubernetes.sources.config import FolderConfig
 from foretell.kubernetes.sources.remotes import is_other_revision
 from foretell.kubernetes.sources.specs import ArgoSource, DeploySpec, GitPath, Release, RenderGap
@@ -72,7 +72,7 @@ def _find_obstacle(pair: SourcePair) -> RenderGap | None:
     return None if any(gap.is_error for gap in own_gaps) else gaps[-1]
 
 
-def _find_missing_source(pairs: SourcePairs, source: Source) -> str:
+def _find_missing_source(pairs: SourcePairs, source: ObjectSource) -> str:
     """Return the name of an owner's GitRepository, if no object defines it."""
     references = list_references(source.owner, ()) if source.owner else ()
     missing = {item for item in references if item.kind == "GitRepository"}
@@ -81,7 +81,7 @@ def _find_missing_source(pairs: SourcePairs, source: Source) -> str:
     return min((item.name for item in missing), default="")
 
 
-def _describe(source: Source, config: FolderConfig, use: SourceUse) -> SourceUse:
+def _describe(source: ObjectSource, config: FolderConfig, use: SourceUse) -> SourceUse:
     owner = source.owner
     if owner and owner.kind == "ApplicationSet":
         locations = list_paths(owner)

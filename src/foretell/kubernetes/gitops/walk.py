@@ -20,9 +20,15 @@ from foretell.kubernetes.gitops.applications import is_application_title
 from foretell.kubernetes.gitops.cascade import follow_cascade
 from foretell.kubernetes.gitops.inputs import find_owner_inputs, find_source_inputs
 from foretell.kubernetes.gitops.knowledge import CRD_TOPIC, Knowledge, asks_for_apis
-from foretell.kubernetes.gitops.pairs import Render, Source, SourcePair, SourcePairs, list_objects
+from foretell.kubernetes.gitops.pairs import (
+    ObjectSource,
+    Render,
+    SourcePair,
+    SourcePairs,
+    list_objects,
+)
 from foretell.kubernetes.gitops.render import render_source, run_batches
-from foretell.kubernetes.gitops.side import COMPLETE, LACKS_REFERENCES, UNREADABLE, Node, Side
+from foretell.kubernetes.gitops.side import COMPLETE, LACKS_REFERENCES, UNREADABLE, Node, WalkedSide
 from foretell.kubernetes.gitops.skipped import (
     has_admission_policies,
     has_any_topic,
@@ -63,7 +69,7 @@ class Start:
     """Where the walk of one side starts."""
 
     context: RenderContext
-    sources: Sequence[Source]
+    sources: Sequence[ObjectSource]
 
 
 async def walk_sources(
@@ -84,7 +90,9 @@ async def walk_sources(
     earlier_values: list[Mapping[str, Any]] = []
     for _ in range(_MAX_WALKS):
         contexts = knowledge.apply(contexts)
-        sides = [Side(own, start.sources) for own, start in zip(contexts, starts, strict=True)]
+        sides = [
+            WalkedSide(own, start.sources) for own, start in zip(contexts, starts, strict=True)
+        ]
         walk = _Walk(
             sides[0] if current else None, sides[-1] if proposed else None, finder, context
         )
@@ -118,13 +126,13 @@ def _extend_root(
 class _Entry:
     """A node of one side. Nodes with the same `key` render the same if they read the same files."""
 
-    side: Side
+    side: WalkedSide
     node: Node
     key: str
     inputs: Inputs
 
     @property
-    def source(self) -> Source:
+    def source(self) -> ObjectSource:
         return self.node.source
 
 
@@ -137,8 +145,8 @@ class _Walk:
 
     def __init__(
         self,
-        current: Side | None,
-        proposed: Side | None,
+        current: WalkedSide | None,
+        proposed: WalkedSide | None,
         finder: InputFinder | None,
         context: DispatchContext,
     ) -> None:
@@ -205,7 +213,7 @@ class _Walk:
             has_defined = has_defined or bool(references)
         return has_defined
 
-    async def _add_entries(self, side: Side, nodes: Sequence[Node]) -> None:
+    async def _add_entries(self, side: WalkedSide, nodes: Sequence[Node]) -> None:
         settings, finder = side.context.settings_key, self._finder
         entries = [_Entry(side, node, _make_key(node.source, settings), Inputs()) for node in nodes]
         self._all_entries += entries
@@ -403,7 +411,7 @@ class _Walk:
 
     def _make_pairs(self, finish: Callable[[_Entry], Render] | None = None) -> SourcePairs:
         """Pair the sources of both sides by their owner, and then in order."""
-        entries_by_owner = defaultdict[tuple[object, ...], dict[Side, _Entry]](dict)
+        entries_by_owner = defaultdict[tuple[object, ...], dict[WalkedSide, _Entry]](dict)
         counts = Counter[tuple[object, ...]]()
         for entry in sorted(self._entries, key=lambda entry: entry.key in self._affected):
             owner = entry.source.key, entry.source.rules is None
@@ -509,7 +517,7 @@ def _finish_entry(entry: _Entry) -> Render:
     return entry.node.finish()
 
 
-def _make_key(source: Source, settings: str) -> str:
+def _make_key(source: ObjectSource, settings: str) -> str:
     spec, owner = source.spec, source.owner
     identity = spec if isinstance(spec, DeploySpec) else (spec.identity, owner and owner.text)
     return digest("node", settings, *source.key, encode(identity), source.inputs.settings)

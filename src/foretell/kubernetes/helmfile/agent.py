@@ -19,7 +19,7 @@ from foretell.kubernetes.agent import ConfiguredSides
 from foretell.kubernetes.diff.releases import APPLY, ReleaseObjects
 from foretell.kubernetes.gitops.agent import OpenSide
 from foretell.kubernetes.gitops.manifests_agent import ManifestsAgent
-from foretell.kubernetes.gitops.pairs import Source
+from foretell.kubernetes.gitops.pairs import ObjectSource
 from foretell.kubernetes.gitops.skipped import may_deploy_files
 from foretell.kubernetes.helmfile.cli import build_helmfile
 from foretell.kubernetes.helmfile.inputs import add_possible_inputs
@@ -78,7 +78,7 @@ class HelmfileAgent(ManifestsAgent):
         sides: ConfiguredSides[FolderConfig],
         opened: Sequence[OpenSide],
         finder: InputFinder | None,
-    ) -> Sequence[Sequence[Source]]:
+    ) -> Sequence[Sequence[ObjectSource]]:
         """Let helmfile compute the releases of each side, unless the change is far from it."""
         is_strict = sides.context.has_mandatory_rules
         # A template can compute any path. So under a mandatory rule, helmfile has to run.
@@ -187,7 +187,7 @@ class _SourceMaker:
     finder: InputFinder | None
     has_clusters: bool
 
-    async def list_sources(self) -> list[Source]:
+    async def list_sources(self) -> list[ObjectSource]:
         """Return the helmfile itself, its releases, and the parts that can't be evaluated."""
         sources = [await self._make_root()]
         sources += [await self._make_part(None, part) for part in self.releases.unknown_parts]
@@ -196,16 +196,18 @@ class _SourceMaker:
             sources += [await self._make_part(release.owner, x) for x in release.unknown_parts]
         return sources
 
-    async def _make_root(self) -> Source:
+    async def _make_root(self) -> ObjectSource:
         failure, checkout = self.releases.failure, self.side.checkout
         inputs = Inputs(self.releases.opened)
         if failure and failure is not _NO_RELEASE and self.finder:
             # Another version of helmfile may get further, and read more.
             inputs |= (await self.finder.run(checkout.root, add_possible_inputs, checkout.path))[0]
         spec = failure or DeploySpec(())
-        return Source(None, spec, ReleaseObjects(APPLY), inputs=inputs, notes=self._list_notes())
+        return ObjectSource(
+            None, spec, ReleaseObjects(APPLY), inputs=inputs, notes=self._list_notes()
+        )
 
-    async def _make_release(self, release: HelmfileRelease) -> Source:
+    async def _make_release(self, release: HelmfileRelease) -> ObjectSource:
         spec = release.spec
         if isinstance(spec, UnknownPart):
             source = await self._make_part(release.owner, spec)
@@ -213,13 +215,15 @@ class _SourceMaker:
         assert spec
         spec = replace(spec, cluster=release.context) if self.has_clusters else spec
         notes = self._list_notes()
-        return Source(release.owner, spec, release.rules, notes=notes, settings=release.inputs)
+        return ObjectSource(
+            release.owner, spec, release.rules, notes=notes, settings=release.inputs
+        )
 
-    async def _make_part(self, owner: RenderedObject | None, part: UnknownPart) -> Source:
+    async def _make_part(self, owner: RenderedObject | None, part: UnknownPart) -> ObjectSource:
         inputs = Inputs()
         if self.finder:
             inputs, _ = await self.finder.run(self.side.checkout.root, _add_paths, part.paths)
-        return Source(owner, part.gap, rules=None, inputs=inputs)
+        return ObjectSource(owner, part.gap, rules=None, inputs=inputs)
 
     def _list_notes(self) -> tuple[Doubt, ...]:
         needs = join_names(sorted(self.releases.needs), limit=6)

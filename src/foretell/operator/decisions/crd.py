@@ -6,7 +6,7 @@ from datetime import datetime
 from typing import Any
 
 from foretell.operator.decisions.names import TargetRef
-from foretell.operator.decisions.plan import PHASE_LABEL, PlanPhase, Reason, TerraformPlan
+from foretell.operator.decisions.plan import PHASE_LABEL, ApprovalReason, PlanPhase, TerraformPlan
 from foretell.terraform.plan.counts import describe_counts
 
 
@@ -40,7 +40,7 @@ class StoredPlan:
             caveats.append(
                 "Only some of the changed resources are listed. The counts are complete."
             )
-        if self.plan.reason is Reason.EXPORTS_CHANGE:
+        if self.plan.reason is ApprovalReason.EXPORTS_CHANGE:
             caveats.append(
                 "You approve the pool's new inputs, not this exact plan. "
                 "The apply plans again, and may delete resources that aren't listed here."
@@ -53,7 +53,7 @@ def parse_plan(document: Mapping[str, Any]) -> StoredPlan:
     metadata, spec = document["metadata"], document["spec"]
     plan = TerraformPlan(
         name=metadata["name"],
-        reason=Reason(spec["reason"]),
+        reason=ApprovalReason(spec["reason"]),
         plan_hash=spec["planHash"],
         inputs_hash=spec["inputsHash"],
         summary=spec["summary"],

@@ -6,7 +6,7 @@ from typing import Final
 
 from foretell.operator.decisions.exports import Exports, ExportsMode, choose_exports_mode
 from foretell.operator.decisions.history import History, JobOperation, Outcome
-from foretell.operator.decisions.plan import Reason, TerraformPlan
+from foretell.operator.decisions.plan import ApprovalReason, TerraformPlan
 from foretell.terraform.plan.hash import EMPTY_HASH
 
 MINUTE: Final = timedelta(minutes=1)
@@ -155,7 +155,11 @@ def _decide_manual_apply(snapshot: Snapshot, apply_reason: str) -> Decision:
     # If the plan of these inputs had no changes, there is nothing to approve.
     if snapshot.history.empty_plan_inputs_hash == snapshot.next_inputs_hash:
         return Decision(apply_reason, JobOperation.APPLY, expect_plan=EMPTY_HASH)
-    if plan and plan.reason is Reason.MANUAL and plan.inputs_hash == snapshot.next_inputs_hash:
+    if (
+        plan
+        and plan.reason is ApprovalReason.MANUAL
+        and plan.inputs_hash == snapshot.next_inputs_hash
+    ):
         return _decide_apply_or_wait(plan, apply_reason, "PlanAwaitingApproval")
     return Decision(apply_reason, JobOperation.PLAN)
 
@@ -164,9 +168,9 @@ def _decide_automatic_apply(snapshot: Snapshot, apply_reason: str) -> Decision:
     """Decide whether to wait or apply when only destructive changes need an approval."""
     plan = snapshot.plan
     if snapshot.exports:
-        plan_reason, inputs_hash = Reason.EXPORTS_CHANGE, snapshot.approval_hash
+        plan_reason, inputs_hash = ApprovalReason.EXPORTS_CHANGE, snapshot.approval_hash
     else:
-        plan_reason, inputs_hash = Reason.DESTRUCTIVE, snapshot.next_inputs_hash
+        plan_reason, inputs_hash = ApprovalReason.DESTRUCTIVE, snapshot.next_inputs_hash
     if plan and plan.reason is plan_reason and plan.inputs_hash == inputs_hash:
         return _decide_apply_or_wait(plan, apply_reason, "DestructivePlanBlocked")
     run = snapshot.history.stopped_apply
@@ -191,7 +195,7 @@ def _decide_apply_or_wait(plan: TerraformPlan, apply_reason: str, wait_reason: s
     if not plan.approved_by:
         return Decision(wait_reason, requeue_after=MAX_DELAY, plan=plan.name)
     apply = Decision(apply_reason, JobOperation.APPLY, plan=plan.name)
-    if plan.reason is Reason.EXPORTS_CHANGE:
+    if plan.reason is ApprovalReason.EXPORTS_CHANGE:
         # A pool's plan hash changes whenever its bootstrap data rotates. So the approval refers to
         # the hash of the pool's other inputs, not to the plan hash.
         return replace(apply, allow_deletes_hash=plan.inputs_hash)

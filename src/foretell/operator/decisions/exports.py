@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from enum import Enum, auto
 
 from foretell.operator.decisions.history import History
-from foretell.operator.decisions.plan import PlanPhase, Reason, TerraformPlan
+from foretell.operator.decisions.plan import ApprovalReason, PlanPhase, TerraformPlan
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,7 +51,9 @@ def choose_exports_mode(
         return ExportsMode.UNCHANGED
     if history.vanished_apply or not exports.held_inputs_hash:
         return ExportsMode.NEW_WITHOUT_FALLBACK
-    is_pending = plan and plan.phase is PlanPhase.PENDING and plan.reason is Reason.EXPORTS_CHANGE
+    is_pending = (
+        plan and plan.phase is PlanPhase.PENDING and plan.reason is ApprovalReason.EXPORTS_CHANGE
+    )
     if plan and is_pending and plan.inputs_hash == exports.approval_hash:
         return ExportsMode.HELD
     return ExportsMode.NEW

@@ -11,7 +11,7 @@ from foretell.operator.decisions.decision import REMEDIATION, Decision, Snapshot
 from foretell.operator.decisions.exports import ExportsMode
 from foretell.operator.decisions.history import FinishedJob, JobOperation, Outcome, RunnerJob
 from foretell.operator.decisions.names import TargetRef
-from foretell.operator.decisions.plan import PlanPhase, Reason, TerraformPlan
+from foretell.operator.decisions.plan import ApprovalReason, PlanPhase, TerraformPlan
 
 PLAN_HISTORY_LIMIT: Final = 10
 _FINAL_PHASES: Final = {
@@ -59,19 +59,25 @@ def _find_phase_after_run(plan: TerraformPlan, run: FinishedJob | None) -> PlanP
 
 def _find_approval_reason(
     run: FinishedJob, plans: Sequence[TerraformPlan], is_manual: bool
-) -> Reason | None:
+) -> ApprovalReason | None:
     """Return why the plan that `run` produced needs an approval, or None if it needs none."""
     if not run.has_planned_changes:
         return None
     match run.job.operation, run.outcome:
         case JobOperation.PLAN, Outcome.SUCCEEDED:
-            return Reason.MANUAL
+            return ApprovalReason.MANUAL
         case JobOperation.APPLY, Outcome.BLOCKED:
-            return Reason.EXPORTS_CHANGE if run.job.approval_hash else Reason.DESTRUCTIVE
+            return (
+                ApprovalReason.EXPORTS_CHANGE
+                if run.job.approval_hash
+                else ApprovalReason.DESTRUCTIVE
+            )
         case JobOperation.APPLY, Outcome.PLAN_CHANGED:
             approved_plan = next((plan for plan in plans if plan.name == run.job.plan), None)
-            needs_approval = approved_plan.reason is Reason.MANUAL if approved_plan else is_manual
-            return Reason.MANUAL if needs_approval else None
+            needs_approval = (
+                approved_plan.reason is ApprovalReason.MANUAL if approved_plan else is_manual
+            )
+            return ApprovalReason.MANUAL if needs_approval else None
         case _:
             return None
 
@@ -81,12 +87,12 @@ def find_supersede_reason(snapshot: Snapshot, decision: Decision) -> str:
     plan = snapshot.plan
     if plan is None or not decision.inputs_compared or decision.plan == plan.name:
         return ""
-    if plan.reason is Reason.EXPORTS_CHANGE:
+    if plan.reason is ApprovalReason.EXPORTS_CHANGE:
         if snapshot.exports is None or snapshot.exports_mode is ExportsMode.UNCHANGED:
             return "the change of the cluster's exports was withdrawn"
         is_current = plan.inputs_hash == snapshot.exports.approval_hash
         return "" if is_current else "the cluster's exports or the pool's inputs changed again"
-    if (plan.reason is Reason.MANUAL) != snapshot.is_manual:
+    if (plan.reason is ApprovalReason.MANUAL) != snapshot.is_manual:
         return f"applyPolicy is {'Manual now' if snapshot.is_manual else 'no longer Manual'}"
     if plan.inputs_hash != snapshot.next_inputs_hash:
         return "the inputs changed"

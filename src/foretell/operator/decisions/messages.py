@@ -12,9 +12,9 @@ from foretell.operator.decisions.exports import ExportsMode
 from foretell.operator.decisions.history import FinishedJob, History, JobOperation, Outcome
 from foretell.operator.decisions.names import TargetRef
 from foretell.operator.decisions.plan import (
+    ApprovalReason,
     Condition,
     PlanPhase,
-    Reason,
     TerraformPlan,
     format_approve_command,
 )
@@ -81,7 +81,7 @@ def describe_apply(target: TargetRef, snapshot: Snapshot, job_names: Container[s
         source_run = None
         if stopped and stopped.job.name in job_names and produced_plan(target, stopped, plan):
             source_run = stopped
-        if plan.reason is not Reason.MANUAL and not held_apply_failed:
+        if plan.reason is not ApprovalReason.MANUAL and not held_apply_failed:
             return _describe_blocked_apply(target, snapshot, plan, source_run)
         if snapshot.is_manual and not snapshot.is_deleting:
             return _describe_pending_approval(target, plan, source_run)

@@ -23,7 +23,7 @@ class PlanPhase(StrEnum):
 FINISHED_PHASES: Final = frozenset({PlanPhase.APPLIED, PlanPhase.SUPERSEDED, PlanPhase.FAILED})
 
 
-class Reason(StrEnum):
+class ApprovalReason(StrEnum):
     """Why a plan needs an approval."""
 
     MANUAL = "Manual"
@@ -44,7 +44,7 @@ class TerraformPlan:
     """A TerraformPlan. If `reason` is ExportsChange, `inputs_hash` is `Exports.approval_hash`."""
 
     name: str
-    reason: Reason
+    reason: ApprovalReason
     plan_hash: str
     inputs_hash: str
     summary: Summary = field(default_factory=dict)
