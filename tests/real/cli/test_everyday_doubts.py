@@ -111,8 +111,9 @@ async def test_a_standing_doubt_blocks_under_a_mandatory_rule(shop: Shop) -> Non
     assert (run.code, run.risk) == (3, "blocked")
 
 
-async def test_an_odd_values_file_does_not_hide_other_releases(shop: Shop) -> None:
-    odd = {"charts/api/values-prod.yaml": "greeting: !=\n"}
+@pytest.mark.parametrize("text", ["greeting: !=\n", " greeting: hi\nreplicas: 2\n"])
+async def test_an_odd_values_file_does_not_hide_other_releases(shop: Shop, text: str) -> None:
+    odd = {"charts/api/values-prod.yaml": text}
     shop.propose(write_helmfile(APPS) | odd, write_helmfile(BUMPED) | odd)
     run = await shop.plan_on_laptop()
     assert (run.risk, list_changes(run)) == ("routine", ["Deployment/web"])

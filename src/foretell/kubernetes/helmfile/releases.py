@@ -11,7 +11,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, Self
 
-from foretell.errors import AgentRejected, NotRenderable
+from foretell.errors import AgentRejected, InvalidRequest, NotRenderable
 from foretell.kubernetes.diff.releases import HELM, Deployer, ReleaseObjects
 from foretell.kubernetes.gitops.readers import make_gap
 from foretell.kubernetes.helm.render import merge_values
@@ -164,8 +164,9 @@ def read_releases(root: Path, path: str, namespace: str, build: Build) -> Releas
     ]
     releases, parts = list[HelmfileRelease](), list(_list_unknown_inputs(build, folder))
     needs = {name for file in build.edited.values() for name in file.needs}
+    has_placeholders = bool(needs)
     for state in build.states:
-        translator = _Translator(reader, state, repositories, namespace)
+        translator = _Translator(reader, state, repositories, namespace, has_placeholders)
         parts += translator.read_hooks(state.fields)
         parts += translator.read_other_fields()
         selected = list(filter(translator.is_selected, state.fields.get_maps("releases")))
@@ -218,12 +219,13 @@ def _prepares_files(fields: Fields) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class _Translator:
-    """Translates the releases of one state."""
+    """Translates the releases of one state. If it `has_placeholders`, they may break its values."""
 
     reader: RepositoryReader
     state: State
     repositories: Sequence[Fields]
     namespace: str
+    has_placeholders: bool
 
     def is_selected(self, release: Fields) -> bool:
         """Return False if its `condition` makes helmfile skip the release."""
@@ -288,9 +290,9 @@ class _Translator:
                 or _prepares_files(fields)
             )
             spec = DeploySpec((source,), namespace, may_fail=may_fail)
-        except AgentRejected as error:
+        except (AgentRejected, InvalidRequest) as error:
             named = fields.pick("chart", "postRenderer", *_OPTION_FIELDS, *_PATH_FIELDS)
-            gap = make_gap(None, error, may_fail=False)
+            gap = make_gap(None, error, may_fail=bool(unreadable) and self.has_placeholders)
             gap = replace(
                 gap,
                 fingerprint=digest(

@@ -53,7 +53,7 @@ class State:
 class UnreadableValues:
     """Why a release's values can't be read, their `files`, and a `digest` of their content."""
 
-    error: NotRenderable
+    error: NotRenderable | InvalidRequest
     files: tuple[str, ...]
     digest: str
 
@@ -77,8 +77,8 @@ def embed_values(copy: Path, states: Sequence[State], wrapped: Sequence[State]) 
     """Return the states with the content of each values file in place of its name.
 
     `wrapped` are the same states, built with `--embed-values` after `wrap_templates`.
-    A release whose values are unknown gets `UNREADABLE_KEY`. Raises NotRenderable if the releases
-    are unknown, and InvalidRequest if values are invalid.
+    A release whose values are unknown or invalid gets `UNREADABLE_KEY`. Raises NotRenderable if the
+    releases are unknown.
     """
     results = []
     for state, other in _pair(states, wrapped):
@@ -99,7 +99,7 @@ def _embed_release(copy: Path, state: State, release: Fields, embedded: Fields) 
             files += (str(layer.relative_to(copy)) for layer in layers if isinstance(layer, Path))
             pairs = _pair(layers, embedded.get_maps(key))
             fields[key] = [_read(copy, *x) if isinstance(x[0], Path) else x[0] for x in pairs]
-    except NotRenderable as error:
+    except (NotRenderable, InvalidRequest) as error:
         content = digest("values", encode(embedded.pick(*_KEYS)))
         unreadable = UnreadableValues(error, tuple(files), content)
         return {**fields, "values": [], "secrets": [], UNREADABLE_KEY: unreadable}
