@@ -94,7 +94,9 @@ def build_commit_headline(report: CommitReport) -> list[Clause]:
     problems = [*_list_commit_problems(report), *_list_problems(summary, targets)]
     doubts = [clause for clause in problems if clause.status is DisplayStatus.UNKNOWN]
     blockers = [clause for clause in problems if clause.status is DisplayStatus.BLOCKED]
-    clauses = blockers[:1] + [item for item in problems if item not in blockers + doubts][:1]
+    risks = [clause for clause in problems if clause not in blockers + doubts]
+    # An error on an assumption may not be real, so it mustn't take the place of a deletion.
+    clauses = blockers[:1] + risks[: 2 if any(map(fails_on_assumption, targets)) else 1]
     if repaired := [x for x in targets if any(d.reason is Reason.REPAIRED for d in x.doubts)]:
         clauses = clauses or [
             Clause(f"{describe_place(repaired)} renders again", DisplayStatus.CHANGED)

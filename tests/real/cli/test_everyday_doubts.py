@@ -225,9 +225,11 @@ async def test_a_file_that_its_application_excludes_is_not_deployed(shop: Shop) 
 async def test_a_new_error_comes_first_also_on_an_assumption(shop: Shop) -> None:
     tools = {"tools/kustomization.yaml": "resources: [a.yaml]", "tools/a.yaml": DEPLOYMENT % "1.0"}
     edit = {"tools/kustomization.yaml": "resources: [a.yaml, b.yaml]"}
-    run = await shop.plan_pull_request(shop.propose(write_flux(APPS) | tools, edit))
+    removal = {"clusters/prod/api.yaml": None}
+    run = await shop.plan_pull_request(shop.propose(write_flux(APPS) | tools, {**edit, **removal}))
     assert run.code == 0
-    assert "can't be rendered" in get_headline(run)
+    first, second = get_headline(run).split("can't be rendered")
+    assert ("deleted" in first, "is deleted" in second) == (False, True)
     assert "b.yaml" in "".join(run.comment.split("\n")[:8])
 
 
