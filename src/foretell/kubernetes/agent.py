@@ -366,9 +366,9 @@ def _digest_inputs(context: DispatchContext, *sides: ConfiguredSide[C] | None) -
         for side in sides
     ]
     secrets = [side and sorted({*side.secrets, *side.placeholders}) for side in sides]
-    return digest(
-        "inputs", encode([replace(shared, invocation_id=InvocationId("")), inputs, secrets])
-    )
+    deployments = [side and side.raw.deployment for side in sides]
+    shared = replace(shared, invocation_id=InvocationId(""))
+    return digest("inputs", encode([shared, inputs, secrets, deployments]))
 
 
 @dataclass(frozen=True, slots=True)
@@ -457,7 +457,7 @@ class KubernetesAgent(Agent, Generic[C]):
     """Whether targets of a plan get the same result if their configs and versions are equal.
 
     `shares_renders` only picks the worker. This is a promise: the agent must not read a side's
-    resource, environment or deployment.
+    resource or environment. A config that reads live state is never shared.
     """
 
     def __init__(self, tools: AgentTools) -> None:
@@ -503,7 +503,8 @@ class KubernetesAgent(Agent, Generic[C]):
                 return TargetDiff((unknown,), doubts=(Doubt(Reason.ODD_YAML, error.message),))
 
         phases.begin("render")
-        if self.shares_results:
+        configs = (side.config.model_dump(exclude_none=True) for side in sides.existing)
+        if self.shares_results and not any(map(self.reads_live_state, configs)):
             key = _digest_inputs(context, current, proposed)
             diff = await self._diffs.get_or_create(key, render_and_compare)
         else:

@@ -75,6 +75,7 @@ class HelmAgent(SourceAgent[HelmConfig]):
     }
     config_reader = CONFIG
     subject = "the chart"
+    shares_results = True
     unknown_current_hint = (
         "record the current version, compare with a base revision, or set a kubeconfig"
     )
