@@ -428,7 +428,7 @@ LEGITIMATE = {
         files=APP | CHART | listed(app(), web()),
     ),
     "repaired-chart": Case(
-        {"web/templates/broken.yaml": None}, ("unknown",), files=BROKEN_CHART | listed(web())
+        {"web/templates/broken.yaml": None}, ("renders again",), files=BROKEN_CHART | listed(web())
     ),
     "chart-becomes-plain": Case(
         {"web/templates/pod.yaml": GOOD},
@@ -438,7 +438,7 @@ LEGITIMATE = {
     "folder-becomes-plain": Case(
         APP, ("unknown",), files={"app/web/pod.yaml": GOOD + "a: !b c"} | listed()
     ),
-    "repaired-kustomization": Case(REPAIR, ("unknown",), files=BROKEN_FOLDER | listed()),
+    "repaired-kustomization": Case(REPAIR, ("renders again",), files=BROKEN_FOLDER | listed()),
     "install-is-unchanged": Case(
         {"web/templates/more.yaml": POD % ("more", "false")},
         ("more",),
