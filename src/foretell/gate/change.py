@@ -59,7 +59,7 @@ class PlannedChange:
         targets = [rollup for report in reports for rollup in report.targets]
         files = locate_findings(files, targets, self.changes.base, self.changes.head)
         files = mark_blocking_files(files, self.policies, self.excluded, self.changes.head)
-        return excuse_other_files(files, targets, self.excluded)
+        return excuse_other_files(files, targets)
 
 
 def _name_renderer(file_name: str) -> str:

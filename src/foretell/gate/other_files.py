@@ -1,23 +1,22 @@
 """Don't warn about the changed files that deploy nothing."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from dataclasses import replace
 
 from foretell.engine.coverage.inputs import InputType
 from foretell.model.commit import ChangedFile, Coverage
 from foretell.model.rollup import TargetRollup
-from foretell.text.paths import matches_any
 
 _WITHOUT_SIGNS = (InputType.YAML, InputType.ENV, InputType.COMPOSE)
 """Such a file has no objects, isn't named like values, and lies with no tool's files."""
 
 
 def excuse_other_files(
-    files: Iterable[ChangedFile], targets: Iterable[TargetRollup], excluded: Sequence[str]
+    files: Iterable[ChangedFile], targets: Iterable[TargetRollup]
 ) -> tuple[ChangedFile, ...]:
     """Count as other files those that no target reads, if there is a reason to believe that.
 
-    `excluded` has the globs that discovery leaves out. A file that blocks stays as it is.
+    A file that blocks stays as it is.
     """
     excluded_by: dict[str, str] = {}
     for invocation in (item for rollup in targets for item in rollup.target.invocations):
@@ -30,7 +29,7 @@ def excuse_other_files(
         if owner := excluded_by.get(file.path):
             note = f"it isn't deployed, because {owner} excludes it"
             return ChangedFile(file.path, Coverage.NO_INPUT, note=note)
-        if file.input_type in _WITHOUT_SIGNS or matches_any(file.path, excluded):
+        if file.input_type in _WITHOUT_SIGNS:
             # It stays unread, because an assumption may still find a source that reads it.
             return replace(file, coverage=Coverage.NO_INPUT, note="")
         return file

@@ -487,7 +487,7 @@ LEGITIMATE = {
         files=APP | listed(policies=policy(undeployedPaths=["other"])),
     ),
     "excluded-by-the-base": Case(
-        ATTACK, ("1 not deployment input",), files=APP | discovered(discovery={"exclude": ["app"]})
+        ATTACK, ("not covered",), files=APP | discovered(discovery={"exclude": ["app"]})
     ),
 }
 
