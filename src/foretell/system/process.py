@@ -15,7 +15,7 @@ import subprocess
 import sys
 import threading
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from datetime import timedelta
 from functools import cache
@@ -26,6 +26,7 @@ from typing import Any, Final
 
 from foretell.errors import ForetellError
 from foretell.system import process_tree
+from foretell.system.child_process import ChildProcess
 from foretell.system.confinement import Confinement
 from foretell.system.links import disable_links, restore_links
 from foretell.system.scratch import OWNER_ENV_VAR, get_scratch_folder
@@ -254,7 +255,7 @@ class _Child:
         self.name = os.path.basename(executable)
         self.limits = limits
         self.supervisor = supervisor
-        self.process: asyncio.subprocess.Process | None = None
+        self.process: ChildProcess | None = None
         self.output_too_large: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self.outputs: list[_Output] = []
         self.transports: list[asyncio.ReadTransport] = []
@@ -274,37 +275,27 @@ class _Child:
 
     async def _start(
         self, argv: Sequence[str], stdin_fd: int, cwd: Path, env: Mapping[str, str]
-    ) -> asyncio.subprocess.Process:
-        """Start the process with our own pipes.
+    ) -> ChildProcess:
+        with ExitStack() as write_ends:
+            stdout = await self._open_output("stdout", write_ends)
+            stderr = await self._open_output("stderr", write_ends)
+            try:
+                return ChildProcess(
+                    argv, stdin=stdin_fd, stdout=stdout, stderr=stderr, cwd=cwd, env=env
+                )
+            except OSError as error:
+                reason = error.strerror or type(error).__name__
+                raise ExecutableNotFound(f"{self.name} could not be started: {reason}") from error
 
-        With asyncio's pipes, `wait` would also wait for any descendants that inherit them.
-        """
-        stdout, stderr = [await self._open_output(stream) for stream in ("stdout", "stderr")]
-        try:
-            return await asyncio.create_subprocess_exec(  # noqa: TID251 - this module wraps it
-                *argv,
-                stdin=stdin_fd,
-                stdout=stdout,
-                stderr=stderr,
-                cwd=cwd,
-                env=env,
-                start_new_session=True,
-            )
-        except OSError as error:
-            reason = error.strerror or type(error).__name__
-            raise ExecutableNotFound(f"{self.name} could not be started: {reason}") from error
-        finally:
-            os.close(stdout)
-            os.close(stderr)
-
-    async def _open_output(self, stream: str) -> int:
-        """Start reading from a new pipe, and return its write end for the child."""
+    async def _open_output(self, stream: str, write_ends: ExitStack) -> int:
+        """Start reading from a new pipe, and return its write end, which `write_ends` closes."""
         max_bytes = self.limits.output_bytes
         error = OutputTooLarge(
             f"{self.name} printed more than {max_bytes:,} bytes on {stream} and was stopped: "
             "reduce its output"
         )
         read_end, write_end = os.pipe()
+        write_ends.callback(os.close, write_end)
         transport, output = await asyncio.get_running_loop().connect_read_pipe(
             lambda: _Output(max_bytes, self.output_too_large, error), os.fdopen(read_end, "rb", 0)
         )
@@ -314,7 +305,7 @@ class _Child:
         self.outputs.append(output)
         return write_end
 
-    async def _wait_within_limits(self, process: asyncio.subprocess.Process) -> int:
+    async def _wait_within_limits(self, process: ChildProcess) -> int:
         exit_task = asyncio.ensure_future(self._wait(process))
         memory_task = asyncio.ensure_future(self._watch_memory(process.pid))
         stop_task = asyncio.ensure_future(self._stop_on_request(process))
@@ -336,7 +327,7 @@ class _Child:
             memory_task.cancel()
             stop_task.cancel()
 
-    async def _stop_on_request(self, process: asyncio.subprocess.Process) -> None:
+    async def _stop_on_request(self, process: ChildProcess) -> None:
         """Once a stop is requested, signal the process, and kill it after the grace period."""
         if self.supervisor is None:
             return
@@ -346,7 +337,7 @@ class _Child:
         await asyncio.sleep(self.limits.grace_period.total_seconds())
         process_tree.kill_session(process.pid)
 
-    async def _wait(self, process: asyncio.subprocess.Process) -> int:
+    async def _wait(self, process: ChildProcess) -> int:
         """Wait for the exit code, kill leftover processes, and let the output pipes drain."""
         returncode = await process.wait()
         process_tree.kill_session(process.pid)
@@ -371,7 +362,7 @@ class _Child:
     async def _stop(self) -> None:
         """Stop the child if it's still running."""
         try:
-            if self.process is not None and self.process.returncode is None:
+            if self.process is not None and not self.process.has_exited:
                 await self._terminate(self.process)
             if self.process is not None and self.limits.confinement:
                 # The first process of a PID namespace is in the session, and is the last to end.
@@ -384,7 +375,7 @@ class _Child:
                 self.output_too_large.exception()  # read it, so that asyncio doesn't log it
             self.output_too_large.cancel()
 
-    async def _terminate(self, process: asyncio.subprocess.Process) -> None:
+    async def _terminate(self, process: ChildProcess) -> None:
         """Send the stop signal, then SIGKILL. A second cancellation kills at once."""
         process_tree.send_signal(process.pid, self.limits.stop_signal)
         exit_task = asyncio.ensure_future(process.wait())
@@ -424,7 +415,7 @@ class _Output(asyncio.Protocol):
 def _open_input(data: bytes | None) -> Iterator[int]:
     """Yield a file descriptor for stdin with `data`, which never touches the disk."""
     if data is None:
-        yield asyncio.subprocess.DEVNULL
+        yield subprocess.DEVNULL
     elif memfd_create := getattr(os, "memfd_create", None):  # Linux only
         with os.fdopen(memfd_create("stdin"), "w+b") as file:
             file.write(data)

@@ -15,9 +15,10 @@ import math
 import os
 import pickle
 import signal
+import subprocess
 import sys
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping
-from contextlib import asynccontextmanager, contextmanager, suppress
+from contextlib import asynccontextmanager, contextmanager
 from dataclasses import is_dataclass
 from datetime import timedelta
 from enum import Enum
@@ -30,6 +31,7 @@ from msgspec import Struct
 from foretell.bugs import SandboxBug
 from foretell.errors import ForetellError, InvalidRequest, Unavailable
 from foretell.system import process_tree
+from foretell.system.child_process import ChildProcess
 from foretell.system.process import (
     Limits,
     MemoryExceeded,
@@ -256,11 +258,16 @@ class _Child:
     def __init__(self, entry_point: str, limits: Limits) -> None:
         self._entry_point, self._limits = entry_point, limits
         self.task_name = entry_point
-        self._process: asyncio.subprocess.Process | None = None
+        self._process: ChildProcess | None = None
+        self._responses = asyncio.StreamReader()
+        self._read_pipe: asyncio.ReadTransport | None = None
+        self._write_pipe: asyncio.WriteTransport | None = None
 
     async def send_request(self, request: bytes, timeout: timedelta) -> bytes:
-        if self._process is None or self._process.returncode is not None:
-            self._process = await self._start()
+        if self._process is None or self._process.has_exited:
+            self._close_pipes()
+            self._process = self._start()
+            await self._connect_pipes(self._process)
             startup_message = json.loads(
                 await self._with_timeout(_START_TIMEOUT, self._receive(self._process))
             )
@@ -281,11 +288,10 @@ class _Child:
         if self._process is None:
             return
         process_tree.kill_session(self._process.pid)
-        # Wait until it exits, and close both pipes even if they still have data.
-        with suppress(BrokenPipeError, ConnectionResetError):
-            await self._process.communicate()
+        self._close_pipes()
+        await self._process.wait()
 
-    async def _start(self) -> asyncio.subprocess.Process:
+    def _start(self) -> ChildProcess:
         limits = self._limits
         cpu_seconds = math.ceil(limits.timeout.total_seconds())
         limit_args = (
@@ -295,15 +301,34 @@ class _Child:
             limits.file_bytes or 0,
         )
         python = [sys.executable, "-I", "-B", "-c", _CHILD_SCRIPT]
-        return await asyncio.create_subprocess_exec(  # noqa: TID251 - a long-lived child
-            *isolate_network([*python, self._entry_point, *map(str, limit_args)]),
-            stdin=asyncio.subprocess.PIPE,
-            stdout=asyncio.subprocess.PIPE,
-            stderr=asyncio.subprocess.DEVNULL,
+        return ChildProcess(
+            isolate_network([*python, self._entry_point, *map(str, limit_args)]),
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.DEVNULL,
             cwd=get_scratch_folder(),
             env={OWNER_ENV_VAR: str(get_scratch_folder())},
-            start_new_session=True,
         )
+
+    async def _connect_pipes(self, process: ChildProcess) -> None:
+        loop = asyncio.get_running_loop()
+        self._responses = asyncio.StreamReader()
+        try:
+            self._read_pipe, _ = await loop.connect_read_pipe(
+                lambda: asyncio.StreamReaderProtocol(self._responses), process.stdout
+            )
+        except asyncio.CancelledError:
+            assert process.stdin is not None
+            process.stdin.close()
+            raise
+        self._write_pipe, _ = await loop.connect_write_pipe(asyncio.Protocol, process.stdin)
+
+    def _close_pipes(self) -> None:
+        """Close both pipes, even if they still have data."""
+        if self._read_pipe is not None:
+            self._read_pipe.close()
+        if self._write_pipe is not None and not self._write_pipe.is_closing():
+            self._write_pipe.abort()
 
     async def _with_timeout(self, timeout: timedelta, awaitable: Awaitable[bytes]) -> bytes:
         try:
@@ -315,19 +340,16 @@ class _Child:
                 "and was killed"
             ) from error
 
-    async def _exchange(self, process: asyncio.subprocess.Process, request: bytes) -> bytes:
+    async def _exchange(self, process: ChildProcess, request: bytes) -> bytes:
         """Send a length-prefixed request to the child process, and return its response."""
-        assert process.stdin is not None
-        process.stdin.write(len(request).to_bytes(_LENGTH_BYTES, "big") + request)
-        with suppress(BrokenPipeError, ConnectionResetError):
-            await process.stdin.drain()
+        assert self._write_pipe is not None
+        self._write_pipe.write(len(request).to_bytes(_LENGTH_BYTES, "big") + request)
         return await self._receive(process)
 
-    async def _receive(self, process: asyncio.subprocess.Process) -> bytes:
-        assert process.stdout is not None
+    async def _receive(self, process: ChildProcess) -> bytes:
         try:
-            header = await process.stdout.readexactly(_LENGTH_BYTES)
-            return await process.stdout.readexactly(int.from_bytes(header, "big"))
+            header = await self._responses.readexactly(_LENGTH_BYTES)
+            return await self._responses.readexactly(int.from_bytes(header, "big"))
         except asyncio.IncompleteReadError as error:
             raise self._make_exit_error(await process.wait()) from error
 

@@ -287,3 +287,32 @@ async def test_a_child_with_a_file_limit_of_zero_writes_nothing(tmp_path: Path) 
     completed = await run(["tee", "copy"], limits=limits, cwd=tmp_path, stdin=b"secret")
     assert completed.returncode != 0
     assert (tmp_path / "copy").read_bytes() == b""
+
+
+ABANDONING_SCRIPT = """
+import asyncio, datetime
+from foretell.system.process import Limits, run
+from foretell.system.sandbox import FunctionSandbox
+
+async def start_program():
+    await run(["sleep", "60"], limits=Limits(datetime.timedelta(seconds=60), 2**30, 1000, True))
+
+async def start_sandbox():
+    await FunctionSandbox().run(len, "")
+
+async def abandon(start, iterations):
+    task = asyncio.ensure_future(start())
+    for _ in range(iterations):
+        await asyncio.sleep(0)
+
+for start in (start_program, start_sandbox):
+    for iterations in range(20):
+        asyncio.run(abandon(start, iterations))
+"""
+
+
+async def test_the_event_loop_can_end_while_a_child_is_starting() -> None:
+    """An error in one task ends a command while its other tasks are at any point of their work."""
+    limits = replace(LIMITS, timeout=timedelta(seconds=60), memory_bytes=1024 * MIB)
+    completed = await run([sys.executable, "-W", "error", "-c", ABANDONING_SCRIPT], limits=limits)
+    assert (completed.returncode, completed.stderr) == (0, b"")
