@@ -50,9 +50,25 @@ spec:
           image: {{ .Values.image }}
           envFrom: [{configMapRef: {name: {{ .Release.Name }} }}]
           ports: [{containerPort: 80}]
-          livenessProbe: {httpGet: {path: /, port: 80}}
+          livenessProbe: {httpGet: {path: {{ .Values.probe }}, port: 80}}
           resources: {requests: {cpu: 100m, memory: 64Mi}, limits: {memory: 128Mi}}""",
 }
+_LIBRARY_TEMPLATE = """\
+{{- define "library.partNUMBER" -}}
+{{- range $name := keys .Values.settings }}{{ if hasPrefix "EXTRA_" $name }}{{ $name }}{{ end }}
+{{- end }}
+{{- end -}}
+"""
+_LIBRARY_PARTS, _CRDS = 100, 10
+_HELMFILE = """\
+{{ $release := readFile "../apps/operator/release/release.yaml" | fromYaml }}
+repositories: [{name: charts, url: "URL"}]
+releases:
+  - name: operator
+    namespace: shop
+    chart: charts/operator
+    version: {{ $release.spec.chart.spec.version }}
+"""
 _GENERATED_PASSWORD = {"v1 Secret": "stringData: {password: {{ randAlphaNum 20 | quote }} }"}
 
 _Edit = tuple[str, str, str]
@@ -75,14 +91,17 @@ class Fleet:
 def make_flux_fleet(folder: Path, app_count: int) -> Iterator[Fleet]:
     """Yield three clusters with a Kustomization and a HelmRelease per app, and serve the charts.
 
-    The branches change the same number of apps, however many there are.
+    As in public repositories, the apps share a namespace and a large library chart with a schema.
+    An operator has many CRDs, and a helmfile installs it first. The branches change the same number
+    of apps, however many there are.
     """
     apps = [f"app{number}" for number in range(app_count)]
     with _serve_charts(folder / "charts") as chart_url:
-        files = _make_clusters(apps, chart_url)
+        files = _make_clusters([*apps, "operator"], chart_url)
+        files["bootstrap/helmfile.yaml.gotmpl"] = _HELMFILE.replace("URL", chart_url)
         commands = [["kustomize", "build", path] for path in ("clusters/east", "apps", "sources")]
-        for number, app in enumerate(apps):
-            chart = "store" if number % 10 == 0 else "web"
+        charts = {app: "web" if number % 10 else "store" for number, app in enumerate(apps)}
+        for number, (app, chart) in enumerate((charts | {"operator": "operator"}).items()):
             files |= _make_app(app, chart, has_backup=number < APPS_WITH_BACKUP)
             values = folder / f"{app}.json"
             values.write_text(json.dumps(_make_values(app)))
@@ -94,13 +113,17 @@ def make_flux_fleet(folder: Path, app_count: int) -> Iterator[Fleet]:
             "readme": [("README.md", "clusters", "three clusters")],
             "one-app": [("apps/app1/release/release.yaml", "app1:1", "app1:2")],
             "component": [("components/backup/objects.yaml", "@daily", "@hourly")],
+            "probe": [("apps/app1/release/release.yaml", "/healthy", "/ready")],
+            "operator": [("apps/operator/release/release.yaml", *_VERSIONS)],
+            "removal": [("apps/kustomization.yaml", "- app1/flux.yaml\n", "")],
             "upgrades": [(f"apps/{app}/release/release.yaml", *_VERSIONS) for app in upgraded],
         }
         _commit(folder / "repository", files, branches)
-        counts = (0, 1, len(apps[:APPS_WITH_BACKUP]), len(upgraded))
+        counts = (0, 1, len(apps[:APPS_WITH_BACKUP]), 1, 1, 1, len(upgraded))
         changed_targets = {
             branch: count * len(CLUSTERS) for branch, count in zip(branches, counts, strict=True)
         }
+        changed_targets["operator"] += 1  # the helmfile
         yield Fleet(folder / "repository", commands, changed_targets)
 
 
@@ -123,7 +146,7 @@ def make_overlays(folder: Path) -> Fleet:
     deployments = [
         {"name": app, "jobAgentConfig": {"path": f"{app}/{{{{ resource.name }}}}"}} for app in apps
     ]
-    files["inventory.yaml"] = _make_inventory({"type": "kustomize"}, sites, deployments)
+    files["inventory.yaml"] = _make_inventory([{"type": "kustomize"}], sites, deployments)
     _commit(folder, files, {"one-app": [("app1/site1/kustomization.yaml", "count: 2", "count: 3")]})
     commands = [["kustomize", "build", f"{app}/{site}"] for app in apps for site in sites]
     return Fleet(folder, commands, {"one-app": 1})
@@ -142,9 +165,18 @@ def _make_clusters(apps: Sequence[str], chart_url: str) -> dict[str, str]:
         "applicationRows": True,
     }
     agent = {"type": "manifests", "config": config}
+    bootstrap = {"type": "helmfile", "config": {"path": "bootstrap/helmfile.yaml.gotmpl"}}
+    deployments = [
+        {"name": "fleet", "jobAgentSelector": 'jobAgent.type == "manifests"'},
+        {
+            "name": "bootstrap",
+            "jobAgentSelector": 'jobAgent.type == "helmfile"',
+            "resourceSelector": f'resource.identifier == "{CLUSTERS[0]}"',
+        },
+    ]
     files = {
         "README.md": "Our clusters.\n",
-        "inventory.yaml": _make_inventory(agent, CLUSTERS, [{"name": "fleet"}]),
+        "inventory.yaml": _make_inventory([agent, bootstrap], CLUSTERS, deployments),
         "apps/kustomization.yaml": dump({"resources": [f"{app}/flux.yaml" for app in apps]}),
         "components/policy/kustomization.yaml": component,
         "components/policy/objects.yaml": _make_object(
@@ -207,6 +239,7 @@ def _make_values(app: str) -> dict[str, Any]:
     return {
         "image": f"registry.example.test/{app}:1",
         "host": f"{app}.${{CLUSTER}}.example.test",
+        "probe": "/healthy",
         "replicas": "${REPLICAS}",
         "settings": settings | {"CLUSTER": "${CLUSTER}"},
     }
@@ -226,16 +259,57 @@ def _make_object(type: str, name: str, **fields: object) -> str:
 
 
 def _make_inventory(
-    agent: Mapping[str, object], resources: Sequence[str], deployments: object
+    agents: Sequence[Mapping[str, object]], resources: Sequence[str], deployments: object
 ) -> str:
     return dump(
         {
-            "jobAgents": [{"name": "agent", **agent}],
+            "jobAgents": [{"name": agent["type"], **agent} for agent in agents],
             "environments": [{"name": "all"}],
             "resources": [{"identifier": name} for name in resources],
             "deployments": deployments,
         }
     )
+
+
+def _make_schema(field_count: int) -> dict[str, Any]:
+    def make_section(number: int) -> dict[str, Any]:
+        text = {"type": "string", "description": f"A setting of the section {number}."}
+        return {"type": "object", "properties": {f"field{n}": dict(text) for n in range(10)}}
+
+    sections = {f"section{n}": make_section(n) for n in range(field_count // 10)}
+    return {"type": "object", "properties": sections}
+
+
+def _make_library() -> dict[str, str]:
+    """Return a dependency with many helpers, and a schema for the values."""
+    library = {"apiVersion": "v2", "name": "library", "version": "1.0.0", "type": "library"}
+    files = {
+        "charts/library/Chart.yaml": dump(library),
+        "values.schema.json": json.dumps(_make_schema(2000)),
+        "values.yaml": "{settings: {}, image: none, host: none, probe: /, replicas: 1}",
+    }
+    for number in range(_LIBRARY_PARTS):
+        template = _LIBRARY_TEMPLATE.replace("NUMBER", str(number))
+        files[f"charts/library/templates/_part{number}.tpl"] = template
+    return files
+
+
+def _make_crds() -> dict[str, str]:
+    files = {"values.yaml": "{settings: {}, image: none, host: none, probe: /, replicas: 1}"}
+    for number in range(_CRDS):
+        version = {"name": "v1", "served": True, "storage": True}
+        spec = {
+            "group": "example.test",
+            "names": {"kind": f"Thing{number}", "plural": f"things{number}"},
+            "scope": "Namespaced",
+            "versions": [version | {"schema": {"openAPIV3Schema": _make_schema(500)}}],
+        }
+        files[f"crds/things{number}.yaml"] = _make_object(
+            "apiextensions.k8s.io/v1 CustomResourceDefinition",
+            f"things{number}.example.test",
+            spec=spec,
+        )
+    return files
 
 
 class _QuietHandler(SimpleHTTPRequestHandler):
@@ -245,11 +319,12 @@ class _QuietHandler(SimpleHTTPRequestHandler):
 
 @contextmanager
 def _serve_charts(folder: Path) -> Iterator[str]:
-    """Serve two versions of the charts `web` and `store`, which generates a password."""
-    entries: dict[str, list[object]] = {"web": [], "store": []}
+    """Serve two versions of `web`, of `store`, which generates a password, and of `operator`."""
+    entries: dict[str, list[object]] = {"web": [], "store": [], "operator": []}
     for name, version in ((name, version) for name in entries for version in _VERSIONS):
         chart = {"apiVersion": "v2", "name": name, "version": version}
         files = {"Chart.yaml": dump(chart)}
+        files |= _make_crds() if name == "operator" else _make_library()
         for type, body in (_BODIES | (_GENERATED_PASSWORD if name == "store" else {})).items():
             api_version, kind = type.split()
             header = f"apiVersion: {api_version}\nkind: {kind}\n"

@@ -7,7 +7,6 @@ numbers of apps in each of the three clusters. The goals are for 60.
 
 import json
 import os
-import shlex
 import shutil
 import subprocess
 import sys
@@ -21,12 +20,20 @@ from pathlib import Path
 from typing import Any
 
 from bench import Line, _fleets
-from foretell.system.programs import HELM, KUSTOMIZE, Programs
+from foretell.system.programs import HELM, HELMFILE, KUSTOMIZE, Programs
 from foretell.system.settings import read_settings
 from tests.ci_jobs import GITHUB_TOKEN, make_github, make_github_variables, write_event
 from tests.services.github import serve_github
 
-GOALS = {"readme": 0.10, "one-app": 0.17, "component": 0.50, "upgrades": 2.1}
+GOALS = {
+    "readme": 0.10,
+    "one-app": 0.17,
+    "probe": 0.17,
+    "operator": 0.50,
+    "removal": 0.50,
+    "component": 0.50,
+    "upgrades": 2.1,
+}
 COMMENT_GOAL = 0.34
 """For one app: twice a local plan, because the files are read in a sandbox."""
 MAX_MEMORY_MB = 300
@@ -40,10 +47,13 @@ class _Usage:
     cpu_seconds: float
     memory_mb: float
     output: bytes
+    log: bytes
 
 
 @dataclass(frozen=True, slots=True)
-class _Bench:
+class Bench:
+    """Runs Foretell in `folder`, with these `programs` by name."""
+
     folder: Path
     programs: Mapping[str, Path]
 
@@ -55,19 +65,20 @@ class _Bench:
         With the variables of a CI `job`, it also comments.
         """
         home = Path(tempfile.mkdtemp(dir=self.folder))
-        log = home / "started"
-        log.touch()
         for name, path in self.programs.items():
-            wrapper = f'#!/bin/sh\necho {name} >>{shlex.quote(str(log))}\nexec "{path}" "$@"\n'
-            (home / name).write_text(wrapper)
-            (home / name).chmod(0o700)
-        env = {"HOME": str(home), "PATH": f"{home}{os.pathsep}{os.environ['PATH']}"}
+            (home / name).symlink_to(path)
+        env = {
+            "HOME": str(home),
+            "PATH": f"{home}{os.pathsep}{os.environ['PATH']}",
+            "FORETELL_LOG_LEVEL": "debug",
+            "FORETELL_LOG_FORMAT": "json",
+        }
         foretell = Path(sys.executable).with_name("foretell")
         options = ("--local", "--no-validate", "--base", "main", "--head", branch, "-o", "json")
         argv = [str(foretell), "plan", *options, *(["--comment"] if job else [])]
         usage = _measure(argv, repository, {**env, **(job or {})})
         assert _count_changed_targets(json.loads(usage.output)) == changes, usage.output[:2000]
-        return usage, Counter(log.read_text().split())
+        return usage, _count_programs(usage.log)
 
     async def comment(
         self, repository: Path, branch: str, changes: int
@@ -95,16 +106,17 @@ def run() -> Iterator[Line]:
     programs = {
         "helm": run_async(finder.find_pinned(HELM)),
         "kustomize": run_async(finder.find_pinned(KUSTOMIZE)),
+        "helmfile": run_async(finder.find_pinned(HELMFILE)),
         "git": Path(shutil.which("git") or "git"),
     }
     with tempfile.TemporaryDirectory(prefix="foretell-bench-") as folder:
-        bench = _Bench(Path(folder), programs)
+        bench = Bench(Path(folder), programs)
         for count in os.environ.get("BENCH_APPS", "60,600").split(","):
             yield from _measure_flux(bench, int(count))
         yield from _measure_overlays(bench)
 
 
-def _measure_flux(bench: _Bench, app_count: int) -> Iterator[Line]:
+def _measure_flux(bench: Bench, app_count: int) -> Iterator[Line]:
     with _fleets.make_flux_fleet(bench.folder / f"flux-{app_count}", app_count) as fleet:
         # All clusters run the same commands.
         unit = bench.run_bare(fleet.path, fleet.commands) * len(_fleets.CLUSTERS)
@@ -122,7 +134,7 @@ def _measure_flux(bench: _Bench, app_count: int) -> Iterator[Line]:
     yield Line(f"fleet-{app_count}-memory", memory_mb / MAX_MEMORY_MB, 1, note)
 
 
-def _measure_overlays(bench: _Bench) -> Iterator[Line]:
+def _measure_overlays(bench: Bench) -> Iterator[Line]:
     fleet = _fleets.make_overlays(bench.folder / "overlays")
     unit = bench.run_bare(fleet.path, fleet.commands)
     usage, started = bench.plan(fleet.path, "one-app", fleet.changed_targets["one-app"])
@@ -132,8 +144,17 @@ def _measure_overlays(bench: _Bench) -> Iterator[Line]:
 
 
 def _describe(usage: _Usage, started: Counter[str], unit: float) -> str:
-    counts = ", ".join(f"{started[name]} {name}" for name in ("helm", "kustomize", "git"))
+    counts = ", ".join(
+        f"{started[name]} {name}" for name in ("helm", "kustomize", "helmfile", "git")
+    )
     return f"{usage.cpu_seconds:.1f} CPU s, {counts}; one bare revision: {unit:.1f} CPU s"
+
+
+def _count_programs(log: bytes) -> Counter[str]:
+    """Count the runs of `helm template`, `kustomize build`, `helmfile build` and git."""
+    events = (json.loads(line) for line in log.splitlines() if b'"program.ran"' in line)
+    commands = (event["program"] for event in events)
+    return Counter(name.split()[0] for name in commands if not name.endswith(" version"))
 
 
 def _count_changed_targets(output: Any) -> int:
@@ -142,13 +163,16 @@ def _count_changed_targets(output: Any) -> int:
 
 
 def _measure(argv: Sequence[str], cwd: Path, env: Mapping[str, str]) -> _Usage:
-    with subprocess.Popen(
-        argv, cwd=cwd, env=env, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL
-    ) as process:
+    with (
+        tempfile.TemporaryFile() as stderr,
+        subprocess.Popen(argv, cwd=cwd, env=env, stdout=subprocess.PIPE, stderr=stderr) as process,
+    ):
         assert process.stdout is not None
         output = process.stdout.read()
         _, status, usage = os.wait4(process.pid, 0)
         process.returncode = os.waitstatus_to_exitcode(status)
+        stderr.seek(0)
+        log = stderr.read()
     assert process.returncode == 0, (argv, output[:2000])
     memory_mb = usage.ru_maxrss / (1024**2 if sys.platform == "darwin" else 1024)
-    return _Usage(usage.ru_utime + usage.ru_stime, memory_mb, output)
+    return _Usage(usage.ru_utime + usage.ru_stime, memory_mb, output, log)

@@ -227,6 +227,13 @@ class Reason(StrEnum):
     `the cluster's Kyverno or Gatekeeper policies weren't evaluated`
 
     Pass the output of [`foretell render`](../guides/render.md) to that tool."""
+    SKIPPED_NEIGHBORS = "skipped-neighbors"
+    """More than ten other releases with a remote chart may relate to the change, usually because
+    they share its namespace. The diff is complete, but the checks don't look for missing objects.
+
+    `too many other charts may relate to this change, so the checks saw only some of them`
+
+    Plan with `--all`."""
     REMARK = "remark"
     """The render differs from the deployment in a way that usually doesn't matter.
 

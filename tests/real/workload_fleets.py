@@ -45,7 +45,9 @@ _OBJECTS: Mapping[str, KubeObject] = {
         pod={"serviceAccountName": "robot"},
     ),
     "worker": workload(
-        "worker", pod={"volumes": [{"name": "v", "persistentVolumeClaim": {"claimName": "data"}}]}
+        "worker",
+        replicas=1,
+        pod={"volumes": [{"name": "v", "persistentVolumeClaim": {"claimName": "data"}}]},
     ),
     "data": make("v1/PersistentVolumeClaim", "data", spec={"accessModes": ["ReadWriteOnce"]}),
     "service": service(),
@@ -79,6 +81,7 @@ def _edit(name: str, path: FieldPath, value: Any) -> dict[str, KubeObject]:
 
 CHANGES: Mapping[str, Mapping[str, KubeObject | None]] = {
     "fewer replicas": _edit("api", ("spec", "replicas"), 1),
+    "replicas of a claim's user": _edit("worker", ("spec", "replicas"), 3),
     "tighter budget": _edit("budget", ("spec", "minAvailable"), 2),
     "second autoscaler": {"second-scaler": _scaler("second")},
     "first policy": {

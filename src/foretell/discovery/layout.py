@@ -3,7 +3,7 @@
 import posixpath
 import re
 from collections.abc import Iterator, Sequence, Set
-from functools import cached_property
+from functools import cached_property, lru_cache
 
 from foretell.discovery.helmfiles import Helmfiles
 from foretell.discovery.references import (
@@ -33,6 +33,12 @@ _API_VERSION = re.compile(r"(?m)^apiVersion: *[\"']?([\w.-]*)")
 _NOT_KUBERNETES = re.compile(r"skaffold|backstage|kind\.x-k8s|k3d\.io|kustomize\.config")
 _METADATA = re.compile(r"(?m)^(metadata|items):")
 _TEMPLATE_LINE = re.compile(r"(?m)^\{[{%]")
+
+
+@lru_cache(maxsize=1)
+def read_layout(files: RepositoryFiles) -> "RepositoryLayout":
+    """Return the layout of these files. Discovery and the search for lone sources share it."""
+    return RepositoryLayout(files)
 
 
 class RepositoryLayout:

@@ -37,7 +37,7 @@ from foretell.inventory.load import (
 )
 from foretell.inventory.load.schema import DiscoveryModel, InventoryModel
 from foretell.inventory.validation import suggest
-from foretell.kubernetes.sources.files import RepositoryFiles
+from foretell.kubernetes.sources.files import RepositoryFiles, open_checkouts
 from foretell.model.context import Source, merge_config
 from foretell.model.inventory import Deployment, Inventory, Policy, Resource
 from foretell.system.reads import Changes
@@ -212,7 +212,7 @@ def read_inventories(
     settings = (proposed if uses_head_settings else current).discovery
     if settings != proposed.discovery:
         notes.append(f"the `discovery` settings changed: using those at {base.name}")
-    files = RepositoryFiles([base.folder, head.folder])
+    files = open_checkouts(base.folder, head.folder)
     inventories = RevisionInventories(current, proposed, notes=tuple(notes))
     return add_discovered(inventories, files, discover_repository(files, origin, settings))
 

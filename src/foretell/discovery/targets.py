@@ -14,7 +14,7 @@ from enum import StrEnum
 from foretell.discovery.aliases import RepositoryAliases
 from foretell.discovery.graph import SourceGraph
 from foretell.discovery.helmfiles import DEFAULT_ENVIRONMENT, read_helmfile_names
-from foretell.discovery.layout import RepositoryLayout, is_skipped
+from foretell.discovery.layout import RepositoryLayout, is_skipped, read_layout
 from foretell.discovery.names import (
     is_generic,
     is_in_environments_folder,
@@ -95,7 +95,7 @@ def build_graph(
     files: RepositoryFiles, name: str, url: str, settings: DiscoveryModel
 ) -> tuple[SourceGraph, RepositoryAliases]:
     """Return the graph and the URLs of the repository called `name`, whose remote is `url`."""
-    layout = RepositoryLayout(files)
+    layout = read_layout(files)
     aliases = RepositoryAliases(layout, name, [*settings.repo_aliases, url])
     values_files = find_values_files(layout, list_installable_charts(layout))
     return SourceGraph(layout, aliases, values_files), aliases

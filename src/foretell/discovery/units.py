@@ -3,7 +3,8 @@
 import posixpath
 import re
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from functools import lru_cache
 
 from foretell.kubernetes.sources.files import RepositoryFiles, RevisionTree
 from foretell.terraform.graph.configuration import CONFIGURATION_SUFFIXES
@@ -26,7 +27,7 @@ class TerragruntUnits:
         folders = sorted({posixpath.dirname(path) for path in paths if not is_skipped(path)})
         for revision in files.revisions:
             tree = _Tree(files, revision)
-            units = list(filter(None, (read_unit(tree, folder) for folder in folders)))
+            units = list(filter(None, (_read_unit_once(tree, folder) for folder in folders)))
             # A root `terragrunt.hcl` is included, and a stack file's templates are its sources.
             included = {path for unit in units for path in unit.includes}
             for unit in units:
@@ -40,18 +41,60 @@ class TerragruntUnits:
 
 @dataclass(frozen=True, slots=True)
 class _Tree:
-    """Implements `TextTree`."""
+    """Implements `TextTree`, and keeps its answers."""
 
     files: RepositoryFiles
     revision: RevisionTree
+    texts: dict[str, str | None] = field(default_factory=dict)
+    listings: dict[str, list[str]] = field(default_factory=dict)
 
     def read_text(self, path: str) -> str | None:
-        content = self.revision.read(path)
-        return None if content is None else content.decode("utf-8-sig", "replace")
+        if path not in self.texts:
+            content = self.revision.read(path)
+            self.texts[path] = None if content is None else content.decode("utf-8-sig", "replace")
+        return self.texts[path]
 
     def list_files(self, folder: str) -> Iterable[str]:
-        paths = self.files.list_files(folder)
-        return (path for path in paths if path in self.revision.files and path != folder)
+        if folder not in self.listings:
+            paths = self.files.list_files(folder)
+            self.listings[folder] = [x for x in paths if x in self.revision.files and x != folder]
+        return self.listings[folder]
+
+
+@dataclass(slots=True)
+class _UnitInputs:
+    """Implements `TextTree` for one unit, and records what it reads."""
+
+    tree: _Tree
+    texts: dict[str, str | None] = field(default_factory=dict)
+    listings: dict[str, Iterable[str]] = field(default_factory=dict)
+
+    def read_text(self, path: str) -> str | None:
+        return self.texts.setdefault(path, self.tree.read_text(path))
+
+    def list_files(self, folder: str) -> Iterable[str]:
+        return self.listings.setdefault(folder, self.tree.list_files(folder))
+
+    def are_same_in(self, tree: _Tree) -> bool:
+        has_same_texts = all(tree.read_text(path) == text for path, text in self.texts.items())
+        return has_same_texts and all(
+            tree.list_files(folder) == files for folder, files in self.listings.items()
+        )
+
+
+@lru_cache(maxsize=1)
+def _get_known_units(base: RevisionTree) -> dict[str, tuple[_UnitInputs, Unit | None]]:
+    """Return the units that were read since this base was opened, by folder."""
+    return {}
+
+
+def _read_unit_once(tree: _Tree, folder: str) -> Unit | None:
+    """Return a unit. Evaluating one is slow, and most are the same in both revisions."""
+    known = _get_known_units(tree.files.revisions[0])
+    if folder not in known or not known[folder][0].are_same_in(tree):
+        inputs = _UnitInputs(tree)
+        known[folder] = inputs, read_unit(inputs, folder)
+    return known[folder][1]
 
 
 def _list_revisions(folder: str, files: RepositoryFiles) -> set[int]:

@@ -23,6 +23,7 @@ from foretell.model.plan import InvocationId, PlanReason, PlanStatus
 from foretell.model.result import Done, Invocation, Pending, Status, Unsupported, find_kind_problem
 from foretell.model.verdict import RESERVED_INPUT_KEYS, Verdict, judge_findings
 from foretell.system.clock import Clock
+from foretell.system.program_log import explain_programs
 from foretell.text.wording import pluralize
 
 _MAX_RETRY_DELAY = timedelta(seconds=60)
@@ -172,7 +173,9 @@ def _make_timeout_status(invocation: Invocation, now: datetime) -> FinalStatus:
 
 async def _call_agent(agent: Agent, clock: Clock, invocation: Invocation) -> AgentResponse:
     """Call `agent.plan`, and return its results, a final status, or when to poll again."""
-    outcome: object = await agent.plan(_make_attempt_context(invocation), invocation.state)
+    context = _make_attempt_context(invocation)
+    with explain_programs(f"target {context.side.resource.get('identifier')}"):
+        outcome: object = await agent.plan(context, invocation.state)
     match outcome:
         case Pending():
             delay = min(outcome.after, _compute_time_left(invocation, clock))

@@ -15,7 +15,7 @@ from foretell.engine.store.rows import PlanInputs
 from foretell.gate.change import PlannedChange
 from foretell.inventory.load import LoadedInventory, add_items
 from foretell.inventory.load.schema import DiscoveryModel
-from foretell.kubernetes.sources.files import RepositoryFiles
+from foretell.kubernetes.sources.files import open_checkouts
 from foretell.model.commit import ChangedFile, Coverage
 from foretell.model.context import Source
 from foretell.model.doubt import Doubt, describe_doubts, is_unknown
@@ -208,7 +208,7 @@ def _find_lone_sources(
     change: PlannedChange, sources: tuple[Source, Source], uses: Uses, starts_at_owners: bool
 ) -> tuple[LoneSources, Sequence[PlanInputs]]:
     """Return what to plan for these files. It reads the head's files, so it runs in the sandbox."""
-    files = RepositoryFiles([change.changes.base, change.changes.head])
+    files = open_checkouts(change.changes.base, change.changes.head)
     settings, origin = DiscoveryModel.model_validate(change.discovery), change.origin
     settings = settings.model_copy(update={"branch": origin.choose_branch(settings)})
     lone = find_lone_sources(

@@ -27,7 +27,7 @@ from foretell.gate.change import PlannedChange
 from foretell.inventory.changes import ItemAction, compare_inventories
 from foretell.inventory.load import LoadedInventory
 from foretell.inventory.load.schema import DiscoveryModel
-from foretell.kubernetes.sources.files import RepositoryFiles
+from foretell.kubernetes.sources.files import RepositoryFiles, open_checkouts
 from foretell.kubernetes.sources.folders import KUSTOMIZATION_FILES
 from foretell.model.context import Source
 from foretell.model.inventory import Deployment, Inventory, InventoryKind
@@ -139,8 +139,8 @@ def _discover(
 ) -> _Configs:
     """Discover the inventories under the head's settings, and under the base's."""
     base, head, origin = files.changes.base, files.changes.head, files.origin
-    alone = discover_repository(RepositoryFiles([base]), origin, current.discovery)
-    both = RepositoryFiles([base, head])
+    both = open_checkouts(base, head)
+    alone = discover_repository(RepositoryFiles(both.revisions[:1]), origin, current.discovery)
     # Otherwise, the head could pass off another repository as this one.
     urls = alone.settings.model_dump(include={"branch", "repo_aliases", "allowed_sources"})
 

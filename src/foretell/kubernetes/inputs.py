@@ -9,6 +9,7 @@ import json
 import os
 import re
 import zlib
+from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field, fields, is_dataclass, replace
@@ -25,6 +26,7 @@ from foretell.system.sandbox import Isolation
 from foretell.system.tree import list_entries
 
 T = TypeVar("T")
+Extractor = Callable[[bytes], frozenset[str]]
 _MAX_FILE_BYTES = 64 * 1024**2
 _MAX_CACHED_STEPS, _MAX_CACHED_BYTES = 20_000, 64 * 1024**2
 _BYTES_PER_PATH = 64
@@ -73,10 +75,31 @@ class Inputs:
 
 
 class _Checkout(FrozenCheckout):
+    """Searches each file only once for each word or pattern, however many sources read it."""
+
     def __init__(self, root: Path) -> None:
         super().__init__(root)
-        self.read_words = cache(lambda path: _join_words(read_input(root, path)))
-        self.has_match = cache(lambda path, pattern: bool(pattern.search(read_input(root, path))))
+        self.extract = cache(lambda path, find: find(read_input(root, path)))
+        self._read_words = cache(lambda path: _join_words(read_input(root, path)))
+        self._searched = defaultdict[object, set[str]](set)
+        self._matching = defaultdict[object, set[str]](set)
+
+    def has_any(self, paths: frozenset[str], needle: bytes | re.Pattern[bytes]) -> bool:
+        """Return whether one of the files has a word, or matches a pattern."""
+        searched, matching = self._searched[needle], self._matching[needle]
+        if not matching.isdisjoint(paths):
+            return True
+        for path in paths - searched:
+            searched.add(path)
+            if self._has(path, needle):
+                matching.add(path)
+                return True
+        return False
+
+    def _has(self, path: str, needle: bytes | re.Pattern[bytes]) -> bool:
+        if isinstance(needle, bytes):
+            return b" %b " % needle in self._read_words(path)
+        return bool(needle.search(read_input(self.root, path)))
 
 
 class Vocabulary:
@@ -84,23 +107,40 @@ class Vocabulary:
 
     def __init__(self, inputs: Inputs, checkout: _Checkout) -> None:
         self.inputs, self._checkout = inputs, checkout
+        self._extracts: dict[Extractor, frozenset[str]] = {}
+        self._has_word = cache(self._find_word)
 
     @cached_property
-    def _words(self) -> bytes:
-        settings = _join_words(self.inputs.settings.replace("\\n", " ").encode())
-        return b"".join((settings, *map(self._checkout.read_words, self.inputs.paths)))
+    def _settings(self) -> bytes:
+        """The settings, with the texts in them as they are written."""
+        return self.inputs.settings.replace("\\n", "\n").replace('\\"', '"').encode()
+
+    @cached_property
+    def _words_of_settings(self) -> bytes:
+        return _join_words(self._settings)
 
     def mentions(self, *names: str) -> bool:
         """Return whether each word of `names` occurs somewhere: `web` and `db` for `web-db`."""
         words = " ".join(names).encode(errors="replace").translate(_ONLY_WORDS).split()
-        return all(b" %b " % word in self._words for word in words)
+        return all(map(self._has_word, words))
 
-    def has_match(self, pattern: re.Pattern[bytes], file_names: tuple[str, ...] = ("",)) -> bool:
+    def _find_word(self, word: bytes) -> bool:
+        is_in_settings = b" %b " % word in self._words_of_settings
+        return is_in_settings or self._checkout.has_any(self.inputs.paths, word)
+
+    def has_match(self, pattern: re.Pattern[bytes], file_names: tuple[str, ...] = ()) -> bool:
         """Return whether the settings, or a file whose name ends like this, match the pattern."""
-        paths = (path for path in self.inputs.paths if path.endswith(file_names))
-        return bool(pattern.search(self.inputs.settings.encode())) or any(
-            self._checkout.has_match(path, pattern) for path in paths
-        )
+        paths = self.inputs.paths
+        if file_names:
+            paths = frozenset(path for path in paths if path.endswith(file_names))
+        return bool(pattern.search(self._settings)) or self._checkout.has_any(paths, pattern)
+
+    def extract(self, find: Extractor) -> frozenset[str]:
+        """Return all that a function finds in the settings and in the files."""
+        if find not in self._extracts:
+            in_files = (self._checkout.extract(path, find) for path in self.inputs.paths)
+            self._extracts[find] = find(self._settings).union(*in_files)
+        return self._extracts[find]
 
 
 class InputFinder:

@@ -15,7 +15,15 @@ ASSUMPTIONS = frozenset(
     {Reason.PLACEHOLDER, Reason.ASSUMED_SOURCE, Reason.RENDERED_ALONE, Reason.REPAIRED}
 )
 """With one of these, a change is shown, but needs review."""
-REMARKS = frozenset({Reason.ASKS_CLUSTER, Reason.NOT_EVALUATED, Reason.NOT_CHECKED, Reason.REMARK})
+REMARKS = frozenset(
+    {
+        Reason.ASKS_CLUSTER,
+        Reason.NOT_EVALUATED,
+        Reason.NOT_CHECKED,
+        Reason.SKIPPED_NEIGHBORS,
+        Reason.REMARK,
+    }
+)
 """These change neither the result nor the risk. All other reasons hide a part of the deployment."""
 _MAX_SENTENCES = 10
 _MAX_SENTENCE_LENGTH = 2000

@@ -17,6 +17,7 @@ from typing import Any, Final
 from foretell.errors import ForetellError
 from foretell.system.memory_cache import MemoryCache
 from foretell.system.process import Limits, ProcessError, run
+from foretell.system.program_log import explain_programs
 from foretell.system.programs import OPA, Programs
 from foretell.system.scratch import get_scratch_folder
 
@@ -105,13 +106,14 @@ class OpaCli:
             with tempfile.TemporaryDirectory(dir=get_scratch_folder()) as folder:
                 for name, text in files.items():
                     Path(folder, name).write_text(text, encoding="utf-8")
-                completed = await run(
-                    argv,
-                    limits=self._limits,
-                    cwd=Path(folder),
-                    env=_ENVIRONMENT,
-                    stdin=input_json.encode(),
-                )
+                with explain_programs("to evaluate a rule"):
+                    completed = await run(
+                        argv,
+                        limits=self._limits,
+                        cwd=Path(folder),
+                        env=_ENVIRONMENT,
+                        stdin=input_json.encode(),
+                    )
         try:
             response = json.loads(completed.stdout or "{}")
         except ValueError:
@@ -126,7 +128,8 @@ class OpaCli:
     async def _read_capabilities(self, path: Path) -> str:
         """Return OPA's capabilities as JSON. `allow_net` is empty, so OPA can't fetch schemas."""
         argv = [str(path), "capabilities", "--current"]
-        completed = await run(argv, limits=self._limits, env=_ENVIRONMENT)
+        with explain_programs("to find out what rules may call"):
+            completed = await run(argv, limits=self._limits, env=_ENVIRONMENT)
         try:
             capabilities = json.loads(completed.stdout)
         except ValueError:

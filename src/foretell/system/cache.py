@@ -1,15 +1,16 @@
 """Limit the disk space that mirrors, checkouts and charts take in a server's cache."""
 
 import asyncio
+import json
 import os
 import time
-from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import timedelta
-from functools import lru_cache
 from pathlib import Path
 from typing import Final, NamedTuple, Self
+
+import msgspec
 
 from foretell.errors import AgentRejected
 from foretell.system import tree
@@ -20,6 +21,7 @@ MIN_EVICTION_AGE: Final = timedelta(hours=1)
 _MIRROR_GLOB: Final = "checkouts/mirrors/*.git"
 _ENTRY_GLOBS: Final = (_MIRROR_GLOB, "checkouts/trees/*/[!.]*", "charts/[!.]*")
 """Names that start with a dot are unfinished entries."""
+_SIZES_FILE: Final = "sizes.json"
 _MIN_FILE_BYTES: Final = 4096
 """Each file or folder counts as at least this size, because even an empty one uses an inode."""
 
@@ -83,12 +85,34 @@ def _delete_if_unused(path: Path) -> bool:
     return True
 
 
-def _list_entries(cache_dir: Path) -> Iterator[_Entry]:
+def _list_entries(cache_dir: Path) -> list[_Entry]:
+    """Return all entries. Checkouts and charts never change, so each is measured only once."""
+    known_sizes, sizes = _read_sizes(cache_dir), dict[str, int]()
+    entries = []
     for pattern in _ENTRY_GLOBS:
-        measure = _measure_bytes if pattern == _MIRROR_GLOB else _measure_immutable_entry
         for path in cache_dir.glob(pattern):
+            name = path.relative_to(cache_dir).as_posix()
             with suppress(FileNotFoundError):  # another worker deleted it
-                yield _Entry(path.stat().st_mtime, measure(path), path)
+                size = known_sizes.get(name) or _measure_bytes(path)
+                entries.append(_Entry(path.stat().st_mtime, size, path))
+                if pattern != _MIRROR_GLOB:
+                    sizes[name] = size
+    if sizes != known_sizes:
+        _write_sizes(cache_dir, sizes)
+    return entries
+
+
+def _read_sizes(cache_dir: Path) -> dict[str, int]:
+    try:
+        return msgspec.json.decode((cache_dir / _SIZES_FILE).read_bytes(), type=dict[str, int])
+    except (OSError, msgspec.DecodeError):
+        return {}
+
+
+def _write_sizes(cache_dir: Path, sizes: dict[str, int]) -> None:
+    """Save the sizes if possible. If two workers write at once, entries are measured again."""
+    with suppress(OSError):
+        (cache_dir / _SIZES_FILE).write_bytes(json.dumps(sizes).encode())
 
 
 def _measure_bytes(path: Path) -> int:
@@ -100,6 +124,3 @@ def _measure_bytes(path: Path) -> int:
                 size = os.lstat(os.path.join(parent, name)).st_size
             total += max(size, _MIN_FILE_BYTES)
     return total
-
-
-_measure_immutable_entry: Final = lru_cache(maxsize=16_384)(_measure_bytes)

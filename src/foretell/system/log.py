@@ -11,6 +11,7 @@ from structlog.dev import Column, ConsoleRenderer, plain_traceback
 from structlog.typing import EventDict, ExcInfo, Processor
 
 from foretell.secrets.masking import Secrets
+from foretell.system import program_log
 from foretell.system.settings import Settings
 from foretell.text.invisible import escape_invisible
 
@@ -22,6 +23,7 @@ def configure_logging(settings: Settings, renderer: Processor | None = None) -> 
     """
     level = logging.getLevelNamesMapping()[settings.log_level.upper()]
     logging.basicConfig(stream=sys.stderr, level=max(level, logging.WARNING), format="%(message)s")
+    program_log.LOGGER.setLevel(level)
     # The pool warns about each connection that the store closes.
     logging.getLogger("psycopg.pool").setLevel(logging.ERROR)
     secrets = Secrets(values=settings.list_secrets())

@@ -29,6 +29,7 @@ from foretell.system import process_tree
 from foretell.system.child_process import ChildProcess
 from foretell.system.confinement import Confinement
 from foretell.system.links import disable_links, restore_links
+from foretell.system.program_log import describe_command, log_program
 from foretell.system.scratch import OWNER_ENV_VAR, get_scratch_folder
 
 EMPTY_ENV: Final[Mapping[str, str]] = MappingProxyType({})
@@ -136,7 +137,7 @@ class Supervisor:
     on_line: Callable[[bytes], None]
 
 
-async def run(
+async def run(  # noqa: PLR0913 - all but two have defaults
     argv: Sequence[str],
     *,
     limits: Limits,
@@ -144,12 +145,13 @@ async def run(
     env: Mapping[str, str] = EMPTY_ENV,
     stdin: bytes | None = None,
     supervisor: Supervisor | None = None,
+    name: str = "",
 ) -> CompletedProcess:
     """Run a program to completion. Its environment is only `env`, PATH, LANG and OWNER_ENV_VAR.
 
     Without `cwd`, it starts in the scratch folder, so paths in `argv` must be absolute. Our own
     working directory can be the checkout of a pull request, and programs load code and
-    configuration from theirs.
+    configuration from theirs. If `argv` starts with a wrapper, `name` is the program for the log.
 
     Raises ExecutableNotFound, TimedOut, MemoryExceeded and OutputTooLarge. A nonzero exit code
     doesn't raise: check `returncode`. When it exits, the rest of its session is killed.
@@ -162,9 +164,11 @@ async def run(
     child = _Child(argv[0], limits, supervisor)
     work = limits.confinement.work if limits.confinement else None
     await _change_links(restore_links, work)
+    started = monotonic()
     try:
         return await child.run(command, stdin, cwd or get_scratch_folder(), environment)
     finally:
+        log_program(name or describe_command(argv), monotonic() - started)
         await _change_links(disable_links, work)
 
 

@@ -74,6 +74,12 @@ def measure_tree_memory(leader_pid: int) -> dict[int, int]:
     return memory_by_pid
 
 
+def measure_own_memory(pid: int) -> int:
+    """Return the memory in bytes of one process, or 0 if it's unknown."""
+    process = _read_process(pid)
+    return process.memory_bytes if process else 0
+
+
 def _read_children(pid: int) -> list[int] | None:
     """Return the pids of a process's children, or None if the kernel doesn't list them."""
     children: list[int] = []

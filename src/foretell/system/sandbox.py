@@ -46,6 +46,8 @@ from foretell.system.scratch import OWNER_ENV_VAR, get_scratch_folder
 _LENGTH_BYTES: Final = 4
 _START_TIMEOUT: Final = timedelta(seconds=30)
 """The time limit for importing the function. A call's own limit starts afterward."""
+_PATIENCE_SECONDS: Final = 1.5
+"""About what a new child needs for its imports. Most calls are much shorter."""
 _MAX_IDLE_MEMORY_RATIO: Final = 0.25
 """A child isn't reused if it still holds over a quarter of its memory limit after a call."""
 FUNCTION_LIMITS: Final = Limits(
@@ -109,15 +111,17 @@ class ChildDied(ProcessError):
 class Sandbox:
     """A pool of child processes that call `entry_point` ("package.module:function").
 
-    The function takes and returns one JSON value. Children start when they are needed, and stay for
-    later calls. `limits.timeout` applies to a call, `limits.memory_bytes` to the child's address
-    space (Python alone needs about 30 MB), and `limits.output_bytes` to a result. A child never has
-    a network. Use the sandbox in one event loop, and close it there.
+    The function takes and returns one JSON value. Another child starts only if a call has waited
+    for a while, and stays for later calls. `limits.timeout` applies to a call,
+    `limits.memory_bytes` to the child's address space (Python alone needs about 30 MB), and
+    `limits.output_bytes` to a result. A child never has a network. Use the sandbox in one event
+    loop, and close it there.
     """
 
     def __init__(self, entry_point: str, limits: Limits, *, max_processes: int = 1) -> None:
         self._entry_point, self._limits = entry_point, limits
-        self._semaphore = asyncio.Semaphore(max_processes)
+        self._semaphore = asyncio.Semaphore(1)
+        self._spare_processes = max_processes - 1
         self._idle: list[_Child] = []
         self._closed = False
 
@@ -159,7 +163,7 @@ class Sandbox:
     @asynccontextmanager
     async def _acquire_child(self) -> AsyncIterator["_Child"]:
         """Yield an idle or a new child process. It's killed, not reused, if the block raises."""
-        async with self._semaphore:
+        async with self._take_turn():
             child = self._idle.pop() if self._idle else _Child(self._entry_point, self._limits)
             try:
                 yield child
@@ -170,6 +174,24 @@ class Sandbox:
                 await child.kill()
             else:
                 self._idle.append(child)
+
+    @asynccontextmanager
+    async def _take_turn(self) -> AsyncIterator[None]:
+        """Wait until a child is free. If that takes longer than starting one, allow one more."""
+        timer = asyncio.get_running_loop().call_later(_PATIENCE_SECONDS, self._allow_another_child)
+        try:
+            await self._semaphore.acquire()
+        finally:
+            timer.cancel()
+        try:
+            yield
+        finally:
+            self._semaphore.release()
+
+    def _allow_another_child(self) -> None:
+        if self._spare_processes:
+            self._spare_processes -= 1
+            self._semaphore.release()
 
 
 class FunctionSandbox(Sandbox):
@@ -280,7 +302,7 @@ class _Child:
         """Return whether the child process holds so much memory that it should be replaced."""
         if self._process is None:
             return False
-        used_bytes = sum(process_tree.measure_tree_memory(self._process.pid).values())
+        used_bytes = process_tree.measure_own_memory(self._process.pid)
         return used_bytes > self._limits.memory_bytes * _MAX_IDLE_MEMORY_RATIO
 
     async def kill(self) -> None:

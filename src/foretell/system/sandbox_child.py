@@ -5,6 +5,7 @@ stdout. Each message starts with its length (4 bytes, big-endian), followed by U
 `FunctionSandbox` uses pickles for its calls and results instead.
 """
 
+import gc
 import importlib
 import io
 import json
@@ -35,6 +36,7 @@ def main() -> None:
     memory_bytes, cpu_seconds, max_response_bytes, max_file_bytes = map(int, sys.argv[2:6])
     requests, responses = os.fdopen(os.dup(0), "rb"), os.fdopen(os.dup(1), "wb")
     _silence_standard_streams()
+    gc.set_threshold(100_000, 20, 20)  # with the defaults, collecting takes a tenth of the time
     with suppress(OSError, ValueError):  # macOS refuses it
         resource.setrlimit(resource.RLIMIT_AS, (memory_bytes, memory_bytes))
     for limit, value in (

@@ -1,12 +1,14 @@
 """In which workspaces, and with which files, a discovered root module is planned."""
 
 from pathlib import Path
+from typing import Any
 
 import pytest
 
 from foretell.discovery.revisions import RepositoryOrigin, discover_repository
 from foretell.inventory.load.schema import DiscoveryModel
-from foretell.kubernetes.sources.files import RepositoryFiles
+from foretell.kubernetes.sources.files import RepositoryFiles, open_checkouts
+from foretell.terraform.graph.units import Unit, read_unit
 from tests.real.gitops import write_files
 
 BACKEND = 'terraform {\n  backend "s3" {}\n}\nvariable "size" {}\n'
@@ -176,3 +178,23 @@ def test_the_projects_of_the_bases_atlantis_file_count(tmp_path: Path) -> None:
 def test_an_atlantis_file_that_is_unclear_is_a_question(tmp_path: Path, text: str) -> None:
     stacks = list_stacks(tmp_path, {"db/main.tf": BACKEND, "atlantis.yaml": text})
     assert {stack[-1] for stack in stacks} == {"?"}
+
+
+def test_a_unit_is_evaluated_again_only_if_a_file_of_it_differs(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    unit = 'terraform { source = "tfr:///acme/vpc/aws" }'
+    files = {"a/terragrunt.hcl": unit, "b/terragrunt.hcl": unit}
+    write_files(tmp_path / "base", files)
+    write_files(tmp_path / "head", files | {"b/terragrunt.hcl": f"{unit}\ninputs = {{}}"})
+    folders = []
+
+    def read_and_count(tree: Any, folder: str) -> Unit | None:
+        folders.append(folder)
+        return read_unit(tree, folder)
+
+    monkeypatch.setattr("foretell.discovery.units.read_unit", read_and_count)
+    both = open_checkouts(tmp_path / "base", tmp_path / "head")
+    for revisions in (RepositoryFiles(both.revisions[:1]), both, both):
+        discover_repository(revisions, RepositoryOrigin("infra"), DiscoveryModel())
+    assert folders == ["a", "b", "b"]

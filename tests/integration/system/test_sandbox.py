@@ -206,3 +206,16 @@ async def test_the_isolation_of_tests_passes_what_the_sandbox_passes(
     assert name_type(caught.value) == "JSONDecodeError"
     assert "in raw_decode" in format_stack(caught.value)
     assert password not in format_stack(caught.value)
+
+
+async def test_another_child_starts_only_for_a_call_that_has_waited(tmp_path: Path) -> None:
+    get_pid = "__import__('os').getpid()"
+    os.mkfifo(fifo := tmp_path / "fifo")
+    async with Sandbox(EVAL, LIMITS, max_processes=2) as sandbox:
+        first = await sandbox.call(get_pid)
+        assert set(await asyncio.gather(*(sandbox.call(get_pid) for _ in range(4)))) == {first}
+        blocked = asyncio.ensure_future(sandbox.call(f"open({str(fifo)!r}).read()"))
+        await asyncio.sleep(0)
+        assert await sandbox.call(get_pid) != first
+        await asyncio.to_thread(fifo.write_text, "done")
+        assert await blocked == "done"

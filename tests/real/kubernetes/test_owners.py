@@ -13,6 +13,7 @@ from foretell.kubernetes.helm.chart import Chart, read_chart
 from foretell.kubernetes.helm.client import inspect_helm
 from foretell.kubernetes.helm.render import HelmInputs, HelmRenderer
 from foretell.model.result import Done
+from foretell.testing.agents import agent_tools
 from tests.real.gitops import URL, Files, Planner, describe_standing, manifest, write_files
 
 ROOT = "cluster/root.yaml"
@@ -291,6 +292,7 @@ async def test_a_dependency_of_a_packed_chart_gets_the_revision(
         archive.add(tmp_path / "chart", "web")
     chart = Chart("web", packed, None, read_chart(packed))
     inputs = HelmInputs(chart, "web", "shop", None, (), {}, is_upgrade=True)
-    output = await HelmRenderer().render(await inspect_helm(real_program(helm)), inputs)
+    async with agent_tools() as tools:
+        output = await HelmRenderer().render(tools, await inspect_helm(real_program(helm)), inputs)
     assert '"r2"' in output.text
     assert '"r1001"' in str(output.second_render)

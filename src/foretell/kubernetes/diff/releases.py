@@ -14,7 +14,7 @@ from itertools import takewhile
 from foretell.kubernetes.diff.identity import Identity
 
 # Helm prints `# Source: PATH` once per file, before the file's first document.
-_FILE_START = re.compile(r"^(?=---\n# Source: )", re.MULTILINE)
+_FILE_START = "---\n# Source: "
 _IN_CRDS_FOLDER = re.compile(r"---\n# Source: [^/\n]+/(?:charts/[^/\n]+/)*crds/")
 
 
@@ -249,22 +249,29 @@ def correct_source_comments(text: str, templates: str | None = None) -> str:
     Helm prints `crds/` first, and copies those files with their comments. If they have such
     comments, pass the output without `crds/` as `templates`, to tell where they end.
     """
-    files = _FILE_START.split(text)[1:]
+    start, *files = _split_files(text)
     if templates is None:
         end = len(list(takewhile(_IN_CRDS_FOLDER.match, files)))
     else:
-        template_files = _FILE_START.split(templates)[1:]
+        template_files = _split_files(templates)[1:]
         end = max(len(files) - len(template_files), 0)
         files[end:] = template_files
     for number, file in enumerate(files):
         if bool(_IN_CRDS_FOLDER.match(file)) != (number < end):
             files[number] = file.replace("# Source: ", "# ", 1)
-    return _FILE_START.split(text, maxsplit=1)[0] + "".join(files)
+    return start + "".join(files)
+
+
+def _split_files(text: str) -> list[str]:
+    """Split helm's output before each file. The first part is what precedes the first file."""
+    parts = f"\n{text}".split(f"\n{_FILE_START}")
+    parts = [f"{part}\n" for part in parts[:-1]] + parts[-1:]
+    return [parts[0][1:], *(_FILE_START + part for part in parts[1:])]
 
 
 def split_crds_folder(text: str) -> tuple[str, str]:
     """Split helm's output into the objects of the templates, and those of `crds/`."""
     templates, crds = list[str](), list[str]()
-    for file in _FILE_START.split(text):
+    for file in _split_files(text):
         (crds if _IN_CRDS_FOLDER.match(file) else templates).append(file)
     return "".join(templates), "".join(crds)

@@ -77,17 +77,19 @@ class ClusterInput:
     """What a plan knows about one cluster.
 
     `neighbors` are other objects in the cluster, which don't change. `has_gaps` means that a source
-    that may change couldn't be rendered. `kube_version` is "" if unknown. `placeholders` stand for
-    secrets. `rendered_owners` has the titles of the Flux and Argo CD objects whose objects are
-    known, as far as they share a topic with the change. `argo_objects` are the proposed
-    Applications and projects, which can be in another cluster. `catalog_crds` stand in for missing
-    CRDs, and may describe another version.
+    that matters wasn't rendered. If the plan has skipped it on purpose, it also `lacks_neighbors`.
+
+    `kube_version` is "" if unknown. `placeholders` stand for secrets. `rendered_owners` has the
+    titles of the Flux and Argo CD objects whose objects are known, as far as they share a topic
+    with the change. `argo_objects` are the proposed Applications and projects, which can be in
+    another cluster. `catalog_crds` stand in for missing CRDs, and may describe another version.
     """
 
     rows: Sequence[ComparedRow]
     settings: CompareSettings = COMPARE_ALL
     neighbors: Sequence[KubeObject] = field(default=(), repr=False)
     has_gaps: bool = False
+    lacks_neighbors: bool = False
     kube_version: str = ""
     placeholders: frozenset[str] = frozenset()
     rendered_owners: Collection[str] = ()

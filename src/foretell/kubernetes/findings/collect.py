@@ -16,6 +16,7 @@ from foretell.model.finding import Finding, sort_findings
 from foretell.model.impact import assess_change
 from foretell.model.result import KindResult, ResourceChange
 from foretell.system.api_server import ApiServers, CannotStart
+from foretell.system.program_log import explain_programs
 from foretell.system.sandbox import Isolation
 from foretell.system.schema_catalog import SchemaCatalog
 
@@ -56,7 +57,8 @@ async def collect_findings(
     if servers is None:
         return Review(await isolation.run(run_checks, cluster))
     cluster, problem = await _add_catalog(cluster, isolation, servers.catalog)
-    validation = replace(await _validate(cluster, isolation, servers), catalog_problem=problem)
+    with explain_programs("to let an API server validate the change"):
+        validation = replace(await _validate(cluster, isolation, servers), catalog_problem=problem)
     review = Review()
     changes = (change for row in cluster.rows for change in row.changes)
     if validation.result and any(change.is_refused for change in changes):

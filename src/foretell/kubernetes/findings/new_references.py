@@ -105,6 +105,8 @@ def check_middlewares(cluster: Transition) -> Iterator[RawFinding]:
             is_certain = cause or meant or bare == name  # without a provider, it's never found
             if not (is_certain or name.startswith(namespaces)):
                 continue
+            if cluster.input.lacks_neighbors and not cause and bare != name:
+                continue
             message = f"{item} uses the middleware `{name}`, which the manifests don't have"
             message += f". Did you mean `{meant[0]}`?" if meant else ""
             severity = (

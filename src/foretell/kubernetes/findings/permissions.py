@@ -31,7 +31,7 @@ def check_lost_permissions(cluster: Transition) -> Iterator[RawFinding]:
     """Find workloads whose account had bindings, and that have none afterwards."""
     old_bindings, bindings = _map_bindings(cluster.before), _map_bindings(cluster.after)
     for old, item in dict.fromkeys((*cluster.successors, *cluster.list_lasting(*POD_PATHS))):
-        before, after = _find_account(old), _find_account(item)
+        before, after = find_account(old), find_account(item)
         if not item.pod or item.is_idle or after in bindings or is_unresolved(after):
             continue
         for old_binding in old_bindings.get(before, ()):
@@ -55,7 +55,7 @@ def check_renamed_subjects(cluster: Transition) -> Iterator[RawFinding]:
     if not removed:
         return
     bindings = _map_bindings(cluster.after)
-    used = set(map(_find_account, cluster.before.list_kind(*POD_PATHS)))
+    used = set(map(find_account, cluster.before.list_kind(*POD_PATHS)))
     for old in removed:
         new = find_renamed(cluster, old)
         if new is None or new.address in bindings or old.address in used:
@@ -76,7 +76,7 @@ def check_lost_verbs(cluster: Transition) -> Iterator[RawFinding]:
     for old, item in cluster.list_lasting(*POD_PATHS) if roles else ():
         if item.is_idle or list_images(old.pod) != list_images(item.pod):
             continue
-        links = (link for one in bindings.get(_find_account(item), ()) for link in list_links(one))
+        links = (link for one in bindings.get(find_account(item), ()) for link in list_links(one))
         held = list(filter(None, (cluster.after.find(link.target) for link in links)))
         granted = {grant[:3] for role in held for grant in list_grants(role)}
         for old_role, role in (pair for pair in roles if pair[1] in held):
@@ -115,7 +115,8 @@ def _misnames(
     )
 
 
-def _find_account(item: ClusterObject) -> Address:
+def find_account(item: ClusterObject) -> Address:
+    """Return the ServiceAccount that a workload runs as."""
     spec = get_map(item.pod, "spec")
     name = spec.get("serviceAccountName") or spec.get("serviceAccount") or "default"
     return Address("ServiceAccount", item.identity.namespace, str(name))

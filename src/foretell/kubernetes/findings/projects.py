@@ -20,7 +20,6 @@ from foretell.text.nested import get_field, get_map, get_maps
 from foretell.text.patterns import matches_glob
 
 APPLICATION, PROJECT = ("argoproj.io", "Application"), ("argoproj.io", "AppProject")
-PROJECT_TOPIC = ("AppProject",)
 _PERMISSION_FIELDS = ("destinations", "sourceRepos")
 
 

@@ -22,7 +22,7 @@ from foretell.model.finding import Check, Severity
 from foretell.text.nested import get_field, get_map, get_maps
 
 _AUTOSCALERS = (("autoscaling", "HorizontalPodAutoscaler"), ("keda.sh", "ScaledObject"))
-_BUDGET = ("policy", "PodDisruptionBudget")
+BUDGET = ("policy", "PodDisruptionBudget")
 _REPLICAS = ("spec", "replicas")
 _PERCENTAGES = {f"{number}%": number for number in range(101)}
 
@@ -155,7 +155,7 @@ def _list_blocked_evictions(
     snapshot: ClusterState,
 ) -> Iterator[tuple[ClusterObject, ClusterObject, str]]:
     """Yield a budget, a workload whose pods it never lets go, and the reason."""
-    budgets = snapshot.list_kind(_BUDGET)
+    budgets = snapshot.list_kind(BUDGET)
     scalers = _map_autoscalers(snapshot) if budgets else {}
     first_budgets: dict[ClusterObject, ClusterObject] = {}
     for budget in budgets:

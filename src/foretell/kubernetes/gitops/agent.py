@@ -40,6 +40,7 @@ from foretell.model.doubt import Doubt
 from foretell.reasons import Reason
 from foretell.secrets.masking import Secrets
 from foretell.system.memory_cache import MemoryCache
+from foretell.system.program_log import explain_programs
 from foretell.system.sources import SourceTree
 from foretell.text.urls import Url, parse_url_or_path
 
@@ -266,7 +267,8 @@ async def _render_installs(
         assert release
         assert isinstance(source.spec, DeploySpec)
         spec = replace(source.spec, sources=(replace(release, is_install=True),))
-        return replace(await render_source(context, replace(source, spec=spec)), source=source)
+        with explain_programs("a new release may render otherwise as an install"):
+            return replace(await render_source(context, replace(source, spec=spec)), source=source)
 
     replacements = {}
     async for pair, render in run_batches(install, installs):

@@ -51,6 +51,12 @@ from foretell.secrets.sensitivity import is_secret_manifest
 from foretell.system.reads import Changes
 
 _NOTHING_UNRENDERED = KindResult(UNRENDERED, "", "", has_changes=None)
+_SKIPPED_NEIGHBORS = Doubt(
+    Reason.SKIPPED_NEIGHBORS,
+    "too many other charts may relate to this change, so the checks saw only some of them. To "
+    "check against all of them, plan with `--all`",
+    is_standing=True,
+)
 _ADMISSION_POLICIES = Doubt(
     Reason.NOT_CHECKED,
     "the cluster's Kyverno or Gatekeeper policies weren't evaluated. To test them, pass them the "
@@ -199,6 +205,8 @@ class RowComparer:
         doubts = [*row.doubts, *(doubt for diff in diffs for doubt in diff.doubts)]
         if self.pairs.has_admission_policies and result.has_changes:
             doubts.append(_ADMISSION_POLICIES)
+        if result.has_changes and not self.pairs.skipped_neighbors.keys().isdisjoint(clusters):
+            doubts.append(_SKIPPED_NEIGHBORS)
         is_followed = self.target.config.follow or not changes_an_owner(result)
         results = [result]
         if any(doubt.hides_objects or doubt.is_assumption for doubt in row.doubts):

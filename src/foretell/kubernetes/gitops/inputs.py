@@ -28,7 +28,9 @@ async def find_source_inputs(
     # The names of the objects that it refers to would make it look like their source.
     variables = spec.variables and Variables(spec.variables.values)
     own = replace(spec, variables=variables, placeholders=(), notes=())
-    inputs = source.inputs | Inputs(settings=encode((own, spec.namespace or "default")))
+    inputs = source.inputs | Inputs(
+        settings=encode((own, {"namespace": spec.namespace or "default"}))
+    )
     for part in spec.sources:
         inputs |= await inspector.find_inputs(part)
     return inputs

@@ -22,7 +22,6 @@ from foretell.kubernetes.sources.specs import ArgoCluster, DeploySpec, Folder, G
 from foretell.system.tree import safe_join
 from foretell.text.nested import get_field, get_map, get_maps
 
-CRD_TOPIC = (CRD[1], "openAPIV3Schema")
 _API = re.compile(r"[\w.-]{1,253}/\w{1,63}/\w{1,63}", re.ASCII)
 
 

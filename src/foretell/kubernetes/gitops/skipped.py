@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from foretell.errors import ForetellError
+from foretell.kubernetes.diff.identity import KUSTOMIZE_HASH
 from foretell.kubernetes.findings.topics import Topic
 from foretell.kubernetes.flux.references import SECRET_KINDS, FluxReference
 from foretell.kubernetes.gitops.pairs import ObjectSource
@@ -30,6 +31,20 @@ _ADMISSION_POLICY = re.compile(
     rb"""apiVersion["']?: *+["']?(?:(?:policies\.)?kyverno\.io|constraints\.gatekeeper\.sh)/"""
 )
 _SECRET_GENERATOR = re.compile(b"secretGenerator")
+_REFERRING_WORDS = ("fluxcd", "sourceRef", "chartRef", "valuesFrom", "substituteFrom")
+_COMPUTED = ""
+"""What the patterns of fields capture if a template, a variable or a patch gives the value."""
+_VALUE = rb"""["']?: *+["']?(?:([\w-]++)(?![{$(]|\.\w)|(?=[\w-]*+(?:\{\{|[$*(<]|\.\w)))"""
+_NAMESPACE_FIELD = re.compile(rb"amespace(?:Override)?" + _VALUE + rb"|metadata[./]namespace")
+_KIND_FIELD = re.compile(rb"\bkind" + _VALUE)
+_JSONNET = re.compile(rb"(?m)^(?:local \w++ ?[=(]|function ?\()")
+_OWN_NAMESPACE = re.compile(rb"""amespace: *+["']?\{\{-? *+\$?\.Release\.Namespace[^{}\n]*+\}\}""")
+_REFERENCE_KEY = rb"(?:\w{1,40}Refs?|dependsOn|subjects)"
+_REFERENCE = re.compile(
+    rb'"%b": (?:\{[^{}]*+\}|\[[^\[\]]*+\])' % _REFERENCE_KEY
+    + rb"|(?m:^( *+)%b:\n(?>\1(?: |- ).*+\n)*+)" % _REFERENCE_KEY
+)
+"""A field that refers to other objects, in JSON or in a block of YAML."""
 _MAX_BYTES_SEARCHED_FOR_SECRETS = 100_000
 
 
@@ -78,13 +93,59 @@ def has_admission_policies(source: Vocabulary) -> bool:
 
 
 def has_any_topic(topics: Iterable[Topic], source: Vocabulary) -> bool:
-    """Return whether the source has all words of one topic."""
-    return any(source.mentions(*topic) for topic in topics)
+    """Return whether the source may have an object that one of the topics asks for."""
+    for names, namespace, kind in topics:
+        if not source.mentions(*names, namespace, kind):
+            continue
+        is_in_namespace = (
+            not namespace
+            or source.inputs.has_remote_files
+            or _may_have(source.extract(_find_namespaces), namespace)
+        )
+        if is_in_namespace and (not kind or _may_have(source.extract(_find_kinds), kind)):
+            return True
+    return False
+
+
+def _may_have(found: frozenset[str], name: str) -> bool:
+    return name in found or _COMPUTED in found
+
+
+def _find_namespaces(text: bytes) -> frozenset[str]:
+    """Return the namespaces that a text puts objects into. One in a reference doesn't count."""
+    if b"amespace" not in text:
+        return frozenset()
+    if _JSONNET.search(text):
+        return frozenset([_COMPUTED])
+    text = _OWN_NAMESPACE.sub(b"", _REFERENCE.sub(b"", text))
+    return frozenset(name.decode() for name in _NAMESPACE_FIELD.findall(text))
+
+
+def _find_kinds(text: bytes) -> frozenset[str]:
+    """Return the kinds of the objects in a text. One in a reference doesn't count."""
+    if b"kind" not in text:
+        return frozenset()
+    return frozenset(name.decode() for name in _KIND_FIELD.findall(_REFERENCE.sub(b"", text)))
 
 
 def may_provide_any(references: Iterable[FluxReference], source: Vocabulary) -> bool:
     """Return whether the source may define one of the objects that Flux objects refer to."""
     return any(_may_provide(source, reference) for reference in references)
+
+
+def may_refer_to_any(references: Iterable[FluxReference], source: Vocabulary) -> bool:
+    """Return whether the source may have a Flux object that refers to one of these objects."""
+    inputs = source.inputs
+    # A remote chart that renders Flux objects gets their fields from its values.
+    may_have_owners = inputs.has_remote_files or any(map(source.mentions, _REFERRING_WORDS))
+    if not may_have_owners:
+        return False
+    for reference in references:
+        if source.mentions(reference.namespace, KUSTOMIZE_HASH.sub("", reference.name)):
+            return True
+        if inputs.has_remote_files and source.mentions(reference.namespace):
+            return True
+    return False
 
 
 def _may_provide(source: Vocabulary, reference: FluxReference) -> bool:

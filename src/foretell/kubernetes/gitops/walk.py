@@ -5,21 +5,23 @@ changed files are unknown, every source is affected.
 """
 
 from collections import Counter, defaultdict
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import nullcontext
 from dataclasses import dataclass, replace
+from enum import StrEnum
 from functools import partial
 from typing import Any
 
 from foretell.errors import AgentRejected
 from foretell.kubernetes.argocd.clusters import may_use_clusters
+from foretell.kubernetes.diff.identity import KubeObject
 from foretell.kubernetes.findings.operators import guess_chart_names, needs_crd
-from foretell.kubernetes.findings.projects import PROJECT_TOPIC
 from foretell.kubernetes.findings.topics import Topic, list_groups_without_crd, list_topics
-from foretell.kubernetes.flux.references import FluxReference
+from foretell.kubernetes.flux.references import FluxReference, can_be_referenced
 from foretell.kubernetes.gitops.applications import is_application_title
 from foretell.kubernetes.gitops.cascade import follow_cascade
 from foretell.kubernetes.gitops.inputs import find_owner_inputs, find_source_inputs
-from foretell.kubernetes.gitops.knowledge import CRD_TOPIC, Knowledge, asks_for_apis
+from foretell.kubernetes.gitops.knowledge import Knowledge, asks_for_apis
 from foretell.kubernetes.gitops.pairs import (
     ObjectSource,
     Render,
@@ -38,6 +40,7 @@ from foretell.kubernetes.gitops.skipped import (
     may_generate_secrets,
     may_install_chart,
     may_provide_any,
+    may_refer_to_any,
     read_possible_secrets,
 )
 from foretell.kubernetes.inputs import InputFinder, Inputs, Vocabulary, encode
@@ -48,6 +51,7 @@ from foretell.model.context import DispatchContext
 from foretell.model.digest import digest
 from foretell.reasons import Reason
 from foretell.secrets.names import get_name_patterns
+from foretell.system.program_log import explain_programs
 from foretell.system.reads import Changes
 from foretell.text.nested import get_field
 from foretell.text.paths import list_parents
@@ -56,8 +60,11 @@ from foretell.text.yaml import dump
 MAX_INPUT_BYTES = 1024**3
 """The limit for the `Inputs` of all sources, which the worker's own process keeps."""
 _MAX_WALKS = 6
-_MAX_GUESSED_SOURCES = 20
-"""How many sources one guess may select, if each may pull a chart."""
+_WALKS_AGAIN = "again, with the CRDs, clusters or variables that other sources have shown"
+MAX_REMOTE_NEIGHBORS = 10
+"""How many sources with a remote chart a cluster's checks can have rendered, without `--all`."""
+_PROJECT_TOPIC = Topic(("AppProject",))
+_CRD_TOPIC = Topic(("CustomResourceDefinition", "openAPIV3Schema"))
 _OPERATOR_WORDS = ("operator", "controller", "installCRDs")
 _UNSETTLED = RenderGap(
     "its ApplicationSets keep adding and removing clusters", Reason.UNKNOWN_CLUSTERS
@@ -88,7 +95,7 @@ async def walk_sources(
     contexts = [start.context for start in starts]
     knowledge = Knowledge.from_configs(contexts)
     earlier_values: list[Mapping[str, Any]] = []
-    for _ in range(_MAX_WALKS):
+    for number in range(_MAX_WALKS):
         contexts = knowledge.apply(contexts)
         sides = [
             WalkedSide(own, start.sources) for own, start in zip(contexts, starts, strict=True)
@@ -96,7 +103,8 @@ async def walk_sources(
         walk = _Walk(
             sides[0] if current else None, sides[-1] if proposed else None, finder, context
         )
-        pairs = await walk.run()
+        with explain_programs(_WALKS_AGAIN) if number else nullcontext():
+            pairs = await walk.run()
         learned = await knowledge.learn(pairs, contexts)
         if learned == knowledge:
             return _extend_root(pairs, values=earlier_values), contexts
@@ -122,6 +130,28 @@ def _extend_root(
     )
 
 
+class _Need(StrEnum):
+    """Why a source is rendered. The debug log shows this with each program."""
+
+    AFFECTED = "the change affects it"
+    ALL = "this plan renders all sources"
+    DEPLOYS_FILES = "it may deploy other files of this repository"
+    UNPAIRED = "the change adds, edits or removes its owner"
+    REFERENCED = "it may define an object that a Flux object refers to"
+    REFERS = "it may have a Flux object that refers to a changed object"
+    CLUSTERS = "it may define a cluster of Argo CD"
+    DELETED_SCOPE = "it may have objects of a deleted Namespace or CRD"
+    PROJECT = "it may define the project of a changed Application"
+    APIS = "it may define a CRD, and a chart asks for the cluster's APIs"
+    RULES = "a mandatory rule reads all objects"
+    RELATED = "a check needs it, because it may name or define what a changed object does"
+    SAME_NAMESPACE = "a check needs it, because it shares a namespace with the change"
+    SCHEMA = "it may install the CRD of a changed object"
+
+
+_FOR_CHECKS = (_Need.RELATED, _Need.SAME_NAMESPACE, _Need.SCHEMA)
+
+
 @dataclass(eq=False, slots=True)
 class _Entry:
     """A node of one side. Nodes with the same `key` render the same if they read the same files."""
@@ -134,6 +164,15 @@ class _Entry:
     @property
     def source(self) -> ObjectSource:
         return self.node.source
+
+    def describe(self) -> str:
+        """Name the source for the log. A name may be a secret, unless a path has it too."""
+        owner = self.source.owner
+        if owner is None:
+            return "the target's own source"
+        is_public = any(owner.name in path for path in (owner.file, *self.inputs.paths))
+        name = f"{owner.kind}/{owner.name}" if is_public else f"an owner of kind {owner.kind}"
+        return f"{name} in {owner.file}" if owner.file else name
 
 
 class _Walk:
@@ -158,7 +197,9 @@ class _Walk:
         self._all_entries: list[_Entry] = []
         self._input_bytes = 0
         self._affected: set[str] = set()
-        self._needed: set[str] = set()
+        self._needed: dict[str, _Need] = {}
+        self._remote_neighbors = Counter[str]()
+        self._skipped_neighbors = defaultdict[str, set[str]](set)
         self._shared_renders: dict[tuple[str, tuple[str, ...], str], Render] = {}
         self._own_repositories: set[FluxReference] = set()
 
@@ -182,7 +223,7 @@ class _Walk:
             await self._render_needed()
             or await self._visit(COMPLETE)
             or await self._find_missing_objects()
-            or self._mark_needed(self._find_unpaired_keys())
+            or self._mark_needed(self._find_unpaired_keys(), _Need.UNPAIRED)
             or await self._visit(LACKS_REFERENCES)
             or await self._define_own_repositories()
             or await self._visit(UNREADABLE)
@@ -225,9 +266,10 @@ class _Walk:
             if finder is None or entry.inputs.are_changed_by(finder.changes):
                 self._mark_affected([entry.key])
         if self._renders_all:
-            self._mark_needed(entry.key for entry in entries)
+            self._mark_needed((entry.key for entry in entries), _Need.ALL)
         elif finder and entries and side.context.config.follow:
-            await self._search(partial(may_deploy_files, await finder.list_charts()), entries)
+            deploys_files = partial(may_deploy_files, await finder.list_charts())
+            await self._search(deploys_files, entries, _Need.DEPLOYS_FILES)
 
     def _count_bytes(self, inputs: Inputs) -> None:
         self._input_bytes += inputs.estimate_bytes()
@@ -255,11 +297,17 @@ class _Walk:
                 self._mark_affected([entry.key])
 
     async def _render(self, entry: _Entry) -> Render:
+        with explain_programs(f"{entry.describe()}: {self._needed[entry.key]}"):
+            return await self._render_once(entry)
+
+    async def _render_once(self, entry: _Entry) -> Render:
         context, source = entry.side.context, entry.source
         if self._renders_all or entry.key in self._affected:
             return await render_source(context, source)
         key = entry.key, source.owners, source.owner.file if source.owner else ""
         if key not in self._shared_renders:
+            if self._needed[entry.key] in _FOR_CHECKS and not self._context.has_mandatory_rules:
+                context = replace(context, finds_random_values=False)
             self._shared_renders[key] = await render_source(context, source)
         return replace(self._shared_renders[key], source=source)
 
@@ -280,9 +328,9 @@ class _Walk:
             for reference in references - side.defined:
                 missing[reference.cluster].add(reference)
         owners = (entry.source.owner for entry in self._entries if entry.source.owner)
-        return await self._search_clusters(may_provide_any, missing) or (
+        return await self._search_clusters(may_provide_any, missing, _Need.REFERENCED) or (
             any(map(may_use_clusters, owners))
-            and await self._search(may_define_clusters, self._entries)
+            and await self._search(may_define_clusters, self._entries, _Need.CLUSTERS)
         )
 
     # Outward from the changed objects: what else do they affect, and what do checks need?
@@ -297,24 +345,71 @@ class _Walk:
         before, after = list_objects(pairs.current), list_objects(pairs.proposed)
         changed = _find_changed_objects(before, after)
         cascade = await follow_cascade(pairs, self._isolation)
+        self._mark_affected(x.key for x in self._entries if x.source.key in cascade.disturbed)
+        await self._find_referring_owners(changed)
+        deleted_scopes = {
+            cluster: [Topic(scope.kind or (scope.namespace,)) for scope in scopes]
+            for cluster, scopes in cascade.deleted_scopes.items()
+        }
+        await self._search_clusters(has_any_topic, deleted_scopes, _Need.DELETED_SCOPE)
+        if _may_need_project(before, changed):
+            defines_project = partial(has_any_topic, [_PROJECT_TOPIC])
+            await self._search(defines_project, self._entries, _Need.PROJECT)
+        if any(map(asks_for_apis, (*pairs.current, *pairs.proposed))):
+            await self._search(partial(has_any_topic, [_CRD_TOPIC]), self._entries, _Need.APIS)
+        if self._context.needs_all_objects:
+            rows = {_find_row(entry) for entry in self._entries if entry.key in self._affected}
+            keys = (entry.key for entry in self._entries if _find_row(entry) in rows)
+            self._mark_needed(keys, _Need.RULES)
+        skipped = {entry.source.cluster for entry in self._list_skipped()}
+        for cluster in sorted(skipped & {item.cluster for item in changed}):
+            sides = _list_values(before, cluster), _list_values(after, cluster)
+            await self._find_neighbors(cluster, *sides)
+        return len(self._needed) > count or await self._find_crds(before, after, changed)
+
+    async def _find_referring_owners(self, changed: Sequence[RenderedObject]) -> None:
+        """Select the Flux objects that name a changed object, and the sources that may have one."""
         # An object that can't be read can change without a change in the specs that name it.
         references = set(map(FluxReference.to, changed))
         for entry in self._entries:
-            source = entry.source
-            if source.key in cascade.disturbed or references.intersection(source.references):
+            if references.intersection(entry.source.references):
                 self._mark_affected([entry.key])
-        topics = await self._list_topics(before, after, {item.cluster for item in changed})
-        for cluster, scopes in cascade.deleted_scopes.items():
-            topics[cluster].update(scope.kind or (scope.namespace,) for scope in scopes)
-        if _may_need_project(before, changed):
-            await self._search(partial(has_any_topic, [PROJECT_TOPIC]), self._entries)
-        await self._search_clusters(has_any_topic, topics)
-        if any(map(asks_for_apis, (*pairs.current, *pairs.proposed))):
-            await self._search(partial(has_any_topic, [CRD_TOPIC]), self._entries)
-        if self._context.needs_all_objects:
-            rows = {_find_row(entry) for entry in self._entries if entry.key in self._affected}
-            self._mark_needed(entry.key for entry in self._entries if _find_row(entry) in rows)
-        return len(self._needed) > count or await self._find_crds(before, after, changed)
+        referenced = defaultdict[str, set[FluxReference]](set)
+        for item in filter(can_be_referenced, changed):
+            referenced[item.cluster].add(FluxReference.to(item))
+        await self._search_clusters(may_refer_to_any, referenced, _Need.REFERS)
+
+    async def _find_neighbors(
+        self, cluster: str, before: Sequence[KubeObject], after: Sequence[KubeObject]
+    ) -> None:
+        """Select the sources of a cluster that share a topic with its change.
+
+        Remote charts are slow, so their number is limited. They wait until all other neighbors are
+        rendered, because those may lead to charts that matter more.
+        """
+        validates = bool(self._finder and self._finder.validates)
+        topics = await self._isolation.run(list_topics, before, after, validates=validates)
+        entries = [entry for entry in self._entries if entry.source.cluster == cluster]
+        specific = [topic for topic in topics if topic.is_specific]
+        general = [topic for topic in topics if not topic.is_specific]
+        neighbors: dict[str, _Need] = {}
+        for wanted, need in ((specific, _Need.RELATED), (general, _Need.SAME_NAMESPACE)):
+            keys = await self._select(partial(has_any_topic, wanted), entries) if wanted else []
+            for key in keys:
+                neighbors.setdefault(key, need)
+        remote = {entry.key for entry in entries if entry.inputs.has_remote_charts}
+        if local := {key: need for key, need in neighbors.items() if key not in remote}:
+            self._needed.update(local)
+            return
+        for key, need in neighbors.items():
+            if self._context.has_mandatory_rules or self._count_free_charts(cluster):
+                self._mark_needed([key], need)
+                self._remote_neighbors[cluster] += 1
+            else:
+                self._skipped_neighbors[cluster].add(key)
+
+    def _count_free_charts(self, cluster: str) -> int:
+        return max(MAX_REMOTE_NEIGHBORS - self._remote_neighbors[cluster], 0)
 
     async def _find_crds(
         self,
@@ -336,22 +431,11 @@ class _Walk:
             entries = [entry for entry in self._entries if entry.source.cluster == cluster]
             for names in (likely, _OPERATOR_WORDS, [""]) if groups else ():
                 keys = await self._select(partial(may_install_chart, names), entries)
-                if len(keys) <= _MAX_GUESSED_SOURCES and self._mark_needed(keys):
-                    return True
+                if 0 < len(keys) <= self._count_free_charts(cluster):
+                    charts = {x.key for x in entries if x.inputs.has_remote_charts}
+                    self._remote_neighbors[cluster] += len(charts.intersection(keys))
+                    return self._mark_needed(keys, _Need.SCHEMA)
         return False
-
-    async def _list_topics(
-        self,
-        before: Sequence[RenderedObject],
-        after: Sequence[RenderedObject],
-        clusters: Collection[str],
-    ) -> defaultdict[str, set[Topic]]:
-        topics = defaultdict[str, set[Topic]](set)
-        validates = bool(self._finder and self._finder.validates)
-        for cluster in {entry.source.cluster for entry in self._list_skipped()} & set(clusters):
-            sides = _list_values(before, cluster), _list_values(after, cluster)
-            topics[cluster] = await self._isolation.run(list_topics, *sides, validates=validates)
-        return topics
 
     # The selection
 
@@ -368,10 +452,10 @@ class _Walk:
         return keys[0] ^ keys[-1] if len(keys) > 1 else keys[0]
 
     async def _search(
-        self, matches: Callable[[Vocabulary], bool], entries: Iterable[_Entry]
+        self, matches: Callable[[Vocabulary], bool], entries: Iterable[_Entry], need: _Need
     ) -> bool:
         """Mark the entries whose words match as needed. Return whether there are any."""
-        return self._mark_needed(await self._select(matches, entries))
+        return self._mark_needed(await self._select(matches, entries), need)
 
     async def _select(
         self, matches: Callable[[Vocabulary], bool], entries: Iterable[_Entry]
@@ -389,23 +473,25 @@ class _Walk:
         return await self._finder.select(self._finder.changes.head, inputs, matches)
 
     async def _search_clusters(
-        self, matches: Callable[[Any, Vocabulary], bool], wanted: Mapping[str, object]
+        self, matches: Callable[[Any, Vocabulary], bool], wanted: Mapping[str, object], need: _Need
     ) -> bool:
         """Like `_search`, for what is `wanted` in each cluster."""
         count = len(self._needed)
         for cluster, items in wanted.items():
             entries = (entry for entry in self._entries if entry.source.cluster == cluster)
-            await self._search(partial(matches, items), entries)
+            await self._search(partial(matches, items), entries, need)
         return len(self._needed) > count
 
-    def _mark_needed(self, keys: Iterable[str]) -> bool:
+    def _mark_needed(self, keys: Iterable[str], need: _Need) -> bool:
         count = len(self._needed)
-        self._needed.update(keys)
+        for key in keys:
+            self._needed.setdefault(key, need)
         return len(self._needed) > count
 
     def _mark_affected(self, keys: Iterable[str]) -> None:
-        self._affected.update(keys)
-        self._needed |= self._affected
+        for key in keys:
+            self._affected.add(key)
+            self._needed[key] = _Need.AFFECTED
 
     # The result
 
@@ -452,17 +538,23 @@ class _Walk:
             pairs,
             pairs=[replace(x, generates_secrets=x.source.key in generators) for x in pairs.pairs],
             has_admission_policies=bool(policies),
+            skipped_neighbors={
+                cluster: len(skipped)
+                for cluster, keys in self._skipped_neighbors.items()
+                if (skipped := keys - self._needed.keys())
+            },
         )
 
     async def _find_secret_generators(self, finder: InputFinder) -> set[tuple[str, str]]:
         """Return the affected sources with a gap whose files may be the values of a Secret."""
         affected = [entry for entry in self._entries if entry.key in self._affected]
         with_gaps = {entry.source.key for entry in affected if entry.node.finish().gaps}
-        sources = set()
-        for entry in (entry for entry in affected if entry.source.key in with_gaps):
-            root = entry.side.context.root
-            if await finder.select(root, {"": entry.inputs}, may_generate_secrets):
-                sources.add(entry.source.key)
+        sources = set[tuple[str, str]]()
+        for side in self._sides:
+            entries = {x.key: x for x in affected if x.side is side and x.source.key in with_gaps}
+            inputs = {key: entry.inputs for key, entry in entries.items()}
+            keys = await finder.select(side.context.root, inputs, may_generate_secrets)
+            sources.update(entries[key].source.key for key in keys)
         return sources
 
     def _find_gaps_of_old_specs(self, changes: Changes) -> dict[_Entry, list[RenderGap]]:

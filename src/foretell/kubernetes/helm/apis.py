@@ -1,5 +1,8 @@
 """The entries of `.Capabilities.APIVersions` that a cluster has, and `helm template` lacks."""
 
+import re
+from collections.abc import Iterable
+
 from foretell.text.versions import read_minor_version
 
 APIS_NOTE = "the chart asks which APIs the cluster has. To tell it, set `apiVersions`"
@@ -30,6 +33,9 @@ _BUILT_IN = (
     (34, "storage.k8s.io/v1", "VolumeAttributesClass"),
 )
 """The stable kinds that charts deploy, and the first minor version of Kubernetes that has each."""
+_CAPABILITIES = re.compile(
+    rb'Capabilities(?!\.(?:KubeVersion|HelmVersion)\b)(?:\.APIVersions\.Has\s++"([\w./-]++)")?'
+)
 
 
 def list_built_in_apis(kube_version: str | None) -> tuple[str, ...]:
@@ -38,3 +44,12 @@ def list_built_in_apis(kube_version: str | None) -> tuple[str, ...]:
     served = [(api, kinds) for first, api, kinds in _BUILT_IN if minor is None or first <= minor]
     names = (f"{api}/{kind}" for api, kinds in served for kind in kinds.split())
     return (*dict(served), *names)
+
+
+def list_asked_apis(texts: Iterable[bytes]) -> frozenset[str] | None:
+    """Return the APIs that templates ask for by name, or None if they may read others too."""
+    names = set()
+    for text in texts:
+        if b"{{" in text:
+            names.update(_CAPABILITIES.findall(text))
+    return None if b"" in names else frozenset(map(bytes.decode, names))

@@ -20,6 +20,8 @@ from typing import Any
 
 from foretell.errors import AgentRejected, InvalidRequest
 from foretell.kubernetes.diff.releases import ValuesFingerprint
+from foretell.kubernetes.helm.actions import separate_strings
+from foretell.kubernetes.helm.apis import list_asked_apis
 from foretell.kubernetes.helm.config import ChartReference
 from foretell.kubernetes.helm.fingerprint import (
     ChartFingerprint,
@@ -81,10 +83,11 @@ _KUBE_VERSION = re.compile(rb"\.KubeVersion\b")
 _LOOKUP_FUNCTION = re.compile(_ACTION_START + rb"\blookup\b")
 RELEASE_REVISION = re.compile(rb"[.\"`]Revision\b")
 _RELEASE_ACTION = re.compile(rb"Is(?:Upgrade|Install)\b")
-_TEMPLATE_PATTERNS = frozenset(
-    {RANDOM_FUNCTION, LOW_ENTROPY_FUNCTION, CLOCK_FUNCTION, _CAPABILITIES, _LOOKUP_FUNCTION}
-    | {RELEASE_REVISION, _RELEASE_ACTION, _KUBE_VERSION}
+_RANDOM_PATTERNS = frozenset({RANDOM_FUNCTION, LOW_ENTROPY_FUNCTION, CLOCK_FUNCTION})
+_TEMPLATE_PATTERNS = _RANDOM_PATTERNS.union(
+    {_CAPABILITIES, _LOOKUP_FUNCTION, RELEASE_REVISION, _RELEASE_ACTION, _KUBE_VERSION}
 )
+_TEMPLATE_FILE = re.compile(r"(?>charts/[^/]++/)*+templates/")
 _TEMPLATE_COMMENT = re.compile(rb"\{\{(?:- )?/\*(?>[^*{]|\*(?!/)|\{(?!\{))*+\*/(?: -)?\}\}")
 """A comment may have words such as `now` and `values`, which would look like functions."""
 _SOURCE_COMMENT = re.compile(rb"# Source: ")
@@ -142,6 +145,8 @@ class ChartInfo:
     reads_kube_version: bool = False
     reads_clock: bool = False
     may_repeat_random_values: bool = False
+    asked_apis: frozenset[str] | None = None
+    """The APIs that its templates ask the cluster for, or None if they may ask for any."""
     has_external_schema: bool = False
     dependency_values: tuple[dict[str, Any], ...] = ()
     name: str = ""
@@ -296,6 +301,9 @@ def read_chart(path: Path, reader: "_ChartReader | None" = None) -> ChartInfo:
         reads_kube_version=_KUBE_VERSION in matched,
         reads_clock=CLOCK_FUNCTION in matched,
         may_repeat_random_values=LOW_ENTROPY_FUNCTION in matched,
+        asked_apis=list_asked_apis(
+            content for name, content in files.items() if not name.endswith(".md")
+        ),
         has_external_schema=any(map(has_external_reference, schemas)),
         dependency_values=tuple(defaults.values()),
         values_by_dependency=_name_defaults(defaults, metadata),
@@ -332,15 +340,40 @@ def _search_file(
     matched = set()
     if "crds/" in name and _SOURCE_COMMENT.search(os.fsencode(name) + content):
         matched.add(_SOURCE_COMMENT)
-    if not name.endswith(_DOCUMENTATION_SUFFIXES):
+    is_plain_crd = "crds/" in name and b"{{" not in content
+    if not (name.endswith(_DOCUMENTATION_SUFFIXES) or is_plain_crd):
         code = _TEMPLATE_COMMENT.sub(b"", content)
         matched.update(pattern for pattern in template_patterns if pattern.search(code))
+    # Dashboards and error messages are strings with words such as `now` and `values`.
+    if (suspects := matched & _RANDOM_PATTERNS) and is_template(name):
+        code = separate_strings(content)
+        matched -= {pattern for pattern in suspects if not pattern.search(code)}
     return matched
+
+
+def is_template(name: str) -> bool:
+    """Return whether Helm itself parses this file of a chart as a template."""
+    return bool(_TEMPLATE_FILE.match(name))
 
 
 def read_chart_files(path: Path) -> dict[str, bytes]:
     """Return the files of a folder or packed chart by their path in it. Raises AgentRejected."""
     return dict(_ChartReader().read_files(path))
+
+
+def read_loaded_files(path: Path) -> dict[str, bytes]:
+    """Return the files that Helm loads, with those of packed dependencies. Raises AgentRejected."""
+    reader, files = _ChartReader(), dict[str, bytes]()
+    loaded = set(list_chart_files(path)) if path.is_dir() else None
+    for name, data in reader.read_files(path):
+        if loaded is None or name in loaded:
+            files.update(reader.unpack_nested(name, data))
+    return files
+
+
+def may_repeat_random_values(name: str, content: bytes) -> bool:
+    """Return whether a file of a chart has a random function with few possible results."""
+    return LOW_ENTROPY_FUNCTION in _search_file(name, content, [LOW_ENTROPY_FUNCTION])
 
 
 def _read_dependency_values(metadata: dict[str, bytes]) -> Iterator[tuple[str, dict[str, Any]]]:

@@ -116,6 +116,8 @@ def find_value_queries(values: Mapping[str, Any]) -> tuple[str, ...]:
 
 def _find_queries(content: bytes, helpers: frozenset[bytes] = frozenset()) -> Iterator[str]:
     """Yield each action that asks the cluster, or that calls one of these `helpers`."""
+    if b"{{" not in content:  # much faster than the patterns, for megabytes of CRDs
+        return
     if not (_QUERY.search(content) or helpers.intersection(_HELPER_CALL.findall(content))):
         return
     for action in _ACTION.findall(content):

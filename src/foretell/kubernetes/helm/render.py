@@ -6,6 +6,7 @@ import os
 import re
 import tempfile
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from datetime import timedelta
 from functools import partial
@@ -15,7 +16,11 @@ from typing import Any
 from foretell.engine.agent.errors import RendererError, mask_quoted_secrets
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentRejected, AgentUnavailable, InvalidRequest
-from foretell.kubernetes.diff.releases import ChartVersion, correct_source_comments
+from foretell.kubernetes.diff.releases import (
+    ChartVersion,
+    correct_source_comments,
+    split_crds_folder,
+)
 from foretell.kubernetes.helm.apis import APIS_NOTE, list_built_in_apis
 from foretell.kubernetes.helm.chart import (
     CLOCK_FUNCTION,
@@ -36,6 +41,7 @@ from foretell.kubernetes.helm.client import (
 )
 from foretell.kubernetes.helm.config import HelmConfig
 from foretell.kubernetes.helm.fingerprint import find_value_queries, fingerprint_values
+from foretell.kubernetes.helm.key_order import pack_with_sorted_keys
 from foretell.kubernetes.helm.revision import copy_with_revision
 from foretell.kubernetes.helm.value_reads import ValueMatcher
 from foretell.model.context import merge_config
@@ -44,6 +50,7 @@ from foretell.model.inventory import CompareSettings
 from foretell.secrets.names import get_name_patterns
 from foretell.system.network import Network
 from foretell.system.process import CompletedProcess
+from foretell.system.program_log import explain_programs
 from foretell.system.scratch import get_scratch_folder
 from foretell.system.tree import safe_join
 from foretell.text.nested import FieldPath, find_strings, format_path, get_map, get_maps
@@ -92,6 +99,7 @@ class HelmInputs:
     timeout: timedelta = RENDER_TIMEOUT
     skips_schema_validation: bool = False
     is_upgrade: bool = False
+    finds_random_values: bool = True
     known_apis: tuple[str, ...] = ()
     """The APIs that Foretell has found itself. The cluster may have more."""
     repeated_keys: tuple[tuple[str, str], ...] = ()
@@ -157,7 +165,15 @@ class HelmInputs:
             self.values,
             self.is_upgrade,
             self.skips_schema_validation,
+            self.finds_random_values,
         )
+
+    def select_asked_apis(self, apis: Sequence[str]) -> Sequence[str]:
+        """Return the APIs that the chart may ask for. The others can't change its render."""
+        asked = self.chart.info.asked_apis
+        if asked is None or any("Capabilities" in text for text in find_strings(self.values)):
+            return apis
+        return [api for api in apis if api in asked]
 
     def tells_install_from_upgrade(self) -> bool:
         """Return whether the chart or a template in its values seems to ask which of them runs."""
@@ -245,6 +261,11 @@ def read_values_file(chart: Chart, name: str) -> ValuesFile:
     return ValuesFile(value, tuple((name, key) for key in list_repeated_keys(content)))
 
 
+def _encode_templates(values: dict[str, Any]) -> bytes:
+    """Return values as a text to search for template functions, which `tpl` can evaluate."""
+    return re.sub(rb"\\[nrt]", b" ", json.dumps(values).encode())
+
+
 class HelmRenderer:
     """Runs `helm template`, with at most one process per core. `run_count` counts all runs."""
 
@@ -259,7 +280,7 @@ class HelmRenderer:
         binary = await get_helm(tools)
         try:
             return await tools.cache.get_or_create(
-                inputs.digest(binary), lambda: self.render(binary, inputs)
+                inputs.digest(binary), lambda: self.render(tools, binary, inputs)
             )
         except AgentRejected as error:
             message = await tools.isolation.run(
@@ -278,14 +299,12 @@ class HelmRenderer:
                 failure.position = position["file"], int(position["line"])
             raise failure from None
 
-    async def render(self, binary: HelmBinary, inputs: HelmInputs) -> HelmOutput:
+    async def render(self, tools: AgentTools, binary: HelmBinary, inputs: HelmInputs) -> HelmOutput:
         """Render a chart. Raises AgentRejected with helm's message.
 
         If the chart may generate random values, render it again to find out which values vary.
         """
-        # With `tpl`, a chart can also render templates in its values.
-        values = re.sub(rb"\\[nrt]", b" ", json.dumps(inputs.values).encode())
-        info = inputs.chart.info
+        info, values = inputs.chart.info, _encode_templates(inputs.values)
         has_revision = inputs.is_upgrade and (
             info.reads_revision or RELEASE_REVISION.search(values)
         )
@@ -297,23 +316,60 @@ class HelmRenderer:
             may_need_cluster = inputs.is_upgrade and info.uses_lookup and info.reads_is_upgrade
             if not may_need_cluster or error.reason == "timeout":
                 raise
-            output = await self.render(binary, replace(inputs, is_upgrade=False))
+            output = await self.render(tools, binary, replace(inputs, is_upgrade=False))
             return replace(output, notes=(_RENDERED_AS_INSTALL_NOTE,))
         may_repeat = info.may_repeat_random_values or LOW_ENTROPY_FUNCTION.search(values)
         is_random = info.uses_random_functions or may_repeat or RANDOM_FUNCTION.search(values)
-        if not (is_random or has_revision):
+        if not (inputs.finds_random_values and (is_random or has_revision)):
             return HelmOutput(text)
+        # The first render has validated the values, which can take longer than all the rest.
+        again = replace(inputs, skips_schema_validation=True)
+        with explain_programs("again, because the chart may render random values"):
+            other_renders = await self._render_again(tools, binary, again, other_revision)
+        templates, crds = split_crds_folder(text)
+        lines = set(templates.splitlines())
+        most_different = max(other_renders, key=lambda other: len(lines ^ set(other.splitlines())))
+        if most_different == templates:
+            return HelmOutput(text, second_render=text)
+        return HelmOutput(text, crds + correct_source_comments(most_different, most_different))
+
+    async def _render_again(
+        self, tools: AgentTools, binary: HelmBinary, inputs: HelmInputs, revision: int
+    ) -> list[str]:
+        """Return enough renders to see the values that vary, without the CRDs, which can't."""
+        info, values = inputs.chart.info, _encode_templates(inputs.values)
         if info.reads_clock or CLOCK_FUNCTION.search(values):
             # Wait, so that timestamps in whole seconds differ between the renders.
             await asyncio.sleep(1)
+        values_may_repeat = LOW_ENTROPY_FUNCTION.search(values)
+        if info.may_repeat_random_values and not values_may_repeat:
+            with suppress(AgentRejected):  # the chart may fail with one order of its keys
+                if renders := await self._render_key_orders(tools, binary, inputs, revision):
+                    return renders
         # A function such as `randInt` can repeat a result by chance, so it needs more renders.
-        render_count = _LOW_ENTROPY_RENDERS if may_repeat else 2
-        other_renders = await asyncio.gather(
-            *(self._run_template(binary, inputs, other_revision) for _ in range(render_count - 1))
+        may_repeat = info.may_repeat_random_values or values_may_repeat
+        count = _LOW_ENTROPY_RENDERS - 1 if may_repeat else 1
+        return await asyncio.gather(
+            *(self._run_helm(binary, inputs, revision) for _ in range(count))
         )
-        lines = set(text.splitlines())
-        most_different = max(other_renders, key=lambda other: len(lines ^ set(other.splitlines())))
-        return HelmOutput(text, second_render=most_different)
+
+    async def _render_key_orders(
+        self, tools: AgentTools, binary: HelmBinary, inputs: HelmInputs, revision: int
+    ) -> list[str]:
+        """Return a render for each order of the keys, or none if more than that can repeat."""
+        chart = inputs.chart
+        archives = await tools.cache.get_or_create(
+            digest("sorted-keys", chart.info.content_digest),
+            lambda: tools.isolation.run(pack_with_sorted_keys, chart.path),
+        )
+        renders = []
+        for archive in archives:
+            with tempfile.TemporaryDirectory(dir=get_scratch_folder()) as folder:
+                path = Path(folder, "chart.tgz")
+                path.write_bytes(archive)
+                copy = replace(inputs, chart=replace(chart, path=path))
+                renders.append(await self._run_helm(binary, copy, revision))
+        return renders
 
     async def _run_template(self, binary: HelmBinary, inputs: HelmInputs, revision: int) -> str:
         run = partial(self._run_helm, binary, inputs, revision)

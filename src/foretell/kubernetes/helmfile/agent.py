@@ -35,6 +35,7 @@ from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.specs import DeploySpec, RenderGap
 from foretell.model.doubt import Doubt
 from foretell.reasons import Reason
+from foretell.system.program_log import explain_programs
 from foretell.system.reads import Changes, Reads
 from foretell.text.wording import join_names
 
@@ -89,7 +90,9 @@ class HelmfileAgent(ManifestsAgent):
             and await _is_untouched(finder, opened)
         ):
             return ()
-        sets = await self._compute_sides(sides, opened, finder)
+        reason = "a mandatory rule applies" if is_strict else "the change may affect it"
+        with explain_programs(f"to list the releases of the helmfile, because {reason}"):
+            sets = await self._compute_sides(sides, opened, finder)
         if any(item.failure for item in sets):  # then the other side's releases can't be compared
             is_repaired = sets[0].failure and sets[0].failure.is_error and not sets[-1].failure
             sets = [x if is_repaired else replace(x, releases=(), unknown_parts=()) for x in sets]

@@ -128,7 +128,7 @@ class _Command:
         if can_confine():
             argv = confine(argv, read=[self.copy], scratch=[self.folder], execute=[self.helm])
         try:
-            return await run(argv, limits=limits, cwd=self.copy, env=env)
+            return await run(argv, limits=limits, cwd=self.copy, env=env, name="helmfile build")
         except ProcessError as error:
             reason = "timeout" if isinstance(error, TimedOut) else "rejected"
             raise AgentRejected(f"helmfile was stopped: {error.message}", reason=reason) from error

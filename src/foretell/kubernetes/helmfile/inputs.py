@@ -17,6 +17,10 @@ _PATH_BY_RELEASE = re.compile(
 )
 """Matches a path in which nothing varies but a release's name and namespace."""
 _VARIABLE = re.compile(rf"{_RELEASE_FIELD}|%[sv]")
+_STATE_SUFFIXES = (".yaml", ".yml", ".gotmpl")
+_RELEASES = re.compile(rb"(?m)^releases:")
+_INCLUDES_ANY_FILE = re.compile(rb"(?m)helmfiles:|^bases:(?>[^\n{*]|\n(?![a-zA-Z]))*+[{*]")
+"""Matches where a helmfile may include another one whose name it doesn't spell out."""
 _NAME = re.compile(r"[\w.-]++")
 
 
@@ -33,6 +37,7 @@ def add_possible_inputs(reads: Reads, path: str) -> None:
     own_folder = start if os.path.isdir(reads.root / start) else posixpath.dirname(start)
     folders = {own_folder}
     references, words, visited = {""}, {"default"}, set[str]()
+    other_helmfiles = _list_other_helmfiles(reads, start, own_folder)
     while True:
         patterns = {posixpath.join(folder, name) for folder in folders for name in references}
         files = {file for pattern in patterns for file in _add_files(reads, pattern, words)}
@@ -40,16 +45,36 @@ def add_possible_inputs(reads: Reads, path: str) -> None:
             return
         for file in files - visited:
             content, folder = read_input(reads.root, file), posixpath.dirname(file)
-            is_state = file.endswith((".yaml", ".yml", ".gotmpl")) and "/templates/" not in file
+            is_state = file.endswith(_STATE_SUFFIXES) and "/templates/" not in file
             if is_state and _HAS_OWN_PATHS.search(content):
                 folders.add(folder)
-            if is_state and (b"releases:" in content or file.startswith(own_folder)):
+            names_releases = b"releases:" in content or file.startswith(own_folder)
+            if is_state and names_releases and file not in other_helmfiles:
                 words.update(_NAME.findall(content.decode(errors="replace")))
             for name in (
                 _list_references(content.decode(errors="replace")) if b".." in content else ()
             ):
                 references.update((name, posixpath.join("/", folder, name)))
         visited |= files
+
+
+def _list_other_helmfiles(reads: Reads, start: str, folder: str) -> set[str]:
+    """Return the helmfiles beside `start` that nothing in their folder can include."""
+    if start == folder or b"{{" in read_input(reads.root, start):  # a template can read any file
+        return set()
+    texts = {
+        path: read_input(reads.root, path)
+        for path in reads.list_files(folder)
+        if path.endswith(_STATE_SUFFIXES)
+    }
+    if any(_INCLUDES_ANY_FILE.search(text) for text in texts.values()):
+        return set()
+    others = set()
+    for path, text in texts.items():
+        name = os.fsencode(posixpath.basename(path))
+        if _RELEASES.search(text) and not any(name in other for other in texts.values()):
+            others.add(path)
+    return others - {start}
 
 
 def _list_references(text: str) -> Iterator[str]:
@@ -71,7 +96,7 @@ def _add_files(reads: Reads, pattern: str, words: Set[str]) -> Iterator[str]:
     folder = reads.add(posixpath.dirname(start))
     steps = pattern.split("/")[start.count("/") :]
     for file in reads.list_files(folder) if folder is not None else ():
-        names = posixpath.relpath(file, folder or ".").split("/")
+        names = file.removeprefix(folder or "").lstrip("/").split("/")
         if all(_may_match(step, name, words) for step, name in zip(steps, names, strict=False)):
             yield from reads.add_files(file)
 

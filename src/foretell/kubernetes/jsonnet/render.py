@@ -72,7 +72,7 @@ async def _evaluate(request: bytes, file: str, timeout: timedelta) -> CompletedP
     )
     argv = [sys.executable, "-I", "-B", "-m", child.__name__]
     try:
-        return await run(argv, limits=limits, env=GO_MEMORY_ENV, stdin=request)
+        return await run(argv, limits=limits, env=GO_MEMORY_ENV, stdin=request, name="jsonnet")
     except ProcessError as error:
         reason = "timeout" if isinstance(error, TimedOut) else None
         raise AgentRejected(f"cannot evaluate {file}: {error.message}", reason=reason) from error

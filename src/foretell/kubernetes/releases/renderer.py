@@ -111,7 +111,9 @@ async def _read_inputs(context: RenderContext, release: Release) -> HelmInputs:
     chart = await _find_chart(context, release)
     checkouts = {file: await context.check_out(file) for file in release.values_files}
     inputs = await context.tools.isolation.run(read_inputs, release, config, chart, checkouts)
-    apis = () if context.cluster_apis is None else (*inputs.known_apis, *context.cluster_apis)
+    apis: tuple[str, ...] = ()
+    if context.cluster_apis is not None:
+        apis = (*inputs.known_apis, *inputs.select_asked_apis(context.cluster_apis))
     is_upgrade = release.deployer.runs_helm and not release.is_install
     return replace(inputs, is_upgrade=is_upgrade, known_apis=apis)
 

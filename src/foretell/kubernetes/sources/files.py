@@ -8,6 +8,7 @@ import posixpath
 from collections import defaultdict
 from collections.abc import Container, Iterator, Sequence
 from fnmatch import fnmatchcase
+from functools import lru_cache
 from pathlib import Path
 
 from foretell.system.tree import is_inside_any
@@ -51,8 +52,8 @@ class RevisionTree:
 class RepositoryFiles:
     """Everything that exists in any of the revisions."""
 
-    def __init__(self, checkouts: Sequence[Path]) -> None:
-        self.revisions = [RevisionTree(checkout) for checkout in checkouts]
+    def __init__(self, checkouts: Sequence[Path | RevisionTree]) -> None:
+        self.revisions = [RevisionTree(x) if isinstance(x, Path) else x for x in checkouts]
         self.files = frozenset[str]().union(*(revision.files for revision in self.revisions))
         self.paths = frozenset[str]().union(*(revision.paths for revision in self.revisions))
         self._children: dict[str, list[str]] = defaultdict(list)
@@ -99,6 +100,12 @@ class RepositoryFiles:
             children = (child for path in paths for child in self.list_children(path))
             paths = [child for child in children if fnmatchcase(posixpath.basename(child), name)]
         return paths
+
+
+@lru_cache(maxsize=1)
+def open_checkouts(base: Path, head: Path) -> RepositoryFiles:
+    """Return the files of two checkouts that never change, once for all steps of a plan."""
+    return RepositoryFiles([base, head])
 
 
 def is_within(path: str, folders: Container[str]) -> bool:

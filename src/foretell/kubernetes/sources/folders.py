@@ -44,6 +44,7 @@ class RepositoryReader:
     needs_kustomize: bool = field(default=False, init=False)
     """Whether Flux's kustomize may change the objects of a file that `list_resources` has found."""
     _real_paths: dict[str, Path] = field(default_factory=dict, init=False)
+    _resolved: set[str] = field(default_factory=set, init=False)
 
     def record_gap(self, gap: RenderGap, source: Path) -> None:
         """Record why some objects are missing. `source` is the path that they come from."""
@@ -84,6 +85,8 @@ class RepositoryReader:
         """Return the real path. Raises AgentRejected if it's missing or outside the repository."""
         name = self._join(folder, relative)
         path = self.find(name)
+        if name in self._resolved:
+            return path
         if not path.exists():
             raise AgentRejected(f"{self.relative_path(path)} doesn't exist: check the path")
         if not self._is_in_artifact(name, path):
@@ -91,6 +94,7 @@ class RepositoryReader:
                 f"{posixpath.normpath(name)} isn't in Flux's artifact: it's a link, or excluded by "
                 "an ignore rule or by sparseCheckout"
             )
+        self._resolved.update((name, self.relative_path(path)))
         return path
 
     def exists(self, folder: Path, relative: str) -> bool:

@@ -165,6 +165,8 @@ class RenderContext:
     clusters: Sequence[ArgoCluster] | None = None
     assumes_sources: bool = False
     """Whether other branches and tags of the planned repository are read from `root` too."""
+    finds_random_values: bool = True
+    """Whether a chart that may be random is rendered again. Only a diff or a rule needs that."""
     base: Source | None = None
     crd_apis: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     cluster_apis: tuple[str, ...] | None = ()
@@ -195,6 +197,7 @@ class RenderContext:
             self.plan_id,
             self.settings_key,
             encode((str(self.root), self.compare, source, self.cluster_apis)),
+            self.finds_random_values,
             self.own_chart and (self.own_chart.url.user, self.own_chart.url.password),
         )
 
@@ -272,6 +275,7 @@ class RenderContext:
 
     async def run_helm(self, inputs: HelmInputs) -> HelmOutput:
         """Run `helm template`. Raises RendererError."""
+        inputs = replace(inputs, finds_random_values=self.finds_random_values)
         return await self.shared_state.helm.render_cached(self.tools, inputs, self.compare)
 
     async def check_out(self, location: GitPath) -> Path:

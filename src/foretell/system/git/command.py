@@ -13,6 +13,7 @@ from foretell.errors import AgentRejected, AgentUnavailable, InvalidRequest, Una
 from foretell.system.network import UNRESTRICTED, Network
 from foretell.system.output import tail
 from foretell.system.process import CompletedProcess, Limits, ProcessError, TimedOut, run
+from foretell.system.program_log import explain_programs
 from foretell.text.urls import HTTP_SCHEMES, Url
 
 LIMITS: Final = Limits(
@@ -132,12 +133,13 @@ async def run_git(
     # Local commands must not fetch: a partial clone could run a program named in its git config.
     protocol_env = {} if remote else {"GIT_ALLOW_PROTOCOL": "none"}
     try:
-        return await (remote.run if remote else run)(
-            ["git", *arguments],
-            limits=limits,
-            env={**_SAFE_ENVIRONMENT, **protocol_env, **_make_config_env(config), **env},
-            stdin=stdin,
-        )
+        with explain_programs("to fetch a repository" if remote else "to read the revisions"):
+            return await (remote.run if remote else run)(
+                ["git", *arguments],
+                limits=limits,
+                env={**_SAFE_ENVIRONMENT, **protocol_env, **_make_config_env(config), **env},
+                stdin=stdin,
+            )
     except TimedOut as error:
         raise AgentUnavailable(error.message, reason="timeout") from error
     except Unavailable as error:

@@ -134,7 +134,8 @@ class InstallationSettings(_SettingsGroup):
     log_format: Literal["console", "json"] = "console"
     """The format of the log."""
     log_level: Literal["debug", "info", "warning", "error"] = "info"
-    """The lowest level that is logged."""
+    """The lowest level that is logged. With `debug`, the log lists each program that runs, with
+    its duration and the reason."""
 
 
 class ServerSettings(_SettingsGroup):

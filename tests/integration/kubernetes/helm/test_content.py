@@ -121,7 +121,8 @@ async def test_a_random_value_that_is_the_same_twice_by_chance_is_still_found(
     helm.write_text(f"#!/bin/sh\necho >> {renders}\nexpr $(wc -l < {renders}) '>' 3\ntrue\n")
     helm.chmod(0o755)
     inputs = HelmInputs(Chart("web", chart, None, read_chart(chart)), "web", "shop", None, (), {})
-    rendered = await HelmRenderer().render(HelmBinary(helm, "v3"), inputs)
+    async with agent_tools() as tools:
+        rendered = await HelmRenderer().render(tools, HelmBinary(helm, "v3"), inputs)
     assert rendered.second_render != rendered.text
 
 
@@ -136,7 +137,8 @@ async def test_values_are_passed_to_helm_without_a_file(tmp_path: Path) -> None:
     inputs = HelmInputs(
         Chart("web", chart, None, read_chart(chart)), "web", "shop", None, (), values
     )
-    rendered = await HelmRenderer().render(HelmBinary(helm, "v3"), inputs)
+    async with agent_tools() as tools:
+        rendered = await HelmRenderer().render(tools, HelmBinary(helm, "v3"), inputs)
     assert json.loads(rendered.text) == values
 
 

@@ -6,7 +6,7 @@ from foretell.kubernetes.diff.identity import KubeObject
 from foretell.kubernetes.diff.releases import Deployer, DeployTool, ReleaseObjects
 from foretell.kubernetes.findings.cluster import ClusterInput
 from foretell.kubernetes.findings.table import run_checks
-from foretell.kubernetes.findings.topics import list_topics
+from foretell.kubernetes.findings.topics import Topic, list_topics
 from tests.unit.kubernetes.findings.objects import compare_row, find, make, summarize, workload
 from tests.unit.kubernetes.findings.test_references import CONFIG, EXTERNAL, FLUX, SECRET, reader
 
@@ -57,7 +57,7 @@ def test_new_dependency(has_gaps: bool, expected: list[str]) -> None:
 
 def test_a_namesake_in_another_namespace_is_rendered_and_named() -> None:
     before, after = [flux("shop")], [flux("shop", "queue")]
-    assert ("Kustomization", "", "queue") in list_topics(before, after, validates=False)
+    assert Topic(("Kustomization", "", "queue")) in list_topics(before, after, validates=False)
     (finding,) = find(before, after, neighbors=[make(FLUX, "queue", {"namespace": "infra"})])
     assert finding.message.endswith("They have Kustomization/infra/queue")
 

@@ -7,7 +7,7 @@ import pytest
 
 from foretell.kubernetes.diff.identity import KubeObject
 from foretell.kubernetes.findings.references import is_typo
-from foretell.kubernetes.findings.topics import list_topics
+from foretell.kubernetes.findings.topics import Topic, list_topics
 from tests.canary import assert_absent
 from tests.unit.kubernetes.findings.objects import find, make, service, summarize, workload
 from tests.unit.kubernetes.findings.test_references import RBAC, binding, ingress, mounter, reader
@@ -202,4 +202,6 @@ def test_newline_finding_has_no_value() -> None:
 
 
 def test_new_class_renders_the_sources_with_other_defaults() -> None:
-    assert ("PriorityClass", "globalDefault") in list_topics([], [priority("a")], validates=False)
+    assert Topic(("PriorityClass", "globalDefault")) in list_topics(
+        [], [priority("a")], validates=False
+    )

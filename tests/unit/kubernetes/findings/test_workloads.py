@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from foretell.kubernetes.diff.identity import KubeObject
-from foretell.kubernetes.findings.topics import list_topics
+from foretell.kubernetes.findings.topics import Topic, list_topics
 from foretell.text.nested import FieldPath, replace_at
 from tests.unit.kubernetes.findings.objects import find, make, service, summarize, workload
 
@@ -303,4 +303,4 @@ def test_fields_of_any_type_are_tolerated(wrong: Any) -> None:
 )
 def test_a_change_of_images_alone_has_no_neighbors(after: KubeObject, has_neighbors: bool) -> None:
     sides = ([item | {"metadata": {"name": "api", "namespace": "app"}}] for item in (API, after))
-    assert (("app",) in list_topics(*sides, validates=False)) == has_neighbors
+    assert (Topic(namespace="app") in list_topics(*sides, validates=False)) == has_neighbors

@@ -1,0 +1,59 @@
+"""Find out whether a chart's output depends on the random order in which `keys` lists a map.
+
+Go prefers some orders, so even many renders are often equal by chance. Instead, two copies of the
+chart sort the keys, one up and one down. If the order matters, their renders differ.
+
+The order of `values` is random too, but can't be sorted. So the copies fail if they call it, which
+many charts do only with unusual settings.
+"""
+
+import gzip
+import io
+import tarfile
+from collections.abc import Mapping
+from pathlib import Path
+
+from foretell.kubernetes.helm.actions import extend_calls
+from foretell.kubernetes.helm.chart import is_template, may_repeat_random_values, read_loaded_files
+from foretell.kubernetes.helm.schema import SCHEMA_FILE
+
+_ORDERS = (b"sortAlpha", b"sortAlpha | reverse | toStrings")
+
+
+def pack_with_sorted_keys(chart: Path) -> list[bytes]:
+    """Return the two copies as packed charts, without schemas. `read_chart` must have accepted it.
+
+    Return nothing if the chart has other calls with few possible results, such as `randInt`, or
+    calls that can't be edited, such as those in a text for `tpl`.
+    """
+    files = read_loaded_files(chart)
+    templates = {}
+    for name, content in files.items():
+        if may_repeat_random_values(name, content):
+            if not is_template(name) or _has_other_calls(name, content):
+                return []
+            templates[name] = content
+    copies = []
+    for order in _ORDERS:
+        commands = {b"keys": order, b"values": b"toString | fail"}
+        edited = {name: extend_calls(content, commands) for name, content in templates.items()}
+        copies.append(_pack(files | edited))
+    return copies
+
+
+def _has_other_calls(name: str, template: bytes) -> bool:
+    """Return whether a template has a call with few results that `extend_calls` doesn't reach."""
+    marked = extend_calls(template, dict.fromkeys((b"keys", b"values"), b"sortAlpha"))
+    return may_repeat_random_values(name, marked)
+
+
+def _pack(files: Mapping[str, bytes]) -> bytes:
+    output = io.BytesIO()
+    with tarfile.open(fileobj=output, mode="w") as archive:
+        for name, content in files.items():
+            if name.rpartition("/")[2] != SCHEMA_FILE:
+                # Helm would take the folder of a packed dependency for an archive.
+                member = tarfile.TarInfo("chart/" + name.replace(".tgz/", "/"))
+                member.size = len(content)
+                archive.addfile(member, io.BytesIO(content))
+    return gzip.compress(output.getvalue(), compresslevel=1, mtime=0)

@@ -1,0 +1,40 @@
+"""A small change renders little, in a repository that looks like the public ones."""
+
+import shutil
+from collections.abc import Callable
+from pathlib import Path
+
+import pytest
+
+from bench._fleets import make_flux_fleet
+from bench.fleet import Bench
+
+APPS = 14
+"""More than the ten remote charts that a plan renders as neighbors."""
+
+
+# The three clusters have other values, so each of them renders a chart itself. The library chart
+# calls `keys`, so it takes three renders to see whether their order matters.
+@pytest.mark.parametrize(
+    ("branch", "limits"),
+    [
+        ("one-app", {"helm": 18, "kustomize": 8, "helmfile": 0}),
+        ("probe", {"helm": 18, "kustomize": 8, "helmfile": 0}),
+        ("component", {"helm": 0, "kustomize": 30, "helmfile": 0}),
+        ("operator", {"helm": 8, "kustomize": 8, "helmfile": 4}),
+        ("removal", {"helm": 39, "kustomize": 22, "helmfile": 0}),
+    ],
+)
+def test_the_number_of_renders_is_limited(
+    real_program: Callable[[str], Path], tmp_path: Path, branch: str, limits: dict[str, int]
+) -> None:
+    programs = {
+        "helm": real_program("helm4"),
+        "kustomize": real_program("kustomize"),
+        "helmfile": real_program("helmfile"),
+        "git": Path(shutil.which("git") or "git"),
+    }
+    with make_flux_fleet(tmp_path / "fleet", APPS) as fleet:
+        _, runs = Bench(tmp_path, programs).plan(fleet.path, branch, fleet.changed_targets[branch])
+    assert runs["kustomize"], "the log lists the programs"
+    assert {name: runs[name] for name, limit in limits.items() if runs[name] > limit} == {}

@@ -1,0 +1,120 @@
+"""A plan renders few neighbors with a remote chart, and says why each program ran."""
+
+import json
+from collections.abc import Iterator
+from dataclasses import replace
+
+import pytest
+import structlog
+
+from foretell.kubernetes.gitops.manifests_agent import ManifestsAgent
+from foretell.model.result import Done
+from foretell.system import program_log
+from foretell.testing.agents import plan_until_done
+from foretell.text.yaml import dump
+from tests.real.gitops import CANARY, CHART, URL, Files, Planner, describe_standing, manifest
+from tests.real.kubernetes.test_affected import count_runs, planner
+from tests.real.kubernetes.test_helm_remotes import FakeRemote, pack_chart, remote
+from tests.unit.kubernetes.findings.objects import workload
+
+__all__ = ["planner", "remote"]
+
+SETTINGS = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: {{ .Release.Name }}-settings}"
+
+
+def application(name: str, **source: object) -> str:
+    return manifest("Application", name, source=source, destination={"namespace": "shop"})
+
+
+def make_shop(planner: Planner, remote: FakeRemote, charts: int) -> Files:
+    entry = {"apiVersion": "v2", "name": "web", "version": "1.2.3", "urls": ["web.tgz"]}
+    remote.pages["/index.yaml"] = dump({"apiVersion": "v1", "entries": {"web": [entry]}}).encode()
+    remote.pages["/web.tgz"] = pack_chart(planner.folder, SETTINGS).read_bytes()
+    source = {"repoURL": remote.url, "chart": "web", "targetRevision": "1.2.3"}
+    others = "".join(application(f"other{number}", **source) for number in range(charts))
+    return {
+        "cluster/all.yaml": application("api", repoURL=URL, path="api") + others,
+        "api/flags.yaml": manifest("ConfigMap", "flags"),
+        **make_api("flags"),
+    }
+
+
+def make_api(settings: str) -> Files:
+    container = {"envFrom": [{"configMapRef": {"name": settings}}]}
+    return {"api/api.yaml": json.dumps(workload(container=container))}
+
+
+def list_checks(done: Done) -> set[str]:
+    return {finding.check for finding in done.results[0].findings} - {"restart"}
+
+
+@pytest.mark.parametrize(("charts", "is_complete"), [(10, True), (11, False)])
+async def test_a_missing_object_is_reported_only_if_all_neighbors_are_rendered(
+    planner: Planner, remote: FakeRemote, charts: int, is_complete: bool
+) -> None:
+    files = make_shop(planner, remote, charts)
+    done = await planner.commit(files, make_api("flag"), allowedSources=[remote.url])
+    assert count_runs(planner)["template"] == 10
+    assert list_checks(done) == ({"missing-object"} if is_complete else set())
+    assert ("plan with `--all`" in describe_standing(done)) != is_complete
+    assert done.results[0].has_changes
+
+
+async def test_a_mandatory_rule_gets_the_findings_of_all_neighbors(
+    planner: Planner, remote: FakeRemote
+) -> None:
+    config = {"path": "cluster", "repoAliases": [URL], "allowedSources": [remote.url]}
+    context = planner.make_context(make_shop(planner, remote, 11), make_api("flag"), **config)  # type: ignore[arg-type]
+    base, head = (side.source for side in (context.current, context.proposed) if side)
+    assert base
+    assert head
+    context = replace(context, revisions=(base, head), has_mandatory_rules=True)
+    done, _ = await plan_until_done(ManifestsAgent(planner.tools), context)
+    assert list_checks(done) == {"missing-object"}
+
+
+@pytest.mark.parametrize(
+    ("function", "renders", "is_random"),
+    [
+        ('keys (dict "a" 1) | first', 3, False),
+        ('keys (dict "a" 1 "b" 2) | first', 3, True),
+        ("and false (values .Values)", 3, False),
+        ('values (dict "a" 1) | first', 7, False),
+    ],
+)
+async def test_the_order_of_keys_is_found_with_two_more_renders(
+    planner: Planner, function: str, renders: int, is_random: bool
+) -> None:
+    template = f'{SETTINGS}\ndata: {{a: "{{{{ .Values.a }}}}", b: "{{{{ {function} }}}}"}}'
+    files = {
+        **CHART,
+        "charts/web/templates/values.yaml": template,
+        "cluster/all.yaml": application("web", repoURL=URL, path="charts/web"),
+    }
+    done = await planner.commit(files, {"charts/web/values.yaml": "a: new"})
+    assert count_runs(planner)["template"] == 2 * renders
+    assert ("differs on each render" in done.message) == is_random
+
+
+@pytest.fixture
+def debug_log() -> Iterator[list[structlog.typing.EventDict]]:
+    level = program_log.LOGGER.level
+    program_log.LOGGER.setLevel("DEBUG")
+    with structlog.testing.capture_logs() as events:
+        yield events
+    program_log.LOGGER.setLevel(level)
+
+
+async def test_the_debug_log_has_a_reason_for_each_program_and_no_secret(
+    planner: Planner, remote: FakeRemote, debug_log: list[structlog.typing.EventDict]
+) -> None:
+    files = dict(make_shop(planner, remote, 1))
+    secret = manifest("Secret", "db", stringData={"password": CANARY})
+    files["cluster/all.yaml"] = secret + str(files["cluster/all.yaml"]).replace("other0", CANARY)
+    await planner.commit(files, make_api("flag"), allowedSources=[remote.url])
+    reasons = {event["program"]: event["reason"] for event in debug_log}
+    assert reasons["helm template"] == (
+        "an owner of kind Application in cluster/all.yaml: a check needs it, because it shares a "
+        "namespace with the change"
+    )
+    assert CANARY not in repr(debug_log)

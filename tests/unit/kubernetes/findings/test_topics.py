@@ -1,0 +1,107 @@
+"""Which changes need the other sources of their namespace, and which sources those are."""
+
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from foretell.kubernetes.diff.identity import KubeObject
+from foretell.kubernetes.findings.topics import Topic, list_topics
+from foretell.kubernetes.gitops.skipped import has_any_topic
+from foretell.kubernetes.inputs import InputFinder, Inputs, encode
+from foretell.system.reads import Changes
+from foretell.system.sandbox import CopyingIsolation
+from foretell.text.nested import FieldPath, replace_at
+from tests.unit.kubernetes.findings.objects import make, service, workload
+
+POD = ("spec", "template")
+CONTAINER = (*POD, "spec", "containers", 0)
+NAMESPACE = Topic(namespace="shop")
+API = workload(
+    replicas=1, container={"env": [], "livenessProbe": {}, "resources": {}, "envFrom": []}
+)
+API = replace_at(API, {(*POD, "metadata"): {"labels": {"app": "api"}, "annotations": {}}})
+ROLE = make("rbac.authorization.k8s.io/v1/Role", "reader", rules=[])
+READS_PODS = {"apiGroups": [""], "resources": ["pods"], "verbs": ["get"]}
+QUEUE = make("example.test/v1/Queue", "orders", spec={"size": 1})
+
+
+def in_shop(item: KubeObject) -> KubeObject:
+    return item | {"metadata": item["metadata"] | {"namespace": "shop"}}
+
+
+def find_topics(item: KubeObject, path: FieldPath, value: Any, *known: KubeObject) -> set[Topic]:
+    edited = replace_at(item, {path: value})
+    assert edited != item
+    sides = ([*map(in_shop, (own, *known))] for own in (item, edited))
+    return list_topics(*sides, validates=False)
+
+
+@pytest.mark.parametrize(
+    ("item", "path", "value"),
+    [
+        (API, (*POD, "metadata", "labels"), {"app": "api", "app.kubernetes.io/version": "2"}),
+        (API, (*POD, "metadata", "annotations"), {"checksum/config": "abc"}),
+        (API, (*CONTAINER, "livenessProbe"), {"httpGet": {"port": "web"}}),
+        (API, (*CONTAINER, "env"), [{"name": "LEVEL", "value": "debug"}]),
+        (API, (*CONTAINER, "resources"), {"limits": {"memory": "1Gi"}}),
+        (ROLE, ("rules",), [READS_PODS]),
+        (QUEUE, ("spec", "size"), 2),
+    ],
+)
+def test_these_edits_need_no_namespace(item: KubeObject, path: FieldPath, value: Any) -> None:
+    assert NAMESPACE not in find_topics(item, path, value)
+
+
+@pytest.mark.parametrize(
+    ("item", "path", "value"),
+    [
+        (API, (*POD, "metadata", "labels"), {"app": "next"}),
+        (API, (*CONTAINER, "ports", 0, "name"), "http"),
+        (API, (*CONTAINER, "envFrom"), [{"secretRef": {"name": "db"}}]),
+        (service(), ("spec", "selector"), {"app": "next"}),
+        (ROLE | {"rules": [READS_PODS]}, ("rules",), []),
+    ],
+)
+def test_these_edits_need_the_namespace(item: KubeObject, path: FieldPath, value: Any) -> None:
+    assert NAMESPACE in find_topics(item, path, value)
+
+
+def test_a_deletion_needs_the_namespace() -> None:
+    assert NAMESPACE in list_topics([in_shop(QUEUE)], [], validates=False)
+
+
+def test_more_replicas_need_the_namespace_only_under_a_quota() -> None:
+    quota = make("v1/ResourceQuota", "all", spec={"hard": {"pods": "3"}})
+    topics = find_topics(API, ("spec", "replicas"), 9)
+    assert Topic(namespace="shop", kind="ResourceQuota") in topics
+    assert NAMESPACE not in topics
+    assert NAMESPACE in find_topics(API, ("spec", "replicas"), 9, quota)
+
+
+@pytest.mark.parametrize(
+    ("text", "settings", "is_neighbor"),
+    [
+        ("metadata:\n  name: a\n  namespace: shop\n", {}, True),
+        ("spec:\n  targetNamespace: 'shop'\n", {}, True),
+        ("kind: Service", {"namespace": "shop"}, True),
+        ("namespace: {{ .Values.team }}", {"team": "shop"}, True),
+        ("namespace: ${TEAM}", {"TEAM": "shop"}, True),
+        ("", {"patch": 'metadata:\n  namespace: "shop"'}, True),
+        ("- {op: add, path: /metadata/namespace, value: shop}", {}, True),
+        ("local own = 'shop';\n{metadata: {namespace: own}}", {}, True),
+        ("namespace: {{ .Release.Namespace }}", {"title": "shop"}, False),
+        ("namespace: shop-2\ndescription: beside the shop", {}, False),
+        ("  parentRefs:\n  - name: a\n    namespace: shop\n  hosts: []\n", {}, False),
+        ("", {"sourceRef": {"name": "a", "namespace": "shop"}}, False),
+    ],
+)
+async def test_a_neighbor_deploys_into_the_namespace(
+    tmp_path: Path, text: str, settings: dict[str, Any], is_neighbor: bool
+) -> None:
+    (tmp_path / "a.yaml").write_text(text)
+    finder = InputFinder(Changes.from_files(tmp_path, tmp_path, ()), CopyingIsolation())
+    sources = {"a": Inputs(frozenset({"a.yaml"}), settings=encode(settings))}
+    selected = await finder.select(tmp_path, sources, partial(has_any_topic, [NAMESPACE]))
+    assert bool(selected) == is_neighbor
