@@ -26,15 +26,15 @@ from tests.ci_jobs import GITHUB_TOKEN, make_github, make_github_variables, writ
 from tests.services.github import serve_github
 
 GOALS = {
-    "readme": 0.10,
-    "one-app": 0.17,
-    "probe": 0.17,
-    "operator": 0.50,
-    "removal": 0.50,
-    "component": 0.50,
+    "readme": 0.06,
+    "one-app": 0.12,
+    "probe": 0.12,
+    "operator": 0.17,
+    "removal": 0.35,
+    "component": 0.12,
     "upgrades": 2.1,
 }
-COMMENT_GOAL = 0.34
+COMMENT_GOAL = 0.24
 """For one app: twice a local plan, because the files are read in a sandbox."""
 MAX_MEMORY_MB = 300
 MAX_GIT_PROCESSES = 20

@@ -195,6 +195,20 @@ async def test_an_unchanged_release_is_affected_by_an_object_that_it_names(
     assert "changes are unknown for HelmRelease/default/web" in done.message
 
 
+async def test_a_release_is_affected_by_the_repository_of_its_helm_chart(planner: Planner) -> None:
+    chart = manifest("HelmChart", "queue", **REMOTE_CHART["spec"])
+    files = {
+        ROOT: flux("apps") + flux("sources"),
+        "sources/objects.yaml": REPOSITORY + chart,
+        "apps/a.yaml": manifest(
+            "HelmRelease", "a", chartRef={"kind": "HelmChart", "name": "queue"}
+        ),
+    }
+    edits = {"sources/objects.yaml": REPOSITORY.replace(":1", ":2") + chart}
+    done = await planner.commit(files, edits)
+    assert "changes are unknown for HelmRelease/default/a" in done.message
+
+
 async def test_an_object_that_an_unchanged_source_defines_is_not_deleted(planner: Planner) -> None:
     copy = manifest("ConfigMap", "web", data=dict.fromkeys("abcd", "chart"))
     files = CHART | {

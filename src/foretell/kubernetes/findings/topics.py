@@ -76,6 +76,7 @@ _DEFINING_WORDS = {"ClusterSecretStore": "provider", "Gateway": "listeners"}
 """Words that tell an object from the many references to its kind."""
 _VERSION_LABELS = frozenset({"app.kubernetes.io/version", "helm.sh/chart", "chart", "version"})
 """They change with each release, so a selector can use them only if git has their value."""
+_SELECTING_KEYS = (("labels",), ("matchLabels",), ("selector",))
 _CONFIG_KINDS = (("", "ConfigMap"), ("", "Secret"))
 _ROLE_KINDS = ("Role", "ClusterRole")
 _RELATED_CUSTOM_KINDS = ("ServiceMonitor", "PodMonitor", "SealedSecret", "ReferenceGrant")
@@ -102,6 +103,7 @@ def list_topics(
         if new:
             topics.update(_list_alternatives(old, new, after))
         if old and new:
+            topics.update(_list_version_selectors(old, new))
             topics.update(_list_update_topics(old, new, after))
         else:
             topics.update(_list_surroundings([item], after))
@@ -120,6 +122,14 @@ def list_groups_without_crd(
         if is_unknown and (old is None or _list_edited_fields(old, new)):
             groups.add(identity.group)
     return groups
+
+
+def _list_version_selectors(old: ClusterObject, new: ClusterObject) -> Iterator[Topic]:
+    """Yield the topics of what selects a version that changes, as a blue-green Service does."""
+    for key in _VERSION_LABELS:
+        before, after = (side.selectable_labels.get(key) for side in (old, new))
+        for value in find_strings([before, after]) if before != after else ():
+            yield Topic(("selector", key, value), new.address.namespace)
 
 
 def _list_update_topics(
@@ -148,7 +158,8 @@ def _list_edited_fields(old: ClusterObject, new: ClusterObject) -> list[FieldPat
         parent, name = path[-2:-1], str(path[-1])
         is_version_label = parent == ("labels",) and name in _VERSION_LABELS
         is_stamp = parent == ("annotations",) and ("checksum" in name or name.endswith("version"))
-        if not (name == "image" or is_version_label or is_stamp):
+        is_image = name == "image" and path[0] == "spec" and parent not in _SELECTING_KEYS
+        if not (is_image or is_version_label or is_stamp):
             paths.append(path)
     return paths
 
@@ -204,9 +215,6 @@ def _list_workload_topics(
     for link in list_links(new):
         if link.target.kind == CLAIM[1] and not known.find(link.target):
             yield _find_definition(link.target)
-    versions = [side.selectable_labels.get("version") for side in (old, new)]
-    if versions[0] != versions[1]:  # a blue-green Service selects one
-        yield from (Topic(("selector", text), namespace) for text in find_strings(versions))
     if _describe_size(old) == _describe_size(new):
         return
     yield Topic(("scaleTargetRef", new.identity.name), namespace)

@@ -34,7 +34,8 @@ _SECRET_GENERATOR = re.compile(b"secretGenerator")
 _REFERRING_WORDS = ("fluxcd", "sourceRef", "chartRef", "valuesFrom", "substituteFrom")
 _COMPUTED = ""
 """What the patterns of fields capture if a template, a variable or a patch gives the value."""
-_VALUE = rb"""["']?: *+["']?(?:([\w-]++)(?![{$(]|\.\w)|(?=[\w-]*+(?:\{\{|[$*(<]|\.\w)))"""
+_VALUE = rb"""["']?: *+["']?(?:([\w-]++)(?![{$(]|\.\w)|(?=[\w-]*+(?:\{\{|[$*&!>|(<]|\.\w)))"""
+"""Captures `shop` in `: "shop"`, and nothing in `: {{ .Values.team }}`, `: a-${B}` or `: &a b`."""
 _NAMESPACE_FIELD = re.compile(rb"amespace(?:Override)?" + _VALUE + rb"|metadata[./]namespace")
 _KIND_FIELD = re.compile(rb"\bkind" + _VALUE)
 _JSONNET = re.compile(rb"(?m)^(?:local \w++ ?[=(]|function ?\()")
@@ -136,7 +137,7 @@ def may_provide_any(references: Iterable[FluxReference], source: Vocabulary) -> 
 def may_refer_to_any(references: Iterable[FluxReference], source: Vocabulary) -> bool:
     """Return whether the source may have a Flux object that refers to one of these objects."""
     inputs = source.inputs
-    # A remote chart that renders Flux objects gets their fields from its values.
+    # A remote base can have any object. A remote chart takes such fields from its values.
     may_have_owners = inputs.has_remote_files or any(map(source.mentions, _REFERRING_WORDS))
     if not may_have_owners:
         return False

@@ -5,7 +5,7 @@ changed files are unknown, every source is affected.
 """
 
 from collections import Counter, defaultdict
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import nullcontext
 from dataclasses import dataclass, replace
 from enum import StrEnum
@@ -375,7 +375,10 @@ class _Walk:
             if references.intersection(entry.source.references):
                 self._mark_affected([entry.key])
         referenced = defaultdict[str, set[FluxReference]](set)
-        for item in filter(can_be_referenced, changed):
+        # A release can name a HelmChart, which stays the same while its repository changes.
+        candidates = (item for side in self._sides for item in side.candidates)
+        charts = [x for x in candidates if x.kind == "HelmChart" and _has_source(x, references)]
+        for item in filter(can_be_referenced, (*changed, *charts)):
             referenced[item.cluster].add(FluxReference.to(item))
         await self._search_clusters(may_refer_to_any, referenced, _Need.REFERS)
 
@@ -603,6 +606,11 @@ def _list_hidden_owners(render: Render) -> Iterator[RenderedObject]:
         namespace = str(get_field(value, "metadata", "namespace") or "")
         hidden = RenderedObject(group, kind, namespace, "", dump(value), dict(value), "")
         yield replace(hidden, cluster=render.source.cluster)
+
+
+def _has_source(chart: RenderedObject, references: Collection[FluxReference]) -> bool:
+    kind, name = (get_field(chart.value, "spec", "sourceRef", key) for key in ("kind", "name"))
+    return FluxReference(chart.cluster, str(kind), chart.namespace, str(name)) in references
 
 
 def _finish_entry(entry: _Entry) -> Render:

@@ -51,7 +51,10 @@ def _pack(files: Mapping[str, bytes]) -> bytes:
     output = io.BytesIO()
     with tarfile.open(fileobj=output, mode="w") as archive:
         for name, content in files.items():
-            if name.rpartition("/")[2] != SCHEMA_FILE:
+            is_schema = (
+                name.endswith(SCHEMA_FILE) and name.replace(SCHEMA_FILE, "Chart.yaml") in files
+            )
+            if not is_schema:
                 # Helm would take the folder of a packed dependency for an archive.
                 member = tarfile.TarInfo("chart/" + name.replace(".tgz/", "/"))
                 member.size = len(content)

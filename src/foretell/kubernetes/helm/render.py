@@ -328,7 +328,10 @@ class HelmRenderer:
             other_renders = await self._render_again(tools, binary, again, other_revision)
         templates, crds = split_crds_folder(text)
         lines = set(templates.splitlines())
-        most_different = max(other_renders, key=lambda other: len(lines ^ set(other.splitlines())))
+        most_different = max(
+            other_renders,
+            key=lambda other: (len(lines ^ set(other.splitlines())), other != templates),
+        )
         if most_different == templates:
             return HelmOutput(text, second_render=text)
         return HelmOutput(text, crds + correct_source_comments(most_different, most_different))

@@ -68,6 +68,16 @@ def test_these_edits_need_the_namespace(item: KubeObject, path: FieldPath, value
     assert NAMESPACE in find_topics(item, path, value)
 
 
+def test_a_selector_with_the_old_version_is_found() -> None:
+    item = service() | {"metadata": {"name": "api", "labels": {"app.kubernetes.io/version": "v1"}}}
+    topics = find_topics(item, ("metadata", "labels"), {"app.kubernetes.io/version": "v2"})
+    assert Topic(("selector", "app.kubernetes.io/version", "v1"), "shop") in topics
+
+
+def test_a_key_that_is_called_image_is_no_image() -> None:
+    assert NAMESPACE in find_topics(make("v1/ConfigMap", "a", data={"image": "a"}), ("data",), {})
+
+
 def test_a_deletion_needs_the_namespace() -> None:
     assert NAMESPACE in list_topics([in_shop(QUEUE)], [], validates=False)
 
@@ -91,6 +101,7 @@ def test_more_replicas_need_the_namespace_only_under_a_quota() -> None:
         ("", {"patch": 'metadata:\n  namespace: "shop"'}, True),
         ("- {op: add, path: /metadata/namespace, value: shop}", {}, True),
         ("local own = 'shop';\n{metadata: {namespace: own}}", {}, True),
+        ("namespace: &ns shop", {}, True),
         ("namespace: {{ .Release.Namespace }}", {"title": "shop"}, False),
         ("namespace: shop-2\ndescription: beside the shop", {}, False),
         ("  parentRefs:\n  - name: a\n    namespace: shop\n  hosts: []\n", {}, False),
