@@ -16,6 +16,20 @@ from foretell.system.settings import Settings
 from foretell.text.invisible import escape_invisible
 
 
+class _ForwardingHandler(logging.Handler):
+    """Passes a record of the standard library, with its attribute `fields`, on to structlog."""
+
+    def emit(self, record: logging.LogRecord) -> None:
+        structlog.get_logger().log(record.levelno, record.msg, **record.__dict__["fields"])
+
+
+def forward_program_log(level: int) -> None:
+    """Pass the list of programs on to structlog, if the level is `logging.DEBUG`."""
+    program_log.LOGGER.setLevel(level)
+    program_log.LOGGER.handlers = [_ForwardingHandler()]
+    program_log.LOGGER.propagate = False
+
+
 def configure_logging(settings: Settings, renderer: Processor | None = None) -> None:
     """Set up logging for this process. `renderer` replaces the format that the settings choose.
 
@@ -23,7 +37,7 @@ def configure_logging(settings: Settings, renderer: Processor | None = None) -> 
     """
     level = logging.getLevelNamesMapping()[settings.log_level.upper()]
     logging.basicConfig(stream=sys.stderr, level=max(level, logging.WARNING), format="%(message)s")
-    program_log.LOGGER.setLevel(level)
+    forward_program_log(level)
     # The pool warns about each connection that the store closes.
     logging.getLogger("psycopg.pool").setLevel(logging.ERROR)
     secrets = Secrets(values=settings.list_secrets())

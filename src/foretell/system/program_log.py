@@ -9,7 +9,7 @@ from contextvars import ContextVar
 from typing import Final
 
 LOGGER: Final = logging.getLogger("foretell.programs")
-"""Its level turns the list on. Without a configured log, nothing may be printed."""
+"""`configure_logging` forwards it to structlog, which a Job's runner doesn't have."""
 _REASONS: Final = ContextVar[tuple[str, ...]]("reasons", default=())
 _SUBCOMMAND: Final = re.compile(r"[a-z][a-z-]{1,20}")
 
@@ -36,11 +36,5 @@ def describe_command(argv: Sequence[str]) -> str:
 
 def log_program(name: str, seconds: float) -> None:
     """Log a program that has ended."""
-    if not LOGGER.isEnabledFor(logging.DEBUG):
-        return
-    import structlog  # slow to import, and children of the sandbox import this module too
-
-    reason = ": ".join(_REASONS.get())
-    structlog.get_logger().debug(
-        "program.ran", program=name, seconds=round(seconds, 2), reason=reason
-    )
+    fields = {"program": name, "seconds": round(seconds, 2), "reason": ": ".join(_REASONS.get())}
+    LOGGER.debug("program.ran", extra={"fields": fields})

@@ -1,6 +1,7 @@
 """A plan renders few neighbors with a remote chart, and says why each program ran."""
 
 import json
+import logging
 from collections.abc import Iterator
 from dataclasses import replace
 
@@ -10,6 +11,7 @@ import structlog
 from foretell.kubernetes.gitops.manifests_agent import ManifestsAgent
 from foretell.model.result import Done
 from foretell.system import program_log
+from foretell.system.log import forward_program_log
 from foretell.testing.agents import plan_until_done
 from foretell.text.yaml import dump
 from tests.real.gitops import CANARY, CHART, URL, Files, Planner, describe_standing, manifest
@@ -100,7 +102,7 @@ async def test_the_order_of_keys_is_found_with_two_more_renders(
 @pytest.fixture
 def debug_log() -> Iterator[list[structlog.typing.EventDict]]:
     level = program_log.LOGGER.level
-    program_log.LOGGER.setLevel("DEBUG")
+    forward_program_log(logging.DEBUG)
     with structlog.testing.capture_logs() as events:
         yield events
     program_log.LOGGER.setLevel(level)
