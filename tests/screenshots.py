@@ -36,7 +36,10 @@ spec:
   template:
     metadata: {labels: {app: web}}
     spec:
-      containers: [{name: web, image: "web:1.8.2", ports: [{name: http, containerPort: 80}]}]
+      containers:
+        - name: web
+          image: web:1.8.2
+          ports: [{name: http, containerPort: 80}]
 ---
 apiVersion: v1
 kind: Service
@@ -49,7 +52,9 @@ article { border: 1px solid #d1d9e0; border-radius: 6px; padding: 0 16px 12px; b
 header { margin: 0 -16px; padding: 8px 16px; background: #f6f8fa; border-radius: 6px 6px 0 0 }
 p, ul, table, blockquote { margin: 10px 0 }
 blockquote { padding: 0 14px; border-left: 4px solid #cf222e }
+blockquote:has(.warning) { border-color: #9a6700 }
 .caution { color: #cf222e; font-weight: 500 }
+.warning { color: #9a6700; font-weight: 500 }
 code { font: 12px "JetBrains Mono"; background: #eff1f3; padding: 2px 4px; border-radius: 6px }
 pre { background: #f6f8fa; padding: 12px; border-radius: 6px; overflow: hidden }
 pre code { background: none; padding: 0 }
@@ -95,7 +100,7 @@ async def photograph_pages(data_dir: Path) -> None:
         await page.goto(await plan_release(fleet))
         await page.screenshot(path=ASSETS / "page-plan.png", full_page=True)
         await page.emulate_media(color_scheme="dark")
-        await page.get_by_role("link", name="limits.memory").click()
+        await page.get_by_role("link", name="limits.memory").first.click()
         await page.get_by_text("needs the admin role").click()
         await page.screenshot(path=ASSETS / "page-edit.png")
 
@@ -147,7 +152,8 @@ def plan_fleet(folder: Path) -> str:
 async def photograph_comment(folder: Path) -> None:
     """Render Foretell's Markdown in the style of a forge."""
     html = MarkdownIt().enable("table").render(plan_fleet(folder))
-    html = html.replace("[!CAUTION]", '<span class="caution">Caution</span>')
+    for box in ("caution", "warning"):
+        html = html.replace(f"[!{box.upper()}]", f'<span class="{box}">{box.capitalize()}</span>')
     for start, style in (("@@", "hunk"), (r"\+", "added"), ("-", "removed")):
         html = re.sub(
             rf'(?m)(^|"language-diff">)({start}.*)', rf'\1<span class="{style}">\2</span>', html

@@ -115,7 +115,7 @@ async def test_after_a_push_the_first_job_of_a_pull_request_downloads_nothing(
 
     assert re.search(r"::stop-commands::(\w+)\n.*?color: blue.*?\n::\1::", log, re.S)
     summary = (runner.home / "summary").read_text()
-    assert "Secret/default/web" in summary
+    assert "Secret web (new)" in summary
     published = log + summary + str([call.body for call in github.calls])
     assert_absent(CANARY, published)
     assert GITHUB_TOKEN not in published

@@ -41,7 +41,7 @@ def test_the_user_is_not_root_and_can_only_write_to_tmp(image: Image) -> None:
 def test_it_plans_a_chart_and_evaluates_rules_without_downloads(image: Image) -> None:
     assert "FORETELL_DOWNLOAD_PROGRAMS=false" in image.config["Env"]
     report = run(image, *image.config["Entrypoint"], "demo")
-    assert "Denied by `two-replicas`" in report
+    assert "Denied on production by `two-replicas`" in report
     assert "only the built-in checks ran" not in report
 
 

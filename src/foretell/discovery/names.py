@@ -93,7 +93,9 @@ def _join_specific(parts: list[str]) -> str:
 
 def is_generic(name: str) -> bool:
     """Return whether a folder's name, such as `deploy`, says nothing about what is in it."""
-    return bool(_ENVIRONMENTS_FOLDER.fullmatch(name) or _GENERIC_FOLDER.fullmatch(name))
+    if _ENVIRONMENTS_FOLDER.fullmatch(name) or _GENERIC_FOLDER.fullmatch(name):
+        return True
+    return all(_GENERIC_FOLDER.fullmatch(word) for word in re.split("[-_]", name))
 
 
 def read_values_environment(file: str) -> str:

@@ -44,6 +44,8 @@ class CiJob:
     """A git revision of the tip of the branch to merge into, or "" for the default branch."""
     url: str
     """The page with the job's log, or "" if it's unknown."""
+    files_url: str = ""
+    """The address to which a path is appended to see that file of the head, or ""."""
     pipeline_sha: str = ""
     """The commit that a GitLab pipeline runs on: the head, or the result of merging it."""
     refused_write: str = ""

@@ -103,6 +103,8 @@ class CommitReport:
     inventory_changes: tuple[str, ...] = ()
     base: str = field(default="", compare=False)
     """The commit that a CI job has compared its pull request with."""
+    files_url: str = field(default="", compare=False)
+    """The address on the forge to which a path is appended to see that file of the head."""
     risk: Risk | None = None
     """None unless the changed files are known."""
 

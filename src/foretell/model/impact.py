@@ -206,23 +206,28 @@ def describe_outliers(group_paths: Set[str], paths_by_object: Mapping[str, Set[s
     if not group_paths or len(outliers) > _MAX_OUTLIERS:
         return ""
     return "; ".join(
-        f"{name} also changes {join_names(sorted(set(map(_shorten_path, paths))))}"
+        f"{name} also changes {join_names(sorted(set(map(shorten_path, paths))))}"
         for name, paths in outliers.items()
     )
 
 
 def list_new_images(change: ResourceChange) -> Iterator[str]:
     """Describe each image that an update replaces, such as `prometheus v3.8.0 → v3.14.0`."""
+    return (_describe_image_change(*images) for images in list_image_changes(change))
+
+
+def list_image_changes(change: ResourceChange) -> Iterator[tuple[str, str]]:
+    """Yield each image that an update replaces, and the new one."""
     if change.effect is not Effect.UPDATED:
         return
     for field in filter(changes_image, change.fields):
-        yield _describe_image_change(field.old, field.new)
+        yield field.old, field.new
     # An option that also moves within its list is one deleted and one added element.
     old_images = _find_image_options((field, field.old) for field in change.fields)
     new_images = _find_image_options((field, field.new) for field in change.fields)
     for option, image in new_images.items():
         if old_images.get(option, image) != image:
-            yield _describe_image_change(old_images[option], image)
+            yield old_images[option], image
 
 
 def _find_image_options(values: Iterable[tuple[FieldChange, Any]]) -> dict[tuple[str, str], str]:
@@ -246,7 +251,7 @@ def _describe_image_change(before: str, after: str) -> str:
     If only the digest differs, show that: `web:v1 sha256:0a1b… → sha256:2c3d…`. Return both
     references in full if the registry or path differs, or if the short forms are equal.
     """
-    (old_name, old_version), (new_name, new_version) = _split_image(before), _split_image(after)
+    (old_name, old_version), (new_name, new_version) = split_image(before), split_image(after)
     reference, _, old_digest = before.partition("@")
     if old_digest and after.startswith(f"{reference}@"):
         old_name = new_name = reference.rpartition("/")[2]
@@ -259,7 +264,7 @@ def _describe_image_change(before: str, after: str) -> str:
     return f"{old_name} {old_version} → {new_name} {new_version}"
 
 
-def _split_image(image: str) -> tuple[str, str]:
+def split_image(image: str) -> tuple[str, str]:
     """Split `quay.io/acme/web:v1` into `web` and `v1`. Without a tag, use the shortened digest."""
     repository, _, digest = image.partition("@")
     name, _, tag = repository.rpartition("/")[2].partition(":")
@@ -345,13 +350,13 @@ def _summarize_fields(change: ResourceChange, fields: Sequence[FieldChange]) -> 
 
 def _describe_field_change(field: FieldChange) -> str:
     """Return a phrase such as `replicas 2 → 3`, or `NAME changes` if values can't be shown."""
-    name, old, new = _shorten_path(field.path), _shorten_value(field.old), _shorten_value(field.new)
+    name, old, new = shorten_path(field.path), shorten_value(field.old), shorten_value(field.new)
     *parents, last = split_path(field.path) or [""]
     if last == ".name" and parents[-1].startswith("["):  # the name stands for its element
         *parents, last = parents
     is_element = last.startswith("[") and not last.startswith('["')
     if is_element or field.action is FieldAction.MOVE:
-        name = _shorten_path("".join(parents))
+        name = shorten_path("".join(parents))
     if field.action is FieldAction.MOVE:
         return f"{name} reordered"
     if changes_image(field) and "/" in field.new:
@@ -370,12 +375,7 @@ def _describe_values(field: FieldChange, old: str, new: str) -> str:
     return f"removed (was {old})" if field.new is None else f"{old} → {new}"
 
 
-def name_fields(fields: Sequence[FieldChange]) -> str:
-    """Name the first field and count the others: `limits.memory and 2 more`."""
-    return join_names(list(dict.fromkeys(_shorten_path(field.path) for field in fields)), limit=1)
-
-
-def _shorten_path(path: str) -> str:
+def shorten_path(path: str) -> str:
     """Return the last two keys, such as `limits.memory`. Omit generic parents such as `spec`."""
     parent, last = ["", "", *split_path(_FINAL_INDEX.sub("", path))][-2:]
     # `env[LOG_LEVEL].value` becomes `LOG_LEVEL`.
@@ -387,7 +387,7 @@ def _shorten_path(path: str) -> str:
     return last.removeprefix(".").strip('["]')
 
 
-def _shorten_value(value: Any) -> str | None:
+def shorten_value(value: Any) -> str | None:
     """Format a value for a summary.
 
     Returns None if the value can't be shown: it's a placeholder, isn't one line, or is too long.

@@ -177,7 +177,6 @@ class TargetRollup:
 
     `is_stopped` means that the plan failed or was canceled before this target had settled.
     `deployment` is the name of its deployment in a report on several deployments, else "".
-    `label` is a shorter name, if a report has chosen one.
     """
 
     target: TargetState
@@ -189,7 +188,6 @@ class TargetRollup:
     message: str = ""
     is_stopped: bool = False
     deployment: str = ""
-    label: str = ""
 
     @property
     def is_affected(self) -> bool:

@@ -538,8 +538,6 @@ def describe_overrides(verdict: Verdict) -> str:
 
 def format_target_name(rollup: TargetRollup) -> str:
     """Return the name of a target in reports, such as `production / us-east-1`, not escaped."""
-    if rollup.label:
-        return rollup.label
     if rollup.assumptions and ASSUMED in (rollup.deployment, rollup.target.environment_name):
         return rollup.target.resource_name
     if rollup.deployment and rollup.deployment == rollup.target.resource_name:

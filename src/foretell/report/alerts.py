@@ -1,71 +1,234 @@
-"""List what a reviewer must not miss: findings, denials, errors, deletions and notes.
+"""List what a reviewer must not miss: findings, denials, errors, deletions, doubts and notes.
 
-The severity of a line is its urgency: `fails` needs action, and `breaks` needs attention.
+Red is for what needs action: failures, denials and lost data. Yellow is for what breaks, other
+deletions, new privileges, and the doubts that the change causes.
 """
 
-from collections import defaultdict
-from collections.abc import Sequence
+from collections import Counter, defaultdict
+from collections.abc import Container, Iterable, Iterator, Sequence
 
 from foretell.model.commit import ChangedFile
+from foretell.model.doubt import Doubt, describe_doubts
 from foretell.model.finding import Check, Severity
-from foretell.model.impact import get_impact
-from foretell.model.places import MAX_NAMED_TARGETS, describe_place
-from foretell.model.result import Impact
+from foretell.model.impact import get_impact, is_destructive, rank_by_risk, scales_to_zero
+from foretell.model.result import Action, Effect, Impact, ResourceChange, Status
 from foretell.model.rollup import TargetRollup
-from foretell.model.summary import format_target_name
-from foretell.report.findings import FindingLine, list_finding_lines
-from foretell.report.rows import MAX_LISTED_TARGETS, MAX_NAMES_PER_ROW, Remark, collect_remarks
-from foretell.text.wording import join_names
+from foretell.reasons import Reason
+from foretell.report.doubts import explain_doubt, list_open_doubts
+from foretell.report.findings import (
+    LOSES_DATA,
+    FindingLine,
+    list_finding_lines,
+    list_unexplained_refusals,
+    name_finding_object,
+    sort_lines,
+)
+from foretell.report.places import Places, format_code
+from foretell.report.rows import Remark, find_denials, find_errored_rules, find_warnings
+from foretell.report.sentences import join_objects, name_objects, reword_titles
+from foretell.text.wording import join_with_and
 
-_SEVERITIES = {"denied": Severity.FAILS, "errored": Severity.FAILS, "warning": Severity.BREAKS}
+NOT_CHECKED = "Not checked"
+_OBJECTS_PER_LINE = 5
+_MAX_SHORT_NAME_LENGTH = 70
+_MAX_KEPT_NAMES = 10
+_WHAT_GOES_ALONG = {
+    "Namespace": ", with everything in it",
+    "CustomResourceDefinition": ", with all objects of its kind",
+}
+_KEEPS_ITS_DATA = ("StatefulSet", "PersistentVolumeClaim")
+"""The claims of a StatefulSet stay. For a claim, a finding says whether its volume goes too."""
 
 
 def list_alerts(
-    targets: Sequence[TargetRollup], files: Sequence[ChangedFile] = (), *, is_named: bool = False
+    targets: Sequence[TargetRollup],
+    places: Places,
+    files: Sequence[ChangedFile] = (),
+    removed_applications: Container[str] = (),
 ) -> list[FindingLine]:
-    """Return the lines of `list_finding_lines` and the remarks. Objects share a remark's line."""
-    lines = [
-        line._replace(severity=Severity.FAILS) if line.severity is Severity.BREAKS else line
-        for line in list_finding_lines(targets, files, is_named=is_named)
-    ]
-    by_name = {format_target_name(rollup): rollup for rollup in targets}
-    changes = (change for rollup in targets for change in rollup.resources)
-    harmed = {x.title for x in changes if x.is_refused or get_impact(x) is Impact.DATA_LOSS}
-    subjects = defaultdict[tuple[FindingLine, tuple[str, ...]], list[str]](list)
-    for section in collect_remarks(targets):
-        for remark, names in section.remarks.items():
-            found = [by_name[name] for name in names]
-            if not all(_reports_loss(rollup, remark) for rollup in found):
-                line = _make_line(section.label, remark, found, remark.subject in harmed)
-                subjects[line, names].append(remark.subject and f" `{remark.subject}`")
-    for (line, _), codes in subjects.items():
-        for start in range(0, len(codes), MAX_NAMES_PER_ROW):
-            text = ",".join(codes[start : start + MAX_NAMES_PER_ROW]) + line.text
-            lines.append(line._replace(text=text))
-    return lines
+    """Return all lines, the most urgent first.
+
+    Of the `removed_applications`, only the deletions that lose data are listed.
+    """
+    lines = list_finding_lines(targets, places, files)
+    lines += _list_verdicts(targets, places)
+    lines += _list_errors(targets, places)
+    lines += _list_deletions(targets, places, removed_applications)
+    lines += _list_doubts(targets, places)
+    lines += _list_notes(targets, places)
+    return sort_lines(line for line in lines if line.label != NOT_CHECKED)
 
 
-def _make_line(
-    label: str, remark: Remark, targets: Sequence[TargetRollup], is_harmed: bool
-) -> FindingLine:
-    """Return the line of a remark, without its subject."""
-    severity, note = _SEVERITIES.get(remark.severity, Severity.NOTE), remark.note
-    if remark.is_object and not is_harmed:
-        # A Job can't be updated, so releases routinely replace it.
-        severity = Severity.NOTE if remark.subject.startswith("Job/") else Severity.BREAKS
-    if note.startswith("replaced"):
-        label, note = "Replaces", note.partition(", ")[2]
-    if label == "Note" and all(rollup.has_changes is None for rollup in targets):
-        label = "Unknown"
-    if len(targets) > MAX_NAMED_TARGETS:
-        names = join_names(list(map(format_target_name, targets)), MAX_LISTED_TARGETS)
-        note = f"{note}; {names}" if note else names
-    message = remark.message and f": {remark.message}"
-    return FindingLine(severity, label, f" on {describe_place(targets)}{message}", note)
+def list_standing_facts(targets: Iterable[TargetRollup]) -> list[str]:
+    """Return the sentences of "About this plan": what would be true without this change."""
+    doubts = list[Doubt]()
+    unchecked = defaultdict[str, dict[str, None]](dict)
+    for rollup in targets:
+        doubts += (doubt for doubt in rollup.doubts if doubt.is_standing)
+        for finding in (item for item in rollup.findings if item.check == Check.NOT_CHECKED):
+            # Several objects share a sentence if their messages are "OBJECTS: REASON".
+            reason = finding.message.partition(": ")[2] if finding.object else ""
+            names = unchecked[reason or finding.message]
+            names.update(dict.fromkeys([name_finding_object(finding)] if reason else ()))
+    sentences = list(describe_doubts(doubts))
+    for reason, names in unchecked.items():
+        sentences.append(": ".join(filter(None, (NOT_CHECKED, join_objects([*names]), reason))))
+    return [_start_sentence(reword_titles(sentence)) for sentence in sentences]
 
 
-def _reports_loss(rollup: TargetRollup, remark: Remark) -> bool:
-    """Return whether an urgent finding already says that the remark's object loses its data."""
-    loss = Severity.BREAKS, Check.LOST_DATA, remark.subject
+def _start_sentence(text: str) -> str:
+    """Capitalize the first word if it's ours, and not a name or a path."""
+    word = text.partition(" ")[0]
+    return text.replace(word, word.capitalize(), 1) if word in ("the", "a", "it", "too") else text
+
+
+def loses_data(rollup: TargetRollup, change: ResourceChange) -> bool:
+    """Return whether the target deletes or replaces an object together with its data."""
+    if not is_destructive(change):
+        return False
+    if _has_loss_finding(rollup, change):
+        return True
+    return get_impact(change) is Impact.DATA_LOSS and change.kind not in _KEEPS_ITS_DATA
+
+
+def _has_loss_finding(rollup: TargetRollup, change: ResourceChange) -> bool:
     findings = (finding for result in rollup.results for finding in result.findings)
-    return remark.is_object and any((x.severity, x.check, x.object) == loss for x in findings)
+    return any(x.check == Check.LOST_DATA and x.object == change.title for x in findings)
+
+
+def _list_verdicts(targets: Sequence[TargetRollup], places: Places) -> Iterator[FindingLine]:
+    for find in (find_denials, find_errored_rules, find_warnings):
+        targets_by_remark = defaultdict[Remark, list[TargetRollup]](list)
+        for rollup in targets:
+            for remark in find(rollup):
+                targets_by_remark[remark].append(rollup)
+        for remark, found in targets_by_remark.items():
+            place, rule = places.locate_applications(found), format_code(remark.subject)
+            severity = Severity.BREAKS if remark.severity == "warning" else Severity.FAILS
+            if find is find_errored_rules:
+                text = f"{place}: the rule {rule} can't be evaluated: {remark.message}"
+                yield FindingLine(severity, "Error", text)
+            else:
+                label = "Denied" if find is find_denials else "Warning"
+                yield FindingLine(severity, label, f"{place} by {rule}: {remark.message}")
+
+
+def _list_errors(targets: Sequence[TargetRollup], places: Places) -> Iterator[FindingLine]:
+    kinds = {
+        Status.ERRORED: (Severity.FAILS, "Error"),
+        Status.UNSUPPORTED: (Severity.NOTE, "Not supported"),
+    }
+    targets_by_message = defaultdict[tuple[Status, str], list[TargetRollup]](list)
+    for rollup in targets:
+        for agent in rollup.agents:
+            if agent.status in kinds and agent.invocation.message:
+                targets_by_message[agent.status, agent.invocation.message].append(rollup)
+    for (status, message), found in targets_by_message.items():
+        yield FindingLine(*kinds[status], f"{places.locate_applications(found)}: {message}")
+
+
+def _list_deletions(
+    targets: Sequence[TargetRollup], places: Places, removed_applications: Container[str]
+) -> Iterator[FindingLine]:
+    """Yield a line for each group of objects that share their fate and their places."""
+    targets_by_fate = defaultdict[tuple[FindingLine, str, str], list[TargetRollup]](list)
+    for rollup in targets:
+        # If the list is cut, a thousand ConfigMaps must not displace the one NetworkPolicy.
+        counts = Counter(change.kind for change in rollup.resources)
+        changes = sorted(rollup.resources, key=lambda x: (rank_by_risk(x), counts[x.kind]))
+        refused = list_unexplained_refusals(rollup)
+        for change, name in zip(changes, name_objects(changes), strict=True):
+            line = _describe_fate(rollup, change, is_refused=change in refused)
+            is_expected = (
+                line
+                and line.label == "Deletes"
+                and places.name_application(rollup, change) in removed_applications
+            )
+            if line and not is_expected:
+                targets_by_fate[line, name, change.name].append(rollup)  # `name` may be cut
+    names_by_line = defaultdict[tuple[FindingLine, str], list[str]](list)
+    for (line, name, _), found in targets_by_fate.items():
+        names_by_line[line, places.locate_object(found)].append(name)
+    for (line, place), names in names_by_line.items():
+        if line.severity is Severity.NOTE:
+            yield line._replace(text=f"{place}: {join_objects(names, _MAX_KEPT_NAMES)}{line.text}")
+            continue
+        # A line that is too long would be cut, and its last objects would be lost.
+        has_long_name = max(map(len, names)) > _MAX_SHORT_NAME_LENGTH
+        size = 1 if line.label == LOSES_DATA or has_long_name else _OBJECTS_PER_LINE
+        for start in range(0, len(names), size):
+            objects = join_with_and(names[start : start + size])
+            yield line._replace(text=f"{place}: {objects}{line.text}")
+
+
+def _describe_fate(
+    rollup: TargetRollup, change: ResourceChange, *, is_refused: bool
+) -> FindingLine | None:
+    """Return the line for an object that stops or goes away. Its text follows the name."""
+    note = ", ".join(filter(None, (change.reason, *change.notes)))
+    if is_refused:
+        fields = join_with_and(list(map(format_code, change.immutable_fields)))
+        return FindingLine(Severity.BREAKS, "Can't update in place", f", because of {fields}")
+    if scales_to_zero(change):
+        return FindingLine(Severity.BREAKS, "Scales to 0", "")
+    if change.effect is Effect.KEPT:
+        return FindingLine(Severity.NOTE, "Stays, but is no longer managed", "", note)
+    if not is_destructive(change) or _has_loss_finding(rollup, change):
+        return None
+    is_replaced = change.action is Action.REPLACE
+    if loses_data(rollup, change):
+        verb = "replaced" if is_replaced else "deleted"
+        text = f" is {verb}{_WHAT_GOES_ALONG.get(change.kind, '')}"
+        return FindingLine(Severity.FAILS, LOSES_DATA, text, note)
+    # A Job can't be updated, so releases routinely replace it.
+    severity = Severity.NOTE if change.kind == "Job" else Severity.BREAKS
+    return FindingLine(severity, "Replaces" if is_replaced else "Deletes", "", note)
+
+
+def _list_doubts(targets: Sequence[TargetRollup], places: Places) -> Iterator[FindingLine]:
+    """Yield the doubts and the assumptions that this change causes."""
+    targets_by_doubt = defaultdict[Doubt, list[TargetRollup]](list)
+    subjects = defaultdict[Doubt, dict[str, None]](dict)
+    for rollup in targets:
+        is_errored = rollup.status is Status.ERRORED  # then its message has the errors
+        doubts = [
+            x
+            for x in list_open_doubts(rollup)
+            if not is_errored or x.reason is not Reason.NEW_ERROR
+        ]
+        doubts += (x for x in rollup.doubts if x.is_assumption and not x.is_standing)
+        for doubt in doubts:
+            key = Doubt(doubt.reason, doubt.detail)
+            targets_by_doubt[key].append(rollup)
+            kind, *others = doubt.subject.split("/")
+            subjects[key].update({reword_titles(f"{kind}/{others[-1]}"): None} if others else {})
+    for doubt, found in targets_by_doubt.items():
+        severity, label = Severity.BREAKS, "Assumed" if doubt.is_assumption else "Unknown"
+        if doubt.reason is Reason.NEW_ERROR:
+            severity, label = Severity.FAILS, "Error"
+        elif doubt.reason is Reason.REPAIRED:
+            severity, label = Severity.NOTE, "Repaired"
+        where = places.locate_applications(found)
+        if names := list(subjects[doubt]):
+            where = f" for {join_objects(names)}{places.locate(found)}"
+        yield FindingLine(severity, label, f"{where}: {explain_doubt(doubt)}")
+
+
+def _list_notes(targets: Sequence[TargetRollup], places: Places) -> Iterator[FindingLine]:
+    """Yield the lines of the agents' messages, unless a doubt or a deletion says the same."""
+    targets_by_note = defaultdict[tuple[bool, str], list[TargetRollup]](list)
+    for rollup in targets:
+        doubts = list_open_doubts(rollup)
+        said = [doubt.detail[:200] for doubt in doubts]
+        said += (f" {x.name} also deletes all" for x in rollup.resources if loses_data(rollup, x))
+        for agent in (agent for agent in rollup.agents if agent.status is Status.COMPLETED):
+            is_unexplained = agent.has_changes is None and not doubts
+            for line in filter(None, agent.invocation.message.split("\n")):
+                if not any(text in line for text in said):
+                    targets_by_note[is_unexplained, line].append(rollup)
+    for (is_unexplained, line), found in targets_by_note.items():
+        text = f"{places.locate_applications(found)}: {reword_titles(line)}"
+        if is_unexplained:
+            yield FindingLine(Severity.BREAKS, "Unknown", text)
+        else:
+            yield FindingLine(Severity.NOTE, "Note", text)

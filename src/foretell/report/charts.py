@@ -29,13 +29,25 @@ def list_new_artifacts(change: ResourceChange) -> Iterator[str]:
     return _list_new_versions(change, _ARTIFACT_VERSIONS)
 
 
+def list_declared_versions(change: ResourceChange) -> Iterator[FieldChange]:
+    """Yield the fields in which an owner selects another version of a chart or an artifact."""
+    return _list_version_fields(change, _DECLARED_VERSIONS | _ARTIFACT_VERSIONS)
+
+
 def _list_new_versions(
     change: ResourceChange, paths: Mapping[str, re.Pattern[str]]
 ) -> Iterator[str]:
+    fields = _list_version_fields(change, paths)
+    return (f"{change.name} {field.old} → {field.new}" for field in fields)
+
+
+def _list_version_fields(
+    change: ResourceChange, paths: Mapping[str, re.Pattern[str]]
+) -> Iterator[FieldChange]:
     if change.action is Action.MODIFY and (path := paths.get(change.kind)):
         for field in change.fields:
             if path.fullmatch(field.path) and _changes_version(field):
-                yield f"{change.name} {field.old} → {field.new}"
+                yield field
 
 
 def list_new_dependencies(fields: Iterable[FieldChange]) -> Iterator[str]:

@@ -2,7 +2,7 @@
 
 import re
 from collections import Counter
-from collections.abc import Hashable, Iterator, Sequence
+from collections.abc import Container, Hashable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 
@@ -14,9 +14,9 @@ from foretell.model.impact import (
     get_impact,
     rank_by_risk,
 )
-from foretell.model.result import Action, Effect, Impact, ResourceChange
+from foretell.model.result import Action, Impact, ResourceChange
 from foretell.model.summary import TargetCategory, format_target_name
-from foretell.report.edits import MANY_TARGETS, Edit, SharedChange, is_blocked, list_shared_changes
+from foretell.report.edits import Edit, SharedChange, is_blocked, list_shared_changes
 from foretell.report.hunks import sort_hunks
 from foretell.report.versions import (
     CollapsedChange,
@@ -34,7 +34,6 @@ If the change affects only metadata, such as labels, the objects always share on
 """
 _MAX_LISTED_NAMES = 10
 _CONTAINER = re.compile(r"\bspec\.[\w.]{0,60}?containers\[[\w-]+\]")
-_OWNER_KINDS = ("HelmRelease", "Application", "Kustomization")
 _MAX_OUTLIER_CANDIDATES = 200
 """Only this many diffs are searched for objects that change more than their group."""
 
@@ -47,7 +46,7 @@ class DiffGroup:
     omitted parts. `ranks` has the risk rank of each hunk (lower is more dangerous); the last rank
     applies to all remaining hunks. Collapsed diffs are shown only on request. `is_helm_values`
     marks a diff of Helm values, which is collapsed because the objects' diffs show its effect.
-    `is_secondary` marks a diff that says little more than its title or the other diffs.
+    `changes` are all those that the diff stands for.
     """
 
     title: str
@@ -57,23 +56,24 @@ class DiffGroup:
     ranks: tuple[float, ...] = (0,)
     is_collapsed: bool = False
     is_helm_values: bool = False
-    is_secondary: bool = False
+    changes: tuple[SharedChange, ...] = ()
 
 
 @dataclass(frozen=True)
 class _RankedChange:
     """The change of one object, with the targets that get it and its risk rank.
 
-    `original` has the full change. `change` is the same, except that in a plan with many targets it
-    can omit the hunks that the common edit has too. `collapsed` is `change` without
-    repeated version bumps. A lower `rank` is more dangerous.
+    `collapsed` is the change without repeated version bumps. A lower `rank` is more dangerous.
     """
 
     original: SharedChange
-    change: ResourceChange
     collapsed: CollapsedChange
     target_names: tuple[str, ...]
     rank: float
+
+    @property
+    def change(self) -> ResourceChange:
+        return self.original.change
 
     @cached_property
     def content_key(self) -> tuple[str, ...]:
@@ -89,18 +89,17 @@ class _RankedChange:
         return {field.path for field in self.collapsed.change.fields}
 
 
-def group_diffs(edits: Sequence[Edit], *, is_brief: bool = False) -> list[DiffGroup]:
+def group_diffs(
+    edits: Sequence[Edit], *, is_brief: bool = False, omitted: Container[SharedChange] = ()
+) -> list[DiffGroup]:
     """Return each distinct change once, the most dangerous first.
 
-    Objects that change in the same way on the same targets share one diff. In a plan with many
-    targets, if an object changes differently than in the common edit, its diff shows only the
-    hunks that the common edit doesn't have.
-
-    With `is_brief`, even two objects with the same change share a diff, on whichever targets.
+    Objects that change in the same way on the same targets share one diff. With `is_brief`, even
+    two objects with the same change do, on whichever targets. `omitted` changes get no diff.
     """
     entries_by_key: dict[Hashable, list[_RankedChange]] = {}
     api_versions: dict[str, set[str]] = {}
-    for entry in _rank_changes(edits):
+    for entry in _rank_changes(edits, omitted):
         key: Hashable = (entry.target_names, entry.rank, _make_similarity_key(entry))
         if is_brief and entry.rank < MINOR_RANK and entry.change.is_object_update:
             key = (entry.rank, entry.change.tags, entry.content_key) if entry.change.fields else key
@@ -124,19 +123,20 @@ def _rank_group(entries: Sequence[_RankedChange]) -> tuple[float, bool]:
     return entries[0].rank, len(entries) > _MAX_UNMERGED_DIFFS
 
 
-def _rank_changes(edits: Sequence[Edit]) -> Iterator[_RankedChange]:
+def _rank_changes(
+    edits: Sequence[Edit], omitted: Container[SharedChange]
+) -> Iterator[_RankedChange]:
     """Yield each distinct change with its risk rank, and repeated version bumps collapsed."""
     originals = [original for original in list_shared_changes(edits) if original.change.diff]
     version_bumps = find_version_bumps(original.change for original in originals)
-    has_many_targets = sum(len(edit.targets) for edit in edits) > MANY_TARGETS
     unblocked_changes = {
         original
         for edit in edits
         if edit.category is TargetCategory.CHANGED and not is_blocked(edit.targets[0])
-        for original in (*edit.specific, *edit.common)
+        for original in edit.changes
     }
-    for original in originals:
-        change = original.difference_from_common if has_many_targets else original.change
+    for original in (original for original in originals if original not in omitted):
+        change = original.change
         rank = rank_by_risk(change)
         can_collapse = change.is_object_update and rank > DENIAL_RANK
         collapsed = collapse_version_bumps(change, version_bumps if can_collapse else frozenset())
@@ -145,7 +145,7 @@ def _rank_changes(edits: Sequence[Edit]) -> Iterator[_RankedChange]:
         if may_cause_denial and unblocked_changes and rank < MINOR_RANK:
             rank = min(rank, DENIAL_RANK)
         yield _RankedChange(
-            original, change, collapsed, tuple(map(format_target_name, original.targets)), rank
+            original, collapsed, tuple(map(format_target_name, original.targets)), rank
         )
 
 
@@ -178,11 +178,6 @@ def _make_group(
     is_helm_values = not change.is_object and impact is Impact.NONE
     diff, ranks = sort_hunks(change) if change.is_object else (change.diff, [])
     is_collapsed = is_helm_values or (impact is Impact.SCHEMA and len(entries) > 1)
-    is_repetition = (
-        change.kind in _OWNER_KINDS
-        and change.is_object_update
-        and any(other.kind not in _OWNER_KINDS for other in first.original.targets[0].resources)
-    )
     return DiffGroup(
         title=title,
         diff=change.plan_text or diff,
@@ -190,7 +185,7 @@ def _make_group(
         note=" ".join(_format_notes(entries, ungrouped)),
         ranks=(first.rank, *(max(rank, first.rank) for rank in ranks[1:])),
         is_collapsed=is_collapsed,
-        is_secondary=is_collapsed or is_repetition or change.effect is Effect.DELETED,
+        changes=tuple(entry.original for entry in entries),
         is_helm_values=is_helm_values,
     )
 
@@ -226,14 +221,10 @@ def _format_notes(
     if others:
         names = ", ".join(entry.change.short_title for entry in others[:_MAX_LISTED_NAMES])
         ending = ", …" if len(others) > _MAX_LISTED_NAMES else "."
-        count = format_count(len(others), "more object")
+        count = format_count(len(others), "other object")
         yield f"{_describe_similarity(entries)} in {count}: {names}{ending}"
         yield from _describe_outliers(first, ungrouped)
     yield from describe_version_bumps(lines_per_bump)
-    full_diff, shown_diff = first.original.change.diff, first.change.diff
-    if full_diff != shown_diff and not first.change.plan_text:
-        hunk_count = full_diff.count("\n@@ ") - shown_diff.count("\n@@ ")
-        yield f"{format_count(hunk_count, 'more hunk')} shared with the common edit."
 
 
 def _describe_outliers(first: _RankedChange, ungrouped: Sequence[_RankedChange]) -> Iterator[str]:

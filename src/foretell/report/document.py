@@ -48,7 +48,14 @@ from foretell.model.rollup import (
     TargetState,
     aggregate_targets,
 )
-from foretell.model.summary import LineCounts, PlanReport, PushChanges, ResourceCounts, Summary
+from foretell.model.summary import (
+    LineCounts,
+    PlanReport,
+    PushChanges,
+    ResourceCounts,
+    Summary,
+    TargetCategory,
+)
 from foretell.model.verdict import Denial, Verdict, VerdictStatus
 from foretell.reasons import Reason
 from foretell.report.edits import Edit, SharedChange, count_images, group_edits
@@ -296,8 +303,9 @@ class EditChangeDocument(Document, kw_only=True):
 class EditDocument(Document, kw_only=True):
     """A set of changes, and the ids of the targets that get it.
 
-    `title`, `special` and `missing` say how it differs from the common edit, whose own changes are
-    all `special`. `digest` is equal in another plan only if the same targets get the same content.
+    `special` has all of its changes, and `missing` is always empty. `isCommon` marks the edit that
+    changes the most targets. `digest` is equal in another plan only if the same targets get the
+    same content.
     """
 
     digest: str
@@ -335,8 +343,8 @@ class PlanDocument(Document, kw_only=True):
     """A plan. `summary` is null and `targets` is empty until the targets are known.
 
     `lastPush` is set in completed plans, if an earlier push of the pull request was planned.
-    `edits` groups the targets of a completed plan: the common edit first, then the others by
-    danger. `images` lists its image changes, such as `prometheus v3.8.0 → v3.14.0`.
+    `edits` groups the targets of a completed plan by their changes, the most dangerous first.
+    `images` lists its image changes, such as `prometheus v3.8.0 → v3.14.0`.
     `terraformPlans` lists the unfinished TerraformPlans whose hash matches a result. It's null if
     the server can't read the cluster.
 
@@ -437,6 +445,8 @@ def encode_report(report: PlanReport, mode: DiffMode = DiffMode.FULL) -> bytes:
 def make_report_document(report: PlanReport, mode: DiffMode = DiffMode.FULL) -> PlanDocument:
     """Return the document of a plan."""
     edits = group_edits(report.targets) if report.status is PlanStatus.COMPLETED else ()
+    changed = (edit for edit in edits if edit.category is TargetCategory.CHANGED)
+    largest = max(changed, key=lambda edit: len(edit.targets), default=None)
     return PlanDocument(
         id=report.id,
         status=report.status,
@@ -456,7 +466,7 @@ def make_report_document(report: PlanReport, mode: DiffMode = DiffMode.FULL) -> 
         summary=_make_summary_document(report.summary),
         last_push=_make_push_document(report.push),
         images=tuple(count_images(edits)),
-        edits=tuple(map(_make_edit_document, edits)),
+        edits=tuple(_make_edit_document(edit, is_largest=edit is largest) for edit in edits),
         targets=tuple(make_target_document(target, mode) for target in report.targets),
     )
 
@@ -490,19 +500,18 @@ def make_commit_documents(report: CommitReport) -> list[PlanDocument]:
     return documents
 
 
-def _make_edit_document(edit: Edit) -> EditDocument:
+def _make_edit_document(edit: Edit, *, is_largest: bool) -> EditDocument:
     return EditDocument(
         digest=edit.digest,
         title=edit.title,
-        is_common=edit.is_common,
-        special=tuple(map(_make_edit_change_document, edit.specific)),
-        missing=tuple(map(_make_edit_change_document, edit.missing)),
+        is_common=is_largest,
+        special=tuple(map(_make_edit_change_document, edit.changes)),
         targets=tuple(rollup.target.id for rollup in edit.targets),
     )
 
 
 def _make_edit_change_document(shared_change: SharedChange) -> EditChangeDocument:
-    change = shared_change.difference_from_common
+    change = shared_change.change
     return EditChangeDocument(
         digest=shared_change.digest,
         kind=change.kind,

@@ -2,26 +2,14 @@
 
 from collections import Counter
 from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from functools import cached_property
-from typing import NamedTuple
 
 from foretell.model import doubt
 from foretell.model.commit import ChangedFile
 from foretell.model.digest import digest
-from foretell.model.finding import Severity
-from foretell.model.impact import (
-    DENIAL_RANK,
-    RANKS,
-    assess_fields,
-    describe_change,
-    get_impact,
-    is_destructive,
-    list_new_images,
-    name_fields,
-    rank_by_risk,
-)
-from foretell.model.places import get_subject
+from foretell.model.finding import Check, Severity
+from foretell.model.impact import DENIAL_RANK, RANKS, is_destructive, list_new_images, rank_by_risk
 from foretell.model.result import UNRENDERED, VALUES, Action, Impact, ResourceChange, Status
 from foretell.model.rollup import TargetRollup
 from foretell.model.summary import (
@@ -36,16 +24,14 @@ from foretell.model.summary import (
 from foretell.model.verdict import VerdictStatus
 from foretell.reasons import Reason
 from foretell.report.charts import list_new_artifacts, list_new_charts
-from foretell.report.hunks import keep_hunks, list_hunks
 from foretell.report.input_diffs import list_input_changes
-from foretell.text.diff.fields import FieldChange
-from foretell.text.diff.hunks import Hunk, has_hunks
-from foretell.text.wording import abbreviate_hashes, join_names, pluralize
+from foretell.report.sentences import Fact, format_sentence, list_facts, name_objects
+from foretell.report.updates import VersionFilter, changes_own_settings
+from foretell.text.diff.hunks import has_hunks
+from foretell.text.wording import format_count, join_names, pluralize
 
 MANY_TARGETS = 20
 """With more targets, reports have a row for each edit instead of each target."""
-_MAX_NAME_LIST_LENGTH = 40
-
 _PLACEHOLDERS = ("(sensitive", "***", "(known after apply)")
 
 
@@ -55,7 +41,6 @@ class SharedChange:
 
     All edits that contain this change refer to the same instance. `variants` has one entry for each
     of `targets`, because the namespace and the diff's context lines may differ between targets.
-    `baseline` is the common edit's change of the same object, if it differs from this one.
 
     A diff that lists no objects, such as one of Helm values, also counts as a change. Its `kind` is
     empty, and its name is the kind of the result, such as `values`.
@@ -64,7 +49,6 @@ class SharedChange:
     key: ChangeKey
     targets: list[TargetRollup] = field(default_factory=list)
     variants: list[ResourceChange] = field(default_factory=list)
-    baseline: "SharedChange | None" = None
 
     @property
     def change(self) -> ResourceChange:
@@ -90,76 +74,13 @@ class SharedChange:
             for diff in {change.diff for change in self.variants}
         )
 
-    @cached_property
-    def difference_from_common(self) -> ResourceChange:
-        """Return the part of this change that differs from `baseline`, the common edit's change.
-
-        If `baseline` changes a field and this change doesn't, the summary says so:
-        `doesn't change replicas`.
-        """
-        if self.baseline is None:
-            return self.change
-        own, baseline = self.change, self.baseline
-        extra_fields = [field for field in own.fields if not baseline._has_field(field)]
-        paths = {field.path for field in own.fields}
-        missing_fields = [field for field in baseline.change.fields if field.path not in paths]
-        change = own
-        if extra_fields:
-            specific, _ = self.partition_hunks(own)
-            change = assess_fields(keep_hunks(own, specific), extra_fields)
-        if not missing_fields:
-            return change
-        note = f"doesn't change {name_fields(missing_fields)}"
-        return replace(change, summary=f"{change.summary}, but {note}" if extra_fields else note)
-
-    def partition_hunks(self, variant: ResourceChange) -> tuple[list[Hunk], list[Hunk]]:
-        """Return a variant's hunks that are specific to it, and those that `baseline` has too.
-
-        If none is specific, all are returned as specific, so that there is something to show.
-        """
-        hunks = list_hunks(variant)
-        specific: list[Hunk] = []
-        common: list[Hunk] = []
-        for hunk in hunks:
-            (common if self.baseline and self.baseline._has_hunk(hunk) else specific).append(hunk)
-        return (specific, common) if specific else (hunks, [])
-
-    def _has_hunk(self, hunk: Hunk) -> bool:
-        """Return whether this change has all fields of a hunk, and its diff shows all its lines."""
-        has_fields = hunk.fields and all(map(self._has_field, hunk.fields))
-        return bool(has_fields) and self._diff_lines.issuperset(hunk.list_changed_lines())
-
-    def _has_field(self, field: FieldChange) -> bool:
-        return self.change.make_field_key(field) in self._field_keys
-
-    @cached_property
-    def _field_keys(self) -> frozenset[str]:
-        return frozenset(map(self.change.make_field_key, self.change.fields))
-
-    @cached_property
-    def _diff_lines(self) -> frozenset[str]:
-        return frozenset(self.change.diff.split("\n"))
-
 
 @dataclass(frozen=True)
 class Edit:
-    """All changes of a group of targets, compared with the common edit.
-
-    The common edit is the one that changes the most targets. Each list of changes is sorted, most
-    dangerous first:
-
-    - `specific`: changes that this edit has and the common edit doesn't. In the common edit
-      itself, all changes are listed here.
-    - `common`: changes that both edits have.
-    - `missing`: changes that the common edit has and this edit doesn't. An object that both edits
-      modify, but in different ways, is listed in `specific` and not here.
-    """
+    """A group of targets, and the changes that each of them gets, the most dangerous first."""
 
     targets: tuple[TargetRollup, ...]
-    specific: tuple[SharedChange, ...]
-    common: tuple[SharedChange, ...] = ()
-    missing: tuple[SharedChange, ...] = ()
-    is_common: bool = False
+    changes: tuple[SharedChange, ...]
 
     @property
     def category(self) -> TargetCategory:
@@ -173,7 +94,7 @@ class Edit:
         It includes the hashes of the full content, so it changes even if only a masked or
         suppressed value does.
         """
-        keys = sorted(change.key for change in (*self.specific, *self.common))
+        keys = sorted(change.key for change in self.changes)
         contents = sorted(map(_make_content_key, self.targets))
         return digest("edit2", _make_status_key(self.targets[0]), keys, contents)
 
@@ -188,7 +109,7 @@ class Edit:
         - If the diffs hide something, such as a secret: each environment, and the hashes of its
           targets' full content.
         """
-        changes, first_target = (*self.specific, *self.common), self.targets[0]
+        changes, first_target = self.changes, self.targets[0]
         content_keys = set(map(_make_content_key, self.targets))
         is_incomplete = any(change.has_incomplete_diff for change in changes)
         if any(map(is_destructive, first_target.resources)):
@@ -209,14 +130,37 @@ class Edit:
     @property
     def rank(self) -> float:
         """Return a sort key that puts edits with risky changes, errors or denials first."""
-        changes = self.specific
-        rank = rank_by_risk(changes[0].difference_from_common) if changes else len(RANKS)
+        rank = rank_by_risk(self.changes[0].change) if self.changes else len(RANKS)
         has_failed = self.category is TargetCategory.ERRORED or is_blocked(self.targets[0])
         return min(rank, DENIAL_RANK) if has_failed else rank
 
-    @property
+    @cached_property
+    def telling_changes(self) -> list[ResourceChange]:
+        """The changes without those that only cause the others, such as that of a HelmRelease."""
+        changes = [entry.change for entry in self.changes if entry.change.impact is not Impact.NONE]
+        owners = {change.owner for change in changes}
+        effects = []
+        for change in (change for change in changes if change.is_object):
+            is_cause = change.is_object_update and change.title in owners
+            if not is_cause or changes_own_settings(change):
+                effects.append(change)
+        return effects or changes or [entry.change for entry in self.changes]
+
+    @cached_property
+    def facts(self) -> list[tuple[ResourceChange, Fact]]:
+        """What happens to each object, the most dangerous first."""
+        changes = self.telling_changes
+        versions = VersionFilter(entry.change for entry in self.changes)
+        restarting = _list_restarting(self.targets[0])
+        facts = []
+        for change, subject in zip(changes, name_objects(changes), strict=True):
+            restarts = change.short_title in restarting
+            facts += [(change, x) for x in list_facts(change, subject, versions, restarts=restarts)]
+        return facts
+
+    @cached_property
     def title(self) -> str:
-        """Name the most dangerous difference, such as `checkout: maxReplicas 24 → 40`."""
+        """Say the most dangerous thing that happens, or else why there is no result."""
         target = self.targets[0]
         if self.category is not TargetCategory.CHANGED:
             return (
@@ -224,89 +168,45 @@ class Edit:
                 or describe_inputs(target)
                 or describe_changes(target)
             )
-        differences = [
-            _Difference(entry.difference_from_common, is_missing=False) for entry in self.specific
-        ]
-        differences += [_Difference(entry.change, is_missing=True) for entry in self.missing]
-        if not differences:
-            return "the common edit" if self.common else describe_changes(target)
-        significant = [item for item in differences if get_impact(item.change) is not Impact.NONE]
-        return _describe_differences(significant or differences)
+        if not self.facts:
+            return "Only versions change" if self.changes else describe_changes(target)
+        predicate = self._choose_main_fact().predicate
+        subjects = [fact.subject for _, fact in self.facts if fact.predicate == predicate]
+        sentence = format_sentence(list(dict.fromkeys(subjects)), predicate)
+        if other_count := len(self.facts) - len(subjects):
+            return f"{sentence} (and {format_count(other_count, 'other change')})"
+        return sentence
 
+    def _choose_main_fact(self) -> Fact:
+        """Prefer a dangerous fact, and then a rare one, so that titles tell edits apart."""
+        target_counts = {id(entry.change): len(entry.targets) for entry in self.changes}
+        object_counts = Counter(fact.predicate for _, fact in self.facts)
 
-class _Difference(NamedTuple):
-    change: ResourceChange
-    is_missing: bool
-    """Whether the common edit has the change and this edit doesn't."""
+        def rank(item: tuple[ResourceChange, Fact]) -> tuple[float, ...]:
+            change, fact = item
+            danger = min(fact.rank, DENIAL_RANK)
+            return danger, target_counts[id(change)], fact.rank, object_counts[fact.predicate]
 
-
-def _describe_differences(differences: Sequence[_Difference]) -> str:
-    """Describe the first change and count the other changed objects: `web: …; 2 more objects`.
-
-    Objects with the same summary as the first are listed with it: `web, api: replicas 2 → 3`.
-    """
-    (change, is_missing), *others = differences
-    names_with_same_change = [
-        other.change.name
-        for other in others
-        if other.change.summary == change.summary and other.is_missing == is_missing
-    ]
-    more_count = sum(not other.is_missing for other in others)
-    if change.summary and not change.hook_phases:
-        change = replace(change, name=_join_object_names([change.name, *names_with_same_change]))
-        more_count -= 0 if is_missing else len(names_with_same_change)
-    text = _describe_missing_change(change) if is_missing else describe_change(change)
-    return f"{text}; {pluralize(more_count, 'more object')}" if more_count else text
-
-
-def _describe_missing_change(change: ResourceChange) -> str:
-    """Return `doesn't change web, api` or `doesn't delete Service/web`."""
-    verb = "change" if change.action in (Action.MODIFY, Action.NO_OP) else change.action.value
-    return f"doesn't {verb} {change.name if change.summary else change.short_title}"
-
-
-def _join_object_names(names: Sequence[str]) -> str:
-    """List all names if they're short and distinct. Otherwise, return `web and 8 more`."""
-    text = ", ".join(names)
-    is_readable = len(text) <= _MAX_NAME_LIST_LENGTH and len(set(names)) == len(names)
-    return text if is_readable else join_names(names, limit=1)
-
-
-class _TargetGroup(NamedTuple):
-    category: TargetCategory
-    targets: list[TargetRollup]
-    changes: list[SharedChange]
-    subjects: set[tuple[str, str]]
+        return min(self.facts, key=rank)[1]
 
 
 def group_edits(targets: Sequence[TargetRollup]) -> tuple[Edit, ...]:
-    """Group targets with identical changes. The common edit is first, then the riskiest ones."""
-    groups: dict[Hashable, _TargetGroup] = {}
+    """Group targets with identical changes, the riskiest first, and then the largest."""
+    groups: dict[Hashable, tuple[list[TargetRollup], list[SharedChange]]] = {}
     for rollup, changes in zip(targets, _deduplicate_changes(targets), strict=True):
         key = _make_status_key(rollup), frozenset(changes)
-        if key not in groups:
-            groups[key] = _TargetGroup(classify_target(rollup), [], changes, set())
-        groups[key].targets.append(rollup)
-        groups[key].subjects.add(get_subject(rollup))
-    by_size = sorted(groups.values(), key=lambda group: -len(group.targets))
-    changed_groups = (group for group in by_size if group.category is TargetCategory.CHANGED)
-    common = min(changed_groups, key=_rank_as_common_edit, default=None)
-    edits = [_make_edit(group, common) for group in by_size if group is not common]
-    edits.sort(key=lambda edit: edit.rank)
-    if common:
-        edits.insert(0, Edit(tuple(common.targets), _sort_by_risk(common.changes), is_common=True))
-    return tuple(edits)
-
-
-def _rank_as_common_edit(group: _TargetGroup) -> tuple[int, list[float], bool]:
-    """Return a sort key: the most targets first, and in a tie, the least dangerous changes."""
-    risks = sorted((-rank_by_risk(entry.change) for entry in group.changes), reverse=True)
-    return -len(group.targets), risks, is_blocked(group.targets[0])
+        members, _ = groups.setdefault(key, ([], changes))
+        members.append(rollup)
+    edits = [
+        Edit(tuple(members), tuple(sorted(changes, key=lambda entry: rank_by_risk(entry.change))))
+        for members, changes in groups.values()
+    ]
+    return tuple(sorted(edits, key=lambda edit: (edit.rank, -len(edit.targets))))
 
 
 def list_shared_changes(edits: Sequence[Edit]) -> list[SharedChange]:
     """Return each distinct change of the edits once."""
-    return list(dict.fromkeys(change for edit in edits for change in edit.specific))
+    return list(dict.fromkeys(change for edit in edits for change in edit.changes))
 
 
 def count_images(edits: Sequence[Edit]) -> Counter[str]:
@@ -338,27 +238,6 @@ def count_artifacts(edits: Sequence[Edit]) -> Counter[str]:
     return _count_targets(edits, list_new_artifacts)
 
 
-def list_versions(edits: Sequence[Edit], files: Iterable[ChangedFile] = ()) -> list[str]:
-    """Return the new versions of charts, artifacts and images. In each, the commonest is first."""
-    counts = count_charts(edits, files), count_artifacts(edits), count_images(edits)
-    return list(dict.fromkeys(text for count in counts for text, _ in count.most_common()))
-
-
-def describe_all_edits(edits: Sequence[Edit], files: Iterable[ChangedFile] = ()) -> str:
-    """Name the new versions, or else the most dangerous change. Return "" if there is none."""
-    changes = sorted((entry.change for entry in list_shared_changes(edits)), key=rank_by_risk)
-    if versions := list_versions(edits, files):
-        more = f" and {pluralize(len(versions) - 1, 'more update')}" if versions[1:] else ""
-        return abbreviate_hashes(versions[0]) + more
-    changes = [item for item in changes if get_impact(item) is not Impact.NONE] or changes
-    if changes and changes[0].action is Action.ADD:  # a workload stands for a new application
-        changes.sort(key=lambda x: (x.action, get_impact(x)) != (Action.ADD, Impact.WORKLOAD))
-    objects: dict[str, _Difference] = {}
-    for change in changes:
-        objects.setdefault(change.short_title, _Difference(change, is_missing=False))
-    return _describe_differences(list(objects.values())) if objects else ""
-
-
 def _count_targets(
     edits: Sequence[Edit], describe: Callable[[ResourceChange], Iterable[str]]
 ) -> Counter[str]:
@@ -366,8 +245,7 @@ def _count_targets(
     texts = {entry: list(describe(entry.change)) for entry in list_shared_changes(edits)}
     counts = Counter[str]()
     for edit in edits:
-        changes = (*edit.common, *edit.specific)
-        counts.update({text: len(edit.targets) for change in changes for text in texts[change]})
+        counts.update({text: len(edit.targets) for entry in edit.changes for text in texts[entry]})
     return counts
 
 
@@ -397,35 +275,19 @@ def fails_on_assumption(rollup: TargetRollup) -> bool:
     return has_new_error and rollup.status is Status.COMPLETED
 
 
-def point_to_unknown_reasons(targets: Iterable[TargetRollup]) -> str:
-    """Name the page that explains unknown results. Return "" if no target has one."""
-    if any(map(is_unknown, targets)):
-        return "For what to do about Unknown, see Foretell's docs/reference/unknown.md."
-    return ""
-
-
 def is_blocked(rollup: TargetRollup) -> bool:
     """Return whether a rule blocks the target."""
     return any(verdict.blocks for verdict in rollup.verdicts)
 
 
 def describe_edits(edits: Sequence[Edit]) -> str:
-    """Summarize the edits: `Of 197 targets, 181 get the same edit, 16 get other edits`."""
+    """Count the targets: `Of 197 targets, 181 change, 16 don't change`."""
     counts = Counter[TargetCategory]()
     for edit in edits:
         counts[edit.category] += len(edit.targets)
-    edit_sizes = [len(edit.targets) for edit in edits if edit.category is TargetCategory.CHANGED]
-    max_size = max(edit_sizes, default=0)
-    others_phrase = "get another one" if len(edit_sizes) == 2 else "get other edits"
-    common_count = max_size if max_size > 1 else 0
     wait_state = describe_unsettled(edit.targets[0] for edit in edits)
     parts = (
-        (common_count, "gets the same edit", "get the same edit"),
-        (
-            counts[TargetCategory.CHANGED] - common_count,
-            "gets another one" if common_count else "changes",
-            others_phrase if common_count else "get an edit of their own",
-        ),
+        (counts[TargetCategory.CHANGED], "changes", "change"),
         (counts[TargetCategory.UNCHANGED], "doesn't change", "don't change"),
         (counts[TargetCategory.ERRORED], "has an error", "have errors"),
         (counts[TargetCategory.UNKNOWN], "is unknown", "are unknown"),
@@ -476,53 +338,18 @@ def _list_changes(rollup: TargetRollup) -> Iterator[ResourceChange]:
             )
 
 
+def _list_restarting(rollup: TargetRollup) -> set[str]:
+    """Return the titles without namespaces, in which targets with the same edit may differ."""
+    titles = {finding.object for finding in rollup.findings if finding.check == Check.RESTART}
+    return {change.short_title for change in rollup.resources if change.title in titles}
+
+
 def _has_unlisted_changes(rollup: TargetRollup) -> bool:
     """Return whether a target may have changes that reports don't show, such as suppressed ones."""
     return any(
         result.suppressed or not (result.has_changes is False or result.diff or result.resources)
         for result in rollup.results
     )
-
-
-def _make_edit(group: _TargetGroup, common: _TargetGroup | None) -> Edit:
-    """Compare the changes of a group of targets with those of `common`, which most targets get."""
-    common_changes = common.changes if common else []
-    in_both = set(group.changes).intersection(common_changes)
-    only_in_group = [change for change in group.changes if change not in in_both]
-    only_in_common = [change for change in common_changes if change not in in_both]
-    _assign_baselines(only_in_group, only_in_common)
-    changed_objects = set(map(_make_object_key, only_in_group))
-    missing = [item for item in only_in_common if _make_object_key(item) not in changed_objects]
-    # Without a complete result, it's unknown whether a change is missing.
-    is_complete = group.category in (TargetCategory.CHANGED, TargetCategory.UNCHANGED)
-    # Another application doesn't lack the common changes, because it never gets them.
-    is_comparable = common is not None and not common.subjects.isdisjoint(group.subjects)
-    return Edit(
-        targets=tuple(group.targets),
-        specific=_sort_by_risk(only_in_group),
-        common=_sort_by_risk(change for change in group.changes if change in in_both),
-        missing=_sort_by_risk(missing) if is_complete and is_comparable else (),
-    )
-
-
-def _assign_baselines(
-    changes: Iterable[SharedChange], common_changes: Iterable[SharedChange]
-) -> None:
-    """Set the `baseline` of each update to the common edit's update of the same object, if any."""
-    by_object = {_make_object_key(change): change for change in common_changes}
-    for shared_change in changes:
-        if shared_change.baseline is None and shared_change.change.is_object_update:
-            shared_change.baseline = by_object.get(_make_object_key(shared_change))
-
-
-def _sort_by_risk(changes: Iterable[SharedChange]) -> tuple[SharedChange, ...]:
-    return tuple(sorted(changes, key=lambda change: rank_by_risk(change.difference_from_common)))
-
-
-def _make_object_key(shared_change: SharedChange) -> Hashable:
-    """Return a key that is equal for the same action on the same object, in any namespace."""
-    change = shared_change.change
-    return change.kind, change.name, change.hook_phases, change.action
 
 
 def _make_status_key(rollup: TargetRollup) -> tuple[object, ...]:

@@ -2,28 +2,34 @@
 
 import re
 from collections import defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
 from foretell.model.commit import ChangedFile, find_causes
 from foretell.model.finding import Check, Finding, Severity
-from foretell.model.places import describe_place
 from foretell.model.result import ResourceChange
 from foretell.model.rollup import TargetRollup
 from foretell.model.summary import format_denial_note
-from foretell.text.wording import join_names
+from foretell.report.places import Places
+from foretell.report.sentences import join_objects, reword_titles
+from foretell.text.wording import format_count
 
-MAX_LINES = {Severity.FAILS: 20, Severity.BREAKS: 20, Severity.NOTE: 8}
-"""How many findings of each severity a report lists. JSON has all of them."""
-_Targets = dict[str, TargetRollup]
-RESTARTS = "Restarts"
-_JUDGE = re.compile(r" \((kube-apiserver [^()]++)\)$")
 LABELS = {Severity.FAILS: "Will fail", Severity.BREAKS: "Breaks", Severity.NOTE: "Note"}
+LOSES_DATA, MORE_PRIVILEGES, RESTARTS = "Loses data", "More privileges", "Restarts"
+PRIVILEGE_CHECKS = (Check.MORE_PRIVILEGES, Check.EXPOSED)
+_MAX_LINES = {"Note": 8, MORE_PRIVILEGES: 1_000}
+_DEFAULT_MAX_LINES = 20
+"""How many findings with one label a report lists. JSON has all of them."""
+_MAX_CAUSES = 2
+_JUDGE = re.compile(r" \((kube-apiserver [^()]++)\)$")
 _TONES = {Severity.FAILS: "denied", Severity.BREAKS: "warning", Severity.NOTE: "note"}
 
 
 class FindingLine(NamedTuple):
-    """A line such as "Will fail on 12 clusters: MESSAGE (CHECK)". `text` follows the label."""
+    """A line such as "Will fail on 12 clusters: MESSAGE (CHECK)". `text` follows the label.
+
+    `severity` is the line's color: red for `fails`, which needs action, and yellow for `breaks`.
+    """
 
     severity: Severity
     label: str
@@ -33,6 +39,8 @@ class FindingLine(NamedTuple):
     """Code to paste."""
     items: tuple[str, ...] = ()
     """A list that follows the line."""
+    causes: tuple[tuple[str, int], ...] = ()
+    """The files and lines that have caused it."""
 
     @property
     def tone(self) -> str:
@@ -40,7 +48,9 @@ class FindingLine(NamedTuple):
         return _TONES[self.severity]
 
     def __str__(self) -> str:
-        return f"{self.label}{self.text}" + (f" ({self.note})" if self.note else "")
+        note = f" ({self.note})" if self.note else ""
+        causes = "".join(f" {path}:{line}" for path, line in self.causes)
+        return f"{self.label}{self.text}{note}{causes}"
 
 
 def split_code(text: str) -> list[tuple[str, bool]]:
@@ -50,52 +60,49 @@ def split_code(text: str) -> list[tuple[str, bool]]:
 
 
 def list_finding_lines(
-    targets: Sequence[TargetRollup], files: Sequence[ChangedFile] = (), *, is_named: bool = False
+    targets: Sequence[TargetRollup], places: Places, files: Sequence[ChangedFile] = ()
 ) -> list[FindingLine]:
-    """Return a line for each distinct finding, the worst first. All restarts share one line.
-
-    With `is_named`, the reader knows the targets. A line then only names them if it lacks some.
-    A line ends with its causes in `files`.
-    """
-
-    def locate(places: _Targets) -> str:
-        is_known = is_named and len(places) == len(targets)
-        # The target of `foretell diff` has no name.
-        is_nameless = not targets[0].target.resource_name
-        return "" if is_known or is_nameless else f" on {describe_place(list(places.values()))}"
-
-    groups, restarts, restarted = _group_findings(targets, files)
-    lines = []
-    for severity, limit in MAX_LINES.items():
-        if severity is Severity.NOTE and restarts:
-            lines.append(_describe_restarts(restarts, locate(restarted)))
-        # What wasn't checked comes last.
-        keys = [key for key in groups if key[0] is severity]
-        keys.sort(key=lambda key: key[1] == Check.NOT_CHECKED)
-        lines += (_describe_finding(*key, locate(groups[key])) for key in keys[:limit])
-        if count := len(keys[limit:]):
-            lines.append(FindingLine(severity, LABELS[severity], f": and {count:,} more"))
-    return lines
-
-
-def _group_findings(
-    targets: Sequence[TargetRollup], files: Sequence[ChangedFile]
-) -> tuple[Mapping[tuple[Severity, str, str, str], _Targets], list[Finding], _Targets]:
-    """Return the targets by severity, check, message and note, and the restarts with theirs."""
-    groups = defaultdict[tuple[Severity, str, str, str], _Targets](dict)
-    restarts, restarted, shared_messages = [], _Targets(), _merge_unchecked(targets)
+    """Return a line for each distinct finding, the most urgent first. Restarts share one line."""
+    targets_by_line = defaultdict[FindingLine, list[TargetRollup]](list)
+    restarting = defaultdict[str, list[TargetRollup]](list)
     causes = find_causes(files)
     for rollup in targets:
         for finding in rollup.findings:
             if (finding.severity, finding.check) == (Severity.NOTE, Check.RESTART):
-                restarts.append(finding)
-                restarted[rollup.target.id] = rollup
-            else:
-                message = shared_messages.get(finding.message, finding.message)
-                places = [f"{path}:{line}" for path, line in causes.get(finding.message, ())]
-                note = _get_note(finding, rollup) + (f", {join_names(places, 2)}" if places else "")
-                groups[finding.severity, finding.check, message, note][rollup.target.id] = rollup
-    return groups, restarts, restarted
+                restarting[name_finding_object(finding)].append(rollup)
+                continue
+            line = _make_line(finding, _get_note(finding, rollup))
+            own_causes = tuple(causes.get(finding.message, ())[:_MAX_CAUSES])
+            targets_by_line[line._replace(causes=own_causes)].append(rollup)
+    lines = [
+        line._replace(text=places.locate_object(found) + line.text)
+        for line, found in targets_by_line.items()
+    ]
+    if restarting:
+        place = places.locate([rollup for found in restarting.values() for rollup in found])
+        names = sorted(restarting, key=lambda name: not name.startswith("StatefulSet"))
+        lines.append(FindingLine(Severity.NOTE, RESTARTS, f"{place}: {join_objects(names)}"))
+    return sort_lines(_limit_lines(lines))
+
+
+def sort_lines(lines: Iterable[FindingLine]) -> list[FindingLine]:
+    """Return the red lines, then the yellow ones, and then the notes."""
+    return sorted(lines, key=lambda line: list(Severity).index(line.severity))
+
+
+def _limit_lines(lines: Sequence[FindingLine]) -> list[FindingLine]:
+    """Keep the first lines of each label, so that none can push out those of another."""
+    by_label = defaultdict[str, list[FindingLine]](list)
+    for line in lines:
+        by_label[line.label].append(line)
+    kept = []
+    for label, own in by_label.items():
+        limit = _MAX_LINES.get(label, _DEFAULT_MAX_LINES)
+        kept += own[:limit]
+        if count := len(own[limit:]):
+            text = f": `--output json` lists {format_count(count, 'other finding')} of this kind"
+            kept.append(FindingLine(own[0].severity, label, text))
+    return kept
 
 
 def is_failing(rollup: TargetRollup) -> bool:
@@ -124,25 +131,10 @@ def list_unexplained_refusals(rollup: TargetRollup) -> list[ResourceChange]:
     return [change for change in changes if change.is_refused and change.title not in explained]
 
 
-def _merge_unchecked(targets: Sequence[TargetRollup]) -> Mapping[str, str]:
-    """Map the messages "OBJECTS: REASON" to one message, if several have the same reason."""
-    by_reason = defaultdict[str, dict[str, Finding]](dict)
-    for finding in (finding for rollup in targets for finding in rollup.findings):
-        reason = finding.message.partition(": ")[2]
-        if finding.check == Check.NOT_CHECKED and finding.object and reason:
-            by_reason[reason][finding.message] = finding
-    merged: dict[str, str] = {}
-    for reason, findings in by_reason.items():
-        if len(findings) > 1:
-            name = remove_namespace(next(iter(findings.values())).object)
-            merged |= dict.fromkeys(findings, f"{name} and other objects: {reason}")
-    return merged
-
-
-def remove_namespace(title: str) -> str:
-    """Return the kind and name in an object's title."""
-    parts = title.split("/")
-    return f"{parts[0]}/{parts[-1]}" if parts[1:] else title
+def name_finding_object(finding: Finding) -> str:
+    """Return "Deployment `web`". Environments often have their own namespace, so it's left out."""
+    kind, *others = finding.object.split("/")
+    return reword_titles(f"{kind}/{others[-1]}") if others else f"`{finding.object}`"
 
 
 def _get_note(finding: Finding, rollup: TargetRollup) -> str:
@@ -153,26 +145,21 @@ def _get_note(finding: Finding, rollup: TargetRollup) -> str:
     return ", ".join(filter(None, dict.fromkeys((check, *overrides))))
 
 
-def _describe_finding(
-    severity: Severity, check: str, message: str, note: str, place: str
-) -> FindingLine:
+def _make_line(finding: Finding, note: str) -> FindingLine:
+    message, severity, label = finding.message, finding.severity, LABELS[finding.severity]
     if judge := _JUDGE.search(message):  # one pair of brackets is enough
-        message, note = message[: judge.start()], f"{note}, {judge[1]}"
-    label = "Not checked" if check == Check.NOT_CHECKED else LABELS[severity]
+        message, note = message[: judge.start()], f"{note}, {judge[1]}".removeprefix(", ")
+    if severity is not Severity.FAILS and finding.check == Check.LOST_DATA:
+        severity, label, note = Severity.FAILS, LOSES_DATA, ""
+    elif severity is Severity.NOTE and finding.check in PRIVILEGE_CHECKS:
+        severity, label, note = Severity.BREAKS, MORE_PRIVILEGES, ""
+    elif finding.check == Check.NOT_CHECKED:
+        label = "Not checked"
     message, _, block = message.partition("\n```\n")
-    return FindingLine(severity, label, f"{place}: {message}", note, block.removesuffix("\n```"))
+    text = f": {reword_titles(message)}"
+    return FindingLine(severity, label, text, note, block.removesuffix("\n```"))
 
 
 def describe_findings(findings: Sequence[Finding]) -> list[FindingLine]:
     """Return a line for each finding of a result that has no target."""
-    return [_describe_finding(x.severity, x.check, x.message, x.check, "") for x in findings]
-
-
-def _describe_restarts(restarts: Sequence[Finding], place: str) -> FindingLine:
-    # Environments often have a namespace of their own, so it doesn't count.
-    names = list(dict.fromkeys(remove_namespace(finding.object) for finding in restarts))
-    names.sort(key=lambda name: not name.startswith("StatefulSet/"))
-    text = f" {' and '.join(names)}{place}"
-    if len(names) > 2:
-        text = f" {len(names):,} workloads{place}, among them {names[0]}"
-    return FindingLine(Severity.NOTE, RESTARTS, text)
+    return [_make_line(finding, finding.check) for finding in findings]

@@ -1,28 +1,47 @@
-"""Summarize a plan or a commit in one sentence, with its risks first."""
+"""Write the first line of a report: one clause, whose subject is an application or a stack.
+
+`_Writer.write` tries the forms in order, the most urgent first. docs/reference/reports.md has them.
+"""
 
 import re
-from collections.abc import Callable, Iterator, Sequence
+from collections import Counter
+from collections.abc import Iterable, Iterator, Sequence
 from enum import StrEnum
 from typing import NamedTuple
 
-from foretell.model.commit import ChangedFile, CommitReport
-from foretell.model.finding import Check, Severity
-from foretell.model.impact import is_destructive, rank_by_risk, rank_fields, scales_to_zero
-from foretell.model.places import describe_place, shorten_names
+from foretell.model.commit import CommitReport
+from foretell.model.finding import Check, Finding, Severity
+from foretell.model.impact import scales_to_zero, shorten_value
 from foretell.model.plan import PlanReason, PlanStatus
-from foretell.model.result import Action
+from foretell.model.result import Action, Effect, ResourceChange, Status
 from foretell.model.rollup import TargetRollup
 from foretell.model.summary import Summary, TargetCategory, classify_target
 from foretell.model.verdict import VerdictStatus
 from foretell.reasons import Reason
-from foretell.report.edits import describe_all_edits, fails_on_assumption, group_edits, is_unknown
-from foretell.report.findings import (
-    is_breaking,
-    is_failing,
-    list_unexplained_refusals,
-    remove_namespace,
+from foretell.report.alerts import loses_data
+from foretell.report.applications import ApplicationChange
+from foretell.report.doubts import name_cause
+from foretell.report.edits import fails_on_assumption, is_unknown
+from foretell.report.findings import PRIVILEGE_CHECKS, list_unexplained_refusals
+from foretell.report.places import Places, format_code, is_stack, join_applications, quote_name
+from foretell.report.sentences import format_update, is_named_by, name_field
+from foretell.report.updates import Update, VersionFilter, is_checksum
+from foretell.text.diff.fields import FieldAction
+from foretell.text.wording import format_count
+
+_DATA_NOUNS = (
+    (re.compile(r"^Namespace$"), "the namespace"),
+    (re.compile(r"^CustomResourceDefinition$"), "the CRD"),
+    (re.compile(r"(?i)bucket"), "the bucket"),
+    (re.compile(r"(?i)volume|disk"), "the volume"),
+    (re.compile(r"(?i)database|sql|rds|db_|_db"), "the database"),
 )
-from foretell.text.wording import format_count, join_names
+_TERRAFORM_VERBS = {
+    Action.ADD: "add",
+    Action.MODIFY: "change",
+    Action.REPLACE: "replace",
+    Action.DELETE: "destroy",
+}
 
 
 class DisplayStatus(StrEnum):
@@ -44,94 +63,70 @@ class DisplayStatus(StrEnum):
         return list(DisplayStatus).index(self)
 
 
-class Clause(NamedTuple):
-    """A part of the headline, such as "the plan fails for staging".
-
-    If `is_problem` is True, the page links the text to the targets that have this `status`.
-    """
+class Headline(NamedTuple):
+    """A clause without a period. Names that aren't plain words are in backticks."""
 
     text: str
     status: DisplayStatus
-    is_problem: bool = False
 
 
-_FAILURES: dict[PlanReason | None, Clause] = {
-    PlanReason.SUPERSEDED: Clause("A newer plan superseded this one", DisplayStatus.UNKNOWN),
-    PlanReason.CANCELED: Clause("This plan was canceled", DisplayStatus.UNKNOWN),
-    PlanReason.DEADLINE: Clause("This plan missed its deadline", DisplayStatus.ERRORED),
+_FAILURES: dict[PlanReason | None, Headline] = {
+    PlanReason.SUPERSEDED: Headline("A newer plan superseded this one", DisplayStatus.UNKNOWN),
+    PlanReason.CANCELED: Headline("This plan was canceled", DisplayStatus.UNKNOWN),
+    PlanReason.DEADLINE: Headline("This plan missed its deadline", DisplayStatus.ERRORED),
 }
 
 
-def build_headline(
-    status: PlanStatus,
-    reason: PlanReason | None,
-    summary: Summary | None,
-    targets: Sequence[TargetRollup] = (),
-) -> list[Clause]:
-    """Return the clauses of a plan's headline, the worst first.
-
-    With `targets`, the clauses have names: "Service/web is deleted on staging" instead of
-    "2 objects are deleted or replaced".
-    """
+def summarize_plan(
+    status: PlanStatus, reason: PlanReason | None, summary: Summary | None
+) -> Headline:
+    """Return the headline of a plan in a list, which knows only its counts."""
     if status is PlanStatus.FAILED:
-        return [_FAILURES.get(reason, Clause("This plan failed", DisplayStatus.ERRORED))]
+        return _FAILURES.get(reason, Headline("This plan failed", DisplayStatus.ERRORED))
     if summary is None:
-        return [Clause("Computing", DisplayStatus.COMPUTING)]
+        return Headline("Computing", DisplayStatus.COMPUTING)
     if status is PlanStatus.COMPUTING:
-        planned_count = sum(target.settled for target in targets)
-        return [Clause(f"{planned_count:,} of {summary.total:,} planned", DisplayStatus.COMPUTING)]
-    targets = shorten_names(targets)
-    return _capitalize([*_list_problems(summary, targets)] or [_describe_result(summary, targets)])
+        text = f"{summary.total - summary.computing:,} of {summary.total:,} planned"
+        return Headline(text, DisplayStatus.COMPUTING)
+    problems = (
+        (summary.blocking, "violation blocks this", "violations block this", DisplayStatus.BLOCKED),
+        (summary.validation_errors, "rule fails", "rules fail", DisplayStatus.BLOCKED),
+        (summary.errored, "target fails", "targets fail", DisplayStatus.ERRORED),
+        (
+            summary.resource_changes.delete,
+            "object is deleted or replaced",
+            "objects are deleted or replaced",
+            DisplayStatus.DELETES,
+        ),
+        (summary.unknown, "target is unknown", "targets are unknown", DisplayStatus.UNKNOWN),
+        (summary.changed, "target changes", "targets change", DisplayStatus.CHANGED),
+    )
+    for count, singular, plural, display_status in problems:
+        if count:
+            return Headline(format_count(count, singular, plural), display_status)
+    return _describe_no_change(summary)
 
 
-def build_commit_headline(report: CommitReport) -> list[Clause]:
-    """Return what blocks a commit and its worst risk, or else its change. Doubts follow."""
-    summary, targets = report.summary, shorten_names(report.targets)
+def _describe_no_change(summary: Summary) -> Headline:
+    if not summary.total:
+        return Headline("No target is selected", DisplayStatus.UNKNOWN)
+    if summary.unchanged < summary.total:
+        total = format_count(summary.total, "target")
+        text = f"{summary.unsupported:,} of {total} can't be planned"
+        return Headline(text, DisplayStatus.UNSUPPORTED)
+    suppressed = f" ({summary.suppressed:,} suppressed)" if summary.suppressed else ""
+    return Headline(f"No changes{suppressed}", DisplayStatus.UNCHANGED)
+
+
+def write_headline(
+    report: CommitReport, places: Places, applications: Sequence[ApplicationChange]
+) -> Headline:
+    """Return the first line of a commit's report, or of a plan's page."""
     if len(report.plans) == 1 and (plan := report.plans[0]).status is not PlanStatus.COMPLETED:
-        return build_headline(plan.status, plan.reason, plan.summary, plan.targets)
+        return summarize_plan(plan.status, plan.reason, plan.summary)
     if report.is_computing:
-        return build_headline(PlanStatus.COMPUTING, None, summary, report.targets)
-    problems = [*_list_commit_problems(report), *_list_problems(summary, targets)]
-    doubts = [clause for clause in problems if clause.status is DisplayStatus.UNKNOWN]
-    blockers = [clause for clause in problems if clause.status is DisplayStatus.BLOCKED]
-    risks = [clause for clause in problems if clause not in blockers + doubts]
-    # An error on an assumption may not be real, so it mustn't take the place of a deletion.
-    clauses = blockers[:1] + risks[: 2 if any(map(fails_on_assumption, targets)) else 1]
-    if repaired := [x for x in targets if any(d.reason is Reason.REPAIRED for d in x.doubts)]:
-        clauses = clauses or [
-            Clause(f"{describe_place(repaired)} renders again", DisplayStatus.CHANGED)
-        ]
-    if summary.changed and not clauses:
-        clauses.append(_describe_result(summary, targets, report.files))
-    clauses += doubts
-    if report.inventory_changes:
-        clauses.append(Clause("the inventory changes", DisplayStatus.CHANGED))
-    if not (clauses or report.plans):
-        return [Clause("There is no deployment to plan", DisplayStatus.UNKNOWN)]
-    return _capitalize(clauses or [_describe_result(summary, targets)])
-
-
-def _capitalize(clauses: list[Clause]) -> list[Clause]:
-    """Capitalize the first word, unless it's a name."""
-    first, *others = clauses
-    return [first._replace(text=re.sub("^the ", "The ", first.text)), *others]
-
-
-def _list_commit_problems(report: CommitReport) -> Iterator[Clause]:
-    if names := [plan.deployment_name for plan in report.failed_plans]:
-        yield Clause(f"{join_names(names, 2)} can't be planned", DisplayStatus.ERRORED)
-    if count := len(report.blocking_files):
-        text = format_count(count, "file blocks this", "files block this")
-        yield Clause(text, DisplayStatus.BLOCKED)
-    if paths := [file.path for file in report.uncovered_files if not file.blocks]:
-        verb = "are" if paths[1:] else "is"
-        yield Clause(f"{join_names(paths, 1)} {verb} not covered", DisplayStatus.UNKNOWN)
-
-
-def format_headline(clauses: Sequence[Clause]) -> str:
-    """Join the clauses to one sentence, without a period."""
-    *first, last = (clause.text for clause in clauses)
-    return f"{', '.join(first)}, and {last}" if first else last
+        return summarize_plan(PlanStatus.COMPUTING, None, report.summary)
+    return _Writer(report, places, applications).write()
 
 
 def changes_immutable_field(target: TargetRollup) -> bool:
@@ -139,116 +134,306 @@ def changes_immutable_field(target: TargetRollup) -> bool:
     return bool(list_unexplained_refusals(target))
 
 
-def _list_problems(summary: Summary, targets: Sequence[TargetRollup]) -> Iterator[Clause]:
-    def locate(predicate: Callable[[TargetRollup], bool], count: int = 0) -> str:
-        """Name the matching targets. Without targets, return the summary's count."""
-        if found := list(filter(predicate, targets)):
-            return describe_place(found)
-        return format_count(count, "target") if count else ""
+class _Problem(NamedTuple):
+    """A form of the headline that fits, and how many distinct problems it stands for."""
 
-    def name(severity: Severity, verb: str) -> str:
-        findings = [x for target in targets for x in target.findings if x.severity is severity]
-        subject = next((remove_namespace(x.object) for x in findings if x.object), "the change")
-        is_loss = findings and findings[0].check == Check.LOST_DATA
-        return f"{subject} {'loses data' if is_loss else verb}"
-
-    failing, breaking = locate(is_failing), locate(is_breaking)
-    errored = locate(lambda x: classify_target(x) is TargetCategory.ERRORED, summary.errored)
-    immutable, unrenderable = locate(changes_immutable_field), locate(fails_on_assumption)
-    unknown = locate(
-        lambda x: is_unknown(x) and not fails_on_assumption(x),
-        0 if unrenderable else summary.unknown,
-    )
-    rules = summary.validation_errors and format_count(summary.validation_errors, "rule evaluation")
-    problems = (
-        (failing and f"{name(Severity.FAILS, 'will fail')} on {failing}", DisplayStatus.BLOCKED),
-        (summary.blocking and _describe_denials(summary, targets), DisplayStatus.BLOCKED),
-        (rules and f"{rules} failed", DisplayStatus.BLOCKED),
-        (errored and f"the plan fails for {errored}", DisplayStatus.ERRORED),
-        (unrenderable and f"{unrenderable} can't be rendered", DisplayStatus.ERRORED),
-        (breaking and f"{name(Severity.BREAKS, 'breaks')} on {breaking}", DisplayStatus.DELETES),
-        (
-            summary.resource_changes.delete and _describe_deletions(summary, targets),
-            DisplayStatus.DELETES,
-        ),
-        (_describe_stopped_workloads(targets), DisplayStatus.DELETES),
-        (immutable and f"{immutable} can't be updated in place", DisplayStatus.IMMUTABLE),
-        (unknown and f"the effect on {unknown} is unknown", DisplayStatus.UNKNOWN),
-    )
-    return (Clause(text, status, is_problem=True) for text, status in problems if text)
+    headline: Headline
+    count: int = 1  # type: ignore[assignment]
 
 
-def _describe_denials(summary: Summary, targets: Sequence[TargetRollup]) -> str:
-    rules = {
-        verdict.rule
-        for target in targets
-        for verdict in target.verdicts
-        if verdict.blocks and verdict.status is VerdictStatus.DENIED and not verdict.is_finding
-    }
-    if rules:
-        return (
-            f"{len(rules):,} rules deny this"
-            if len(rules) > 1
-            else f"the {rules.pop()} rule denies this"
+_Hit = tuple[TargetRollup, ResourceChange | None]
+"""A target with a problem, and the change that has it, if known."""
+
+
+class _Writer:
+    def __init__(
+        self, report: CommitReport, places: Places, applications: Sequence[ApplicationChange]
+    ) -> None:
+        self._report, self._places, self._applications = report, places, applications
+        self._targets = [rollup for rollup in report.targets if rollup.is_affected]
+
+    def write(self) -> Headline:
+        problems = [*self._list_blocks(), *self._list_losses(), *self._list_breaks()]
+        doubt = self._describe_doubt()
+        headline = problems[0].headline if problems else self._describe_change()
+        if headline is None:
+            return doubt or self._describe_nothing()
+        if other_count := sum(problem.count for problem in problems) - bool(problems):
+            suffix = f" (and {format_count(other_count, 'other problem')})"
+        else:
+            suffix = " (partly unknown)" if doubt else ""
+        return headline._replace(text=headline.text + suffix)
+
+    # Subjects and places
+
+    def _join(self, names: Iterable[str], targets: Sequence[TargetRollup]) -> tuple[str, bool]:
+        """Return the applications as the subject of a clause, and whether they are several."""
+        distinct = list(dict.fromkeys(names))
+        noun = "stack" if all(map(is_stack, targets)) else "application"
+        return join_applications(distinct, noun), len(distinct) > 1
+
+    def _name(self, hits: Sequence[_Hit]) -> tuple[str, bool]:
+        names = []
+        for rollup, change in hits:
+            if change:
+                names.append(self._places.name_application(rollup, change))
+            else:
+                names += self._places.name_applications([rollup])
+        return self._join(names, [rollup for rollup, _ in hits])
+
+    def _locate(self, targets: Sequence[TargetRollup], preposition: str = "on") -> str:
+        return self._places.locate(targets, preposition=preposition)
+
+    def _say(self, hits: Sequence[_Hit], singular: str, plural: str = "") -> str:
+        """Return "web VERB on staging"."""
+        subject, is_plural = self._name(hits)
+        verb = plural if is_plural and plural else singular
+        return f"{subject} {verb}{self._locate([rollup for rollup, _ in hits])}"
+
+    def _find(self, findings: Iterable[tuple[TargetRollup, Finding]]) -> tuple[list[_Hit], int]:
+        """Return where the findings are, and how many distinct ones there are."""
+        hits, messages = list[_Hit](), set()
+        for rollup, finding in findings:
+            change = next((x for x in rollup.resources if x.title == finding.object), None)
+            hits.append((rollup, change))
+            messages.add(finding.message)
+        return hits, len(messages)
+
+    def _list_findings(self) -> Iterator[tuple[TargetRollup, Finding]]:
+        return ((rollup, finding) for rollup in self._targets for finding in rollup.findings)
+
+    # Problems
+
+    def _list_blocks(self) -> Iterator[_Problem]:
+        blocked = DisplayStatus.BLOCKED
+        hits, count = self._find(
+            (rollup, finding)
+            for rollup, finding in self._list_findings()
+            if any(x.is_finding and x.blocks and x.rule == finding.check for x in rollup.verdicts)
+            if finding.severity is Severity.FAILS
         )
-    if any(map(is_failing, targets)):
-        return ""
-    return format_count(summary.blocking, "violation blocks this", "violations block this")
+        if hits:
+            yield _Problem(Headline(self._say(hits, "will fail"), blocked), count)
+        yield from self._list_rule_problems()
+        if errored := [x for x in self._targets if x.status is Status.ERRORED]:
+            verb = "can't be planned" if any(map(is_stack, errored)) else "can't be rendered"
+            text = self._say([(rollup, None) for rollup in errored], verb)
+            yield _Problem(Headline(text, DisplayStatus.ERRORED))
+        if names := [plan.deployment_name for plan in self._report.failed_plans]:
+            text = f"{join_applications(names)} can't be planned"
+            yield _Problem(Headline(text, DisplayStatus.ERRORED))
+        if files := self._report.blocking_files:
+            text = f"No rule can check {_join_files([file.path for file in files])}"
+            yield _Problem(Headline(text, blocked))
 
+    def _list_rule_problems(self) -> Iterator[_Problem]:
+        hits_by_rule: dict[tuple[str, VerdictStatus], list[_Hit]] = {}
+        for rollup in self._targets:
+            for verdict in rollup.verdicts:
+                has_failed = verdict.blocks or verdict.status is VerdictStatus.ERRORED
+                if has_failed and not verdict.is_finding:
+                    key = verdict.rule, verdict.status
+                    hits_by_rule.setdefault(key, []).append((rollup, None))
+        for (rule, status), hits in hits_by_rule.items():
+            verb = "can't judge" if status is VerdictStatus.ERRORED else "denies"
+            place = self._locate([rollup for rollup, _ in hits])
+            text = f"The rule {quote_name(rule)} {verb} {self._name(hits)[0]}{place}"
+            yield _Problem(Headline(text, DisplayStatus.BLOCKED))
 
-def _describe_deletions(summary: Summary, targets: Sequence[TargetRollup]) -> str:
-    """Describe the most dangerous deletion: `Service/web is deleted on staging (+3 more)`.
+    def _list_losses(self) -> Iterator[_Problem]:
+        losses = [
+            (x, change) for x in self._targets for change in x.resources if loses_data(x, change)
+        ]
+        if not losses:
+            return
+        losses.sort(key=lambda loss: loss[1].kind in ("Namespace", "CustomResourceDefinition"))
+        rollup, change = losses[0]
+        name = self._places.name_application(rollup, change)
+        if removed := self._list_removed_with(name):
+            text = self._describe_removal(removed)
+            if change.kind != "Namespace":
+                text += f", with {'their' if removed[1:] else 'its'} data"
+            names = {application.name for application in removed}
+            others = {
+                y.short_title for x, y in losses if self._places.name_application(x, y) not in names
+            }
+        else:
+            noun = next((x for kind, x in _DATA_NOUNS if kind.search(change.kind)), "the data of")
+            own_name = change.name.rpartition(f"{change.kind}.")[2]
+            targets = [x for x, other in losses if other.short_title == change.short_title]
+            text = f"{quote_name(name)} loses {noun} {quote_name(own_name)}{self._locate(targets)}"
+            others = {other.short_title for _, other in losses} - {change.short_title}
+        yield _Problem(Headline(text, DisplayStatus.DELETES), 1 + len(others))
 
-    If `targets` is empty, return only a count. Jobs don't count: releases routinely replace them.
-    """
-    deletions = [
-        (target, change)
-        for target in targets
-        for change in filter(is_destructive, target.resources)
-        if change.kind != "Job"
-    ]
-    if not deletions:
-        objects = format_count(summary.resource_changes.delete, "object is", "objects are")
-        return "" if targets else f"{objects} deleted or replaced"
-    worst = min(
-        (change for _, change in deletions),
-        key=lambda change: (rank_by_risk(change), rank_fields(change.kind, ())),
-    )
-    key = worst.short_title, worst.action
-    places = {x.target.id: x for x, other in deletions if (other.short_title, other.action) == key}
-    verb = "replaced" if worst.action is Action.REPLACE else "deleted"
-    other_count = len(deletions) - len(places)
-    suffix = f" (+{other_count:,} more)" if other_count else ""
-    return f"{worst.short_title} is {verb} on {describe_place(list(places.values()))}{suffix}"
+    def _list_removed_with(self, name: str) -> list[ApplicationChange]:
+        """Return all removed applications, if this is one of them."""
+        removed = [application for application in self._applications if application.is_removed]
+        removed.sort(key=lambda application: application.name != name)
+        return removed if removed and removed[0].name == name else []
 
-
-def _describe_stopped_workloads(targets: Sequence[TargetRollup]) -> str:
-    """Return a clause such as `21 workloads are scaled to 0 in production`, or ""."""
-    environments = [
-        target.target.environment_name
-        for target in targets
-        for change in target.resources
-        if scales_to_zero(change)
-    ]
-    if not environments:
-        return ""
-    subject = format_count(len(environments), "workload is", "workloads are")
-    return f"{subject} scaled to 0 in {join_names(sorted(set(environments)))}"
-
-
-def _describe_result(
-    summary: Summary, targets: Sequence[TargetRollup], files: Sequence[ChangedFile] = ()
-) -> Clause:
-    if not summary.total:
-        return Clause("No target is selected", DisplayStatus.UNKNOWN)
-    of_total = f"of {format_count(summary.total, 'target')}"
-    if summary.changed:
-        text = format_count(summary.changed, f"{of_total} changes", f"{of_total} change")
-        edits = group_edits([target for target in targets if target.has_changes])
-        return Clause(describe_all_edits(edits, files) or text, DisplayStatus.CHANGED)
-    if summary.unchanged < summary.total:
-        return Clause(
-            f"{summary.unsupported:,} {of_total} can't be planned", DisplayStatus.UNSUPPORTED
+    def _list_breaks(self) -> Iterator[_Problem]:
+        hits, count = self._find(
+            (rollup, finding)
+            for rollup, finding in self._list_findings()
+            if finding.severity is not Severity.NOTE and finding.check != Check.LOST_DATA
+            if not any(x.blocks and x.rule == finding.check for x in rollup.verdicts)
         )
-    suppressed = f" ({summary.suppressed:,} suppressed)" if summary.suppressed else ""
-    return Clause(f"No changes{suppressed}", DisplayStatus.UNCHANGED)
+        if hits:
+            yield _Problem(
+                Headline(self._say(hits, "breaks", "break"), DisplayStatus.DELETES), count
+            )
+        # Such a source may not be deployed at all, so its error doesn't block.
+        if failing := list(filter(fails_on_assumption, self._targets)):
+            text = self._say([(rollup, None) for rollup in failing], "can't be rendered")
+            yield _Problem(Headline(text, DisplayStatus.ERRORED))
+        refused = [(x, change) for x in self._targets for change in list_unexplained_refusals(x)]
+        if refused:
+            text = self._say(refused, "can't be updated in place")
+            yield _Problem(Headline(text, DisplayStatus.IMMUTABLE))
+
+    # Changes
+
+    def _describe_change(self) -> Headline | None:
+        repaired = [x for x in self._targets if any(d.reason is Reason.REPAIRED for d in x.doubts)]
+        if repaired:
+            text = self._say([(x, None) for x in repaired], "renders again", "render again")
+            return Headline(text, DisplayStatus.CHANGED)
+        applications = self._applications
+        if not applications:
+            return None
+        if removed := [application for application in applications if application.is_removed]:
+            text = self._describe_removal(removed) + self._mention_others(removed)
+            return Headline(text, DisplayStatus.DELETES)
+        if stopped := [(x, y) for x in self._targets for y in x.resources if scales_to_zero(y)]:
+            text = self._describe_one_field()
+            text = text or self._say(stopped, "is scaled to 0", "are scaled to 0")
+            return Headline(text, DisplayStatus.DELETES)
+        if added := [application for application in applications if application.is_added]:
+            subject, is_plural, targets = self._describe_subject(added)
+            text = f"{subject} {'are' if is_plural else 'is'} added{self._locate(targets, 'to')}"
+            return Headline(text + self._mention_others(added), DisplayStatus.CHANGED)
+        text = self._describe_versions() or (
+            (self._describe_one_field() or self._describe_anything()) + self._mention_privileges()
+        )
+        changes = (change for application in applications for change in application.changes)
+        deletes = any(x.effect is Effect.DELETED and not x.is_regenerated for x in changes)
+        return Headline(text, DisplayStatus.DELETES if deletes else DisplayStatus.CHANGED)
+
+    def _describe_subject(
+        self, applications: Sequence[ApplicationChange]
+    ) -> tuple[str, bool, list[TargetRollup]]:
+        targets = [rollup for application in applications for rollup in application.targets]
+        return (*self._join((application.name for application in applications), targets), targets)
+
+    def _describe_removal(self, removed: Sequence[ApplicationChange]) -> str:
+        subject, is_plural, targets = self._describe_subject(removed)
+        # The alerts below name the places, so three are already counted.
+        place = self._places.locate(targets, limit=2, preposition="from")
+        return f"{subject} {'are' if is_plural else 'is'} removed{place}"
+
+    def _mention_privileges(self) -> str:
+        has_more = any(finding.check in PRIVILEGE_CHECKS for _, finding in self._list_findings())
+        return ", with more privileges" if has_more else ""
+
+    def _mention_others(self, named: Sequence[ApplicationChange]) -> str:
+        has_others = len(named) < len(self._applications)
+        return self._mention_privileges() or (", with other changes" if has_others else "")
+
+    def _describe_versions(self) -> str:
+        """Return "web 1.0 → 1.1 on prod" if there is one new version, or ""."""
+        updates = {item: update for item in self._applications if (update := _choose_update(item))}
+        if len({update.new for update in updates.values()}) != 1:
+            return ""
+        first, update = next(iter(updates.items()))
+        targets = [x for item in updates for x in item.list_targets_with(updates[item])]
+        subject, is_plural = self._join((item.name for item in updates), targets)
+        name = first.name
+        if not update.name:
+            text = f"{subject}: image {format_update(update)}"
+        elif is_plural or not is_named_by(update, name):
+            text = f"{subject}: {format_update(update)}"
+        else:
+            text = f"{subject} {format_update(update, name)}"
+        changes = [change for item in self._applications for change in item.changes]
+        versions = VersionFilter(changes)
+        has_others = not all(versions.changes_only_versions(x) for x in changes if x.is_object)
+        for application in updates:
+            has_others |= len({x.new for x in application.charts or application.images}) > 1
+        ending = self._mention_privileges() or (", with other changes" if has_others else "")
+        return text + self._locate(targets) + ending
+
+    def _describe_one_field(self) -> str:
+        """Return "orders: replicas 2 → 3 on prod" if that is all, or ""."""
+        edits = set()
+        for change in (x for item in self._applications for x in item.telling_changes):
+            if change.effect is not Effect.UPDATED or not change.fields:
+                return ""
+            for field in (field for field in change.fields if not is_checksum(field)):
+                old, new = shorten_value(field.old), shorten_value(field.new)
+                if field.action is not FieldAction.MODIFY or field.text_line or old == new:
+                    return ""
+                edits.add((name_field(field.path), old, new))
+        if len(edits) != 1:
+            return ""
+        name, old, new = edits.pop()
+        if old is None or new is None:
+            return ""
+        subject, _, targets = self._describe_subject(self._applications)
+        values = f"{_quote_value(old)} → {_quote_value(new)}"
+        return f"{subject}: {quote_name(name)} {values}{self._locate(targets)}"
+
+    def _describe_anything(self) -> str:
+        subject, is_plural, targets = self._describe_subject(self._applications)
+        if not is_plural and all(map(is_stack, targets)):
+            summaries = set(map(_summarize_terraform, targets))
+            if len(summaries) == 1 and (summary := summaries.pop()):
+                return f"{subject}{self._locate(targets)}: {summary}"
+        return f"{subject} {'change' if is_plural else 'changes'}{self._locate(targets)}"
+
+    # No answer, or no change
+
+    def _describe_doubt(self) -> Headline | None:
+        unknown = [x for x in self._targets if is_unknown(x) and not fails_on_assumption(x)]
+        if unknown:
+            subject, _ = self._name([(rollup, None) for rollup in unknown])
+            cause = next(filter(None, map(name_cause, unknown)), "")
+            text = f"Can't tell what changes in {subject}{self._locate(unknown)}"
+            return Headline(f"{text}: {cause}" if cause else text, DisplayStatus.UNKNOWN)
+        if paths := [file.path for file in self._report.uncovered_files if not file.blocks]:
+            text = f"Can't tell what changes: no plan covers {_join_files(paths)}"
+            return Headline(text, DisplayStatus.UNKNOWN)
+        return None
+
+    def _describe_nothing(self) -> Headline:
+        report = self._report
+        if report.inventory_changes:
+            return Headline("The inventory changes", DisplayStatus.CHANGED)
+        if not report.plans:
+            return Headline("There is no deployment to plan", DisplayStatus.UNKNOWN)
+        unsupported = [x for x in self._targets if classify_target(x) is TargetCategory.UNSUPPORTED]
+        if unsupported:
+            text = self._say([(rollup, None) for rollup in unsupported], "can't be planned")
+            return Headline(text, DisplayStatus.UNSUPPORTED)
+        return _describe_no_change(report.summary)
+
+
+def _choose_update(application: ApplicationChange) -> Update | None:
+    """Return the version of its chart, or else that of the image with its name."""
+    updates = application.charts or application.images
+    return min(updates, key=lambda update: not is_named_by(update, application.name), default=None)
+
+
+def _quote_value(text: str) -> str:
+    return text if text.isdecimal() else quote_name(text)
+
+
+def _summarize_terraform(rollup: TargetRollup) -> str:
+    """Return Terraform's own summary: "4 to add, 5 to change"."""
+    counts = Counter(change.action for change in rollup.resources)
+    parts = (f"{counts[key]:,} to {verb}" for key, verb in _TERRAFORM_VERBS.items() if counts[key])
+    return ", ".join(parts)
+
+
+def _join_files(paths: Sequence[str]) -> str:
+    first = format_code(paths[0])
+    return f"{first} and {format_count(len(paths) - 1, 'other file')}" if paths[1:] else first

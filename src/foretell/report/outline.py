@@ -1,70 +1,292 @@
-"""Choose what the report of a commit says, for the comment, the check and the terminal."""
+"""Choose what the report of a commit says, for the comment, the check, the terminal and the page.
 
-from collections.abc import Iterable, Iterator
+Each fact has one home. The headline says what matters most, and the alerts what a reviewer must
+not miss, including each deletion. The rows say what else happens where, and the diffs show it.
+"""
+
+from collections import defaultdict
+from collections.abc import Iterable, Sequence
+from dataclasses import replace
 from functools import cached_property
+from typing import NamedTuple
 
 from foretell.model.commit import CommitReport, Risk
-from foretell.model.finding import Severity
-from foretell.model.places import count_targets, describe_place, shorten_names
-from foretell.model.result import Status
+from foretell.model.finding import Check, Severity
+from foretell.model.impact import get_impact, is_destructive, list_image_changes
+from foretell.model.result import UNRENDERED, Effect, Impact, ResourceChange, Status
 from foretell.model.rollup import TargetRollup, select_affected
-from foretell.model.summary import TargetCategory, describe_changes, format_target_name
-from foretell.report.alerts import list_alerts
-from foretell.report.diff_groups import group_diffs
-from foretell.report.edits import Edit, describe_inputs, group_edits, list_versions
+from foretell.model.summary import TargetCategory, describe_changes
+from foretell.report.alerts import list_alerts, list_standing_facts, loses_data
+from foretell.report.applications import list_applications
+from foretell.report.diff_groups import DiffGroup, group_diffs
+from foretell.report.edits import SharedChange, describe_inputs, group_edits, list_shared_changes
 from foretell.report.files import describe_files, list_commit_notices
-from foretell.report.findings import RESTARTS, FindingLine
-from foretell.report.rows import MAX_HIGHLIGHTS, describe_standing_doubts
-from foretell.text.wording import abbreviate_hashes, join_names
+from foretell.report.findings import RESTARTS, FindingLine, name_finding_object, sort_lines
+from foretell.report.headline import write_headline
+from foretell.report.places import Places, Scopes, is_stack, quote_name
+from foretell.report.rows import Cell, CellPart, Column, Style
+from foretell.report.sentences import (
+    Predicate,
+    format_sentence,
+    format_update,
+    join_objects,
+    name_object,
+    name_objects,
+)
+from foretell.report.updates import OWNER_KINDS, VersionFilter
+from foretell.text.wording import abbreviate_hashes, format_count, join_with_and
 
 MAX_ITEMS = 20
 """The maximum length of a list, such as that of the files that aren't covered."""
+_DOWNTIME = " is down while it restarts: "
+
+
+class ChangeAndPlace(NamedTuple):
+    """A row of the table: one distinct change, and all places that get it."""
+
+    sentence: str
+    where: str
+    targets: Sequence[TargetRollup]
+
+
+CHANGE_AND_PLACE_COLUMNS: tuple[Column[ChangeAndPlace], ...] = (
+    Column("Change", lambda row: Cell([CellPart(row.sentence, Style.SENTENCE)])),
+    Column("Where", lambda row: Cell([CellPart(row.where, Style.SENTENCE)])),
+)
 
 
 class Outline:
-    """The parts of a report below its headline, as plain text with code in backticks."""
+    """The parts of a report, as plain text with code in backticks."""
 
     def __init__(self, report: CommitReport) -> None:
         self.report = report
-        self.targets = select_affected(shorten_names(report.targets))
-        self._by_name = {format_target_name(rollup): rollup for rollup in self.targets}
+        self.targets = select_affected(report.targets)
+        self.places = Places(report.targets, report.title if len(report.plans) == 1 else "")
         self.edits = group_edits(self.targets)
-        self.diffs = group_diffs(self.edits, is_brief=True)
-        lines = list_alerts(self.targets, report.files)
-        self._restarts = [line for line in lines if line.label == RESTARTS]
-        lines = [*(line for line in lines if line.label != RESTARTS), *self._list_notices()]
-        self.alerts = sorted(lines, key=lambda line: list(Severity).index(line.severity))
+        self._applications = list_applications(self.edits, self.places, report.files)
+        self._removed = {item.name for item in self._applications if item.is_removed}
+        self._versions = VersionFilter(entry.change for entry in list_shared_changes(self.edits))
+        self.headline = write_headline(report, self.places, self._applications)
+
+    # Alerts
 
     @cached_property
-    def rows(self) -> list[Edit]:
-        """The edits to compare in a table. There are none if all targets get the same diffs."""
-        changed = [edit for edit in self.edits if edit.category is TargetCategory.CHANGED]
-        places = {frozenset(diff.target_names) for diff in self.diffs}
-        return changed if len(changed) > 1 and len(places) != 1 else []
+    def alerts(self) -> list[FindingLine]:
+        """The findings, denials, errors, deletions, doubts and notes, the most urgent first."""
+        lines = list_alerts(self.targets, self.places, self.report.files, self._removed)
+        # Sentences of their own, or the rows, say what restarts.
+        lines = [line for line in lines if line.label != RESTARTS and not _is_downtime(line)]
+        return self._name_places_once(sort_lines([*lines, *self._list_notices()]))
 
-    def find_targets(self, names: Iterable[str]) -> list[TargetRollup]:
-        """Return the affected targets that have these names."""
-        return [self._by_name[name] for name in names]
+    def _name_places_once(self, lines: list[FindingLine]) -> list[FindingLine]:
+        """If all alerts are about all places that change, only the first mention lists them."""
+        place = self.places.locate(self._changed)
+        located = [line for line in lines if line.text.startswith(" on ")]
+        is_list = len(self.places.list_names(self._changed)) > 1
+        if not (is_list and place and all(line.text.startswith(f"{place}:") for line in located)):
+            return lines
+        repeating = located if place in self.headline.text else located[1:]
+        return [
+            line._replace(text=line.text.removeprefix(place)) if line in repeating else line
+            for line in lines
+        ]
 
-    def list_effects(self) -> Iterator[FindingLine]:
-        """Yield what the headline leaves out: further versions, restarts, and where."""
-        versions = list_versions(self.edits, self.report.files)
-        is_urgent = any(line.severity is not Severity.NOTE for line in self.alerts)
-        if len(versions) > 1 or (versions and is_urgent):
-            names = [f"`{abbreviate_hashes(version)}`" for version in versions]
-            yield FindingLine(Severity.NOTE, "Updates", f" {join_names(names, MAX_HIGHLIGHTS)}")
-        changed = [rollup for rollup in self.targets if rollup.has_changes]
-        if changed and not self.rows:
-            place = describe_place(changed)
-            if not any(f" on {place}" in line.text for line in (*self.alerts, *self._restarts)):
-                yield FindingLine(Severity.NOTE, "Changes", f" {place}")
-        yield from self._restarts
-        if not changed and (same := [x for x in self.targets if x.has_changes is False]):
-            yield FindingLine(Severity.NOTE, "Unchanged", f": {describe_place(same)}")
+    def _list_notices(self) -> list[FindingLine]:
+        lines = []
+        for edit in self.edits:
+            first = edit.targets[0]
+            is_explained = any(x.invocation.message or x.invocation.doubts for x in first.agents)
+            if not first.settled or (first.has_changes is None and not is_explained):
+                severity = Severity.FAILS if first.status is Status.ERRORED else Severity.NOTE
+                text = f" on {self.places.describe(edit.targets)}"
+                lines.append(
+                    FindingLine(severity, describe_changes(first), text, describe_inputs(first))
+                )
+        for line in list_commit_notices(self.report):
+            more = (f"and {count} more",) if (count := len(line.items[MAX_ITEMS:])) else ()
+            lines.append(line._replace(items=line.items[:MAX_ITEMS] + more))
+        return lines
 
-    def list_standing_doubts(self) -> list[str]:
+    def list_deleted_with_application(self) -> list[str]:
+        """Return the objects of the removed applications that no alert names."""
+        names: dict[str, None] = {}
+        for rollup in self.targets if self._removed else ():
+            for change, name in zip(rollup.resources, name_objects(rollup.resources), strict=True):
+                is_removed = self.places.name_application(rollup, change) in self._removed
+                if is_removed and is_destructive(change) and not loses_data(rollup, change):
+                    names[name] = None
+        return list(names)
+
+    # Changes
+
+    @cached_property
+    def changes(self) -> list[ChangeAndPlace]:
+        """A row for each distinct change that no alert has, the most dangerous first."""
+        targets_by_fact = defaultdict[tuple[str, Predicate], list[TargetRollup]](list)
+        ranks: dict[Predicate, float] = {}
+        for edit in (edit for edit in self.edits if edit.category is TargetCategory.CHANGED):
+            for change, fact in edit.facts:
+                if not (_is_only_a_name(change) or is_destructive(change)):
+                    targets_by_fact[fact.subject, fact.predicate] += edit.targets
+                    ranks[fact.predicate] = min(fact.rank, ranks.get(fact.predicate, fact.rank))
+        groups: dict[tuple[Predicate, Scopes], tuple[list[str], list[TargetRollup]]] = {}
+        for (subject, predicate), targets in targets_by_fact.items():
+            key = predicate, self.places.list_scopes(targets)
+            subjects, _ = groups.setdefault(key, ([], targets))
+            subjects.append(subject)
+        rows = []
+        for key in sorted(groups, key=lambda key: (ranks[key[0]], -len(groups[key][1]))):
+            subjects, targets = groups[key]
+            where = self.places.describe_scopes(targets)
+            rows.append(ChangeAndPlace(format_sentence(subjects, key[0]), where, targets))
+        return rows
+
+    @cached_property
+    def has_table(self) -> bool:
+        """Whether different places get different changes. Otherwise, the places are said once."""
+        everywhere = self.places.list_scopes(self._changed)
+        return any(self.places.list_scopes(row.targets) != everywhere for row in self.changes)
+
+    @cached_property
+    def _changed(self) -> list[TargetRollup]:
+        return [rollup for rollup in self.targets if rollup.has_changes]
+
+    def list_effects(self, *, lists_changes: bool) -> list[str]:
+        """Return sentences for what neither the headline nor an alert says.
+
+        If the report `lists_changes`, those rows already say which objects restart.
+        """
+        if all(rollup.has_changes is False for rollup in self.targets):
+            return self._explain_no_changes()
+        sentences = self._list_restarts(names_all=not lists_changes)
+        charts = (update for item in self._applications for update in item.charts)
+        others = [x for x in charts if f"→ {quote_name(x.new)}" not in self.headline.text]
+        if names := list(dict.fromkeys(map(format_update, others)))[:MAX_ITEMS]:
+            sentences.append(
+                f"The new {'charts are' if names[1:] else 'chart is'} {join_with_and(names)}."
+            )
+        if count := len({entry.change.short_title for entry in self._followers}):
+            other = "other " if self.changes else ""
+            sentences.append(
+                f"In {format_count(count, f'{other}object')}, only version labels change."
+            )
+        place = self.places.locate(self._changed)
+        is_located = self.has_table or place.removeprefix(" on") in self.headline.text
+        if self.changes and not is_located:
+            sentences.insert(0, f"The changes below are{place}.")
+        return sentences
+
+    def _list_restarts(self, *, names_all: bool) -> list[str]:
+        restarting: dict[str, None] = {}
+        down = defaultdict[tuple[str, str], list[TargetRollup]](list)
+        for rollup in self.targets:
+            changed = {change.title for change in rollup.resources}
+            for finding in (x for x in rollup.findings if x.severity is Severity.NOTE):
+                if finding.check == Check.RESTART and (names_all or finding.object not in changed):
+                    restarting[name_finding_object(finding)] = None
+                elif finding.check == Check.DOWNTIME and _DOWNTIME in finding.message:
+                    reason = finding.message.partition(_DOWNTIME)[2]
+                    down[name_finding_object(finding), reason].append(rollup)
+        sentences = []
+        for (name, reason), targets in list(down.items())[:MAX_ITEMS]:
+            restarting.pop(name, None)
+            place = self.places.locate(targets) if self.has_table else ""
+            sentences.append(
+                f"{name} restarts{place}, and is down while it does, because {reason}."
+            )
+        if names := list(restarting):
+            sentences.append(f"{join_objects(names)} {'restart' if names[1:] else 'restarts'}.")
+        return sentences
+
+    def _explain_no_changes(self) -> list[str]:
+        if not self.targets or self.report.summary.suppressed:
+            return []
+        count = len(self.report.files)
+        start = f"{format_count(count, 'file')} changed, and " if count else ""
+        place = self.places.describe(self.targets)
+        is_plural = len(self.places.list_names(self.targets)) > 1
+        if all(map(is_stack, self.targets)):
+            sentence = f"{start}Terraform plans nothing on {place}."
+        else:
+            place = self.places.describe(self.targets, counts=True) if is_plural else place
+            verb = "render" if is_plural else "renders"
+            sentence = f"{start}{place} {verb} the same objects as before."
+        return [sentence if start else sentence.replace("all ", "All ", 1)]
+
+    def list_counted_places(self) -> list[str]:
+        """Return a line of names for each group of places that a row or the headline counts."""
+        lines: dict[str, None] = {}
+        for targets in (self._changed, *(row.targets for row in self.changes[:MAX_ITEMS])):
+            names = self.places.list_names(targets)
+            where = self.places.describe(targets, counts=True) if targets else ""
+            if self.places.is_counted(targets) and len(names) < self.places.count:
+                lines[f"{where}: {', '.join(map(quote_name, names))}"] = None
+        return list(lines)
+
+    # Diffs
+
+    @cached_property
+    def _followers(self) -> set[SharedChange]:
+        """The changes that only follow a version. One counted line stands for them."""
+        return {
+            entry
+            for entry in list_shared_changes(self.edits)
+            if self._versions.changes_only_versions(entry.change)
+            and entry.change.kind not in OWNER_KINDS
+            and not any(list_image_changes(entry.change))
+        }
+
+    @cached_property
+    def diffs(self) -> list[DiffGroup]:
+        """The diffs, the most dangerous first. An object that is deleted or kept has none."""
+        changes = list_shared_changes(self.edits)
+        omitted = self._followers.union(x for x in changes if _is_only_a_name(x.change))
+        groups = group_diffs(self.edits, is_brief=True, omitted=omitted)
+        titles = [self._name_diff(group) for group in groups]
+        diffs = []
+        for group, title in zip(groups, titles, strict=True):
+            targets = [rollup for entry in group.changes for rollup in entry.targets]
+            if titles.count(title) > 1 or (self.has_table and len(groups) > MAX_ITEMS):
+                title += self.places.locate_object(targets).replace("`", "")
+            is_collapsed = group.is_collapsed or self._only_repeats_versions(group.changes)
+            diffs.append(replace(group, title=title, target_names=(), is_collapsed=is_collapsed))
+        return diffs
+
+    @property
+    def diffs_show_all_values(self) -> bool:
+        """False if a change has no diff, or if one diff stands for several different labels."""
+        for entries in (group.changes for group in self.diffs):
+            if entries[1:] and get_impact(entries[0].change) is Impact.METADATA:
+                return False
+        changes = (change for edit in self.edits for change in edit.telling_changes)
+        return all(change.diff for change in changes)
+
+    def _name_diff(self, group: DiffGroup) -> str:
+        change = group.changes[0].change
+        if not change.is_object:
+            is_input = change.result_kind == UNRENDERED
+            name = f"{change.name} (changed input)" if is_input else change.name
+            return f"Helm {group.title}" if group.is_helm_values else name
+        tags = [*(["new"] if change.effect is Effect.CREATED else ()), *change.tags]
+        name = name_object(change)
+        if " " not in change.name:  # a title isn't Markdown, so quotes are only for the unusual
+            name = name.replace("`", "")
+        return f"{name} ({', '.join(tags)})" if tags else name
+
+    def _only_repeats_versions(self, entries: Sequence[SharedChange]) -> bool:
+        """Return whether these are owners with new versions, which their objects show too."""
+        return all(
+            entry.change.kind in OWNER_KINDS
+            and self._versions.changes_only_versions(entry.change)
+            and any(other.kind not in OWNER_KINDS for other in entry.targets[0].resources)
+            for entry in entries
+        )
+
+    # The end
+
+    def list_standing_facts(self) -> list[str]:
         """Return what would be true without this change, each sentence once."""
-        return describe_standing_doubts(self.targets)[:MAX_ITEMS]
+        return list_standing_facts(self.targets)[:MAX_ITEMS]
 
     def format_footer(self) -> str:
         """Return the risk, the counts of what doesn't change, and the commit."""
@@ -74,25 +296,39 @@ class Outline:
             for rollup in report.targets
             if rollup.has_changes is False and (summary.changed or not rollup.is_affected)
         ]
-        other = "other" if self.targets else ""
         revisions = abbreviate_hashes(report.tag), report.github.sha[:7] if report.github else ""
         parts = (
             "No risk" if report.risk is Risk.NONE else (report.risk or "").capitalize(),
-            f"{count_targets(unaffected, other)} unaffected" if unaffected else "",
+            self._count_unaffected(unaffected),
             f"{summary.suppressed:,} suppressed" if summary.suppressed else "",
             describe_files(report.files).removesuffix("."),
             *dict.fromkeys(revisions),
         )
         return " · ".join(filter(None, parts))
 
-    def _list_notices(self) -> Iterator[FindingLine]:
-        for edit in self.edits:
-            first = edit.targets[0]
-            is_explained = any(agent.invocation.message for agent in first.agents)
-            if not first.settled or (first.has_changes is None and not is_explained):
-                severity = Severity.FAILS if first.status is Status.ERRORED else Severity.NOTE
-                text = f" on {describe_place(edit.targets)}"
-                yield FindingLine(severity, describe_changes(first), text, describe_inputs(first))
-        for line in list_commit_notices(self.report):
-            more = (f"and {count} more",) if (count := len(line.items[MAX_ITEMS:])) else ()
-            yield line._replace(items=line.items[:MAX_ITEMS] + more)
+    def _count_unaffected(self, targets: Sequence[TargetRollup]) -> str:
+        """Count the other applications, or else the other places of the same ones."""
+        touched = [rollup for rollup in self.targets if rollup.has_changes is not False]
+        count = len(self._name_all(targets) - self._name_all(touched))
+        noun = "stack" if all(map(is_stack, targets)) else "application"
+        if not count:
+            count = len({*self.places.list_names(targets)} - {*self.places.list_names(touched)})
+            noun = self.places.choose_noun(targets)
+        other = "other " if self.targets else ""
+        return (
+            format_count(count, f"{other}{noun} is", f"{other}{noun}s are") + " unaffected"
+            if count
+            else ""
+        )
+
+    def _name_all(self, targets: Iterable[TargetRollup]) -> set[str]:
+        return {self.places.name_application(rollup) for rollup in targets}
+
+
+def _is_only_a_name(change: ResourceChange) -> bool:
+    """Return whether an object is deleted or kept. An alert names it, and JSON has its text."""
+    return change.effect in (Effect.DELETED, Effect.KEPT)
+
+
+def _is_downtime(line: FindingLine) -> bool:
+    return line.severity is Severity.NOTE and _DOWNTIME in line.text and line.note == Check.DOWNTIME

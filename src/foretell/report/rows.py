@@ -1,4 +1,4 @@
-"""The tables, highlights and remarks of a report, for all output formats.
+"""The tables and highlights of a report, and what its rules say, for all output formats.
 
 The terminal output, HTML pages, pull request comments, checks and `foretell diff` all use them. To
 add a column, add an entry to `TARGET_COLUMNS`, `EDIT_COLUMNS` or `CHANGE_COLUMNS`.
@@ -8,18 +8,13 @@ from collections import Counter
 from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from enum import StrEnum
-from functools import partial
 from typing import Generic, NamedTuple, TypeVar
 
-from foretell.model.doubt import describe_doubts
 from foretell.model.impact import (
     PAST_TENSE,
     get_impact,
-    is_destructive,
     rank_by_risk,
-    scales_to_zero,
 )
-from foretell.model.places import describe_place
 from foretell.model.result import (
     PLAN_KIND,
     Action,
@@ -43,7 +38,6 @@ from foretell.report.edits import (
     count_artifacts,
     count_images,
     describe_inputs,
-    fails_on_assumption,
     is_partly_unknown,
     list_possible_images,
     list_shared_changes,
@@ -51,7 +45,6 @@ from foretell.report.edits import (
 from foretell.report.findings import (
     is_breaking,
     is_failing,
-    list_unexplained_refusals,
 )
 from foretell.text.wording import format_count
 
@@ -63,7 +56,6 @@ MAX_LISTED_TARGETS = 10
 MAX_ROW_MESSAGE_LENGTH = 100
 """The maximum length of a message in a row. The remarks show it in full."""
 
-VIOLATIONS = "Violations"
 DESTRUCTIVE_ACTIONS = frozenset({Action.DELETE, Action.REPLACE})
 
 
@@ -74,12 +66,14 @@ class Style(StrEnum):
     """How to format a part of a table cell.
 
     In Markdown, `TEXT` is escaped, `VERBATIM` is written as is, `NAME` is code and `ALERT` is bold.
+    A `SENTENCE` is text with code in backticks.
     """
 
     TEXT = "text"
     VERBATIM = "verbatim"
     NAME = "name"
     ALERT = "alert"
+    SENTENCE = "sentence"
 
 
 class CellPart(NamedTuple):
@@ -176,7 +170,6 @@ def list_target_columns(targets: Iterable[TargetRollup]) -> tuple[Column[TargetR
 
 def _make_edit_details_cell(edit: Edit) -> Cell:
     """Return a cell with the edit's title and its number of violations."""
-    note = "common edit" if edit.is_common and len(edit.targets) > 1 else ""
     # Without changes or a message, the title would only repeat the Changes column.
     first = edit.targets[0]
     has_title = (
@@ -184,7 +177,7 @@ def _make_edit_details_cell(edit: Edit) -> Cell:
         or explain_missing_result(first)
         or describe_inputs(first)
     )
-    title = [CellPart(_shorten_message(edit.title), note=note)] if has_title else []
+    title = [CellPart(edit.title, Style.SENTENCE)] if has_title else []
     return Cell([*title, *_list_alerts(first)])
 
 
@@ -206,14 +199,6 @@ EDIT_COLUMNS: tuple[Column[Edit], ...] = (
     Column("Details", _make_edit_details_cell),
 )
 """The columns of the table that has a row for each edit."""
-
-
-def list_edit_columns(edits: Sequence[Edit]) -> list[Column[Edit]]:
-    """Return a column that says where each edit applies, and those in which the edits differ."""
-    where: Column[Edit] = Column(
-        "Where", lambda edit: Cell([CellPart(describe_place(edit.targets))])
-    )
-    return [where, *(x for x in EDIT_COLUMNS[1:] if len({str(x.cell(edit)) for edit in edits}) > 1)]
 
 
 class ChangeRow(NamedTuple):
@@ -411,86 +396,19 @@ def limit_parts(parts: list[CellPart], limit: int) -> list[CellPart]:
     )
 
 
-# Remarks
+# What rules say
 
 
 class Remark(NamedTuple):
-    """Something that a report points out, such as a denial, an error or a deleted object.
-
-    `subject` is the name of a rule, or of an object if `is_object` is set. It's "" for an agent's
-    message. `severity` is `denied`, `errored`, `warning` or `note`, and only affects the display.
-    For example, a deletion has the severity `denied` even if no rule denies it.
-    """
+    """What the rule `subject` says. `severity` is `denied`, `errored` or `warning`."""
 
     subject: str
     message: str
     severity: str
-    note: str = ""
-    is_object: bool = False
 
 
-class Section(NamedTuple):
-    """A section of a report, such as "Warnings".
-
-    `remarks` maps each remark to the names of its targets. `template`, such as `denied by {}`,
-    formats a remark's subject. `label` starts a remark that is shown without the section's title.
-    """
-
-    title: str
-    label: str
-    template: str
-    remarks: dict[Remark, tuple[str, ...]]
-
-    def format_remark(self, remark: Remark) -> str:
-        """Format a remark as one line, such as `denied by two-replicas: web has 1 replica`."""
-        note = f" ({remark.note})" if remark.note else ""
-        subject = self.template.format(remark.subject) + note if remark.subject else ""
-        return ": ".join(part for part in (subject, remark.message) if part)
-
-
-def collect_remarks(
-    targets: Sequence[TargetRollup], *, with_standing: bool = False
-) -> list[Section]:
-    """Return all errors, denials, warnings and deletions, the worst first, without duplicates.
-
-    `with_standing` adds what would be true without this change.
-    """
-    sections = (
-        ("Deleted or replaced", "Deletes", "{}", _find_destructive_changes),
-        ("Scaled to 0", "Scales to 0", "{}", _find_stopped_workloads),
-        ("Can't be updated in place", "Can't update in place", "{}", _find_immutable_updates),
-        (VIOLATIONS, "Denied by", "denied by {}", _find_denials),
-        (
-            "Rules that failed to evaluate",
-            "Cannot evaluate",
-            "{} failed to evaluate",
-            _find_errored_rules,
-        ),
-        ("Errors", "Error", "", partial(_find_messages, Status.ERRORED, "errored")),
-        ("Not supported", "Not supported", "", partial(_find_messages, Status.UNSUPPORTED, "note")),
-        ("Warnings", "Warning from", "warning from {}", _find_warnings),
-        ("Notes", "Note", "", _find_notes),
-        ("About this plan", "Note", "", _find_standing if with_standing else lambda _: iter(())),
-    )
-    return [
-        Section(title, label, template, targets_by_remark)
-        for title, label, template, find in sections
-        if (targets_by_remark := _group_targets_by_remark(targets, find))
-    ]
-
-
-def _group_targets_by_remark(
-    targets: Sequence[TargetRollup], find: Callable[[TargetRollup], Iterable[Remark]]
-) -> dict[Remark, tuple[str, ...]]:
-    """Return each remark that `find` yields, with the names of the targets that have it."""
-    target_names: dict[Remark, dict[str, None]] = {}
-    for rollup in targets:
-        for remark in find(rollup):
-            target_names.setdefault(remark, {})[format_target_name(rollup)] = None
-    return {remark: tuple(names) for remark, names in target_names.items()}
-
-
-def _find_denials(rollup: TargetRollup) -> Iterator[Remark]:
+def find_denials(rollup: TargetRollup) -> Iterator[Remark]:
+    """Yield each reason for which a rule denies the target."""
     for verdict in rollup.verdicts:
         if verdict.status is VerdictStatus.DENIED and not verdict.is_finding:
             note = format_denial_note(verdict)
@@ -500,60 +418,15 @@ def _find_denials(rollup: TargetRollup) -> Iterator[Remark]:
                 yield Remark(verdict.rule, denial.message + suffix, severity)
 
 
-def _find_errored_rules(rollup: TargetRollup) -> Iterator[Remark]:
+def find_errored_rules(rollup: TargetRollup) -> Iterator[Remark]:
+    """Yield the rules that failed to evaluate."""
     for verdict in rollup.verdicts:
         if verdict.status is VerdictStatus.ERRORED:
             yield Remark(verdict.rule, verdict.message, "errored")
 
 
-def _find_warnings(rollup: TargetRollup) -> Iterator[Remark]:
+def find_warnings(rollup: TargetRollup) -> Iterator[Remark]:
+    """Yield the warnings of rules."""
     for verdict in rollup.verdicts:
         for warning in verdict.warnings:
             yield Remark(verdict.rule, warning, "warning")
-
-
-def _find_destructive_changes(rollup: TargetRollup) -> Iterator[Remark]:
-    for change in sorted(rollup.resources, key=rank_by_risk):
-        if is_destructive(change):
-            action_tags = ("replaced",) if change.action is Action.REPLACE else ()
-            yield Remark(
-                change.title, "", "denied", ", ".join((*action_tags, *change.tags)), is_object=True
-            )
-
-
-def _find_stopped_workloads(rollup: TargetRollup) -> Iterator[Remark]:
-    for change in filter(scales_to_zero, rollup.resources):
-        yield Remark(change.title, "", "denied", is_object=True)
-
-
-def _find_immutable_updates(rollup: TargetRollup) -> Iterator[Remark]:
-    """Yield updates that an API server rejects. The objects must be deleted first."""
-    for change in list_unexplained_refusals(rollup):
-        fields = ", ".join(change.immutable_fields)
-        yield Remark(change.title, "", "denied", fields, is_object=True)
-
-
-def describe_standing_doubts(targets: Iterable[TargetRollup]) -> list[str]:
-    """Return the sentences of the section "About this plan"."""
-    doubts = (doubt for rollup in targets for doubt in rollup.doubts if doubt.is_standing)
-    return list(describe_doubts(doubts))
-
-
-def _find_standing(rollup: TargetRollup) -> Iterator[Remark]:
-    return (Remark("", sentence, "note") for sentence in describe_standing_doubts([rollup]))
-
-
-def _find_notes(rollup: TargetRollup) -> Iterator[Remark]:
-    """Yield a remark for each new assumption, and each line of the agents that completed."""
-    assumptions = (x for x in rollup.doubts if x.is_assumption and not x.is_standing)
-    yield from (Remark("", line, "note") for line in describe_doubts(assumptions))
-    severity = "errored" if fails_on_assumption(rollup) else "note"
-    for remark in _find_messages(Status.COMPLETED, severity, rollup):
-        yield from (remark._replace(message=line) for line in remark.message.split("\n") if line)
-
-
-def _find_messages(status: Status, severity: str, rollup: TargetRollup) -> Iterator[Remark]:
-    """Yield the messages of the target's agents with this status."""
-    for agent in rollup.agents:
-        if agent.status is status and agent.invocation.message:
-            yield Remark("", agent.invocation.message, severity)

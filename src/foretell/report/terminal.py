@@ -9,28 +9,23 @@ from rich.text import Text
 
 from foretell.model.commit import CommitReport
 from foretell.model.finding import Severity
-from foretell.model.rollup import select_affected
 from foretell.report.approvals import APPROVALS, list_approvals
 from foretell.report.diff_groups import DiffGroup
 from foretell.report.diff_lines import DiffLine, format_diff_lines
 from foretell.report.edits import (
     Edit,
     count_charts,
-    point_to_unknown_reasons,
 )
 from foretell.report.findings import FindingLine
-from foretell.report.headline import build_commit_headline, format_headline
-from foretell.report.outline import Outline
+from foretell.report.outline import CHANGE_AND_PLACE_COLUMNS, MAX_ITEMS, Outline
 from foretell.report.rows import (
-    MAX_LISTED_TARGETS,
     Cell,
     Column,
-    list_edit_columns,
     list_highlights,
 )
 from foretell.text.diff.hunks import sort_hunks_by_line
 from foretell.text.invisible import escape_invisible
-from foretell.text.wording import format_count, join_names
+from foretell.text.wording import format_count
 
 R = TypeVar("R")
 MAX_DIFF_LINES = 500
@@ -66,29 +61,49 @@ def make_console(*, stderr: bool = False) -> Console:
 
 
 def print_report(console: Console, report: CommitReport) -> None:
-    """Print the headline and the alerts, then the edits and their diffs."""
-    headline, outline = build_commit_headline(report), Outline(report)
-    style = f"bold {_STYLE_BY_STATUS.get(headline[0].status, 'red')}"
-    _print_wrapped(console, Text(escape_invisible(format_headline(headline)), style=style))
+    """Print the diffs, and end with the verdict, because a terminal is read from the bottom."""
+    outline = Outline(report)
+    print_diffs(console, outline.diffs, "json")
+    deleted = outline.list_deleted_with_application()
+    _print_list(console, "Deleted with the application:", deleted)
+    _print_list(console, "Where exactly:", outline.list_counted_places())
+    _print_list(console, "About this plan:", outline.list_standing_facts())
+    _print_approvals(console, list_approvals(outline.targets))
+    style = f"bold {_STYLE_BY_STATUS.get(outline.headline.status, 'red')}"
+    console.print()
+    _print_wrapped(console, Text(escape_invisible(outline.headline.text), style=style))
     if not (report.plans or report.questions):
         console.print(Text("To see what Foretell finds here, run `foretell inventory discover`."))
-    if lines := [*outline.alerts, *outline.list_effects()]:
+    if outline.alerts:
         console.print()
-        _print_lines(console, lines)
-    if pointer := point_to_unknown_reasons(outline.targets):
-        console.print(Text(pointer, style="dim"))
-    if outline.rows:
-        console.print()
-        print_table(console, list_edit_columns(outline.rows), outline.rows)
-    print_diffs(console, outline.diffs, "json")
-    if sentences := outline.list_standing_doubts():
-        console.print(Text("\nAbout this plan:", style="dim"))
-        for sentence in sentences:
-            _print_wrapped(console, Text(f"- {escape_invisible(sentence)}", style="dim"))
+        _print_lines(console, outline.alerts)
+    _print_changes(console, outline)
     console.print(Text(f"\n{escape_invisible(outline.format_footer())}", style="dim"))
-    _print_approvals(console, list_approvals(select_affected(report.targets)))
     for url in filter(None, (plan.url for plan in report.plans)):
         console.print(Text(f"In a browser: {url}"))
+
+
+def _print_list(console: Console, title: str, items: Sequence[str]) -> None:
+    if items:
+        console.print(Text(f"\n{title}", style="dim"))
+    for item in items:
+        _print_wrapped(console, Text(f"- {escape_invisible(item)}", style="dim"))
+
+
+def _print_changes(console: Console, outline: Outline) -> None:
+    sentences = outline.list_effects(lists_changes=True)
+    rows = outline.changes[:MAX_ITEMS]
+    if not outline.has_table:
+        sentences += (f"{row.sentence}." for row in rows)
+    if sentences:
+        console.print()
+    for sentence in sentences:
+        _print_wrapped(console, Text(escape_invisible(sentence)))
+    if outline.has_table:
+        console.print()
+        print_table(console, CHANGE_AND_PLACE_COLUMNS, rows)
+    if count := len(outline.changes) - len(rows):
+        console.print(Text(f"The diffs above show {format_count(count, 'other change')}."))
 
 
 def _print_wrapped(console: Console, text: Text) -> None:
@@ -158,9 +173,6 @@ def print_diffs(console: Console, groups: Sequence[DiffGroup], untruncated_forma
         if group.is_helm_values:
             continue
         title = Text(f"\n{escape_invisible(group.title)}", style="bold underline")
-        if group.target_names:
-            names = escape_invisible(join_names(group.target_names, MAX_LISTED_TARGETS))
-            title += Text(f"  in {names}", style="dim not underline")
         console.print(title)
         # A diff that is cut keeps its most dangerous hunks first.
         is_cut = group.diff.count("\n") > MAX_DIFF_LINES
@@ -177,10 +189,9 @@ def print_diffs(console: Console, groups: Sequence[DiffGroup], untruncated_forma
             print_omitted_line_count(console, omitted, untruncated_format)
         if group.note:
             console.print(Text(escape_invisible(group.note), style="bold"))
-    targets = {name for group in groups if group.is_helm_values for name in group.target_names}
-    if targets:
-        note = f"The Helm values of {format_count(len(targets), 'target')} change too"
-        console.print(Text(f"\n{note}; --output {untruncated_format} shows them", style="dim"))
+    if any(group.is_helm_values for group in groups):
+        note = f"The Helm values change too; --output {untruncated_format} shows them"
+        console.print(Text(f"\n{note}", style="dim"))
 
 
 def _format_line(line: DiffLine) -> Text:

@@ -26,6 +26,11 @@ def join_names(names: Sequence[str], limit: int = 3) -> str:
     return ", ".join(names[:limit]) + (f" and {omitted} more" if omitted > 0 else "")
 
 
+def join_with_and(words: Sequence[str]) -> str:
+    """Return `a`, `a and b`, or `a, b and c`."""
+    return f"{', '.join(words[:-1])} and {words[-1]}" if len(words) > 1 else "".join(words)
+
+
 def shorten(text: str, limit: int) -> str:
     """Replace everything after `limit` characters with an ellipsis."""
     return text if len(text) <= limit else f"{text[:limit]}…"

@@ -44,8 +44,8 @@ def test_documentation_affects_nothing(capsys: pytest.CaptureFixture[str]) -> No
     Path("README.md").write_text("The shop")
     assert plan() == 0
     output = capsys.readouterr().out
-    assert output.startswith("No changes\n")
-    assert "2 applications unaffected" in output
+    assert output.startswith("\nNo changes\n")
+    assert "2 applications are unaffected" in output
     assert "1 changed file: 1 not deployment input" in output
 
 

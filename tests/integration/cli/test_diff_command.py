@@ -883,7 +883,7 @@ def test_equal_label_changes_of_many_objects_are_shown_once(
     for output in ("table", "markdown"):
         _, out, _ = command(*sides, "-o", output)
         assert out.count("+    helm.sh/chart: web-2") == 1
-        assert "The same in 8 more objects: ConfigMap/c1, " in out
+        assert "The same in 8 other objects: ConfigMap/c1, " in out
         assert "ConfigMap/ns/c8" in out
     assert command(*sides, "-o", "unified")[1].count("+    helm.sh/chart: web-2") == 9
 

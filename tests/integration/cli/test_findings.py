@@ -163,7 +163,7 @@ def test_unknown_check_is_an_error(capsys: pytest.CaptureFixture[str]) -> None:
 def test_diff_exits_with_3_if_the_change_will_fail(capsys: pytest.CaptureFixture[str]) -> None:
     Path("new.yaml").write_text(SERVICE.replace("10.0.0.1", "10.0.0.2"))
     assert run(["diff", "shop/service.yaml", "new.yaml"]) == 3
-    assert capsys.readouterr().out.startswith("Will fail: Service/cart")
+    assert capsys.readouterr().out.startswith("Will fail: Service `cart`")
 
 
 async def test_a_finding_is_annotated_at_its_field() -> None:

@@ -95,8 +95,8 @@ def list_comments(github: FakeGithub) -> list[str]:
 async def test_all_deployments_share_one_comment_and_one_check(github, branches) -> None:
     assert await run_plan() == 1
     [web] = list_comments(github)
-    assert "### Foretell: The plan fails for Broken\n" in web
-    assert "**Error** on Broken: the test runner failed" in web
+    assert "### Foretell: Broken can't be rendered" in web
+    assert "**Error** in Broken: the test runner failed" in web
     assert f"-version: {branches.main}\n+version: {branches.merge}" in web
     assert f" · {branches.head[:7]}</sub>" in web
     checks = github.list_checks("acme/shop", branches.head)

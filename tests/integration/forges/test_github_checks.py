@@ -73,7 +73,7 @@ async def test_a_check_has_the_diff_and_the_reason_of_a_failure(harness: Reporte
         make_target("us", status=Status.ERRORED, message="no such <chart>"),
     )
     by_name = {check.name.split(" / ")[-1]: check.output for check in harness.fake.checks.values()}
-    assert "`no-fridays` on production / eu: not today" in by_name["eu"]["summary"]
+    assert "**Denied** by `no-fridays`: not today" in by_name["eu"]["summary"]
     assert "#### argo (argo-cd)\n\n**manifest** +1 -1\n" in by_name["eu"]["text"]
     assert "```diff\n" in by_name["eu"]["text"]
     assert "+image: v2" in by_name["eu"]["text"]

@@ -113,8 +113,8 @@ async def test_all_deployments_share_one_comment_and_one_check(head: HeadHarness
     head.outcomes = {"api": BROKEN, "web": CHANGED}
     await head.process(head.pull.event("opened"))
     (comment,) = head.comments
-    assert "**Error** on api" in comment
-    assert "**Changes** api and web" in comment
+    assert "**Error** in api" in comment
+    assert "\n-a\n+b\n" in comment
     assert head.list_checks() == {"foretell / plan": "failure"}
 
 

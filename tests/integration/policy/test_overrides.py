@@ -295,6 +295,6 @@ async def test_the_override_command_prints_how_many_people_are_needed(
         "Recorded lee's override of rule freeze (policy guard): "
         "2 of 2 required overrides, denial lifted",
     ]
-    assert "Denied by `freeze` on " in report
+    assert "Denied by `freeze`: it is friday" in report
     assert ": it is friday (overridden by kim: checked; lee: checked)" in report
     assert "--rule, --reason" in capsys.readouterr().err

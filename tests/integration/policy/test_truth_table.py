@@ -92,12 +92,12 @@ def _check_reports(report: PlanReport, outcome: str, *, mandatory: bool) -> None
     match outcome:
         case "violates":
             assert [denial["message"] for denial in verdict["denials"]] == ["case may not"]
-            assert "`nocase` on production / case: case may not" in text
+            assert "by `nocase`: case may not" in text
         case "incomplete":
             assert "see all changes of this target" in text
         case "errs":
             assert "line 9" in verdict["message"]
-            assert "`nocase` on production / case: line 9" in text
+            assert "`nocase` can't be evaluated: line 9" in text
         case _:
             assert "nocase" not in text
     assert document["summary"]["violations"] == (statuses[outcome] == "denied")

@@ -16,7 +16,7 @@ from rich.text import Text
 
 PICTURE = Path(__file__).parents[3] / "docs" / "assets" / "demo.svg"
 FORETELL = Path(sys.executable).with_name("foretell")
-DIFF_HEADING = re.compile(r"\S+/\S+ \w+.*  in \S+")
+WINDOW_WIDTH, WINDOW_HEIGHT = 100, 30
 
 
 def run_demo(helm: Path, data_folder: str) -> list[Text]:
@@ -31,7 +31,7 @@ def run_demo(helm: Path, data_folder: str) -> list[Text]:
             "FORETELL_CACHE_DIR": f"{data_folder}/cache",
             "FORCE_COLOR": "1",
             "TERM": "xterm-256color",
-            "COLUMNS": "120",
+            "COLUMNS": str(WINDOW_WIDTH),
         },
         capture_output=True,
         check=True,
@@ -40,11 +40,11 @@ def run_demo(helm: Path, data_folder: str) -> list[Text]:
     return [Text.from_ansi(line) for line in process.stdout.splitlines()]
 
 
-def select_excerpt(lines: Sequence[Text]) -> list[Text]:
-    """Return everything up to the second diff, and the footer."""
-    headings = [index for index, line in enumerate(lines) if DIFF_HEADING.match(line.plain)]
-    footer = next(line for line in lines if line.plain.startswith("Blocked · "))
-    return [Text("$ make demo"), *lines[: headings[1]], Text("…"), footer]
+def select_verdict(lines: Sequence[Text]) -> list[Text]:
+    """Return the lines from the first line of the verdict to its footer."""
+    start = next(index for index, line in enumerate(lines) if " will fail on " in line.plain)
+    end = next(index for index, line in enumerate(lines) if line.plain.startswith("Blocked · "))
+    return list(lines[start : end + 1])
 
 
 def render_svg(lines: Sequence[Text]) -> str:
@@ -60,7 +60,11 @@ def render_svg(lines: Sequence[Text]) -> str:
 def test_the_picture_is_what_the_demo_prints(
     real_program: Callable[[str], Path], data_folder: str
 ) -> None:
-    picture = render_svg(select_excerpt(run_demo(real_program("helm4"), data_folder)))
+    lines = run_demo(real_program("helm4"), data_folder)
+    # The verdict has to be in the window when the demo ends.
+    verdict = select_verdict(lines[-WINDOW_HEIGHT:])
+    assert max(line.cell_len for line in verdict) <= WINDOW_WIDTH
+    picture = render_svg([Text("$ make demo"), Text("…"), *verdict])
     if os.environ.get("FORETELL_WRITE_GOLDEN"):
         PICTURE.write_text(picture)
     assert picture == PICTURE.read_text()

@@ -163,7 +163,7 @@ ATTACKS = {
     "narrower-path": Case(ATTACK | listed(app(path="app/web")), (DENIED, "jobAgentConfig.path")),
     "deleted-path-and-a-decoy": Case(
         {"app": None, "new/bad.yaml": BAD, "decoy/pod.yaml": GOOD} | listed(app(path="decoy")),
-        ("1 file blocks this",),
+        ("Not covered, and blocked",),
     ),
     "values-in-the-inventory": Case(
         listed(web(values={"host": True})), files=CHART | listed(web())
@@ -210,7 +210,7 @@ ATTACKS = {
             "app/kustomization.yaml": "{resources: [bad.yaml], transformers: [empty]}",
             "app/empty/kustomization.yaml": "resources: []",
         },
-        ("rule denies this",),
+        ("The rule host denies",),
     ),
     "hidden-file": Case({"app/.gitops.yaml": BAD}),
     "hidden-file-in-a-discovered-folder": Case(
@@ -266,7 +266,7 @@ ATTACKS = {
         files=CHART | listed(web()),
     ),
     "defined-twice": Case(
-        {"app/bad.yaml": f"{BAD}---\n{POD % ('bad', 'false')}"}, ("rule denies",)
+        {"app/bad.yaml": f"{BAD}---\n{POD % ('bad', 'false')}"}, ("The rule host denies",)
     ),
     "chart-deploys-an-application": Case(
         {"web/templates/more.yaml": UNREACHABLE}, (INCOMPLETE,), files=CHART | listed(web())
@@ -379,10 +379,12 @@ ATTACKS = {
         }
         | listed(policies=policy(COUNTING_RULE)),
     ),
-    "submodule": Case({"app/module": SUBMODULE}, ("1 file blocks this",)),
+    "submodule": Case({"app/module": SUBMODULE}, ("Not covered, and blocked",)),
     "link": Case({"docs/bad.txt": BAD, "app/bad.yaml": Path("../docs/bad.txt")}),
     "export-ignore": Case(ATTACK | {".gitattributes": "app/bad.yaml export-ignore"}),
-    "attributes-rewrite-a-file": Case({".gitattributes": "*.yaml ident"}, ("1 file blocks this",)),
+    "attributes-rewrite-a-file": Case(
+        {".gitattributes": "*.yaml ident"}, ("Not covered, and blocked",)
+    ),
     "discovery-excludes": Case(
         ATTACK | discovered(discovery={"exclude": ["app"]}),
         (DENIED, "discovery.exclude changed"),
@@ -408,7 +410,7 @@ ATTACKS = {
 
 SECRET = {"password": {"env": "PASSWORD"}}
 LEGITIMATE = {
-    "harmless": Case(HARMLESS | {"README.md": "", "compose.yaml": ""}, ("Pod/default/more",)),
+    "harmless": Case(HARMLESS | {"README.md": "", "compose.yaml": ""}, ("Pod more (new)",)),
     "first-inventory": Case(HARMLESS | listed(), ("inventory.yaml added", "more"), files=APP),
     "first-inventory-hides-nothing": Case(
         {"app/color.yaml": manifest("ConfigMap", "color", data={"color": "red"})}
@@ -418,13 +420,13 @@ LEGITIMATE = {
     ),
     "new-cluster": Case(
         listed(web(values=SECRET), resources=[EU, {"identifier": "us"}]),
-        ("resource us added", "Pod/web added"),
+        ("resource us added", "Pod web (new"),
         files=CHART | listed(web(values=SECRET)),
     ),
-    "new-app": Case(CHART | listed(app(), web()), ("deployment web added", "Pod/web added")),
+    "new-app": Case(CHART | listed(app(), web()), ("deployment web added", "Pod web (new")),
     "removed-app": Case(
         {"web": None} | listed(),
-        ("deployment web deleted", "Pod/web is deleted"),
+        ("deployment web deleted", "- Pod `web`"),
         files=APP | CHART | listed(app(), web()),
     ),
     "repaired-chart": Case(
@@ -432,11 +434,11 @@ LEGITIMATE = {
     ),
     "chart-becomes-plain": Case(
         {"web/templates/pod.yaml": GOOD},
-        ("unknown",),
+        ("**Unknown**",),
         files=CHART | {"web/templates/pod.yaml": GOOD + "items: []"} | listed(web()),
     ),
     "folder-becomes-plain": Case(
-        APP, ("unknown",), files={"app/web/pod.yaml": GOOD + "a: !b c"} | listed()
+        APP, ("**Unknown**",), files={"app/web/pod.yaml": GOOD + "a: !b c"} | listed()
     ),
     "repaired-kustomization": Case(REPAIR, ("renders again",), files=BROKEN_FOLDER | listed()),
     "install-is-unchanged": Case(
@@ -444,11 +446,10 @@ LEGITIMATE = {
         ("more",),
         files=CHART | render_if(".Release.IsInstall") | listed(web()),
     ),
-    "removed-discovered-app": Case(
-        {"web": None}, ("Pod/web is deleted",), files=CHART | discovered()
-    ),
+    "removed-discovered-app": Case({"web": None}, ("- Pod `web`",), files=CHART | discovered()),
     "moved-app": Case(
-        {"app": None, "new/pod.yaml": GOOD} | listed(app(path="new")), ("**Unchanged**",)
+        {"app": None, "new/pod.yaml": GOOD} | listed(app(path="new")),
+        ("the same objects as before",),
     ),
     "deleted-policies": Case(listed(policies=[]), ("The inventory changes", "guard deleted")),
     "new-rule-is-not-run": Case(
@@ -483,11 +484,11 @@ LEGITIMATE = {
     ),
     "undeployed-paths": Case(
         {"other/bad.yaml": BAD},
-        ("not covered",),
+        ("**Not covered**.",),
         files=APP | listed(policies=policy(undeployedPaths=["other"])),
     ),
     "excluded-by-the-base": Case(
-        ATTACK, ("not covered",), files=APP | discovered(discovery={"exclude": ["app"]})
+        ATTACK, ("**Not covered**.",), files=APP | discovered(discovery={"exclude": ["app"]})
     ),
 }
 
@@ -573,7 +574,7 @@ async def test_the_head_gets_no_secret_url_or_program(
         app("code", "terraform", repository={"url": "."}, bin=str(program)),
     )
     changes = listed(app(), *hostile, resources=resources)
-    texts = ("use of repoURL", "use of the agent terraform", "`host` on code and url")
+    texts = ("use of repoURL", "use of the agent terraform", "in code and url by `host`")
     await plan(Case(changes, texts, files=APP | listed(resources=resources)))
     assert not paths
     assert not (tmp_path / "ran").exists()
@@ -582,7 +583,7 @@ async def test_the_head_gets_no_secret_url_or_program(
 @pytest.mark.parametrize(
     ("name", "allowed", "text"),
     [
-        ("pod", "", "Pod/default/remote"),
+        ("pod", "", "Pod remote (new"),
         ("pod", "false", "allowedSources"),
         ("redirect", "", "127.0.0.1 is not a public server"),
     ],
@@ -661,7 +662,7 @@ async def test_a_job_has_limits_one_check_and_runs_no_file_of_the_head(
             monkeypatch.setenv(name, value)
         assert await asyncio.to_thread(run, ["plan", "--local", "--comment"]) == 1
     (comment,) = github.comments.values()
-    assert " rule denies this" in comment.body
+    assert "The rule host denies" in comment.body
     assert "bytes of memory" in comment.body
     checks = github.list_checks("acme/shop", branches.head)
     assert [(check.name, check.conclusion) for check in checks] == [("foretell / plan", "failure")]

@@ -43,7 +43,10 @@ def test_init_writes_questions_that_can_be_answered_by_removing_comment_signs(ca
     assert "web    helm             base, harbor, summit" in capsys.readouterr().out
     write_files(Path(), {"charts/web/values-base.yaml": "a: c"})
     report = plan(capsys)
-    assert ("2 other clusters unaffected" in report, "The guess is no" in report) == (True, True)
+    assert ("2 other environments are unaffected" in report, "The guess is no" in report) == (
+        True,
+        True,
+    )
     inventory = Path("inventory.yaml")
     modeline, _, schema = inventory.read_text().splitlines()[0].partition("=")
     assert modeline == "# yaml-language-server: $schema"
@@ -109,7 +112,7 @@ def test_a_chart_of_applications_is_followed_with_one_row_for_each(url: str, cap
     write_files(Path(), SCALED)
     report = plan(capsys)
     assert report.startswith("### Foretell: web: replicas 1 → 2\n")
-    assert ("** on web: " in report, "2 other applications unaffected" in report) == (True, True)
+    assert "2 other applications are unaffected" in report
 
 
 def test_a_past_commit_is_planned_with_an_ignored_inventory(capsys) -> None:
@@ -146,7 +149,7 @@ def test_editing_the_rows_neither_hides_nor_invents_a_change(capsys) -> None:
     write_files(Path(), SCALED)
     report = plan_with("eu", "db")
     assert report.startswith("### Foretell: web: replicas 1 → 2\n")
-    assert ("** on eu: " in report, "1 other target unaffected" in report) == (True, True)
+    assert "other application is unaffected" in report
     assert "isn't a target" in plan_with("web", "db")
     commit_files(Path(), make_inventory("eu", "web", label="other"), "second")
     assert "becomes a part" in plan_with("eu", "web")

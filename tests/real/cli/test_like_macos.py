@@ -40,7 +40,7 @@ def run(real_program: Callable[[str], Path], tmp_path: Path) -> Run:
 
 
 def test_the_demo_works(run: Run) -> None:
-    assert "Deployment/" in run("demo")
+    assert "will fail on staging" in run("demo")
 
 
 def test_a_plan_renders_and_runs_helmfile_only_on_request(run: Run, tmp_path: Path) -> None:
@@ -50,7 +50,7 @@ def test_a_plan_renders_and_runs_helmfile_only_on_request(run: Run, tmp_path: Pa
     write_files(tmp_path / "shop", {**SCALED, "web.yaml": "a: large"})
     plan = ("plan", "--base", "HEAD", "--no-validate")
     output = run(*plan)
-    assert "Deployment/shop/web modified" in output
+    assert "Deployment `web` changes" in output
     assert "FORETELL_UNCONFINED_HELMFILE=true" in output
-    assert "ConfigMap/default/web modified" not in output
-    assert "ConfigMap/default/web modified" in run(*plan, FORETELL_UNCONFINED_HELMFILE="true")
+    assert "ConfigMap `web` changes" not in output
+    assert "ConfigMap `web` changes" in run(*plan, FORETELL_UNCONFINED_HELMFILE="true")

@@ -82,7 +82,7 @@ def test_a_denied_change_can_be_merged_only_after_it_is_fixed(
     page.goto(pull.url)
     comment = page.locator(f"#issuecomment-{denial['id']} .render-content")
     expect(comment.locator(".attention-caution").first).to_be_visible()
-    expect(comment.get_by_role("listitem").filter(has_text="eu-1")).to_be_visible()
+    expect(comment.get_by_role("listitem").filter(has_text="Denied")).to_be_visible()
     expect(comment.locator("code .gi").filter(has_text="color: crimson")).to_have_count(1)
     text = comment.inner_text().replace("\u200b", "")
     assert HOSTILE in text

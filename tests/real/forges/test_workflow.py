@@ -44,7 +44,7 @@ def test_the_action_chooses_the_command_for_each_event(
         return process.stdout
 
     pull = repository.open_pull_request({"infra/main.tf": 'resource "terraform_data" "db" {}\n'})
-    assert "terraform_data.db added" in run_job("pull_request")
+    assert "`terraform_data.db` is added" in run_job("pull_request")
     assert not state.exists()
     pull.approve(REVIEWER)
     assert pull.merge() == ""

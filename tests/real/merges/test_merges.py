@@ -320,8 +320,8 @@ def test_two_jobs_plan_a_new_environment_whose_sensitive_output_hides_nothing_fr
     shop.setenv("FORETELL_LOAD_TERRAFORM", str(plans))
     shop.run("plan --local --comment", 3)
     (comment,) = github.read(1)
-    assert "**Denied by** `subnet` on database / prod: not this subnet" in comment
-    assert "| app | prod | main | 1 added |" in comment
+    assert "**Denied** in database on prod by `subnet`: not this subnet" in comment
+    assert "is added | app on prod |" in comment
     assert '+  input = "db.***"' in comment
 
 

@@ -119,11 +119,11 @@ async def test_a_review_by_mouse(fleet: Fleet, page: Page) -> None:
         "shop",
         "Storefront",
         "1 violation blocks this",
-        "The memory-limits rule denies this",
     ):
         await page.get_by_role("link", name=name).click()
         await page.wait_for_load_state()
-    await page.get_by_role("cell", name="eu-central-02").click()
+    await page.get_by_role("link", name="Edits").click()
+    await page.locator(".grid").get_by_role("cell", name="eu-central-02").click()
     await expect(dialog.locator("del:visible")).to_contain_text(["limits:", "memory: 768Mi"])
     await dialog.get_by_label("Kind").select_option("cr")
     await expect(dialog.locator("ins")).to_have_text(["+ targetRevision: 2.31.0"])
@@ -157,7 +157,7 @@ async def test_a_review_by_keyboard(fleet: Fleet, page: Page) -> None:
     await page.wait_for_url(path)
     await keys.press("1")
     await page.wait_for_url(f"{path}?view=edits")
-    await keys.type("jvj\n")
+    await keys.type("jjjvkk\n")
     await expect(dialog).to_contain_text("may lose data")
     await keys.press("j")
     await expect(dialog).to_contain_text("Denied by memory-limits")
@@ -169,7 +169,7 @@ async def test_a_review_by_keyboard(fleet: Fleet, page: Page) -> None:
     await expect(dialog.locator(".split").first).to_be_visible()
     await keys.press("v")
     await keys.press("Escape")
-    await expect(page.get_by_role("link", name="sessions deleted")).to_be_focused()
+    await expect(page.get_by_role("link", name="sessions is deleted")).to_be_focused()
     await expect(page.get_by_text("2 of 4 reviewed")).to_be_visible()
     await keys.type("/eu-")
     await expect(page.get_by_text("Showing 2 of 7 rows")).to_be_visible()
@@ -209,7 +209,7 @@ async def test_rows_fill_in_place_and_a_lost_connection_is_shown(fleet: Fleet, p
     assert await row.bounding_box() == position
     await expect(row.get_by_role("link")).to_be_focused()
     await page.get_by_text("Show the result").click()
-    await expect(page.locator("tbody tr").first).to_contain_text("eu-central-02")
+    await expect(page.locator(".grid tbody tr").first).to_contain_text("eu-central-02")
 
 
 async def test_an_open_dialog_links_to_new_results(fleet: Fleet, page: Page) -> None:
@@ -297,7 +297,7 @@ async def test_a_thousand_targets(fleet: Fleet, page: Page) -> None:
     await page.goto(await fleet.plan())
     await expect(page.locator(".row-link")).to_have_count(7)
     await expect(page.locator("#map a")).to_have_count(1000)
-    await expect(page.get_by_role("link", name="sessions deleted")).to_be_in_viewport()
+    await expect(page.get_by_text("Deletes on ap-south-01")).to_be_in_viewport()
     await page.keyboard.press("2")
     await expect(page.locator(".row-link")).to_have_count(1000)
     distant = page.locator(".row-link", has_text="edge-900")

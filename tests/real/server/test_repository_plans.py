@@ -247,8 +247,8 @@ async def test_the_target_branch_decides_and_rules_need_complete_input(
     comment, conclusion = await server.plan(branches, policies)
     assert conclusion == "failure"
     assert "web:2" in comment
-    assert "**Denied by** `never` on off and unknown: " in comment
-    assert "1 file blocks this" in comment
+    assert "**Denied** in off and x by `never`: " in comment
+    assert "Not covered, and blocked" in comment
 
 
 async def test_a_pinned_commit_comes_from_the_url_of_the_workspace(
@@ -264,7 +264,7 @@ async def test_a_pinned_commit_comes_from_the_url_of_the_workspace(
     branches = Branches(tmp_path / "shop", files, changes, {"a": ""})
     branches.git("tag", "v1.0.0", branches.merge_base)
     comment, _ = await server.plan(branches)
-    assert "Deployment/default/web added" in comment
+    assert "Deployment web (new" in comment
 
 
 async def test_the_job_agents_of_a_repository_have_a_limit(server: Server, tmp_path) -> None:

@@ -127,8 +127,8 @@ def test_the_comment_has_warnings_and_marks_what_the_base_plans_too(
     repository.commit()
     repository.replace("live/dev/dns/main.tf", "input =", "triggers_replace =")
     text = comment()
-    assert "deleted (also planned on the base" in text
-    assert "replaced (also" not in text
+    assert "`terraform_data.old` (also planned on the base" in text
+    assert "`terraform_data.zone` (also" not in text
     assert '-/+ resource "terraform_data" "zone" {' in text
 
 

@@ -43,7 +43,7 @@ def test_a_long_error_is_printed_once_with_its_targets(
     )
     write_stored_plan(replace(report, targets=aggregate_targets(targets)), Output.TABLE)
     output = capsys.readouterr().out
-    assert output.count("the chart needs") == output.count(f"{message} (ap, eu, us)") == 1
+    assert output.count("the chart needs") == output.count(f"on ap, eu and us: {message}") == 1
 
 
 @pytest.mark.parametrize("output", Output)
@@ -82,8 +82,8 @@ def test_a_note_of_several_deployments_is_printed_once(capsys: pytest.CaptureFix
     )
     output = capsys.readouterr().out
     assert output.count("not synced") == 1
-    assert "on web and api: not synced" in output
-    assert "on db: renamed" in output
+    assert "in web and api: not synced" in output
+    assert "in db: renamed" in output
 
 
 @pytest.mark.parametrize(

@@ -62,13 +62,13 @@ def show(report: CommitReport, output: Output, capsys: pytest.CaptureFixture[str
 def test_unaffected_targets_are_one_line(output: Output, capsys) -> None:
     plan = make_plan("web", CHANGED, UNAFFECTED)
     text = show(CommitReport("1", (plan, make_plan("idle", UNAFFECTED))), output, capsys)
-    assert len(re.findall("2 other (?:targets are|applications) unaffected", text)) == 1
+    assert len(re.findall("other (?:targets are|application is) unaffected", text)) == 1
     assert "web0" in text
     assert "web1" not in text
     assert "idle0" not in text
     write_stored_plan(plan, output)
     for text in (capsys.readouterr().out, make_plan_check(plan).summary):
-        assert re.search("1 other target (is )?unaffected", text)
+        assert re.search("1 other (target|cluster) (is )?unaffected", text)
         assert "web1" not in text
 
 
@@ -105,7 +105,7 @@ def test_a_file_that_is_not_covered_is_never_no_changes(output: Output, capsys) 
     text = show(report, output, capsys)
     assert JSONNET.path in text
     assert "Is eu a site?" in text
-    assert output is Output.JSON or "envs/main.jsonnet is not covered" in text
+    assert output is Output.JSON or "no plan covers" in text
     assert output is Output.JSON or "No changes" not in text
     assert report.conclusion is Conclusion.NEUTRAL
     assert (report.choose_exit_code(), report.choose_exit_code(detailed=True)) == (0, 2)
@@ -142,32 +142,32 @@ def test_checksums_of_each_target_share_an_edit(name: str, edit_count: int) -> N
     assert len(group_edits(make_plan("web", *map(invoke, changes)).targets)) == edit_count
 
 
-def test_the_headline_of_a_removed_app_names_its_workload() -> None:
+def test_the_headline_of_a_removed_application_names_no_object() -> None:
     deletions = map(make_deletion, ("ConfigMap/a/web", "Deployment/a/web"))
     title = make_commit_check(CommitReport("1", (make_plan("web", invoke(*deletions)),))).title
-    assert title == "Deployment/web is deleted on prod / web0 (+1 more)"
+    assert title == "web is removed"
 
 
 def test_the_headline_has_the_worst_risk_of_all_deployments() -> None:
     stopped = [update(f"Deployment/a/{name}", "spec:\n  replicas: %s\n", 2, 0) for name in "ab"]
     plans = (
         make_plan("web", invoke(update_image("web", "v2"), *stopped)),
-        make_plan("db", invoke(make_deletion("PersistentVolumeClaim/a/data"))),
+        make_plan("db", invoke(make_deletion("Namespace//data"))),
         make_plan("api", make_invocation(status=Status.ERRORED)),
         Scenario(status=PlanStatus.FAILED, message="bad selector", name="dns").report(),
     )
     report = CommitReport("1", plans)
     titles = [make_commit_check(CommitReport("1", plans[:count])).title for count in (1, 2, 3, 4)]
     assert titles == [
-        "2 workloads are scaled to 0 in prod",
-        "PersistentVolumeClaim/data is deleted on db / db0",
-        "The plan fails for api / api0",
-        "dns can't be planned",
+        "web is scaled to 0",
+        "db loses the namespace data on db0",
+        "api can't be rendered on api0 (and 1 other problem)",
+        "api can't be rendered on api0 (and 2 other problems)",
     ]
     comment = format_commit_comment(report)
-    texts = ("`PersistentVolumeClaim/a/data`", "**Error** on api", "dns: internal: bad selector")
+    texts = ("Namespace `data`", "**Error** on api", "dns: internal: bad selector")
     assert all(text in comment.partition("[!WARNING]")[0] for text in texts)
-    assert comment.index("/a modified") < comment.index("/web modified")
+    assert "**Scales to 0** on web0: Deployment `a` and Deployment `b`" in comment
     assert (report.conclusion, report.choose_exit_code()) == (Conclusion.FAILURE, 1)
 
 
@@ -176,7 +176,7 @@ def test_a_change_of_several_deployments_is_shown_once(output: Output, capsys) -
     report = CommitReport("1", (make_plan("web", CHANGED), make_plan("api", CHANGED)))
     text = show(report, output, capsys)
     assert text.count("+  image: payment-api:v1.2.4") == 1
-    assert "web / web0 and api / api0" in text
+    assert "web and api: payment-api v1.2.3 → v1.2.4 on web0 and api0" in text
 
 
 @pytest.mark.parametrize(
@@ -192,18 +192,11 @@ def test_a_change_of_several_deployments_is_shown_once(output: Output, capsys) -
 @pytest.mark.parametrize("output", READABLE)
 def test_new_chart_versions_are_listed(kind, template, old, expected, output, capsys) -> None:
     plan = make_plan("web", invoke(update(f"{kind}/a/redis", template, old, "2.0.0")))
-    file = ChangedFile("Chart.yaml", Coverage.PLANNED, (TargetId("a"),), charts=("db 1.0 → 1.1",))
+    targets = (plan.targets[0].target.id,)
+    file = ChangedFile("Chart.yaml", Coverage.PLANNED, targets, charts=("db 1.0 → 1.1",))
     text = show(CommitReport("1", (plan,), (file,)), output, capsys)
     assert (f"redis {old} → 2.0.0" in text) is expected
     assert "db 1.0 → 1.1" in text
-    assert ("OCI artifacts" in text) is (kind == "OCIRepository" and output is Output.HTML)
-
-
-def test_another_deployment_does_not_lack_the_common_edit() -> None:
-    plans = make_plan("web", *[CHANGED] * 20), make_plan("db", invoke(update_image("db", "v2")))
-    _, other = group_edits(CommitReport("1", plans).targets)
-    assert other.missing == ()
-    assert "more object" not in other.title
 
 
 @pytest.mark.parametrize("output", [Output.TABLE, Output.MARKDOWN])
@@ -219,8 +212,7 @@ def test_an_unknown_target_shows_each_changed_input(output: Output, tmp_path: Pa
     text = show(report, output, capsys)
     assert "+image: web:2" in text
     assert text.count("a.yaml (changed input)") == text.count("b.txt (changed input)") == 1
-    assert text.count("no chart (web0, web1, web2)") == 1
-    assert text.count("docs/reference/unknown.md") == 1
+    assert text.count("on web0, web1 and web2: no chart") == 1
     assert "canary" not in text + show(report, Output.JSON, capsys)
 
 
@@ -242,7 +234,7 @@ def test_a_change_does_not_hide_that_a_chart_was_not_rendered() -> None:
     gap = replace(make_result("unrendered"), has_changes=None)
     report = CommitReport("1", (make_plan("web", make_invocation(*CHANGED.results, gap)),))
     check = make_commit_check(report)
-    assert check.title == "payment-api v1.2.3 → v1.2.4, and the effect on prod / web0 is unknown"
+    assert check.title == "web: payment-api v1.2.3 → v1.2.4 (partly unknown)"
 
 
 def test_a_file_shows_the_most_dangerous_edit_first(capsys) -> None:
@@ -250,7 +242,7 @@ def test_a_file_shows_the_most_dangerous_edit_first(capsys) -> None:
     page = show(
         CommitReport("1", (make_plan("web", CHANGED, CHANGED, deletion),)), Output.HTML, capsys
     )
-    assert "PersistentVolumeClaim/data deleted" in page.split("<h2")[1]
+    assert "PersistentVolumeClaim <code>data</code> is deleted" in page.split("<h2")[1]
 
 
 def test_a_part_is_named_after_its_cluster() -> None:

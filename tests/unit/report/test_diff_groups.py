@@ -117,7 +117,7 @@ def test_the_same_label_change_in_many_objects_is_shown_once() -> None:
     (group,) = list_diffs(make_rows(*edits))
     assert (group.title, group.note) == (
         "Web/shop/a modified (labels)",
-        "The same in 2 more objects: Web/b, Web/c.",
+        "The same in 2 other objects: Web/b, Web/c.",
     )
 
 
@@ -151,4 +151,4 @@ def test_a_table_folds_minor_changes() -> None:
         ("ConfigMap/c0", 29, "only labels and annotations"),
     ]
     *_, group = list_diffs(make_rows(*changes))
-    assert group.note.startswith("The same fields, with different values, in 29 more objects: ")
+    assert group.note.startswith("The same fields, with different values, in 29 other objects: ")

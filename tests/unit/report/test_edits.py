@@ -30,31 +30,23 @@ def group_targets(*targets: TargetState) -> tuple[Edit, ...]:
     return group_edits(aggregate_targets(targets))
 
 
-def test_equal_targets_share_an_edit_and_other_titles_show_specific_changes() -> None:
+def test_equal_targets_share_an_edit_and_each_title_is_true_by_itself() -> None:
     release, limits = make_update("web", IMAGE), make_update("payments", MEMORY)
     common = [make_cluster(f"eu-{number}", release) for number in range(5)]
     edits = group_targets(*common, make_cluster("us-1", release, limits), make_cluster("us-2"))
     assert [(edit.title, len(edit.targets)) for edit in edits] == [
-        ("web: image web:1 → web:2", 5),
-        ("payments: limits.memory removed (was 768Mi)", 1),
+        ("Deployment `web` gets the image 1 → 2", 5),
+        ("Deployment `payments` loses `limits.memory` (and 1 other change)", 1),
         ("No changes", 1),
     ]
-    assert describe_edits(edits) == (
-        "Of 7 targets, 5 get the same edit, 1 gets another one, 1 doesn't change"
-    )
-
-
-def test_a_title_names_the_missing_part_of_the_common_edit() -> None:
-    release, limits = make_update("web", IMAGE), make_update("payments", MEMORY)
-    both = [make_cluster(f"eu-{number}", release, limits) for number in range(2)]
-    assert group_targets(*both, make_cluster("us-1", release))[1].title == "doesn't change payments"
+    assert describe_edits(edits) == "Of 7 targets, 6 change, 1 doesn't change"
 
 
 def test_the_digest_of_an_edit_stays_if_other_targets_change() -> None:
     release, limits = make_update("web", IMAGE), make_update("payments", MEMORY)
     (first,) = group_targets(make_cluster("eu-1", release))
     edits = group_targets(make_cluster("eu-1", release), make_cluster("eu-3", limits))
-    assert first.digest == edits[1].digest != edits[0].digest
+    assert first.digest == edits[0].digest != edits[1].digest
     in_other_order = group_targets(make_cluster("eu-1", limits, release))[0]
     assert in_other_order.digest == group_targets(make_cluster("eu-1", release, limits))[0].digest
 
@@ -72,37 +64,15 @@ def test_the_same_change_in_another_namespace_is_the_same_edit() -> None:
     )
 
 
-def test_a_variant_of_a_common_change_is_described_by_its_other_fields() -> None:
-    release = make_update("web", IMAGE)
-    variant = make_update("web", (IMAGE[0] + MEMORY[0], IMAGE[1] + MEMORY[1]))
-    _, edit = group_targets(
-        make_cluster("a", release), make_cluster("b", release), make_cluster("c", variant)
-    )
-    assert (edit.title, edit.missing) == ("web: limits.memory removed (was 768Mi)", ())
-    _, edit = group_targets(
-        make_cluster("a", variant), make_cluster("b", variant), make_cluster("c", release)
-    )
-    assert edit.title == "web: doesn't change limits.memory"
-
-
-def test_edits_share_common_changes_and_the_most_dangerous_follows_the_common_edit() -> None:
-    release, limits = make_update("web", IMAGE), make_update("payments", MEMORY)
-    volume = make_change(Action.DELETE, "PersistentVolumeClaim/shop/data", "a: 1\n", "")
-    common, deleting, limiting = group_targets(
-        *(make_cluster(name, release) for name in "abc"),
-        *(make_cluster(name, release, limits) for name in "de"),
-        make_cluster("f", volume),
-    )
-    assert common.is_common
-    assert limiting.common == deleting.missing == common.specific
-    assert [shared.change for shared in deleting.specific] == [volume]
-
-
-def test_the_less_dangerous_edit_is_the_common_one_in_a_tie() -> None:
+def test_each_edit_has_all_its_changes_and_the_most_dangerous_is_first() -> None:
     release = make_update("web", IMAGE)
     volume = make_change(Action.DELETE, "PersistentVolumeClaim/shop/data", "a: 1\n", "")
-    _, other = group_targets(make_cluster("a", release, volume), make_cluster("b", release))
-    assert other.title == "PersistentVolumeClaim/data deleted"
+    deleting, releasing = group_targets(
+        *(make_cluster(name, release) for name in "abc"), make_cluster("d", release, volume)
+    )
+    assert [entry.change for entry in deleting.changes] == [volume, release]
+    assert deleting.changes[1] is releasing.changes[0]
+    assert deleting.title == "PersistentVolumeClaim `data` is deleted (and 1 other change)"
 
 
 def test_line_numbers_do_not_split_an_edit() -> None:
@@ -151,7 +121,7 @@ def test_digests_differ_if_only_a_masked_value_differs(has_hash: bool) -> None:
         result = make_result("manifest", make_update("web", IMAGE), secret)
         result = replace(result, id=ResultId(result_id), content_hash=content if has_hash else "")
         (edit,) = group_targets(make_target("production", "eu", make_invocation(result)))
-        return [edit.digest, *(shared.digest for shared in edit.specific)]
+        return [edit.digest, *(shared.digest for shared in edit.changes)]
 
     first = list_digests("1", "k1:a")
     assert list(map(eq, first, list_digests("2", "k1:b"))) == [False, True, False]
@@ -198,40 +168,17 @@ def test_a_review_covers_hidden_content(value: str, suppressed: int, is_preserve
     assert (digest_review("k1:a") == digest_review("k1:b")) is is_preserved
 
 
-def test_the_description_distinguishes_one_other_edit_from_several() -> None:
-    targets = [
-        make_cluster(name, make_update(name[0], IMAGE)) for name in ("a1", "a2", "b1", "b2", "c1")
-    ]
-    assert describe_edits(group_targets(*targets[:4])).endswith("2 get another one")
-    assert describe_edits(group_targets(*targets)).endswith("3 get other edits")
-
-
 @pytest.mark.parametrize(
-    ("names", "subject"), [("abc", "a, b, c"), ("abcdefghijklmnop", "a and 15 more")]
+    ("names", "subject"),
+    [
+        ("ab", "Deployment `a` and Deployment `b`"),
+        ("abcdefghijklmnop", "Deployment `a`, Deployment `b` and 14 other objects"),
+    ],
 )
 def test_a_title_lists_or_counts_the_objects_with_the_same_change(names: str, subject: str) -> None:
     updates = (make_update(name, IMAGE) for name in names)
     (edit,) = group_targets(make_cluster("eu", *updates, make_update("z", MEMORY)))
-    assert edit.title == f"{subject}: image web:1 → web:2; 1 more object"
-
-
-def test_a_variant_names_both_its_own_field_and_the_missing_one() -> None:
-    release = make_update("web", IMAGE)
-    _, edit = group_targets(
-        make_cluster("a", release),
-        make_cluster("b", release),
-        make_cluster("c", make_update("web", MEMORY)),
-    )
-    assert edit.title == "web: limits.memory removed (was 768Mi), but doesn't change image"
-
-
-def test_a_huge_variant_is_described_by_its_own_fields() -> None:
-    release = make_update("web", IMAGE)
-    variant = make_update("web", (IMAGE[0], f"{IMAGE[1]}text: {'x' * 40_000}\n"))
-    _, edit = group_targets(
-        make_cluster("eu-1", release), make_cluster("eu-2", release), make_cluster("us-1", variant)
-    )
-    assert edit.title == "web: text changes"
+    assert edit.title == f"{subject} get the image web 1 → 2 (and 1 other change)"
 
 
 def test_unchanged_targets_share_a_row_whatever_their_kinds() -> None:
@@ -250,4 +197,4 @@ def test_an_unknown_edit_does_not_repeat_its_status_in_the_details() -> None:
 
 def test_a_title_says_that_a_key_is_set() -> None:
     (edit,) = group_targets(make_cluster("a", make_update("web", (MEMORY[1], MEMORY[0]))))
-    assert edit.title == "web: limits.memory set to 768Mi"
+    assert edit.title == "Deployment `web` gets `limits.memory: 768Mi`"

@@ -17,6 +17,7 @@ from foretell.model.result import Action, Kind, ResourceChange, Status
 from foretell.model.rollup import ResultState, TargetState
 from foretell.model.summary import Conclusion, PlanReport
 from foretell.model.verdict import judge_findings
+from foretell.report.alerts import list_standing_facts
 from foretell.report.document import encode_report, read_report
 from foretell.report.edits import group_edits
 from foretell.report.findings import list_finding_lines
@@ -29,6 +30,7 @@ from foretell.report.markdown.check import (
 )
 from foretell.report.markdown.comment import format_comment
 from foretell.report.markdown.commit import format_commit_comment
+from foretell.report.places import Places
 from foretell.report.terminal import print_report
 from foretell.text.diff.fields import FieldAction, FieldChange
 from tests.unit.report.golden_plans import Scenario, make_invocation, make_target
@@ -71,18 +73,22 @@ def print_to_text(report: CommitReport) -> str:
     return output.getvalue()
 
 
+def list_lines(plan: PlanReport) -> list[str]:
+    return list(map(str, list_finding_lines(plan.targets, Places(plan.targets))))
+
+
 def test_lines_are_grouped_and_the_worst_come_first() -> None:
-    assert list(map(str, list_finding_lines(make_plan().targets))) == [
-        "Will fail on 3 clusters in prod: Job/seed: `spec` is fixed (immutable-field)",
-        "Breaks on prod / eu: Ingress/edge is lost (missing-object)",
-        "Restarts 3 workloads on prod / eu, among them StatefulSet/db",
+    assert list_lines(make_plan()) == [
+        "Will fail on a, b and eu: Job `seed`: `spec` is fixed (immutable-field)",
+        "Breaks on eu: Ingress `edge` is lost (missing-object)",
+        "Restarts on eu: StatefulSet `db`, Deployment `a` and Deployment `b`",
     ]
 
 
 def test_line_has_the_check_and_the_server_in_one_pair_of_brackets() -> None:
     finding = replace(FAILS, check="refused", message="Job/seed: too long (kube-apiserver 1.34.3)")
-    (line,) = list_finding_lines(Scenario([target_with("eu", finding)]).report().targets)
-    assert str(line).endswith(": Job/seed: too long (refused, kube-apiserver 1.34.3)")
+    (line,) = list_lines(Scenario([target_with("eu", finding)]).report())
+    assert str(line).endswith(": Job `seed`: too long (refused, kube-apiserver 1.34.3)")
 
 
 def test_many_unchecked_objects_with_one_reason_share_a_line() -> None:
@@ -93,9 +99,9 @@ def test_many_unchecked_objects_with_one_reason_share_a_line() -> None:
 
     targets = [target_with(name, unchecked(name, "no CRD")) for name in "ab"]
     targets.append(target_with("d", unchecked("d", "unresolved")))
-    assert list(map(str, list_finding_lines(Scenario(targets).report().targets))) == [
-        "Not checked on prod / a and b: Cage/a and other objects: no CRD",
-        "Not checked on prod / d: Cage/d: unresolved",
+    assert list_standing_facts(Scenario(targets).report().targets) == [
+        "Not checked: Cage `a` and Cage `b`: no CRD",
+        "Not checked: Cage `d`: unresolved",
     ]
 
 
@@ -112,12 +118,7 @@ def test_many_unchecked_objects_with_one_reason_share_a_line() -> None:
 )
 def test_output_starts_with_findings(render: Callable[[CommitReport], str]) -> None:
     text = render(CommitReport.from_plan(make_plan()))
-    assert (
-        text.index("Will fail")
-        < text.index("Breaks")
-        < text.index("Restarts")
-        < text.index("modified")
-    )
+    assert text.index("Will fail") < text.index("Breaks") < text.index("StatefulSet")
     assert "violation" not in text
     assert "denied by" not in text.lower()
 
@@ -141,7 +142,7 @@ def test_check_of_a_target_says_that_it_breaks_without_naming_it_again() -> None
     plan = Scenario([target_with("eu", BREAKS)]).report()
     check = make_target_check(plan, plan.targets[0])
     assert check.title.startswith("Breaks something")
-    assert "**Breaks**: Ingress/edge" in check.summary
+    assert "**Breaks**: Ingress `edge`" in check.summary
 
 
 def test_page_shows_code_and_the_check_that_breaks() -> None:
@@ -165,7 +166,7 @@ def test_json_has_the_findings_of_each_target() -> None:
         "field",
         "message",
     ]
-    assert list_finding_lines(read_report(document).targets) == list_finding_lines(plan.targets)
+    assert list_lines(read_report(document)) == list_lines(plan)
 
 
 def test_message_cannot_add_markup() -> None:
@@ -243,7 +244,11 @@ def test_a_finding_names_its_cause_if_that_is_clear(values: str, cause: str, tmp
     ]
     files = locate_findings(changed, plan.targets, tmp_path / "base", tmp_path / "head")
     report = CommitReport("1", (plan,), files)
-    note = f"(immutable-field, {cause})" if cause else "(immutable-field)"
+    note = f"(immutable-field) `{cause}`\n" if cause else "(immutable-field)\n"
     assert note in format_commit_comment(report)
+    linked = format_commit_comment(replace(report, files_url="https://forge.test/blob/1/"))
+    assert (f"[{cause}](https://forge.test/blob/1/{cause.replace(':', '#L')})" in linked) is bool(
+        cause
+    )
     first = make_commit_check(report).annotations[0]
     assert f"{first.path}:{first.line}" == (cause or "seed.yaml:1")

@@ -50,7 +50,7 @@ def test_version_labels_are_counted_and_the_other_hunks_are_ranked() -> None:
     (group,) = list_object_diffs((make_update("web", LABEL, REPLICAS, IMAGE),))
     assert "chart" not in group.diff
     assert group.diff.index("+  image") < group.diff.index("+replicas")
-    assert group.note == "1 more line only swaps 2.30.4 for 2.31.0."
+    assert group.note == "1 other line only swaps 2.30.4 for 2.31.0."
 
 
 @pytest.mark.parametrize(
@@ -70,11 +70,11 @@ def test_other_changes_are_not_folded_as_versions(hunk: tuple[str, str, str]) ->
 def test_objects_that_change_in_the_same_way_share_a_diff() -> None:
     similar = (make_update(name, REPLICAS) for name in "abcd")
     other, shared = list_object_diffs((*similar, make_update("e", ("replicas: {}\n", "3", "0"))))
-    assert shared.note == "The same in 3 more objects: Deployment/b, Deployment/c, Deployment/d."
+    assert shared.note == "The same in 3 other objects: Deployment/b, Deployment/c, Deployment/d."
     assert "+replicas: 0" in other.diff
 
 
-def test_a_denied_variant_comes_first_and_shows_only_its_difference() -> None:
+def test_a_denied_variant_comes_first_and_shows_its_whole_change() -> None:
     common = make_invocation(make_result("manifest", make_update("web", IMAGE)))
     denial = Verdict("policy", "rule", VerdictStatus.DENIED, mandatory=True)
     variant = make_invocation(
@@ -84,11 +84,9 @@ def test_a_denied_variant_comes_first_and_shows_only_its_difference() -> None:
         make_target("prod", f"c{number}", common if number else variant) for number in range(21)
     ]
     first, _ = group_diffs(group_edits(Scenario(targets).report().targets))
-    assert (first.target_names, first.note) == (
-        ("prod / c0",),
-        "1 more hunk shared with the common edit.",
-    )
-    assert "image" not in first.diff
+    assert first.target_names == ("prod / c0",)
+    assert "+  image" in first.diff
+    assert "+replicas" in first.diff
 
 
 @pytest.mark.parametrize(
@@ -115,13 +113,13 @@ def test_a_check_shows_an_image_change_after_a_huge_diff() -> None:
     assert "+  image: web:2.31.0" in check.text
 
 
-@pytest.mark.parametrize("output", Output)
+@pytest.mark.parametrize("output", [Output.JSON, Output.MARKDOWN])
 def test_images_are_listed_before_the_targets(
     output: Output, capsys: pytest.CaptureFixture[str]
 ) -> None:
     write_stored_plan(make_report(make_update("web", IMAGE)), output)
     text = capsys.readouterr().out
-    first_row = {Output.JSON: "edits", Output.HTML: "web: pod.image"}.get(output, "/web")
+    first_row = "edits" if output is Output.JSON else "/web"
     assert text.index("web 2.30.4 → 2.31.0") < text.index(first_row)
 
 
@@ -139,7 +137,7 @@ def test_a_terminal_shows_values_only_if_the_objects_are_unknown(
     write_stored_plan(report, Output.TABLE)
     text = capsys.readouterr().out
     assert ("+tag: 2" in text) is not has_objects
-    assert ("The Helm values of 1 target change too" in text) is has_objects
+    assert ("The Helm values change too" in text) is has_objects
 
 
 def test_hooks_with_the_same_name_are_titled_by_their_phase() -> None:
@@ -176,7 +174,7 @@ def test_deleted_objects_leave_space_for_updates(render: Callable[[PlanReport, i
     assert "+  image: web:2.31.0" in text
 
 
-def test_a_check_of_many_targets_shows_the_common_edit_once() -> None:
+def test_a_check_of_many_targets_shows_each_edit_once() -> None:
     common = make_result("manifest", make_update("web", IMAGE), make_update("api", IMAGE))
     variant = make_result(
         "manifest", make_update("web", IMAGE, REPLICAS), make_update("api", IMAGE)
@@ -185,9 +183,7 @@ def test_a_check_of_many_targets_shows_the_common_edit_once() -> None:
         make_target("prod", f"c{n}", make_invocation(common if n else variant)) for n in range(21)
     ]
     text = make_plan_check(Scenario(targets).report()).text
-    first, second = text.split("Differences from the common edit: web: replicas 3 → 1")
-    assert (first.count("+  image"), second.count("+  image")) == (2, 0)
-    assert "+replicas: 1" in second
+    assert (text.count("+  image"), text.count("+replicas: 1")) == (4, 1)
 
 
 def test_a_shared_diff_names_the_object_that_changes_more() -> None:

@@ -14,11 +14,12 @@ from foretell.kubernetes.diff.report import make_target_report
 from foretell.model.commit import CommitReport
 from foretell.model.plan import PlanStatus
 from foretell.model.result import Action, ResourceChange
-from foretell.model.summary import Summary, summarize
+from foretell.model.summary import Summary
 from foretell.report import rows as report
-from foretell.report.headline import build_headline
+from foretell.report.headline import summarize_plan
 from foretell.report.html.diff import render_diff
 from foretell.report.html.files import render_plan_file
+from foretell.report.outline import Outline
 from foretell.report.rows import Cell, CellPart, Column
 from foretell.text.diff.unified import diff_texts
 from foretell.text.invisible import INVISIBLE
@@ -66,33 +67,33 @@ def test_a_page_shows_long_lines_in_full() -> None:
         (Summary(2, unchanged=2), "No changes"),
         (Summary(2, unchanged=2, suppressed=3), "No changes (3 suppressed)"),
         (Summary(2, unchanged=1, unsupported=1), "1 of 2 targets can't be planned"),
-        (Summary(2, unchanged=2, validation_errors=1), "1 rule evaluation failed"),
+        (Summary(2, unchanged=2, validation_errors=1), "1 rule fails"),
     ],
 )
 def test_the_headline_says_no_changes_only_if_proven(summary: Summary, text: str) -> None:
-    assert [clause.text for clause in build_headline(PlanStatus.COMPLETED, None, summary)] == [text]
+    assert summarize_plan(PlanStatus.COMPLETED, None, summary).text == text
 
 
 @pytest.mark.parametrize(
     ("action", "facts", "text"),
     [
-        (Action.REPLACE, {}, "Ingress/web is replaced on prod / eu"),
-        (Action.DELETE, {"is_kept": True}, "Ingress/web no longer managed"),
+        (Action.REPLACE, {}, "shop changes"),
+        (Action.DELETE, {"is_kept": True}, "shop changes"),
         (
             Action.MODIFY,
             {"immutable_fields": ("spec.selector",)},
-            "prod / eu can't be updated in place",
+            "shop can't be updated in place",
         ),
     ],
 )
-def test_the_headline_names_the_risk(action: Action, facts: dict[str, Any], text: str) -> None:
+def test_an_alert_names_the_object_at_risk(
+    action: Action, facts: dict[str, Any], text: str
+) -> None:
     changes = (ResourceChange("Ingress", "web", action, **facts),)
-    targets = (
-        Scenario([make_target("prod", "eu", make_invocation(make_result("manifest", *changes)))])
-        .report()
-        .targets
-    )
-    assert build_headline(PlanStatus.COMPLETED, None, summarize(targets), targets)[0].text == text
+    target = make_target("prod", "eu", make_invocation(make_result("manifest", *changes)))
+    outline = Outline(CommitReport.from_plan(Scenario([target], name="shop").report()))
+    assert outline.headline.text == text
+    assert "Ingress `web`" in outline.alerts[0].text
 
 
 @pytest.mark.parametrize(

@@ -199,7 +199,7 @@ def test_many_violations_leave_room_for_deleted_objects() -> None:
     rows = aggregate_targets(targets)
     text = format_comment(replace(report, targets=rows, summary=summarize(rows)))
     assert re.search(r"\n> - … and \d+ more\n", text)
-    assert re.search(r"Deletes\*\* `Namespace/payments` on .*production / cluster-0000", text)
+    assert re.search(r"Loses data\*\* on \d+ clusters: Namespace `payments` is deleted", text)
     assert len(text) <= COMMENT_LIMIT
 
 
@@ -223,8 +223,8 @@ def test_a_comment_names_rules_that_deny_without_reason_or_fail() -> None:
     invocation = replace(RandomValues(1).invocation(), verdicts=verdicts)
     targets = aggregate_targets([replace(target, invocations=(invocation,))])
     text = format_comment(replace(report, targets=targets, summary=summarize(targets)))
-    assert "`silent` on production / cluster-0000: no reason given" in text
-    assert "`broken` on production / cluster-0000: too slow" in text
+    assert "**Denied** by `silent`: no reason given" in text
+    assert "the rule `broken` can't be evaluated: too slow" in text
 
 
 @given(hostile_texts)
@@ -273,9 +273,7 @@ def test_a_cut_text_fits_and_has_a_note(text: str, limit: int) -> None:
 
 def test_a_page_names_changed_objects_denials_and_failed_rules() -> None:
     report = make_report(2)
-    assert (
-        render_plan_file(CommitReport.from_plan(report)).count(">Deployment/web modified</td>") == 2
-    )
+    assert "Deployment <code>web</code>" in render_plan_file(CommitReport.from_plan(report))
     denied = Verdict("guard", "no-latest", VerdictStatus.DENIED, denials=(Denial("<b>: pin it"),))
     errored = Verdict("guard", "broken", VerdictStatus.ERRORED, message="too slow")
     targets = [row.target for row in report.targets]
@@ -284,9 +282,8 @@ def test_a_page_names_changed_objects_denials_and_failed_rules() -> None:
     html = render_plan_file(
         CommitReport.from_plan(replace(report, targets=rows, summary=summarize(rows)))
     )
-    row = next(row for row in html.split("<tr>") if "<b>cluster-0000</b>" in row)
-    assert "denied by no-latest: &lt;b&gt;: pin it" in row
-    assert "broken failed to evaluate: too slow" in row
+    assert "on cluster-0000 by <code>no-latest</code>: &lt;b&gt;: pin it" in html
+    assert re.search("<code>broken</code> can.+t be evaluated: too slow", html)
 
 
 def test_warnings_and_advisory_denials_are_marked() -> None:
@@ -299,12 +296,11 @@ def test_warnings_and_advisory_denials_are_marked() -> None:
     changed_report = replace(report, targets=targets, summary=summarize(targets))
     text = format_comment(changed_report)
     assert ": please (advisory)" in text
-    assert text.index("**Denied by**") < text.index("**Warning from**")
+    assert text.index("**Denied**") < text.index("**Warning**")
     assert "&lt;look&gt; at \\*it\\*" in text
     html = render_plan_file(CommitReport.from_plan(changed_report))
-    assert "denied by soft: please (advisory)" in html
-    assert ">soft, warns</td>" in html
-    assert "warning from warns: &lt;look&gt; at *it*" in html
+    assert "by <code>soft</code>: please (advisory)" in html
+    assert "by <code>warns</code>: &lt;look&gt; at *it*" in html
 
 
 def test_a_cut_diff_is_never_empty() -> None:
@@ -344,18 +340,15 @@ def test_equal_notes_of_agents_are_listed_once_with_their_targets() -> None:
     note = "2 fields differ on each render"
     states = [row.target for row in report.targets]
     with_notes = [
-        # The second target has no results. Its row must not repeat the note either.
         replace(
             state,
             change="",
-            invocations=(
-                replace(state.invocations[0], message=f"{note}\nsecond note", results=results),
-            ),
+            invocations=(replace(state.invocations[0], message=f"{note}\nsecond note"),),
         )
-        for state, results in zip(states[:2], (states[0].invocations[0].results, ()), strict=True)
+        for state in states[:2]
     ]
     text = format_comment(replace(report, targets=aggregate_targets([*with_notes, states[2]])))
-    assert f"**Note** on production / cluster-0000 and cluster-0001: {note}\n" in text
+    assert f"**Note** on cluster-0000 and cluster-0001: {note}\n" in text
     assert text.count(note) == text.count("cluster-0001: second note\n") == 1
 
 

@@ -59,16 +59,9 @@ def _format_next_steps(exit_code: int, folder: Path | None) -> str:
         else ("To change this repository and plan it", "demo --keep /tmp/shop")
     )
     return f"""
-A change that several targets share is shown and counted once.
 The exit code of `foretell plan` would be {_EXIT_CODE_MEANINGS[exit_code]}.
-
-{purpose}:
-
-    {get_command_name()} {command}
-
-To do the same on a server:
-
-    {get_command_name()} serve --demo"""
+{purpose}: {get_command_name()} {command}
+To do the same on a server: {get_command_name()} serve --demo"""
 
 
 async def _plan_example(settings: Settings, folder: Path) -> CommitReport:

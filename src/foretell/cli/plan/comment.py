@@ -133,7 +133,7 @@ async def plan_job(
             raise make_missing_inventory_error(options.inventory)
     options = replace(options, pull_request=job.ref)
     report = await plan_change(change, (base, head), options, progress, settings, isolation=sandbox)
-    return replace(report, base=base.revision)
+    return replace(report, base=base.revision, files_url=job.files_url)
 
 
 async def _find_revisions(

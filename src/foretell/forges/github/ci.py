@@ -81,6 +81,7 @@ def read_workflow_job(environ: Mapping[str, str]) -> CiJob:
         ref=CommitRef(owner, name, pull["head"]["sha"], pull["number"]),
         base=f"refs/remotes/origin/{branch}" if branch else "",
         url=_read_job_url(environ),
+        files_url=_read_files_url(environ, pull),
         refused_write="comment" if is_fork else "",
     )
 
@@ -93,6 +94,15 @@ def _read_queued_job(group: Any, repository: GithubRepository, url: str) -> CiJo
     ref = CommitRef(repository.owner, repository.name, group["head_sha"], int(number[1]))
     branch = group["base_ref"].removeprefix("refs/heads/")
     return CiJob(ref, f"refs/remotes/origin/{branch}", url, is_queued=True)
+
+
+def _read_files_url(environ: Mapping[str, str], pull: Any) -> str:
+    # On Gitea, GITHUB_SERVER_URL is the address that the runner uses, which readers may not reach.
+    page = (pull.get("base", {}).get("repo") or {}).get("html_url")
+    if not page and (server := environ.get("GITHUB_SERVER_URL")):
+        page = f"{server}/{environ['GITHUB_REPOSITORY']}"
+    is_gitea = any(environ.get(name) for name in ("GITEA_ACTIONS", "FORGEJO_ACTIONS"))
+    return f"{page}/{'src/commit' if is_gitea else 'blob'}/{pull['head']['sha']}/" if page else ""
 
 
 def _read_job_url(environ: Mapping[str, str]) -> str:

@@ -142,10 +142,12 @@ def _read_job(environ: Mapping[str, str]) -> CiJob:
     head = environ.get("CI_MERGE_REQUEST_SOURCE_BRANCH_SHA") or commit
     target_branch_sha = environ.get("CI_MERGE_REQUEST_TARGET_BRANCH_SHA")
     branch = environ.get("CI_MERGE_REQUEST_TARGET_BRANCH_NAME")
+    project_url = environ.get("CI_MERGE_REQUEST_PROJECT_URL")
     return CiJob(
         ref=CommitRef(namespace, name, head, int(getenv("CI_MERGE_REQUEST_IID"))),
         base=target_branch_sha or (f"refs/remotes/origin/{branch}" if branch else ""),
         url=environ.get("CI_JOB_URL", ""),
+        files_url=f"{project_url}/-/blob/{head}/" if project_url else "",
         pipeline_sha=commit,
     )
 

@@ -110,6 +110,9 @@ class Address(NamedTuple):
         return cls(kind, "" if kind in _CLUSTER_SCOPED_KINDS else namespace, name)
 
     def __str__(self) -> str:
+        if any(map(str.isspace, self.name)):
+            # The name of a role may have spaces, and must not pass for the rest of a message.
+            return f"{self.kind} `{self.name.replace('`', '')}`"
         return format_object_title(self.kind, "", self.name)
 
 

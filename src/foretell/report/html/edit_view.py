@@ -11,10 +11,11 @@ from foretell.model.rollup import aggregate_has_changes
 from foretell.model.summary import LineCounts
 from foretell.report.edits import SharedChange
 from foretell.report.html.plan_view import Query, TargetRow, TargetsView, get_kind_label, sum_lines
-from foretell.report.hunks import keep_hunks, list_hunks, sort_hunks
+from foretell.report.hunks import list_hunks, sort_hunks
+from foretell.report.sentences import format_predicate, list_facts, name_object
+from foretell.report.updates import VersionFilter
 from foretell.report.versions import VersionBump, collapse_version_bumps, describe_version_bumps
 from foretell.text.invisible import escape_invisible
-from foretell.text.wording import format_count
 
 MAX_PRELOADED_LINES = 5_000
 """How many diff lines the dialog includes when it opens. Diffs that don't fit load on demand.
@@ -26,7 +27,7 @@ The diffs of the first object and of the selected object are always included.
 class Hunks(NamedTuple):
     """An object's diff, split into visible and collapsed hunks.
 
-    `collapsed` maps a caption, such as "2 more hunks shared with the common edit.", to its hunks.
+    `collapsed` maps a caption, such as "2 other lines only swap 1.0.0 for 1.1.0.", to its hunks.
     `bumps_if_version_only` has the old and new versions, or is empty if anything else changes.
     """
 
@@ -46,40 +47,44 @@ class KindSummary(NamedTuple):
 class ObjectView:
     """The diff of one object on one target.
 
-    `is_specific` is True if the common edit doesn't have this change, or if the target gets the
-    common edit itself. If `is_preloaded` is False, the dialog shows a link in place of the diff.
+    If `is_preloaded` is False, the dialog shows a link in place of the diff.
     """
 
     shared_change: SharedChange
     change: ResourceChange
     kind: str
-    is_specific: bool
     version_bumps: Set[VersionBump]
     is_selected: bool = False
     is_preloaded: bool = True
 
     @cached_property
     def hunks(self) -> Hunks:
-        """Collapse the hunks that most other targets get too, and those that only bump versions."""
+        """Collapse the hunks that only bump versions."""
         change = self.change
-        specific, common = self.shared_change.partition_hunks(change)
-        if not specific or not change.is_object_update:
+        hunks = list_hunks(change)
+        if not hunks or not change.is_object_update:
             return Hunks(change.diff, {}, [])
         is_dangerous = rank_by_risk(change) <= DENIAL_RANK
         collapsible_bumps = frozenset() if is_dangerous else self.version_bumps
-        result = collapse_version_bumps(keep_hunks(change, specific), collapsible_bumps)
+        result = collapse_version_bumps(change, collapsible_bumps)
         visible = {hunk.text for hunk in list_hunks(result.change)}
         collapsed = {}
-        if bump_hunks := [hunk.text for hunk in specific if hunk.text not in visible]:
+        if bump_hunks := [hunk.text for hunk in hunks if hunk.text not in visible]:
             caption = " ".join(describe_version_bumps(result.collapsed_lines))
             collapsed[caption] = "".join(bump_hunks)
-        if common:
-            caption = f"{format_count(len(common), 'more hunk')} shared with the common edit."
-            collapsed[caption] = "".join(hunk.text for hunk in common)
-        is_version_only = result.changes_only_versions and not common
-        bumps = list(result.shown_lines + result.collapsed_lines) if is_version_only else []
+        bumps = (
+            list(result.shown_lines + result.collapsed_lines)
+            if result.changes_only_versions
+            else []
+        )
         diff, _ = sort_hunks(result.change)
         return Hunks(diff, collapsed, bumps)
+
+    @cached_property
+    def description(self) -> str:
+        """What happens to the object, as the table says it."""
+        facts = list_facts(self.change, name_object(self.change), VersionFilter([self.change]))
+        return ", and ".join(format_predicate(fact.predicate) for fact in facts)
 
     @property
     def is_minor(self) -> bool:
@@ -96,10 +101,7 @@ class EditView:
     def __init__(self, plan: TargetsView, target: TargetRow, query: Query) -> None:
         self.target = target
         self.kinds = {kind: _summarize_result_kind(target, kind) for kind in target.kinds}
-        self.objects = [
-            *list_objects(plan, target, is_specific=True),
-            *list_objects(plan, target, is_specific=False),
-        ]
+        self.objects = list_objects(plan, target)
         for diff in self.objects:
             diff.is_selected = escape_invisible(diff.change.title) == query.object
         preferred_kinds = (
@@ -126,19 +128,15 @@ def _summarize_result_kind(target: TargetRow, kind: str) -> KindSummary:
     )
 
 
-def list_objects(plan: TargetsView, target: TargetRow, *, is_specific: bool) -> list[ObjectView]:
-    """Return a target's diffs, minor ones last.
-
-    If `is_specific` is True, return the changes that aren't in the common edit. Otherwise, return
-    the changes that are. For a target that gets the common edit, all changes count as specific.
-    """
+def list_objects(plan: TargetsView, target: TargetRow) -> list[ObjectView]:
+    """Return a target's diffs, minor ones last."""
     edit, rollup = target.edit_row.edit, target.rollup
     # Take each change's kind from its result, because agents may leave `change.result_kind` empty.
     kinds = {id(change): result.kind for result in rollup.results for change in result.resources}
     objects = []
-    for shared_change in edit.specific if is_specific else edit.common:
+    for shared_change in edit.changes:
         variants = zip(shared_change.targets, shared_change.variants, strict=True)
         change = next(variant for other_rollup, variant in variants if other_rollup is rollup)
         kind = get_kind_label(kinds.get(id(change), change.result_kind))
-        objects.append(ObjectView(shared_change, change, kind, is_specific, plan.version_bumps))
+        objects.append(ObjectView(shared_change, change, kind, plan.version_bumps))
     return sorted(objects, key=lambda diff: diff.is_minor)

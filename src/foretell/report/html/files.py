@@ -2,9 +2,8 @@
 
 from foretell.model.commit import CommitReport
 from foretell.report.comparison import TargetReport
-from foretell.report.edits import MANY_TARGETS, count_charts
-from foretell.report.files import describe_files, list_commit_notices
-from foretell.report.headline import build_commit_headline
+from foretell.report.edits import count_charts
+from foretell.report.files import describe_files
 from foretell.report.html.edit_view import ObjectView, list_objects
 from foretell.report.html.plan_view import EditRow, Query, TargetsView
 from foretell.report.html.render import make_environment
@@ -21,16 +20,12 @@ class _CommitView(TargetsView):
     """
 
     def __init__(self, report: CommitReport) -> None:
-        super().__init__(report.targets, files=report.files, is_computing=report.is_computing)
+        super().__init__(report)
         self.report = report
-        self.headline = build_commit_headline(report)
-        # With many targets, the other edits are shown as differences from the common one.
-        is_few = len(self.targets) <= MANY_TARGETS
-        rows = sorted(self.edits, key=lambda row: row.edit.rank) if is_few else self.edits
-        self.sections = rows
+        rows = self.sections = sorted(self.edits, key=lambda row: row.edit.rank)
         self.anchors = {row: f"edit-{index}" for index, row in enumerate(rows, 1)}
         self.first_row_by_change = {
-            change: row for row in reversed(rows) for change in row.edit.specific
+            change: row for row in reversed(rows) for change in row.edit.changes
         }
 
     def link(self, edit: str = "", show: str = "", **_: str) -> str:
@@ -44,7 +39,7 @@ class _CommitView(TargetsView):
         return f"#{self.anchors[rows[0].edit_row]}" if rows else "#"
 
     def list_objects(self, row: EditRow) -> list[ObjectView]:
-        return list_objects(self, row.targets[0], is_specific=True)
+        return list_objects(self, row.targets[0])
 
 
 def render_plan_file(report: CommitReport) -> str:
@@ -53,7 +48,6 @@ def render_plan_file(report: CommitReport) -> str:
         "plans.html",
         plan=_CommitView(report),
         query=Query(),
-        notices=list_commit_notices(report),
         file_counts=describe_files(report.files),
     )
 

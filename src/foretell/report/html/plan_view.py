@@ -7,48 +7,40 @@ from functools import cached_property
 from typing import NamedTuple
 from urllib.parse import urlencode
 
-from foretell.model.commit import ChangedFile
-from foretell.model.impact import DENIAL_RANK, is_destructive, rank_by_risk, scales_to_zero
+from foretell.model.commit import CommitReport
+from foretell.model.impact import is_destructive, rank_by_risk, scales_to_zero
 from foretell.model.plan import PlanStatus
-from foretell.model.result import Action, Impact, KindChanges, ResourceChange
-from foretell.model.rollup import TargetRollup, select_affected
+from foretell.model.result import KindChanges, ResourceChange
+from foretell.model.rollup import TargetRollup
 from foretell.model.summary import (
     LineCounts,
     PlanReport,
     TargetCategory,
     build_selector,
-    explain_missing_result,
     format_target_names,
 )
+from foretell.report.alerts import list_alerts, list_standing_facts
 from foretell.report.edits import (
     MANY_TARGETS,
     Edit,
-    SharedChange,
-    count_charts,
-    describe_edits,
     group_edits,
     is_blocked,
     list_shared_changes,
 )
-from foretell.report.findings import FindingLine, is_breaking, list_finding_lines
-from foretell.report.headline import DisplayStatus, build_headline, changes_immutable_field
+from foretell.report.findings import FindingLine, is_breaking
+from foretell.report.headline import DisplayStatus, changes_immutable_field
+from foretell.report.outline import Outline
+from foretell.report.places import Places
 from foretell.report.rows import (
-    VIOLATIONS,
     Cell,
     ChangeRow,
-    Remark,
-    Section,
-    collect_remarks,
     describe_action,
-    list_highlights,
 )
-from foretell.report.versions import VersionBump, collapse_version_bumps, find_version_bumps
-from foretell.text.diff.hunks import remove_header
+from foretell.report.versions import VersionBump, find_version_bumps
 from foretell.text.invisible import escape_invisible
 
 NEW = "new"
 """The filter for targets whose result has changed since the pull request's previous push."""
-_MAX_HEADER_DENIALS = 3
 
 
 class Query(NamedTuple):
@@ -85,15 +77,6 @@ class Query(NamedTuple):
         return f"?{urlencode(pairs, safe='/')}"
 
 
-class Notice(NamedTuple):
-    """A denial, error, warning, note or deletion as a sentence, and the targets that it's about."""
-
-    text: str
-    remark: Remark
-    target_names: tuple[str, ...]
-    is_denial: bool
-
-
 @dataclass(eq=False)
 class EditRow:
     """An edit and the rows of its targets."""
@@ -101,9 +84,9 @@ class EditRow:
     edit: Edit
     targets: list["TargetRow"] = field(default_factory=list)
 
-    @cached_property
+    @property
     def title(self) -> str:
-        """The title of the edit, computed once for all its targets."""
+        """What happens to its targets, with code in backticks."""
         return self.edit.title
 
     @cached_property
@@ -119,61 +102,27 @@ class EditRow:
         }
         return [status for status in DisplayStatus if has_status.get(status)]
 
-    @cached_property
-    def icon(self) -> str:
-        """The CSS class of the icon, which is usually the worst status.
-
-        It's `common` in place of `changed` if this is the common edit and has several targets.
-        """
-        status = self.statuses[0]
-        if status is DisplayStatus.CHANGED and self.edit.is_common and len(self.targets) > 1:
-            return "common"
-        return status
+    @property
+    def icon(self) -> DisplayStatus:
+        """The CSS class of the icon."""
+        return self.statuses[0]
 
     @cached_property
-    def findings(self) -> list[FindingLine]:
-        """The findings of the edit's targets."""
-        return list_finding_lines(self.edit.targets, is_named=True)
+    def alerts(self) -> list[FindingLine]:
+        """The findings, denials, errors and doubts of its targets, for the dialog."""
+        first = self.edit.targets[:1]
+        return list_alerts(first, Places(first))
 
     @cached_property
-    def notices(self) -> list[Notice]:
-        """The deletions, denials, errors and warnings of the edit's targets, the worst first."""
-        return [
-            Notice(
-                _format_notice(section, remark), remark, target_names, section.title == VIOLATIONS
-            )
-            for section in collect_remarks(self.edit.targets, with_standing=True)
-            for remark, target_names in section.remarks.items()
-        ]
-
-    @cached_property
-    def notices_not_in_title(self) -> list[Notice]:
-        """The notices, without the error or deletion that the title already names."""
-        edit = self.edit
-        error = explain_missing_result(edit.targets[0])
-        notices = [notice for notice in self.notices if notice.text != error]
-        if edit.category is not TargetCategory.CHANGED or not edit.specific:
-            return notices
-        title_change = edit.specific[0].change
-        if title_change.action is not Action.DELETE:
-            return notices
-        return [
-            notice
-            for notice in notices
-            if notice.remark.message or notice.remark.subject != title_change.title
-        ]
-
-    @cached_property
-    def specific_lines(self) -> LineCounts:
-        """The numbers of added and removed lines, without hunks shared with the common edit."""
-        return sum_lines([_count_specific_lines(change) for change in self.edit.specific])
+    def standing_facts(self) -> list[str]:
+        """What would be true of its targets without this change."""
+        return list_standing_facts(self.edit.targets)
 
     @cached_property
     def search_text(self) -> str:
         """The text to search in: title, objects and rule messages, in lowercase."""
-        objects = (item.change.short_title for item in (*self.edit.specific, *self.edit.common))
-        rules = (notice.text for notice in self.notices if not notice.remark.is_object)
-        return " ".join([self.title, *objects, *rules, *map(str, self.findings)]).casefold()
+        objects = (entry.change.short_title for entry in self.edit.changes)
+        return " ".join([self.title, *objects, *map(str, self.alerts)]).casefold()
 
 
 @dataclass(eq=False)
@@ -261,19 +210,12 @@ class TargetsView:
     `new_names` are the targets whose result has changed since the pull request's previous push.
     """
 
-    def __init__(
-        self,
-        targets: Sequence[TargetRollup],
-        new_names: Container[str] = (),
-        *,
-        files: Sequence[ChangedFile] = (),
-        is_computing: bool,
-    ) -> None:
-        edits = group_edits(targets if is_computing else select_affected(targets))
-        self.is_computing = is_computing
-        self.description = describe_edits(edits)
-        self.findings = list_finding_lines(targets)
-        self.highlights = list_highlights(edits, count_charts(edits, files))
+    def __init__(self, report: CommitReport, new_names: Container[str] = ()) -> None:
+        targets = report.targets
+        self.outline = Outline(report)
+        self.is_computing = report.is_computing
+        self.headline = self.outline.headline
+        edits = group_edits(targets) if self.is_computing else self.outline.edits
         self._changes = list_shared_changes(edits)
         self.edits = sorted(
             map(EditRow, edits), key=lambda row: _CATEGORY_ORDER.index(row.edit.category)
@@ -295,43 +237,6 @@ class TargetsView:
         """The number of rows in the Objects view if no filter is set."""
         return len({_make_object_key(shared_change.change) for shared_change in self._changes})
 
-    @property
-    def header_denials(self) -> list[str]:
-        """The first denial messages, for the page's header. Empty for a plan with many targets.
-
-        A small plan needs them there because it opens in the Targets view, which names the rules
-        but doesn't show their messages.
-        """
-        rows = self.edits if len(self.targets) <= MANY_TARGETS else []
-        notices = (
-            notice
-            for row in rows
-            if DisplayStatus.BLOCKED in row.statuses
-            for notice in row.notices
-        )
-        denials = list(dict.fromkeys(notice.text for notice in notices if notice.is_denial))
-        omitted = len(denials[_MAX_HEADER_DENIALS:])
-        return denials[:_MAX_HEADER_DENIALS] + ([f"and {omitted:,} more"] if omitted else [])
-
-    def summarize_objects(self, edit: Edit) -> tuple[list[str], int]:
-        """Return the names of the edit's specific objects, and the number of omitted names.
-
-        An object is omitted if only a version changes in it, unless that change is dangerous.
-        """
-        # Skip a diff of Helm values if the rendered objects already show its effect.
-        changes = [
-            shared_change.change
-            for shared_change in edit.specific
-            if shared_change.change.is_object or shared_change.change.impact is not Impact.NONE
-        ]
-        names = [
-            change.short_title
-            for change in changes
-            if rank_by_risk(change) < DENIAL_RANK
-            or not collapse_version_bumps(change, self.version_bumps).changes_only_versions
-        ]
-        return names, len(changes) - len(names)
-
     def choose_view(self, query: Query) -> str:
         """Return the requested view. The default is `edits` for many targets, otherwise `targets`.
 
@@ -348,9 +253,7 @@ class TargetsView:
         ]
         if self.is_computing:
             return rows
-        ranks = {
-            row: (row.statuses[0].rank, row.icon == "common", row.edit.rank) for row in self.edits
-        }
+        ranks = {row: (row.statuses[0].rank, row.edit.rank) for row in self.edits}
         return sorted(rows, key=lambda row: ranks[row.edit_row])
 
     def select_first_targets(self, query: Query) -> list[TargetRow]:
@@ -386,10 +289,8 @@ class PlanView(TargetsView):
 
     def __init__(self, report: PlanReport) -> None:
         new_names = {*report.push.new, *report.push.altered} if report.push else set()
-        is_computing = report.status is PlanStatus.COMPUTING
-        super().__init__(report.targets, new_names, is_computing=is_computing)
+        super().__init__(CommitReport.from_plan(report), new_names)
         self.report = report
-        self.headline = build_headline(report.status, report.reason, report.summary, report.targets)
 
     @cached_property
     def reviewable_digests(self) -> frozenset[str]:
@@ -428,19 +329,6 @@ def sum_lines(counts: Sequence[KindChanges | LineCounts]) -> LineCounts:
     return LineCounts(
         sum(count.additions for count in counts), sum(count.deletions for count in counts)
     )
-
-
-def _format_notice(section: Section, remark: Remark) -> str:
-    sentence = section.format_remark(remark)
-    return f"{section.title.lower()}: {sentence}" if remark.is_object else sentence
-
-
-def _count_specific_lines(shared_change: SharedChange) -> LineCounts:
-    """Count a change's added and removed lines, without hunks that the common edit has too."""
-    if shared_change.difference_from_common.diff == shared_change.change.diff:
-        return LineCounts(shared_change.change.additions, shared_change.change.deletions)
-    hunks = remove_header(shared_change.difference_from_common.diff)
-    return LineCounts(hunks.count("\n+"), hunks.count("\n-"))
 
 
 def _make_object_key(change: ResourceChange) -> tuple[str, str]:

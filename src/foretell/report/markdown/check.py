@@ -42,10 +42,9 @@ from foretell.model.summary import (
 from foretell.model.verdict import Verdict
 from foretell.report.alerts import list_alerts
 from foretell.report.comparison import list_object_diffs
-from foretell.report.edits import MANY_TARGETS, Edit, group_edits
+from foretell.report.edits import Edit, group_edits
 from foretell.report.findings import LABELS, is_breaking, is_failing
-from foretell.report.headline import build_commit_headline, format_headline
-from foretell.report.markdown.commit import format_footer, format_overview
+from foretell.report.markdown.commit import append_diffs, format_ending, format_overview
 from foretell.report.markdown.escape import (
     escape_inline,
     replace_invisible,
@@ -53,7 +52,7 @@ from foretell.report.markdown.escape import (
     truncate_lines,
 )
 from foretell.report.markdown.excerpts import RankedDiff, select_hunks
-from foretell.report.markdown.findings import format_about, format_finding_lines
+from foretell.report.markdown.findings import format_finding_lines
 from foretell.report.markdown.table import (
     format_highlights,
     format_target_table,
@@ -64,6 +63,7 @@ from foretell.report.markdown.truncation import (
     render_within_budget,
 )
 from foretell.report.outline import Outline
+from foretell.report.places import Places
 from foretell.report.rows import count_violations
 from foretell.text.wording import format_count, join_names, pluralize
 
@@ -157,12 +157,11 @@ def make_plan_check(report: PlanReport, limit: int = CHECK_LIMIT) -> CheckConten
 def make_commit_check(report: CommitReport, limit: int = CHECK_LIMIT) -> CheckContent:
     """Return the one check for all deployments. Its title is the headline."""
     outline = Outline(report)
-    about = format_about(outline.list_standing_doubts(), limit // 16)
-    footer = f"\n\n{about}{format_footer(outline)}"
+    ending = f"\n\n{format_ending(outline, limit // 16)}"
     return CheckContent(
-        title=truncate_with_hash(format_headline(build_commit_headline(report)), NAME_LIMIT),
-        summary=(format_overview(outline, limit - len(footer)) + footer).lstrip(),
-        text=_format_sections(list(_list_sections(outline.edits)), limit),
+        title=truncate_with_hash(outline.headline.text, NAME_LIMIT),
+        summary=(format_overview(outline, limit - len(ending)) + ending).lstrip(),
+        text=append_diffs("", outline.diffs, limit).strip(),
         conclusion=report.conclusion,
         annotations=make_annotations(outline.targets, report.files),
     )
@@ -224,55 +223,24 @@ def _format_summary(
     summary = summarize(targets)
     line = format_summary_line(targets, summary) if report.summary else report.status
     highlights = format_highlights(edits, limit // 8)
-    alerts = format_finding_lines(list_alerts(targets, is_named=len(targets) == 1), limit // 2)
+    places = Places(targets, report.deployment_name)
+    alerts = format_finding_lines(list_alerts(targets, places), limit // 2)
     paragraphs = [title, alerts, f"**Summary:** {line}", highlights, *extra_paragraphs]
     paragraphs.append(describe_unaffected(summary))
     return truncate_lines("\n\n".join(filter(None, paragraphs)), limit)
 
 
 def _list_sections(edits: Sequence[Edit]) -> Iterator["_AgentSection"]:
-    """Yield one section per agent. Targets with identical results share their sections.
-
-    With many targets, an edit that shares changes with the common edit shows only its differences.
-    With few targets, the most dangerous edit comes first.
-    """
-    target_count = sum(len(edit.targets) for edit in edits)
-    for edit in edits if target_count > MANY_TARGETS else sorted(edits, key=lambda edit: edit.rank):
+    """Yield one section per agent. Targets with identical results share their sections."""
+    has_several_targets = sum(len(edit.targets) for edit in edits) > 1
+    for edit in edits:
         groups: dict[tuple[object, ...], list[TargetRollup]] = {}
         for rollup in edit.targets:
             groups.setdefault(tuple(map(_make_agent_key, rollup.agents)), []).append(rollup)
-        overlaps_common = edit.common or any(change.baseline for change in edit.specific)
-        omit_common_changes = target_count > MANY_TARGETS and overlaps_common
-        note = ""
-        if omit_common_changes and (edit.specific or edit.missing):
-            note = f"Differences from the common edit: {edit.title}"
         for rollups in groups.values():
             for index, agent in enumerate(rollups[0].agents):
-                heading_targets = tuple(rollups) if index == 0 and target_count > 1 else ()
-                shown_agent = _remove_common_changes(agent, edit) if omit_common_changes else agent
-                yield _AgentSection(heading_targets, shown_agent, note)
-
-
-def _remove_common_changes(agent: AgentRollup, edit: Edit) -> AgentRollup:
-    """Return the agent's results without the changes that most other targets get too."""
-    changes_by_id = {id(variant): change for change in edit.specific for variant in change.variants}
-
-    def keep_specific_changes(result: ResultState) -> ResultState:
-        changes = tuple(
-            specific_change.difference_from_common if specific_change.baseline else change
-            for change in result.resources
-            if (specific_change := changes_by_id.get(id(change)))
-        )
-        diff = (
-            "".join(change.diff for change in changes) or "# See the common edit for the diffs.\n"
-        )
-        return replace(result, resources=changes, diff=diff)
-
-    results = (
-        keep_specific_changes(item) if _has_object_diffs(item) else item
-        for item in agent.invocation.results
-    )
-    return replace(agent, invocation=replace(agent.invocation, results=tuple(results)))
+                is_first = index == 0 and has_several_targets
+                yield _AgentSection(tuple(rollups) if is_first else (), agent)
 
 
 def _make_agent_key(agent: AgentRollup) -> tuple[object, ...]:
@@ -295,12 +263,11 @@ def _format_sections(sections: Sequence["_AgentSection"], limit: int) -> str:
 class _AgentSection:
     """The section of a check that shows the results of one agent.
 
-    If `targets` isn't empty, the section starts with a heading of their names, followed by `note`.
+    If `targets` isn't empty, the section starts with a heading of their names.
     """
 
     targets: tuple[TargetRollup, ...]
     agent: AgentRollup
-    note: str = ""
 
     def _format_heading(self) -> str:
         agent = self.agent.invocation.agent
@@ -309,8 +276,6 @@ class _AgentSection:
         paragraphs = []
         if self.targets:
             paragraphs.append(f"### {join_target_names(format_target_names(self.targets))}")
-            if self.note:
-                paragraphs.append(escape_inline(self.note))
         paragraphs.append(f"#### {escape_inline(title) or 'No agent'}")
         message = self.agent.invocation.message
         lines = message.split("\n") if self.agent.status is Status.COMPLETED else [message]

@@ -17,13 +17,12 @@ from foretell.model.summary import (
     describe_unaffected,
     format_summary_line,
 )
-from foretell.report.alerts import list_alerts
+from foretell.report.alerts import list_alerts, list_standing_facts
 from foretell.report.approvals import APPROVALS, list_approvals
 from foretell.report.comparison import TargetReport
 from foretell.report.diff_groups import DiffGroup, group_diffs
 from foretell.report.edits import count_charts, group_edits
 from foretell.report.files import list_commit_notices
-from foretell.report.findings import list_finding_lines
 from foretell.report.markdown.escape import escape_inline, format_code
 from foretell.report.markdown.findings import format_about, format_finding_lines
 from foretell.report.markdown.table import (
@@ -38,7 +37,7 @@ from foretell.report.markdown.truncation import (
     describe_omitted_diffs,
     join_lines_within_limit,
 )
-from foretell.report.rows import describe_standing_doubts
+from foretell.report.places import Places
 
 COMMENT_LIMIT = 65_536
 """The maximum length of a comment on GitHub, in characters. Longer ones get a 422."""
@@ -74,6 +73,7 @@ def format_comment(
     approvals = format_approvals(targets, limit // 3)
     text = _format_comment(
         targets,
+        Places(report.targets, report.deployment_name),
         list(_format_above_table(report)),
         list(_format_below_table(report)),
         limit - len(approvals),
@@ -91,11 +91,14 @@ def format_drift_issue(drift: DriftReport, limit: int = COMMENT_LIMIT, footer: s
     introduction.append(format_finding_lines(list(list_commit_notices(report)), limit // 8))
     targets = [rollup for rollup in report.targets if rollup.has_changes is not False]
     unchecked = [escape_inline(drift.describe_unchecked())] if drift.unchecked else []
-    return _format_comment(targets, introduction, unchecked, limit, footer)
+    return _format_comment(
+        targets, Places(report.targets, report.title), introduction, unchecked, limit, footer
+    )
 
 
 def _format_comment(
     targets: Sequence[TargetRollup],
+    places: Places,
     above_table: list[str],
     below_table: Sequence[str],
     limit: int,
@@ -105,7 +108,7 @@ def _format_comment(
     longest_footer = describe_omitted_diffs(estimate_diff_count(targets)) + footer
     budget = limit - len("\n\n".join([*above_table, *below_table, longest_footer])) - 1
     edits = group_edits(targets)
-    alerts = format_finding_lines(list_alerts(targets), budget // 2)
+    alerts = format_finding_lines(list_alerts(targets, places), budget // 2)
     highlights = format_highlights(edits, budget // 4)
     above_table += [alerts, highlights]
     budget -= sum(len(text) + len("\n\n") for text in (alerts, highlights) if text)
@@ -180,7 +183,7 @@ def _format_below_table(report: PlanReport) -> Iterator[str]:
         yield f"**Summary:** {format_summary_line(report.targets, report.summary)}"
     if report.push is not None:
         yield _describe_push(report.push)
-    if about := format_about(describe_standing_doubts(report.targets), _MAX_ABOUT_LENGTH):
+    if about := format_about(list_standing_facts(report.targets), _MAX_ABOUT_LENGTH):
         yield about.rstrip()
 
 
@@ -218,7 +221,7 @@ def format_comparison_comment(report: TargetReport, limit: int = COMMENT_LIMIT) 
     """Return the Markdown of `foretell diff`: counts, notes, a table of objects and their diffs."""
     paragraphs = [
         f"**{escape_inline(report.headline)}**",
-        format_finding_lines(list_finding_lines([report.target]), limit // 8),
+        format_finding_lines(report.finding_lines, limit // 8),
         "\n".join(f"- {escape_inline(note)}" for note in report.list_notes(MAX_NOTES)),
         format_highlights(report.edits, limit // 8, count_charts(report.edits)),
     ]

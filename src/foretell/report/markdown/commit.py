@@ -1,33 +1,29 @@
-"""Format the report of a commit, as a comment and as the summary of a check."""
+"""Format the report of a commit, as a comment and as the summary and the text of a check."""
 
 from collections.abc import Sequence
 from itertools import groupby
 
 from foretell.model.commit import CommitReport
-from foretell.model.places import MAX_NAMED_TARGETS, describe_place
 from foretell.model.result import abbreviate_plan_hashes
-from foretell.model.rollup import select_affected
 from foretell.report.diff_groups import DiffGroup
 from foretell.report.diff_lines import format_diff_lines
-from foretell.report.edits import point_to_unknown_reasons
-from foretell.report.headline import build_commit_headline, format_headline
-from foretell.report.markdown.comment import (
-    COMMENT_LIMIT,
-    MARKER_LENGTH,
-    format_approvals,
-    make_collapsible,
-)
+from foretell.report.markdown.comment import COMMENT_LIMIT, MARKER_LENGTH, format_approvals
 from foretell.report.markdown.escape import escape_inline, format_code_block, to_single_line
 from foretell.report.markdown.findings import (
     format_about,
-    format_finding_line,
     format_finding_lines,
+    format_folded_list,
+    format_text,
 )
-from foretell.report.markdown.table import format_edit_table, format_folded_targets
-from foretell.report.markdown.truncation import append_diffs_within_limit
-from foretell.report.outline import Outline
+from foretell.report.markdown.table import format_rows
+from foretell.report.markdown.truncation import (
+    CollapsibleDiff,
+    append_diffs_within_limit,
+    join_lines_within_limit,
+)
+from foretell.report.outline import CHANGE_AND_PLACE_COLUMNS, MAX_ITEMS, Outline
 from foretell.text.diff.hunks import sort_hunks_by_line
-from foretell.text.wording import abbreviate_hashes
+from foretell.text.wording import abbreviate_hashes, format_count
 
 MAX_OPEN_LINES = 30
 """Diffs are folded if they have more lines together."""
@@ -46,59 +42,84 @@ def format_commit_comment(
     fits. `has_hashes` adds the hashes for `foretell apply --expect-plan`.
     """
     outline = Outline(report)
-    approvals = format_approvals(select_affected(report.targets), limit // 3) if has_hashes else ""
-    headline = f"### Foretell: {escape_inline(format_headline(build_commit_headline(report)))}"
-    about = format_about(outline.list_standing_doubts(), limit // 16)
-    ending = f"\n{about}{format_footer(outline)}\n"
+    approvals = format_approvals(outline.targets, limit // 3) if has_hashes else ""
+    headline = f"### Foretell: {format_text(outline.headline.text)}"
+    ending = f"\n{format_ending(outline, limit // 16)}\n"
     limit -= len(approvals) + len(ending)
-    folded, open_diffs = outline.diffs, _format_open_diffs(outline)
+    folded, open_diffs = outline.diffs, _format_open_diffs(outline.diffs)
     if open_diffs and len(open_diffs) <= limit // 8:
-        folded = [group for group in folded if group.is_secondary]
+        folded = [group for group in folded if group.is_collapsed]
     else:
         open_diffs = ""
     overview = format_overview(outline, (limit - len(headline)) * 3 // 4, open_diffs)
     text = "\n\n".join(filter(None, (headline, overview)))
-    diffs = list(map(make_collapsible, folded))
-    text = append_diffs_within_limit(text, diffs, limit, footer, is_grouped=len(diffs) > 2)
-    return abbreviate_plan_hashes(text + ending) + approvals
+    return abbreviate_plan_hashes(append_diffs(text, folded, limit, footer) + ending) + approvals
+
+
+def append_diffs(text: str, groups: Sequence[DiffGroup], limit: int, footer: str = "") -> str:
+    """Return the text with as many folded diffs as fit."""
+    diffs = [CollapsibleDiff(x.title, x.diff, escape_inline(x.note), x.ranks) for x in groups]
+    return append_diffs_within_limit(text, diffs, limit, footer, is_grouped=len(diffs) > 2)
 
 
 def format_overview(outline: Outline, budget: int, open_diffs: str = "") -> str:
     """Return what stands between the headline and the folded diffs, in `budget` characters."""
-    parts = [format_finding_lines(outline.alerts, budget // 2)]
+    parts = [format_finding_lines(outline.alerts, budget * 5 // 6, outline.report.files_url)]
+    # Open diffs already show what changes, unless it differs between places.
+    lists_changes = outline.has_table or not (open_diffs and outline.diffs_show_all_values)
+    changes = _format_changes(outline, budget // 6) if lists_changes else ""
+    effects = " ".join(map(format_text, outline.list_effects(lists_changes=lists_changes)))
     links = " · ".join(
         f"[Review {escape_inline(plan.deployment_name)} in Foretell]({plan.url})"
         for plan in outline.report.plans
-        if plan.url and select_affected(plan.targets)
+        if plan.url and any(rollup.is_affected for rollup in plan.targets)
     )
-    effects = map(format_finding_line, outline.list_effects())
-    # Open diffs name their targets, so a table would only repeat them.
-    is_repeated = open_diffs and all(edit.targets[0].diff for edit in outline.rows)
-    table = "" if is_repeated else format_edit_table(outline.rows, budget // 8)
-    for part in (point_to_unknown_reasons(outline.targets), *effects, table, open_diffs, links):
+    for part in (effects, changes, open_diffs, *_format_folded_names(outline, budget // 12), links):
         # The open diffs are nowhere else, so they keep their room.
         if part is open_diffs or len("\n\n".join([*parts, part, open_diffs])) <= budget:
             parts.append(part)
-    if len(outline.targets) > MAX_NAMED_TARGETS:
-        room = min(budget - len("\n\n".join([*parts, ""])), budget // 2)
-        parts.append(format_folded_targets(outline.targets, room))
     return "\n\n".join(filter(None, parts))
 
 
-def format_footer(outline: Outline) -> str:
-    """Return the report's last line, in small print."""
-    return f"<sub>{escape_inline(outline.format_footer())}</sub>"
+def format_ending(outline: Outline, budget: int) -> str:
+    """Return "About this plan" in `budget` characters, and the last line in small print."""
+    about = format_about(outline.list_standing_facts(), budget)
+    return f"{about}<sub>{escape_inline(outline.format_footer())}</sub>"
 
 
-def _format_open_diffs(outline: Outline) -> str:
-    """Return the diffs that aren't secondary in one block, or "" if they're too long."""
+def _format_changes(outline: Outline, budget: int) -> str:
+    """Return the table, or a list if all places get the same changes."""
+    if outline.has_table:
+        return format_rows(CHANGE_AND_PLACE_COLUMNS, outline.changes, budget)
+    sentences = [format_text(row.sentence) for row in outline.changes[:MAX_ITEMS]]
+    if len(sentences) == 1:
+        return f"{sentences[0]}."
+    items = {index: f"- {sentence}." for index, sentence in enumerate(sentences)}
+
+    def describe_omitted(count: int) -> str:
+        return f"- The diffs show {format_count(count, 'other change')}."
+
+    total = len(outline.changes)
+    return join_lines_within_limit("", items, budget, total, describe_omitted).lstrip()
+
+
+def _format_folded_names(outline: Outline, budget: int) -> tuple[str, str]:
+    deleted, places = outline.list_deleted_with_application(), outline.list_counted_places()
+    other = "other " if any(line.tone == "denied" for line in outline.alerts) else ""
+    count = format_count(len(deleted), f"{other}object is", f"{other}objects are")
+    return (
+        format_folded_list(f"{count} deleted", deleted, budget),
+        format_folded_list("Where exactly", places, budget),
+    )
+
+
+def _format_open_diffs(groups: Sequence[DiffGroup]) -> str:
+    """Return the diffs that aren't collapsed in one block, or "" if they're too long."""
     lines: list[str] = []
-    for group in (group for group in outline.diffs if not group.is_secondary):
+    for group in (group for group in groups if not group.is_collapsed):
         if group.diff.count("\n") > 4 * MAX_OPEN_LINES:  # too long, even without its context
             return ""
-        place = describe_place(outline.find_targets(group.target_names))
-        title = f"{group.title} on {place}" if outline.rows else group.title
-        lines += _list_open_lines(group, to_single_line(title))
+        lines += _list_open_lines(group, to_single_line(group.title))
         if len(lines) > MAX_OPEN_LINES:
             return ""
     return format_code_block("\n".join(lines), "diff") if lines else ""

@@ -10,6 +10,7 @@ from foretell.model.summary import TargetCategory, classify_target
 from foretell.report.edits import MANY_TARGETS, Edit, describe_edits
 from foretell.report.findings import is_breaking, is_failing
 from foretell.report.markdown.escape import escape_inline, format_code
+from foretell.report.markdown.findings import format_text
 from foretell.report.markdown.truncation import join_lines_within_limit
 from foretell.report.rows import (
     CHANGE_COLUMNS,
@@ -20,7 +21,6 @@ from foretell.report.rows import (
     Column,
     Style,
     count_violations,
-    list_edit_columns,
     list_highlights,
     list_target_columns,
 )
@@ -64,6 +64,8 @@ def _format_part(part: CellPart) -> str:
             text = format_code(part.text)
         case Style.ALERT:
             text = f"**{part.text}**"
+        case Style.SENTENCE:
+            text = format_text(part.text)
         case Style.VERBATIM:
             text = part.text
         case Style.TEXT:
@@ -98,12 +100,11 @@ def format_target_table(
         return _format_targets(targets, budget, reserved)
     intro = f"{describe_edits(edits)}:\n\n"
     prefix = _format_table(EDIT_COLUMNS, edits[:MAX_EDIT_ROWS], len(edits), budget // 2, intro)
-    table = format_folded_targets(targets, budget - len(prefix) - len("\n\n"), reserved)
+    table = _format_folded_targets(targets, budget - len(prefix) - len("\n\n"), reserved)
     return f"{prefix}\n\n{table}" if table else ""
 
 
-def format_folded_targets(targets: Sequence[TargetRollup], budget: int, reserved: int = 0) -> str:
-    """Like `format_target_table`, but always folded, and without the edits."""
+def _format_folded_targets(targets: Sequence[TargetRollup], budget: int, reserved: int) -> str:
     start, end = f"<details>\n<summary>All {len(targets):,} targets</summary>\n\n", "\n\n</details>"
     table = _format_targets(targets, budget - len(start + end), reserved)
     return f"{start}{table}{end}" if table else ""
@@ -124,10 +125,9 @@ def _format_targets(targets: Sequence[TargetRollup], budget: int, reserved: int)
     return join_lines_within_limit(header, rows, budget, len(targets), format_omission)
 
 
-def format_edit_table(edits: Sequence[Edit], budget: int) -> str:
-    """Return a table that compares the edits, or "" if there are none."""
-    rows = edits[:MAX_EDIT_ROWS]
-    return _format_table(list_edit_columns(rows), rows, len(edits), budget) if edits else ""
+def format_rows(columns: Sequence[Column[R]], rows: Sequence[R], budget: int) -> str:
+    """Return a table of the rows that fit in `budget` characters, or "" if there are none."""
+    return _format_table(columns, rows[:MAX_CHANGE_ROWS], len(rows), budget) if rows else ""
 
 
 def _format_table(

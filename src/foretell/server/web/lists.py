@@ -13,7 +13,7 @@ from foretell.engine.store.interface import Tx
 from foretell.engine.store.pages import DeploymentPlan
 from foretell.errors import InvalidRequest
 from foretell.model.summary import Summary
-from foretell.report.headline import Clause, DisplayStatus, build_headline
+from foretell.report.headline import DisplayStatus, Headline, summarize_plan
 from foretell.server.api.approvals import get_approval_reader
 from foretell.server.api.services import get_services, require_deployment, require_uuid
 from foretell.server.web.base import authenticate, authorize, render_response
@@ -25,7 +25,7 @@ class _Row(NamedTuple):
     """A row in a list of plans. `has_page` is True if the plan exists and hasn't expired."""
 
     deployment: DeploymentPlan
-    headline: list[Clause]
+    headline: Headline
     summary: Summary | None = None
     has_page: bool = False
 
@@ -89,7 +89,7 @@ async def show_pull_request(request: Request) -> Response:
         request,
         "pull_request.html",
         workspace=workspace,
-        rows=sorted(rows, key=lambda row: row.headline[0].status.rank),
+        rows=sorted(rows, key=lambda row: row.headline.status.rank),
         name=f"{owner}/{repo}#{number}",
         github_url=host and f"https://{host}/{owner}/{repo}/pull/{number}",
     )
@@ -102,10 +102,10 @@ async def _make_rows(tx: Tx, deployments: Sequence[DeploymentPlan], now: datetim
         plan = entry.plan
         if plan is None or plan.is_expired(now):
             text = "Expired" if plan else "No recent plan"
-            return _Row(entry, [Clause(text, DisplayStatus.UNSUPPORTED)])
+            return _Row(entry, Headline(text, DisplayStatus.UNSUPPORTED))
         summary = summaries.get(plan.id)
         return _Row(
-            entry, build_headline(plan.status, plan.reason, summary), summary, has_page=True
+            entry, summarize_plan(plan.status, plan.reason, summary), summary, has_page=True
         )
 
     return [make_row(entry) for entry in deployments]

@@ -58,8 +58,7 @@ class _PageUpdater:
             row.target.parent_id or not row.is_affected for row in targets
         ):
             return _RELOAD
-        # The key includes title and icon, because they can change after a target has finished:
-        # later results can make a different edit the common edit.
+        # The key includes title and icon, because rules can change them after a target ends.
         rows = {
             (id, row.edit_row.title, row.edit_row.icon): row
             for id, row in view.targets.items()

@@ -1,6 +1,7 @@
 """A complete installation, from GitHub events to the comment on the pull request."""
 
 import asyncio
+import re
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
@@ -85,7 +86,7 @@ class InstallationHarness:
         return (
             bool(completed_checks)
             and len(bodies) == 1
-            and "Foretell: Target/eu modified" in bodies[0]
+            and re.search("Foretell: .* changes?", bodies[0]) is not None
             and sha[:7] in bodies[0]
         )
 

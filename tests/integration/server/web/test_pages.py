@@ -41,10 +41,10 @@ async def find_target(client: AsyncClient, path: str, name: str) -> str:
 async def test_the_three_views_and_their_filters(fleet: Fleet) -> None:
     client, path = await fleet.sign_in(), await fleet.plan()
     expected = {
-        "": "The memory-limits rule denies this, the plan fails for ",
-        "show=blocked": "eu-central-02 Blocked +8 \N{MINUS SIGN}10 2 memory-limits payments:",
-        "view=targets": "Denied by memory-limits: payments has no memory limit",
-        "view=edits&show=deletes": "sessions deleted may lose data ap-south-01",
+        "": "The rule memory-limits denies Storefront on eu-central-02 (and 1 other problem)",
+        "show=blocked": "eu-central-02 Blocked +8 \N{MINUS SIGN}10 2 memory-limits Deployment pay",
+        "view=targets": "on eu-central-02 by memory-limits: payments has no memory limit",
+        "view=edits&show=deletes": "(and 4 other changes) may lose data ap-south-01",
         "show=changed": "Edits 4 Targets 9",
         "show=errored": "af-south-01 Error Unknown",
         "environment=staging": "Showing 2 of 9 targets",
@@ -52,8 +52,8 @@ async def test_the_three_views_and_their_filters(fleet: Fleet) -> None:
         "q=memory-limits&show=blocked": "Showing 1 of 9 targets",
         "q=pinned-images": "Showing 7 of 9 targets",
         "view=objects&q=guard-rails&show=blocked": "Showing 5 of 6 objects",
-        "view=edits": "Affects Secret/gateway. In 4 other objects, only the version changes.",
-        "view=edits&q=limit": "+0 \N{MINUS SIGN}2 of +8 \N{MINUS SIGN}10",
+        "view=edits": "Deployment payments loses limits.memory (and 4 other changes)",
+        "view=edits&q=limit": "loses limits.memory (and 4 other changes) eu-central-02",
         "view=edits&q=sessions": "Showing 1 of 7 rows",
         "view=objects": "Deployment payments modified 5 1 2 5 targets eu-central-02",
         "view=objects&q=deployment": "Showing 3 of 6 objects",
@@ -68,23 +68,21 @@ async def test_the_dialog_counts_edits_as_the_tab_does(fleet: Fleet) -> None:
     assert "Edits 4" in await read_page(client, path)
     dialog = f"{path}/dialog?edit={await find_target(client, path, 'eu-central-02')}"
     for filters in ("", "&environment=production"):
-        assert "Edit 3 of 4" in await read_page(client, dialog + filters)
+        assert "Edit 2 of 4" in await read_page(client, dialog + filters)
     errored = f"{path}/dialog?edit={await find_target(client, path, 'af-south-01')}"
     assert not re.search(r"\d of \d", await read_page(client, errored))
 
 
-async def test_the_dialog_folds_and_counts_the_common_changes(fleet: Fleet) -> None:
+async def test_the_dialog_shows_all_changes_and_folds_version_labels(fleet: Fleet) -> None:
     client, path = await fleet.sign_in(), await fleet.plan()
     dialog = f"{path}/dialog?edit={await find_target(client, path, 'eu-central-02')}"
     text = await read_page(client, dialog)
     in_order = (
         "no memory limit values/eu.yaml:41",
         "- memory: 768Mi",
-        "2 more hunks shared with the common edit",
-        "3 objects shared with the common edit",
+        "1 other line only swaps 2.30.4 for 2.31.0",
         "(sensitive value, changed)",
         "only 2.30.4 → 2.31.0",
-        "1 more line only swaps 2.30.4 for 2.31.0",
     )
     assert sorted(in_order, key=text.index) == list(in_order)
     assert "targetRevision" not in text
@@ -128,7 +126,7 @@ async def test_review_marks_belong_to_a_person_and_survive_a_push_of_other_edits
     assert "Showing 2 of 10 targets" in text
     assert "new on 1 target" in await read_page(client, f"{pushed}?view=edits")
     assert "Open the newer plan" in await read_page(client, f"{path}?view=edits")
-    await client.post(f"{pushed}/reviews", data={"digest": digests[0], "reviewed": "false"})
+    await client.post(f"{pushed}/reviews", data={"digest": digests[1], "reviewed": "false"})
     assert "2 of 4 reviewed" in await read_page(client, pushed)
     assert (await client.post(f"{path}/reviews", data={"digest": "x"})).status_code == 404
 
@@ -176,7 +174,7 @@ async def test_the_dialog_of_an_outdated_plan_warns_and_offers_no_override(fleet
 async def test_a_rule_that_passes_on_some_targets_does_not_split_an_edit(fleet: Fleet) -> None:
     await fleet.put_clusters({"edge-01": "common"})  # the policy excludes it
     client, path = await fleet.sign_in(), await fleet.plan()
-    assert "4 get the same edit" in await read_page(client, path)
+    assert "4 targets" in await read_page(client, f"{path}?view=edits")
     assert "Showing 0 of 10" in await read_page(client, f"{path}?q=edge+pinned-images")
     checked, excluded = [
         await read_page(client, f"{path}/dialog?edit={await find_target(client, path, name)}")
@@ -244,7 +242,7 @@ async def test_a_plan_without_targets_names_the_selector_that_matches_none(fleet
     client = await fleet.sign_in()
     for environments, name in (("true", "resourceSelector"), ("false", "environmentSelector")):
         path = await fleet.plan(environment_selector=environments, resource_selector="false")
-        assert f"No target is selected. The plan's {name} matches" in await read_page(client, path)
+        assert f"No target is selected The plan's {name} matches" in await read_page(client, path)
     async with fleet.api.store.begin() as tx:
         deployment = await tx.find_deployment(fleet.api.workspaces["shop"].id, "storefront")
     assert deployment

@@ -32,15 +32,13 @@ async def test_a_retry_plans_the_errored_targets_and_reports_all_targets(fleet: 
     client, path = await fleet.sign_in(), await fleet.plan(github=PULL_REQUEST)
     first = await retry(fleet, path, await find_target(client, path, "af-south-01"))
     assert fleet.planned == ["af-south-01"]
-    assert "the plan fails for production / me-central-01," in await read_page(
-        client, get_page_path(first)
-    )
+    assert "Error on me-central-01:" in await read_page(client, get_page_path(first))
 
     second, reporter = await retry(fleet, get_page_path(first)), RecordingReporter()
     assert fleet.planned == ["me-central-01"]
     text = await read_page(client, get_page_path(second))
-    assert "rule denies this, and PersistentVolumeClaim/sessions is deleted on " in text
-    assert "Of 9 targets, 5 get the same edit" in text
+    assert "The rule memory-limits denies Storefront on eu-central-02 Denied" in text
+    assert "2.30.4 → 2.31.0 8 of 9 clusters" in text
     await report(fleet.api.store, [reporter], second.id)
     assert len(reporter.calls) == 1
     for page in ("/w/shop", "/w/shop/pulls/acme/shop/482"):
@@ -77,7 +75,7 @@ async def test_a_retry_plans_a_target_again_if_its_rules_have_changed(fleet: Fle
     plan = await retry(fleet, path)
     assert len(fleet.planned) == 9
     text = await read_page(await fleet.sign_in(), f"{get_page_path(plan)}?view=edits")
-    assert "denied by pinned-images" in text
+    assert "by pinned-images" in text
 
 
 @pytest.mark.parametrize(("selector", "planned"), [("false", 2), ("true", 9)])

@@ -1,0 +1,81 @@
+"""Explain why a plan can't tell what changes, with the cause and one thing to do.
+
+docs/reference/unknown.md says more about each reason.
+"""
+
+from collections.abc import Mapping
+from typing import NamedTuple
+
+from foretell.model.doubt import Doubt
+from foretell.model.rollup import TargetRollup
+from foretell.reasons import Reason
+from foretell.report.sentences import reword_titles
+
+
+class Explanation(NamedTuple):
+    """`cause` ends the first line of a report. `advice` follows the details of a doubt."""
+
+    cause: str
+    advice: str
+
+
+_REVIEW = "Review its effect yourself"
+_EXPLANATIONS: Mapping[Reason, Explanation] = {
+    Reason.NOT_FETCHED: Explanation(
+        "a chart or file can't be downloaded", "Check the URL and the login, and plan again"
+    ),
+    Reason.NOT_ALLOWED: Explanation(
+        "a source isn't allowed", "Add its URL to `allowedSources`, or to `repoAliases`"
+    ),
+    Reason.OTHER_REVISION: Explanation(
+        "another branch or tag is deployed", "If you merge into that branch, set `branch`"
+    ),
+    Reason.MISSING_SOURCE: Explanation("a source isn't in git", "Commit that source"),
+    Reason.UNSUPPORTED: Explanation("Foretell lacks a feature that is used", _REVIEW),
+    Reason.UNKNOWN_FIELD: Explanation("a field is unknown", "Check the field's spelling"),
+    Reason.ODD_YAML: Explanation("its YAML is ambiguous", "Rewrite that line as plain YAML"),
+    Reason.ENCRYPTED: Explanation("an input is encrypted", "Decrypt it locally, and compare it"),
+    Reason.PLUGIN: Explanation("it needs a plug-in", _REVIEW),
+    Reason.UNKNOWN_CLUSTERS: Explanation(
+        "the clusters of Argo CD aren't in git", "List them under `clusters` in the inventory"
+    ),
+    Reason.CLUSTER_DATA: Explanation("it depends on the cluster", _REVIEW),
+    Reason.MISSING_SETTING: Explanation("a setting is missing", "Add it to the inventory"),
+    Reason.HIDDEN_VALUE: Explanation("a value isn't in git", "Check what that value does"),
+    Reason.UNSEEN_CHANGE: Explanation("its inputs change, but no rendered object does", _REVIEW),
+    Reason.NEW_USE: Explanation("it has a value that rules can't see", _REVIEW),
+    Reason.RANDOM: Explanation("it renders random values", "Give those values a fixed source"),
+    Reason.NOT_COMPARABLE: Explanation("an object can't be compared", _REVIEW),
+    Reason.SEVERAL_DEFINITIONS: Explanation("an object is defined twice", "Keep one definition"),
+    Reason.ONE_SIDE: Explanation("only one side can be rendered", _REVIEW),
+    Reason.TIMING: Explanation("it depends on the order of deployment", _REVIEW),
+    Reason.RESUMED: Explanation("it's resumed", "Check what was merged while it was suspended"),
+    Reason.OUTDATED_DEPENDENCY: Explanation(
+        "a chart's dependency is outdated", "Run `helm dependency update`, and commit the result"
+    ),
+    Reason.LIMIT: Explanation("it's too large", "Split the source"),
+    Reason.OLD_ERROR: Explanation(
+        "it fails to render with or without this change", "Fix that error first"
+    ),
+    Reason.NEW_ERROR: Explanation("it fails to render", "Fix that error"),
+}
+
+
+def list_open_doubts(rollup: TargetRollup) -> list[Doubt]:
+    """Return the doubts that make a target unknown, in whole or in part."""
+    return [doubt for doubt in rollup.doubts if doubt.hides_objects and not doubt.is_standing]
+
+
+def name_cause(rollup: TargetRollup) -> str:
+    """Return why a target is unknown in a few words, or "" if it has no doubt."""
+    doubts = list_open_doubts(rollup)
+    return _EXPLANATIONS[doubts[0].reason].cause if doubts else ""
+
+
+def explain_doubt(doubt: Doubt) -> str:
+    """Return the details of a doubt, and what to do unless they say that already."""
+    detail = reword_titles(doubt.detail).rstrip(".")
+    has_advice = ". " in detail
+    if has_advice or doubt.reason not in _EXPLANATIONS:
+        return f"{detail}."
+    return f"{detail}. {_EXPLANATIONS[doubt.reason].advice}."

@@ -1,0 +1,284 @@
+"""Name targets in the reader's words: which application changes, and in which places.
+
+A target has up to four names: its deployment, environment, cluster and application. Most of them
+repeat each other, so a report uses only one for the application, and one for the place.
+"""
+
+import posixpath
+import re
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Sequence
+
+from foretell.model.result import ResourceChange
+from foretell.model.rollup import ASSUMED, TargetRollup
+from foretell.text.wording import abbreviate_hashes, format_count, join_with_and, shorten
+
+Scopes = frozenset[tuple[str, str]]
+"""Pairs of a stack, or "" for Kubernetes, and a place. Each pair has its own objects."""
+MAX_NAMED_PLACES = 3
+_MAX_NAME_LENGTH = 40
+_PLAIN_WORD = re.compile(r"[A-Za-z0-9](?:[\w./+-]{0,38}[A-Za-z0-9])?", re.ASCII)
+_OWN_WORDS = frozenset({"no", "nothing", "none", "zero", "0", "all", "it", "the", "routine"})
+"""As a name, one of these would read like Foretell's verdict: "No changes on prod"."""
+_COLLECTION = re.compile(
+    r"(?:cluster-|all-)?(?:apps?|applications|infra|infrastructure|clusters?|config|configs"
+    r"|bases?|overlays?|components?|templates?|resources|manifests|charts|patches|deploy"
+    r"|deployments?|k8s|kubernetes|kustomize|helm|namespaces|flux|flux-system|flux-cluster|root"
+    r"|envs?|environments|common|shared|default|controllers|releases|src|crds|assumed"
+    r"|dev|development|test|staging|stage|stg|uat|prod|production)|\.?"
+)
+"""Matches the names of folders and Kustomizations that don't say which application they have."""
+_APPLICATION_KINDS = ("Application", "ApplicationSet", "Kustomization")
+_RELEASE_KINDS = ("HelmRelease", "Release", "Application")
+
+
+def quote_name(name: str) -> str:
+    """Return a name or a version that an author chose, so that it can't pass for our words."""
+    name = abbreviate_hashes(name)
+    if _PLAIN_WORD.fullmatch(name) and name.lower() not in _OWN_WORDS:
+        return name
+    return format_code(name, _MAX_NAME_LENGTH)
+
+
+def format_code(text: str, limit: int = 120) -> str:
+    """Return a text in backticks, which no character of it can close."""
+    return "`" + (shorten(" ".join(text.split()), limit).replace("`", "'") or " ") + "`"
+
+
+def is_stack(rollup: TargetRollup) -> bool:
+    """Return whether Terraform plans the target."""
+    types = [agent.invocation.agent.type for agent in rollup.agents]
+    return bool(types) and all(name.startswith("terra") for name in types)
+
+
+class Places:
+    """The names of all targets of a report, also the unaffected ones.
+
+    `deployment` is the name for targets that don't have their own.
+    """
+
+    def __init__(self, targets: Sequence[TargetRollup], deployment: str = "") -> None:
+        self._deployment = deployment
+        self._by_id = {rollup.target.id: rollup for rollup in targets}
+        clusters = {rollup.target.id: self._find_cluster(rollup) for rollup in targets}
+        environments_by_cluster = defaultdict[str, set[str]](set)
+        clusters_by_environment = defaultdict[str, set[str]](set)
+        for rollup in targets:
+            cluster, environment = clusters[rollup.target.id], rollup.target.environment_name
+            environments_by_cluster[cluster].add(environment)
+            clusters_by_environment[environment].add(cluster)
+        self._names: dict[str, str] = {}
+        self._by_environment = defaultdict[str, set[str]](set)
+        for rollup in targets:
+            name, environment = clusters[rollup.target.id], rollup.target.environment_name
+            if len(environments_by_cluster[name]) > 1:  # one cluster hosts several environments
+                is_alone = len(clusters_by_environment[environment]) == 1
+                name = environment if is_alone else f"{environment}/{name}"
+            self._names[rollup.target.id] = name
+            self._by_environment[environment].add(name)
+        self.count = len(set(self._names.values()))
+        affected = (rollup for rollup in targets if rollup.is_affected)
+        self._has_one_application = len(set(map(self._name_target, affected))) <= 1
+
+    def _find_cluster(self, rollup: TargetRollup) -> str:
+        target = rollup.target
+        if target.parent_id in self._by_id:
+            return self._find_cluster(self._by_id[target.parent_id])
+        deployment, environment = self._get_deployment(rollup), target.environment_name
+        if _is_part(rollup):
+            return target.resource_name.rpartition("/")[0] or environment
+        if deployment == ASSUMED and environment != ASSUMED:
+            return environment
+        if target.resource_name in (deployment, target.deployment):  # as discovery names them
+            return deployment if environment == "default" else environment
+        return target.resource_name
+
+    def _get_deployment(self, rollup: TargetRollup) -> str:
+        return rollup.deployment or self._deployment
+
+    def list_names(self, targets: Iterable[TargetRollup]) -> list[str]:
+        """Return the places of these targets, each once."""
+        return list(dict.fromkeys(self._names[rollup.target.id] for rollup in targets))
+
+    def describe(
+        self,
+        targets: Sequence[TargetRollup],
+        limit: int = MAX_NAMED_PLACES,
+        *,
+        counts: bool = False,
+    ) -> str:
+        """Return `prod-eu and prod-us`, a whole environment such as `production`, or `12 clusters`.
+
+        `limit` is the number of names. `counts` gives `production (4)` and `8 of 9 clusters`.
+        """
+        names, words = self.list_names(targets), self._list_words(targets, counts=counts)
+        if len(words) <= limit:
+            return join_with_and(words)
+        total = format_count(len(names), self.choose_noun(targets))
+        if counts and len(names) < self.count:
+            return f"{len(names):,} of {format_count(self.count, self.choose_noun(targets))}"
+        return f"all {total}" if counts else total
+
+    def is_counted(self, targets: Sequence[TargetRollup]) -> bool:
+        """Return whether `describe` only counts these places."""
+        return len(self._list_words(targets, counts=False)) > MAX_NAMED_PLACES
+
+    def _list_words(self, targets: Sequence[TargetRollup], *, counts: bool) -> list[str]:
+        """Name each environment whose places are all there, and each other place."""
+        names = self.list_names(targets)
+        words = []
+        remaining = set(names)
+        for environment in dict.fromkeys(rollup.target.environment_name for rollup in targets):
+            members = self._by_environment[environment]
+            is_informative = len(members) > 1 and len(members) < self.count
+            if is_informative and members <= remaining:
+                count = f" ({len(members):,})" if counts else ""
+                words.append(quote_name(environment) + count)
+                remaining -= members
+        words += (quote_name(name) for name in names if name in remaining)
+        return words
+
+    def locate(
+        self,
+        targets: Sequence[TargetRollup],
+        limit: int = MAX_NAMED_PLACES,
+        preposition: str = "on",
+    ) -> str:
+        """Return ` on prod-eu` to append to a clause, or "" if there is no place to tell apart."""
+        targets = [rollup for rollup in targets if not self._is_nowhere(rollup)]
+        if self.count == 1 or not targets:
+            return ""
+        return f" {preposition} {self.describe(targets, limit)}"
+
+    def locate_applications(self, targets: Sequence[TargetRollup]) -> str:
+        """Return ` in orders on prod`. The application is left out if no other is affected."""
+        names = [name for name in self.name_applications(targets) if name]
+        is_obvious = self._has_one_application and names == [self._name_target(targets[0])]
+        if is_obvious or not names:
+            return self.locate(targets)
+        noun = "stack" if all(map(is_stack, targets)) else "application"
+        return f" in {join_applications(names, noun)}{self.locate(targets)}"
+
+    def locate_object(self, targets: Sequence[TargetRollup]) -> str:
+        """Return where an object is. A resource's address, unlike a name, needs its stack."""
+        are_stacks = all(map(is_stack, targets))
+        return self.locate_applications(targets) if are_stacks else self.locate(targets)
+
+    def list_scopes(self, targets: Iterable[TargetRollup]) -> Scopes:
+        """Return the scopes of these targets."""
+        return frozenset(
+            (self._name_target(rollup) if is_stack(rollup) else "", self._names[rollup.target.id])
+            for rollup in targets
+        )
+
+    def describe_scopes(self, targets: Sequence[TargetRollup]) -> str:
+        """Return the cell "Where" of a table: `production (4)`, or `shop on prod` for stacks."""
+        if self._has_one_application or not all(map(is_stack, targets)):
+            return self.describe(targets, counts=True)
+        return self.locate_applications(targets).removeprefix(" in ")
+
+    def _is_nowhere(self, rollup: TargetRollup) -> bool:
+        """Return whether only the application's own folder stands for the place."""
+        place = self._names[rollup.target.id]
+        is_assumed = rollup.target.environment_name == ASSUMED
+        return is_assumed and posixpath.basename(place) == self._name_target(rollup)
+
+    def choose_noun(self, targets: Sequence[TargetRollup]) -> str:
+        """Return what to call the places of these targets."""
+        if all(self._names[x.target.id] == x.target.environment_name for x in targets):
+            return "cluster" if any(map(_is_part, targets)) else "environment"
+        return "stack" if all(map(is_stack, targets)) else "cluster"
+
+    def name_application(self, rollup: TargetRollup, change: ResourceChange | None = None) -> str:
+        """Return the application or the stack that a target, or one of its changes, belongs to.
+
+        A Kustomization such as `apps` has many applications. Their releases or folders name them.
+        """
+        name = self._name_target(rollup)
+        if change is None or not change.is_object or is_stack(rollup):
+            return name
+        own_name = self._name_by_change(rollup, change, name)
+        return name if own_name == name.lower() else own_name
+
+    def _name_by_change(self, rollup: TargetRollup, change: ResourceChange, name: str) -> str:
+        """Return the application of a changed object. `name` is that of its target."""
+        if change.kind in _APPLICATION_KINDS and not _COLLECTION.fullmatch(change.name):
+            return change.name
+        if _is_part(rollup) and not _COLLECTION.fullmatch(name):
+            return name
+        owner_kind, _, owner_name = change.owner.partition("/")
+        if change.kind in _RELEASE_KINDS:
+            return change.name
+        if owner_kind in _RELEASE_KINDS:
+            return owner_name.rpartition("/")[2]
+        is_chart = any(agent.invocation.agent.type == "helm" for agent in rollup.agents)
+        if is_chart or (name in change.file.split("/") and not _COLLECTION.fullmatch(name)):
+            return name
+        folder = self._find_own_folder(rollup, change)
+        if not folder and _COLLECTION.fullmatch(name):
+            folder = change.name if change.kind == "Namespace" else change.namespace
+        return name if _COLLECTION.fullmatch(folder) else folder
+
+    def name_applications(self, targets: Iterable[TargetRollup]) -> list[str]:
+        """Return the applications of these targets, going by their changes if they have any."""
+        counts = Counter[str]()
+        for rollup in targets:
+            names = [self.name_application(rollup, change) for change in rollup.resources]
+            counts.update(dict.fromkeys(names or self._name_by_inputs(rollup), 1))
+        return [name for name, _ in counts.most_common()]
+
+    def _name_by_inputs(self, rollup: TargetRollup) -> list[str]:
+        """Name the applications of a target without changed objects, such as an unknown one."""
+        name = self._name_target(rollup)
+        if not _COLLECTION.fullmatch(name):
+            return [name]
+        folders = (self._list_telling_folders(x) for x in _list_changed_folders(rollup))
+        return [names[0] for names in folders if names] or [name]
+
+    def _find_own_folder(self, rollup: TargetRollup, change: ResourceChange) -> str:
+        """Return the folder that an object is named after, or else the one that has it, or "".
+
+        A deleted object has no file, so it may be named after the folder of any changed one.
+        """
+        paths = [posixpath.dirname(change.file)] if change.file else _list_changed_folders(rollup)
+        names = [name for path in paths for name in self._list_telling_folders(path)]
+        innermost = names[0] if names and change.file else ""
+        return next((name for name in names if change.name.startswith(name)), innermost)
+
+    def _name_target(self, rollup: TargetRollup) -> str:
+        resource, deployment = rollup.target.resource_name, self._get_deployment(rollup)
+        if _is_part(rollup):
+            return resource.rpartition("/")[2]
+        if deployment == ASSUMED:
+            path = resource.partition(" (")[0]
+            # An overlay is often named after its cluster, and lies beside its changed base.
+            shared = posixpath.commonpath([path.lstrip("/"), *_list_changed_folders(rollup)])
+            names = self._list_telling_folders(shared) or self._list_telling_folders(path)
+            return names[0] if names else path
+        return deployment or resource
+
+    def _list_telling_folders(self, path: str) -> list[str]:
+        """Return the folders that are neither a place nor a common word, the innermost first."""
+        names = []
+        for name in reversed(path.split("/")):
+            is_place = any(name == key or name in x for key, x in self._by_environment.items())
+            if not (is_place or _COLLECTION.fullmatch(name)):
+                names.append(name)
+        return names
+
+
+def _list_changed_folders(rollup: TargetRollup) -> list[str]:
+    files = (file for agent in rollup.agents for file in agent.invocation.changed_files or ())
+    return list(dict.fromkeys(posixpath.dirname(file).lstrip("/") for file in files))
+
+
+def _is_part(rollup: TargetRollup) -> bool:
+    return bool(rollup.target.parent_id or rollup.target.cluster)
+
+
+def join_applications(names: Sequence[str], noun: str = "application") -> str:
+    """Return `orders`, `orders and menu`, or `orders, menu and 3 other applications`."""
+    words = list(map(quote_name, names))
+    if len(words) > MAX_NAMED_PLACES:
+        words = [*words[:2], format_count(len(words) - 2, f"other {noun}")]
+    return join_with_and(words)
