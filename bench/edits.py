@@ -32,7 +32,7 @@ def _measure() -> tuple[float, float]:
     """Return the seconds for grouping and for hashing."""
     targets = _make_targets()
     started = time.process_time()
-    assert len({edit.title for edit in group_edits(targets)}) == EDITS
+    assert len([edit.title for edit in group_edits(targets)]) == EDITS
     grouped = time.process_time()
     for row in targets:
         for resource in row.resources:

@@ -359,8 +359,15 @@ class _Writer:
         has_others = not all(versions.changes_only_versions(x) for x in changes if x.is_object)
         for application in updates:
             has_others |= len({x.new for x in application.charts or application.images}) > 1
-        ending = self._mention_privileges() or (", with other changes" if has_others else "")
-        return text + self._locate(targets) + ending
+        ending = ", with other changes" + self._locate_rest(targets) if has_others else ""
+        return text + self._locate(targets) + (self._mention_privileges() or ending)
+
+    def _locate_rest(self, named: Sequence[TargetRollup]) -> str:
+        """Return " also on uat" for the places that change, but aren't among the named ones."""
+        places = set(self._places.list_names(named))
+        changed = (rollup for item in self._applications for rollup in item.targets)
+        rest = [x for x in changed if places.isdisjoint(self._places.list_names([x]))]
+        return self._locate(rest, "also on")
 
     def _describe_one_field(self) -> str:
         """Return "orders: replicas 2 → 3 on prod" if that is all, or ""."""

@@ -342,7 +342,7 @@ def test_a_target_with_many_applications_is_not_the_subject(
 
 def test_a_version_is_not_claimed_for_a_place_that_gets_something_else() -> None:
     line = write_first_line(deploy("prod", IMAGE), deploy("dev", SCALE))
-    assert line == "web 1.8.2 → 1.9.0 on prod, with other changes"
+    assert line == "web 1.8.2 → 1.9.0 on prod, with other changes also on dev"
 
 
 @pytest.mark.parametrize(
