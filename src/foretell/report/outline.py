@@ -217,7 +217,7 @@ class Outline:
         """Return a line of names for each group of places that a row or the headline counts."""
         lines: dict[str, None] = {}
         for targets in (self._changed, *(row.targets for row in self.changes[:MAX_ITEMS])):
-            names = self.places.list_names(targets)
+            names = sorted(self.places.list_names(targets))
             where = self.places.describe(targets, counts=True) if targets else ""
             if self.places.is_counted(targets) and len(names) < self.places.count:
                 lines[f"{where}: {', '.join(map(quote_name, names))}"] = None

@@ -383,3 +383,9 @@ def test_a_shared_diff_does_not_hide_another_value() -> None:
     template = "metadata:\n  annotations:\n    team: %s\n"
     changes = (update(f"Service/shop/{name}", template, "old", f"new-{name}") for name in "ab")
     assert "new-b" in format_commit_comment(commit(Risk.REVIEW, deploy("dev", *changes)))
+
+
+def test_places_that_are_only_counted_are_listed_once() -> None:
+    targets = [deploy(name, IMAGE) for name in "abcd"] + [deploy("e", IMAGE, add("Service/a/b"))]
+    outline = Outline(commit(Risk.REVIEW, *targets, make_target("lab", "lab", UNAFFECTED)))
+    assert outline.list_counted_places() == ["5 of 6 environments: a, b, c, d, e"]
