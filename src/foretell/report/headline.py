@@ -138,7 +138,7 @@ class _Problem(NamedTuple):
     """A form of the headline that fits, and how many distinct problems it stands for."""
 
     headline: Headline
-    count: int = 1  # type: ignore[assignment]
+    distinct_count: int = 1
 
 
 _Hit = tuple[TargetRollup, ResourceChange | None]
@@ -158,8 +158,9 @@ class _Writer:
         headline = problems[0].headline if problems else self._describe_change()
         if headline is None:
             return doubt or self._describe_nothing()
-        if other_count := sum(problem.count for problem in problems) - bool(problems):
-            suffix = f" (and {format_count(other_count, 'other problem')})"
+        problem_count = sum(problem.distinct_count for problem in problems)
+        if problem_count > 1:
+            suffix = f" (and {format_count(problem_count - 1, 'other problem')})"
         else:
             suffix = " (partly unknown)" if doubt else ""
         return headline._replace(text=headline.text + suffix)

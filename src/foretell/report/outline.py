@@ -315,11 +315,9 @@ class Outline:
             count = len({*self.places.list_names(targets)} - {*self.places.list_names(touched)})
             noun = self.places.choose_noun(targets)
         other = "other " if self.targets else ""
-        return (
-            format_count(count, f"{other}{noun} is", f"{other}{noun}s are") + " unaffected"
-            if count
-            else ""
-        )
+        if not count:
+            return ""
+        return format_count(count, f"{other}{noun} is", f"{other}{noun}s are") + " unaffected"
 
     def _name_all(self, targets: Iterable[TargetRollup]) -> set[str]:
         return {self.places.name_application(rollup) for rollup in targets}

@@ -23,6 +23,7 @@ _RENDERED_SETTING = re.compile(
     r"spec\.(?:values|patches|images|components|postBuild|postRenderers|path"
     r"|(?:source|sources\[[^\]]{0,200}+\])\.(?:helm|kustomize|path))"
 )
+"""Matches the fields of an owner whose effect shows in the objects that it renders."""
 _NAME_AND_VERSION = re.compile(r"(.{1,200}?)-(v?\d++\.\d++\.\d++.*+)")
 _MIN_DISTINCT_LENGTH = 5
 """A shorter version, such as `2`, could be any other value too."""
