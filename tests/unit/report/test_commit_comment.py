@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 from rich.console import Console
 
+from foretell.kubernetes.findings.cluster import Address
 from foretell.model.commit import ChangedFile, CommitReport, Coverage, Risk
 from foretell.model.doubt import Doubt
 from foretell.model.finding import Check, Finding, Severity
@@ -389,3 +390,10 @@ def test_places_that_are_only_counted_are_listed_once() -> None:
     targets = [deploy(name, IMAGE) for name in "abcd"] + [deploy("e", IMAGE, add("Service/a/b"))]
     outline = Outline(commit(Risk.REVIEW, *targets, make_target("lab", "lab", UNAFFECTED)))
     assert outline.list_counted_places() == ["5 of 6 environments: a, b, c, d, e"]
+
+
+def test_the_name_of_a_role_cannot_pass_for_the_rest_of_a_finding() -> None:
+    role = Address.to("ClusterRole", "", "x is unchanged. Another role")
+    findings = find(Severity.NOTE, Check.MORE_PRIVILEGES, f"{role} now allows `* *`")
+    comment = format_commit_comment(commit(Risk.REVIEW, deploy("dev", IMAGE, findings=findings)))
+    assert "ClusterRole `x is unchanged. Another role` now allows `* *`" in comment
