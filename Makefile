@@ -12,10 +12,10 @@ DIST := dist
 IMAGE ?= foretell
 BUILDER ?= $(firstword $(shell command -v docker || command -v podman) buildah)
 .DEFAULT_GOAL := help
-.PHONY: help setup demo test test-python test-e2e check format lint types imports docs docs-site reference real-programs test-real test-aws bench chaos fuzz version dist image lock pin-programs clean
+.PHONY: help setup demo test test-python test-e2e check format lint types imports docs docs-site reference real-programs test-real test-aws check-providers bench chaos fuzz version dist image lock pin-programs clean
 
 help: ## list the commands
-	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  make %-14s %s\n", $$1, $$2}'
+	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  make %-16s %s\n", $$1, $$2}'
 
 $(CURDIR)/.uv/bin/uv:
 	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11) and "Python 3.11 or newer is needed: make PYTHON=python3.12")'
@@ -88,7 +88,11 @@ test-real: setup ## test against real programs, such as Helm and Argo CD
 test-aws: setup ## take a pull request through Gitea to moto, with the real AWS provider
 	$(UV) venv --quiet --allow-existing --python $(PYTHON) .venv/moto
 	$(UV) pip install --quiet --python .venv/moto/bin/python 'moto[server]==5.2.7'
+	$(BIN)/python tests/real/programs/build.py gitea tofu
 	$(BIN)/pytest -q tests/aws/scenario.py
+
+check-providers: setup ## check the tables of Terraform findings against the real providers' schemas
+	$(BIN)/pytest -q tests/aws/schemas.py
 
 bench: setup ## run the benchmarks and print ratios
 	$(BIN)/python -m bench
@@ -120,7 +124,8 @@ lock: setup ## update the versions in requirements.lock
 	$(UV) pip compile --quiet --group docs --universal --generate-hashes --no-header --no-annotate --upgrade -o tools/docs/requirements.lock
 
 pin-programs: setup ## write the checksums for the versions in programs.json
-	$(BIN)/python tools/pin_programs.py src/foretell/system/programs.json tests/real/programs/programs.json
+	$(BIN)/python tools/pin_programs.py src/foretell/system/programs.json tests/real/programs/programs.json \
+		tests/aws/providers.json
 
 clean: ## remove the environment and caches
 	rm -rf .venv .uv .mypy_cache .ruff_cache .pytest_cache .hypothesis .import_linter_cache .schemathesis dist site

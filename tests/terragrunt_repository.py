@@ -110,3 +110,10 @@ def create_units(repository: StackRepository, *environments: str) -> None:
             repository.write(f"live/{environment}/{name}", text.replace("ENVIRONMENT", environment))
     repository.git("init", "-qb", "main")
     repository.commit()
+
+
+def list_units(repository: StackRepository) -> None:
+    """Commit a list of all units, so that those without a state are planned as new."""
+    stacks = "discovery:\n  stacks: {folders: {live/*/*: [default]}}\n"
+    repository.replace("inventory.yaml", "discovery:\n", stacks)
+    repository.commit()

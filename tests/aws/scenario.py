@@ -16,26 +16,28 @@ from typing import Any
 import httpx
 import pytest
 
+from tests.aws.providers import format_requirements, install_providers
 from tests.real.conftest import find_real_program, gitea, real_program
 from tests.real.gitea_server import REVIEWER, Gitea
 from tests.real.gitops import write_files
 from tests.real.merges.test_gitea import WORKFLOW, start
+from tests.terraform_text import list_missing
 
 __all__ = ["find_real_program", "gitea", "real_program"]
 SHOP = (Path(__file__).parent / "shop.tf").read_text()
 RECORDING = Path(__file__).parents[1] / "unit/terraform/plan/aws_plan.json"
 MOTO = Path(sys.prefix, "moto/bin/moto_server")
-SETUP = """\
-terraform {
-  required_providers {
-    aws = { source = "hashicorp/aws", version = "6.46.0" }
-  }
-  backend "s3" {}
-}
-provider "aws" {
+PROVIDERS = ("aws", "archive")
+SETUP = f"""\
+{format_requirements(PROVIDERS)}
+terraform {{
+  backend "s3" {{}}
+}}
+provider "aws" {{
   s3_use_path_style = true
-}
+}}
 """
+FUNCTION = {"resize/main.py": "def handle(event, context):\n    return 1\n"}
 BACKEND = 'bucket = "states"\nkey = "shop"\nuse_path_style = true\nuse_lockfile = true\n'
 HARMLESS_EDITS = {
     '"Workers"': '"Jobs"',
@@ -44,6 +46,8 @@ HARMLESS_EDITS = {
     "s3:GetObject": "s3:*",
     "web:1.0": "web:1.1",
     '"aws_s3_bucket" "logs"': '"aws_s3_bucket" "audit"',
+    "delay_seconds = 5": "delay_seconds = 7",
+    '["sqs:ReceiveMessage"]': '["sqs:ReceiveMessage", "sqs:DeleteMessage", "kms:*"]',
 }
 FAILING_EDITS = {
     '"Web servers"': '"Web"',
@@ -120,8 +124,8 @@ def test_what_will_fail_fails_and_the_corrected_change_is_applied(  # noqa: PLR0
     cache_with_opa: Path,
     tmp_path: Path,
 ) -> None:
-    program, folder = real_program("terraform"), tmp_path / "by-hand"
-    variables = aws | {key: os.environ[key] for key in {"TF_CLI_CONFIG_FILE"} & os.environ.keys()}
+    program, folder = real_program("tofu"), tmp_path / "by-hand"
+    variables = aws | {"TF_CLI_CONFIG_FILE": str(install_providers(PROVIDERS))}
 
     def terraform(*arguments: str, code: int = 0) -> str:
         env = variables | {"PATH": os.environ["PATH"], "HOME": str(tmp_path)}
@@ -131,11 +135,12 @@ def test_what_will_fail_fails_and_the_corrected_change_is_applied(  # noqa: PLR0
         assert done.returncode == code
         return done.stderr if code else done.stdout
 
-    stack = {"shop.tf": SHOP, "setup.tf": SETUP, "prod.s3.tfbackend": BACKEND}
+    stack = {"shop.tf": SHOP, "setup.tf": SETUP, "prod.s3.tfbackend": BACKEND, **FUNCTION}
     write_files(folder, stack)
+    (folder / "resize/main.py").chmod(0o644)
     terraform("init", "-backend-config=prod.s3.tfbackend")
     terraform("apply", "-auto-approve")
-    config = {"bin": str(program), "env": [*aws, {"name": "TF_CLI_CONFIG_FILE", "optional": True}]}
+    config = {"bin": str(program), "env": list(variables)}
     override = {"plan": {"enabled": True}, "jobAgentConfig": config}
     files = {f"shop/{name}": text for name, text in stack.items()}
     files["inventory.yaml"] = json.dumps(
@@ -163,8 +168,11 @@ def test_what_will_fail_fails_and_the_corrected_change_is_applied(  # noqa: PLR0
     assert "canary" not in comment
     assert "(lost-prevent-destroy" in comment
     assert set(re.findall(r"\*\*Will fail\*\*.*?`(.+?)`", comment)) == ERRORS.keys()
+    assert "aws_lambda_function" not in comment.replace("\\", "")  # its zip file is the same
+    assert "`data.aws_iam_policy_document.jobs` now allows `kms:*`" in comment
 
     write_files(folder, {"shop.tf": failing})
+    assert list_missing(terraform("plan", "-no-color"), comment) == []
     if os.environ.get("FORETELL_WRITE_GOLDEN"):
         terraform("plan", "-out=plan")
         record(json.loads(terraform("show", "-json", "plan")))
@@ -174,9 +182,15 @@ def test_what_will_fail_fails_and_the_corrected_change_is_applied(  # noqa: PLR0
         )
 
     moved = re.findall(r"(?s)moved \{.*?\}", comment)[0].replace(">", "")
-    repository.push("feature", {"shop/shop.tf": f"{harmless}\n{moved}\n"})
+    function = FUNCTION["resize/main.py"].replace("1", "2")
+    corrected = {"shop/shop.tf": f"{harmless}\n{moved}\n", "shop/resize/main.py": function}
+    repository.push("feature", corrected)
     assert run_job("plan", "--local", "--comment") == 0
     pull.approve(REVIEWER)
     assert pull.merge() == ""
     assert run_job("apply") == 0
     assert "1 stack: 1 applied" in pull.list_comments()[-1]["body"]
+
+    # A plan in a checkout builds the same zip file as the one that Foretell has uploaded.
+    write_files(folder, {name.removeprefix("shop/"): text for name, text in corrected.items()})
+    terraform("plan", "-detailed-exitcode", "-target=aws_lambda_function.resize")

@@ -122,3 +122,43 @@ resource "aws_db_instance" "reports" {
   username          = "reader"
   password          = "canary-Rk27-reports"
 }
+
+resource "aws_sqs_queue" "jobs" {
+  name          = "jobs"
+  delay_seconds = 5
+}
+
+data "aws_iam_policy_document" "jobs" {
+  statement {
+    actions   = ["sqs:ReceiveMessage"]
+    resources = [aws_sqs_queue.jobs.arn]
+  }
+}
+
+resource "aws_iam_policy" "jobs" {
+  name   = "jobs"
+  policy = data.aws_iam_policy_document.jobs.json
+}
+
+resource "aws_iam_role" "resize" {
+  name = "resize"
+  assume_role_policy = jsonencode({
+    Version   = "2012-10-17"
+    Statement = [{ Effect = "Allow", Action = "sts:AssumeRole", Principal = { Service = "lambda.amazonaws.com" } }]
+  })
+}
+
+data "archive_file" "resize" {
+  type        = "zip"
+  source_dir  = "${path.module}/resize"
+  output_path = "${path.module}/resize.zip"
+}
+
+resource "aws_lambda_function" "resize" {
+  function_name    = "resize"
+  role             = aws_iam_role.resize.arn
+  runtime          = "python3.12"
+  handler          = "main.handle"
+  filename         = data.archive_file.resize.output_path
+  source_code_hash = data.archive_file.resize.output_base64sha256
+}

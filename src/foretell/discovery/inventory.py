@@ -9,18 +9,16 @@ from collections.abc import Iterator, Sequence
 from fnmatch import fnmatchcase
 from typing import Any
 
-from foretell.discovery.stacks import describe_variant
 from foretell.discovery.targets import DiscoveredTarget, Tool
+from foretell.engine.authority import has_own_credentials
 from foretell.inventory.load.schema import DiscoveryModel
 from foretell.model.context import merge_config
 
 DEPLOYMENT_KEY = "deployment"
 """A resource's metadata key for the slug of the only deployment that it belongs to."""
 
-TURN_ON_TERRAFORM = '"agent:terraform": {plan: {enabled: true}}'
-"""The entry of `discovery.overrides` that plans all stacks."""
-
 _PATH, _FILES = "{{ resource.config.path }}", "{{ resource.config.files }}"
+_QUESTION_KEYS = ("question", "questionIfNoState")
 _RELEASE = {"releaseName": "{{ resource.config.releaseName }}", "valuesFiles": _FILES}
 _AGENT_CONFIGS: dict[Tool, dict[str, Any]] = {
     Tool.HELM: {"chart": _PATH, **_RELEASE},
@@ -34,7 +32,7 @@ _AGENT_CONFIGS: dict[Tool, dict[str, Any]] = {
         "varFiles": _FILES,
         **{
             key: f"{{{{ resource.config.{key} }}}}"
-            for key in ("workspace", "vars", "backendFiles", "backendConfig", "question")
+            for key in ("workspace", "vars", "backendFiles", "backendConfig", *_QUESTION_KEYS)
         },
     },
 }
@@ -85,25 +83,61 @@ def matches_override(target: DiscoveredTarget, pattern: str) -> bool:
 
 
 def list_stack_questions(target: DiscoveredTarget, settings: DiscoveryModel) -> Iterator[str]:
-    """Yield the doubts about a Terraform target that no override answers."""
+    """Yield the reasons not to plan a Terraform target, each with what to do about it."""
     config = _merge_overrides(target, settings).get("jobAgentConfig", {})
+    folder = target.path or "the top folder"
     for doubt in target.variant.doubts:
         if config.keys().isdisjoint(doubt.keys):
-            keys = " or ".join(f"`{key}`" for key in doubt.keys)
-            override = f"set {keys} in `discovery.overrides.{target.deployment}.jobAgentConfig`"
-            answers = ", or ".join(filter(None, (doubt.other_answer, override)))
-            subject = f"Foretell can't tell how to plan {target.path or 'the root module'}"
-            yield f"{subject}. {doubt.question} To answer, {answers}."
+            answer = _explain_how_to_answer(target, settings)
+            yield f"Foretell can't tell how to plan {folder}. {doubt.question} {answer}"
+    if is_denied_credentials(target, settings):
+        yield (
+            f"{folder} would get the credentials of {target.environment}, but the target branch "
+            "doesn't have this folder in that environment. So it's planned only after the merge. "
+            "To allow it now, first add a glob for it to `discovery.stacks.folders` there."
+        )
+
+
+def is_denied_credentials(target: DiscoveredTarget, settings: DiscoveryModel) -> bool:
+    """Return whether a stack is new to an environment that has credentials of its own."""
+    if not target.is_newcomer:
+        return False
+    config = _merge_overrides(target, settings).get("jobAgentConfig", {})
+    return has_own_credentials(config, target.environment)
+
+
+def _ask_if_stack_exists(target: DiscoveredTarget, settings: DiscoveryModel) -> str:
+    if not target.variant.is_guess:
+        return ""
+    name = target.variant.name or target.variant.workspace
+    stack = f"{target.path or 'the top folder'}{f' ({name})' if name else ''}"
+    return (
+        f"Does the stack {stack} exist? Foretell guessed so, but found no state for it, and a "
+        f"guess never creates anything. {_explain_how_to_answer(target, settings)}"
+    )
+
+
+def _explain_how_to_answer(target: DiscoveredTarget, settings: DiscoveryModel) -> str:
+    if settings.stacks:
+        return "To answer, correct its line in `discovery.stacks.folders`."
+    return (
+        "To answer, add the list that `foretell inventory discover` prints to the inventory, and "
+        f"correct this line: `{target.list_line}`"
+    )
 
 
 def _merge_overrides(target: DiscoveredTarget, settings: DiscoveryModel) -> dict[str, Any]:
-    return merge_config(
-        *(
-            override.model_dump(mode="json", by_alias=True, exclude_unset=True)
-            for pattern, override in settings.overrides.items()
-            if matches_override(target, pattern)
-        )
-    )
+    """Return the settings of a target's deployment. Overrides win over the list of stacks."""
+    layers: list[dict[str, Any]] = []
+    if target.tool is Tool.TERRAFORM and settings.stacks:
+        if settings.stacks.enabled:
+            layers.append({"plan": {"enabled": True}})
+        if settings.stacks.env:
+            layers.append({"jobAgentConfig": {"env": settings.stacks.env}})
+    for pattern, override in settings.overrides.items():
+        if matches_override(target, pattern):
+            layers.append(override.model_dump(mode="json", by_alias=True, exclude_unset=True))
+    return merge_config(*layers)
 
 
 def _select(field: str, value: str) -> str:
@@ -130,8 +164,9 @@ def _describe_resource(target: DiscoveredTarget, settings: DiscoveryModel) -> di
         case Tool.HELM | Tool.APP_OF_APPS:
             config |= {"releaseName": target.release_name, "files": list(target.files)}
         case Tool.TERRAFORM:
-            config |= describe_variant(target.variant, target.path)
+            config |= target.variant.describe(target.path)
             config["question"] = next(list_stack_questions(target, settings), "")
+            config["questionIfNoState"] = _ask_if_stack_exists(target, settings)
         case Tool.HELMFILE:
             config["environment"] = target.helmfile_environment
         case Tool.MANIFESTS:

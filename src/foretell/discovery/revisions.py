@@ -10,14 +10,15 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from fnmatch import fnmatchcase
+from functools import cache
 from pathlib import Path
 
 from foretell.discovery.aliases import parse_url
 from foretell.discovery.alone import describe_assumption
 from foretell.discovery.inventory import (
     DEPLOYMENT_KEY,
-    TURN_ON_TERRAFORM,
     describe_targets,
+    is_denied_credentials,
     is_enabled,
     list_stack_questions,
     matches_override,
@@ -26,6 +27,8 @@ from foretell.discovery.inventory import (
 from foretell.discovery.names import rank_stage
 from foretell.discovery.questions import Question
 from foretell.discovery.targets import DiscoveredTarget, Tool, discover
+from foretell.discovery.terraform.list_writer import format_stack_list
+from foretell.discovery.terraform.stacks import RepositoryStackFinder
 from foretell.engine.store.rows import PlanInputs
 from foretell.errors import ForetellError, InvalidRequest
 from foretell.inventory.load import (
@@ -35,7 +38,7 @@ from foretell.inventory.load import (
     load_inventory,
     matches_any_target,
 )
-from foretell.inventory.load.schema import DiscoveryModel, InventoryModel
+from foretell.inventory.load.schema import DiscoveryModel, InventoryModel, StackListModel
 from foretell.inventory.validation import suggest
 from foretell.kubernetes.sources.files import RepositoryFiles, open_checkouts
 from foretell.model.context import Source, merge_config
@@ -43,9 +46,10 @@ from foretell.model.inventory import Deployment, Inventory, Policy, Resource
 from foretell.system.reads import Changes
 from foretell.system.tree import safe_join_tree
 from foretell.text.nested import find_strings
-from foretell.text.paths import join
 
 DEFAULT_FILE = "inventory.yaml"
+TURN_ON_TERRAFORM = '"agent:terraform": {plan: {enabled: true}}'
+"""The entry of `discovery.overrides` that plans all guessed stacks."""
 _ANSIBLE_KEY = re.compile(r"(?m)^( +(hosts|children)|plugin):")
 
 
@@ -107,7 +111,8 @@ class RevisionInventories:
 
     `questions` are the guesses that matter to this change. `notes` say which inventory was used,
     and what seems wrong with it. `assumptions` has a line for each resource that lacks an owner,
-    by identifier.
+    by identifier. `newcomers` are the identifiers of the stacks that get no credentials of their
+    environment, because the base doesn't have their folders in it.
     """
 
     base: LoadedInventory
@@ -115,6 +120,7 @@ class RevisionInventories:
     questions: tuple[Question, ...] = ()
     notes: tuple[str, ...] = ()
     assumptions: Mapping[str, str] = field(default_factory=dict)
+    newcomers: frozenset[str] = frozenset()
 
     def merge_policies(self) -> list[Policy]:
         """Return the policies of both revisions. The head can only add policies and rules."""
@@ -188,8 +194,9 @@ def read_inventories(
 
     If only one revision lists deployments, that list is used for both. If neither does, both are
     discovered with the base's `discovery` settings, so that a change can't exclude itself. The
-    head's are used if the base has no inventory, or with `uses_head_settings`. With `agents`, the
-    configs in the head's inventory are checked too.
+    head's are used if the base has no inventory, or with `uses_head_settings`, which also trusts
+    the head's new stacks with credentials. With `agents`, the configs in the head's inventory are
+    checked too.
     """
     proposed, current = load_revision(head, agents), load_revision(base)
     notes = [f"warning: {_make_relative(warning, head)}" for warning in proposed.warnings]
@@ -210,11 +217,24 @@ def read_inventories(
     if proposed.inventory.agents:
         notes.append("warning: `jobAgents` has no effect without `deployments`")
     settings = (proposed if uses_head_settings else current).discovery
-    if settings != proposed.discovery:
+    if differ_in_more_than_stacks(settings, proposed.discovery):
         notes.append(f"the `discovery` settings changed: using those at {base.name}")
     files = open_checkouts(base.folder, head.folder)
     inventories = RevisionInventories(current, proposed, notes=tuple(notes))
-    return add_discovered(inventories, files, discover_repository(files, origin, settings))
+    lists = current.discovery.stacks, proposed.discovery.stacks
+    repository = discover_repository(files, origin, settings, lists)
+    if uses_head_settings or base.inventory is None:
+        targets = [replace(target, is_newcomer=False) for target in repository.targets]
+        repository = replace(repository, targets=targets)
+    return add_discovered(inventories, files, repository)
+
+
+def differ_in_more_than_stacks(base: DiscoveryModel, head: DiscoveryModel) -> bool:
+    """Return whether settings differ, apart from the parts of a list that each revision has."""
+    if base.stacks and head.stacks:
+        shared = {"enabled": head.stacks.enabled, "env": head.stacks.env}
+        head = head.model_copy(update={"stacks": base.stacks.model_copy(update=shared)})
+    return base.model_dump() != head.model_dump()
 
 
 def pair_listed_inventories(
@@ -239,25 +259,33 @@ def add_discovered(
         for policy in head.inventory.policies
         if not matches_any_target(policy, _split_by_deployment(head).values())
     )
-    questions = (
-        question for question in repository.questions if any(map(files.has_changed, question.paths))
-    )
-    notes = (*inventories.notes, *warnings, *repository.list_unused_overrides())
+    has_changed = cache(files.has_changed)  # many stacks call the same modules
+    questions = (item for item in repository.list_questions() if any(map(has_changed, item.paths)))
+    notes = (*inventories.notes, *warnings, *repository.list_warnings())
     assumptions = {
         target.identifier: describe_assumption(target.path, ())
         for target in repository.targets
         if target.lacks_owner
     }
-    return RevisionInventories(base, head, tuple(questions), notes, assumptions)
+    newcomers = frozenset(
+        target.identifier
+        for target in repository.targets
+        if is_denied_credentials(target, repository.settings)
+    )
+    return RevisionInventories(base, head, tuple(questions), notes, assumptions, newcomers)
 
 
 @dataclass(frozen=True, slots=True)
 class DiscoveredRepository:
-    """What a repository deploys. `settings` include the discovered URLs and branch."""
+    """What a repository deploys. `settings` include the discovered URLs and branch.
+
+    `guesses` are the questions about everything but Terraform.
+    """
 
     targets: Sequence[DiscoveredTarget]
     settings: DiscoveryModel
-    questions: Sequence[Question]
+    guesses: Sequence[Question]
+    stacks: RepositoryStackFinder
 
     def describe(self, revision: int) -> dict[str, object]:
         """Return the content of an inventory file for the revision at this position."""
@@ -265,55 +293,81 @@ class DiscoveredRepository:
         enabled = [target for target in targets if is_enabled(target, self.settings)]
         return describe_targets(enabled, self.settings)
 
-    def list_unused_overrides(self) -> Iterator[str]:
-        """Yield a warning for each key of `discovery.overrides` that matches no deployment."""
+    def format_stack_list(self) -> list[str]:
+        """Return the lines below `stacks:` for the stacks of the first revision, or else []."""
+        stacks = {folder: found[0] for folder, found in self.stacks.stacks.items() if found.get(0)}
+        return format_stack_list(stacks) if stacks else []
+
+    def list_warnings(self) -> Iterator[str]:
+        """Yield a warning for each override that matches nothing, and each missing listed path."""
         slugs = sorted({target.deployment for target in self.targets})
         for pattern in self.settings.overrides:
             if not any(matches_override(target, pattern) for target in self.targets):
                 hint = f"; {suggest(pattern, slugs)}" if slugs else ""
                 yield f"warning: discovery.overrides.{pattern} matches no deployment{hint}"
+        yield from dict.fromkeys(self.stacks.list_warnings())
+
+    def list_questions(self) -> list[Question]:
+        """Return all that a person should confirm."""
+        stacks = [target for target in self.targets if target.tool is Tool.TERRAFORM]
+        return [
+            *self.guesses,
+            *self._ask_whether_to_plan(stacks),
+            *self.stacks.list_questions(),
+            *self._ask_how_to_plan(stacks),
+        ]
+
+    def _ask_whether_to_plan(self, stacks: Sequence[DiscoveredTarget]) -> Iterator[Question]:
+        undecided = [target for target in stacks if read_enabled(target, self.settings) is None]
+        if not undecided:
+            return
+        if self.settings.stacks:
+            advice = "set `discovery.stacks.enabled` to true in the inventory"
+        else:
+            advice = (
+                "run `foretell init`, and correct the list of stacks that it writes. To rely on "
+                f"guesses instead, add `{TURN_ON_TERRAFORM}` to `discovery.overrides` in the "
+                "inventory"
+            )
+        text = "Do you want to plan Terraform? A plan runs code with your credentials."
+        yield Question(f"{text} To turn it on, {advice}.", self._list_inputs(undecided), {})
+
+    def _ask_how_to_plan(self, stacks: Sequence[DiscoveredTarget]) -> Iterator[Question]:
+        targets_by_text = defaultdict(list)
+        for target in stacks:
+            if is_enabled(target, self.settings):
+                for text in list_stack_questions(target, self.settings):
+                    targets_by_text[text].append(target)
+        for text, targets in targets_by_text.items():
+            yield Question(text, self._list_inputs(targets), {})
+
+    def _list_inputs(self, stacks: Sequence[DiscoveredTarget]) -> tuple[str, ...]:
+        paths: set[str] = set()
+        for folder in {target.path for target in stacks}:
+            paths |= self.stacks.folders.list_inputs(folder)
+        for target in stacks:
+            paths.update(target.variant.var_files, target.variant.backend_files)
+        return tuple(sorted(paths))
 
 
 def discover_repository(
-    files: RepositoryFiles, origin: RepositoryOrigin, settings: DiscoveryModel
+    files: RepositoryFiles,
+    origin: RepositoryOrigin,
+    settings: DiscoveryModel,
+    stack_lists: Sequence[StackListModel | None] = (),
 ) -> DiscoveredRepository:
-    """Find the targets in all revisions of `files`."""
-    found = discover(files, origin.name, origin.url, settings)
+    """Find the targets in all revisions of `files`. Raises InvalidRequest for an invalid list.
+
+    If each revision has a list of stacks in `stack_lists`, it's read with its own. Otherwise, all
+    get the list in `settings`. Credentials always come from `settings`.
+    """
+    lists = [stack_list for stack_list in stack_lists if stack_list]
+    if len(lists) != len(files.revisions):
+        lists = [settings.stacks] * len(files.revisions) if settings.stacks else []
+    found = discover(files, origin.name, origin.url, settings, lists)
     branch = origin.choose_branch(settings)
     settings = settings.model_copy(update={"repo_aliases": found.repo_aliases, "branch": branch})
-    questions = [*found.questions, *_ask_about_terraform(files, found.targets, settings)]
-    questions += _ask_about_stacks(files, found.targets, settings)
-    return DiscoveredRepository(found.targets, settings, questions)
-
-
-def _ask_about_terraform(
-    files: RepositoryFiles, targets: Sequence[DiscoveredTarget], settings: DiscoveryModel
-) -> Iterator[Question]:
-    undecided = [
-        x for x in targets if x.tool is Tool.TERRAFORM and read_enabled(x, settings) is None
-    ]
-    if paths := {path for target in undecided for path in _list_stack_paths(files, target)}:
-        yield Question(
-            "Do you want to plan Terraform? A plan runs code with your credentials. To turn it on "
-            f"for all stacks, add `{TURN_ON_TERRAFORM}` to `discovery.overrides` in the inventory.",
-            tuple(sorted(paths)),
-            {"overrides": TURN_ON_TERRAFORM},
-        )
-
-
-def _ask_about_stacks(
-    files: RepositoryFiles, targets: Sequence[DiscoveredTarget], settings: DiscoveryModel
-) -> Iterator[Question]:
-    paths_by_text: dict[str, set[str]] = defaultdict(set)
-    for target in targets:
-        for text in list_stack_questions(target, settings) if is_enabled(target, settings) else ():
-            paths_by_text[text].update(_list_stack_paths(files, target))
-    return (Question(text, tuple(sorted(paths)), {}) for text, paths in paths_by_text.items())
-
-
-def _list_stack_paths(files: RepositoryFiles, target: DiscoveredTarget) -> list[str]:
-    patterns = (join(target.path, name) for name in ("*.tf*", "*.tofu*", "terragrunt.*"))
-    return [*(path for pattern in patterns for path in files.find(pattern)), *target.files]
+    return DiscoveredRepository(found.targets, settings, found.questions, found.stacks)
 
 
 def rank_environment(loaded: LoadedInventory, name: str) -> int | None:

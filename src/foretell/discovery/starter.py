@@ -17,8 +17,15 @@ _COMMENTS = {
     "sharedValues": "Do other environments also load these files? These are the guesses.",
     "include": "These aren't planned, because nothing seems to deploy them. Do you?",
     "exclude": "Which folders and values files don't you deploy?",
-    "overrides": "Do you want to plan Terraform? That runs code with your credentials.",
 }
+_STACKS_HEADER = """\
+  # Your Terraform stacks, with the environments of each folder. These are guesses: compare them
+  # with what your pipeline runs today. A stack in this list that has no state is planned as new.
+  stacks:
+    # A plan runs your code with your credentials. When the list is right, set this to true.
+    enabled: false
+    # The only environment variables that Terraform gets, such as [HOME, AWS_PROFILE].
+    env: []"""
 _MAX_ENTRIES = 8
 
 
@@ -28,11 +35,13 @@ def format_starter_inventory(repository: DiscoveredRepository, schema_file: str)
     if branch := repository.settings.branch:
         lines += ["  # The branch that you merge into.", f"  {dump({'branch': branch}).rstrip()}"]
     for key, comment in _COMMENTS.items():
-        answers = [item.answer[key] for item in repository.questions if key in item.answer]
+        answers = [item.answer[key] for item in repository.guesses if key in item.answer]
         if answers or key == "exclude":
             lines += [
                 f"  # {line}" for line in _format_answers(key, answers or [["scratch/*"]], comment)
             ]
+    if stack_lines := repository.format_stack_list():
+        lines += [_STACKS_HEADER, *(f"    {line}" for line in stack_lines)]
     return "\n".join(lines) + "\n"
 
 

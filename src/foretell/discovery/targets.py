@@ -7,7 +7,7 @@ and a guess can't differ between them and look like a change.
 import glob
 import posixpath
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
 
@@ -21,16 +21,16 @@ from foretell.discovery.names import (
     is_stage,
     make_slug,
     read_names,
-    read_stack_names,
-    read_unit_names,
     shorten,
 )
 from foretell.discovery.questions import Question
 from foretell.discovery.references import find_values
 from foretell.discovery.roots import Roots, list_installable_charts
-from foretell.discovery.stacks import RootModules, StackVariant
+from foretell.discovery.terraform.list_writer import format_folder_line
+from foretell.discovery.terraform.stacks import RepositoryStackFinder
+from foretell.discovery.terraform.variants import StackVariant
 from foretell.discovery.values import EnvironmentFiles, find_values_files
-from foretell.inventory.load.schema import DiscoveryModel
+from foretell.inventory.load.schema import DiscoveryModel, StackListModel
 from foretell.kubernetes.renderers import find_file_renderer
 from foretell.kubernetes.sources.files import RepositoryFiles, is_within
 from foretell.text.paths import list_parents, matches_any
@@ -55,6 +55,9 @@ class DiscoveredTarget:
     `files` are its values or variables files, and `exclude` has globs relative to `path`.
     `cluster_secrets` are the paths of other targets that register clusters with its Argo CD.
     With `lacks_owner`, Flux or Argo CD deploys the repository, but no object names this path.
+
+    `list_line` is a stack's line for `discovery.stacks`. If the base revision doesn't count a
+    stack's folder as one of its environment, the stack `is_newcomer`.
     """
 
     revision: int
@@ -70,6 +73,8 @@ class DiscoveredTarget:
     variant: StackVariant = field(default_factory=StackVariant)
     cluster_secrets: tuple[str, ...] = ()
     lacks_owner: bool = False
+    list_line: str = ""
+    is_newcomer: bool = False
 
     @property
     def identifier(self) -> str:
@@ -89,6 +94,7 @@ class Discovery:
     targets: Sequence[DiscoveredTarget]
     repo_aliases: Sequence[str]
     questions: Sequence[Question]
+    stacks: RepositoryStackFinder
 
 
 def build_graph(
@@ -108,13 +114,24 @@ def build_targets_at(
     return _TargetBuilder(graph, set(), settings).build(path)
 
 
-def discover(files: RepositoryFiles, name: str, url: str, settings: DiscoveryModel) -> Discovery:
-    """Find the targets of the repository called `name`. `url` is its git remote, or ""."""
+def discover(
+    files: RepositoryFiles,
+    name: str,
+    url: str,
+    settings: DiscoveryModel,
+    stack_lists: Sequence[StackListModel],
+) -> Discovery:
+    """Find the targets of the repository called `name`. `url` is its git remote, or "".
+
+    `stack_lists` has the list of Terraform stacks of each revision, or is empty.
+    """
     graph, aliases = build_graph(files, name, url, settings)
     layout, values_files = graph.layout, graph.values_files
     roots = Roots(layout, graph, values_files)
     builder = _TargetBuilder(graph, roots.deployed, settings)
-    targets = _keep_names_of_moved_targets(builder.build_all(roots), files, graph)
+    stacks = RepositoryStackFinder(layout, settings, stack_lists)
+    targets = [*builder.build_all(roots, stacks.included), *_build_stacks(stacks)]
+    targets = _keep_names_of_moved_targets(targets, files, graph)
     targets = _name_targets(_share_cluster_secrets(targets, layout, graph), name)
     targets = _mark_ownerless(targets, graph, settings)
     answered = [*settings.include, *settings.exclude]
@@ -125,7 +142,7 @@ def discover(files: RepositoryFiles, name: str, url: str, settings: DiscoveryMod
     ]
     if not settings.repo_aliases:
         questions += aliases.questions
-    return Discovery(targets, aliases.urls, questions)
+    return Discovery(targets, aliases.urls, questions, stacks)
 
 
 class _TargetBuilder:
@@ -136,41 +153,31 @@ class _TargetBuilder:
         self._files, self._deployed = graph.layout.files, deployed
         self.questions: list[Question] = []
 
-    def build_all(self, all_roots: Roots) -> list[DiscoveredTarget]:
-        """Return the targets of the roots, of the included paths and of Terraform folders."""
+    def build_all(self, all_roots: Roots, stacks: Collection[str]) -> list[DiscoveredTarget]:
+        """Return the targets of the roots, and of the included paths that aren't for `stacks`."""
         layout, files, settings = self._layout, self._files, self._settings
         roots = {path for path in all_roots.paths if not matches_any(path, settings.exclude)}
         manifests = (roots & files.files).difference(layout.programs)
         included = {path for pattern in settings.include for path in files.find(pattern)}
+        included = {path for path in included if not self._has_only_stacks(path, stacks)}
         targets = list(self._build_manifests(sorted(manifests - included), all_roots))
         for path in sorted((roots - manifests) | included):
             targets += self.build(path)
         for path in layout.helmfiles.roots:
             if not matches_any(path, settings.exclude):
                 targets += self._build_helmfile(path)
-        return [*targets, *self._build_root_modules(), *self._build_units()]
+        return targets
+
+    def _has_only_stacks(self, path: str, stacks: Collection[str]) -> bool:
+        if self._layout.is_package(path) or not any(is_within(x, {path}) for x in stacks):
+            return False
+        return path in stacks or not any(is_within(x, {path}) for x in self._layout.manifests)
 
     def build(self, path: str) -> Iterator[DiscoveredTarget]:
         """Yield the targets of a chart, a program, a folder or a manifest."""
         if path in self._layout.charts and path not in self._layout.kustomizations:
             return self._build_chart(path, self._graph.values_files.get(path, ()))
         return iter(list(self._build_program(path)) or self._build_folder(path))
-
-    def _build_units(self) -> Iterator[DiscoveredTarget]:
-        """Yield a target for each unit. Its last folder names it, as in `prod/eu-west-1/vpc`."""
-        for folder, revisions in sorted(self._layout.units.revisions.items()):
-            if matches_any(folder, self._settings.exclude):
-                continue
-            names = read_unit_names(folder)
-            for revision in sorted(revisions):
-                yield DiscoveredTarget(
-                    revision,
-                    Tool.TERRAFORM,
-                    folder,
-                    names.deployment,
-                    names.environment,
-                    names.cluster,
-                )
 
     def _build_folder(self, path: str) -> Iterator[DiscoveredTarget]:
         """Yield the targets of a kustomization or a Flux cluster."""
@@ -293,21 +300,6 @@ class _TargetBuilder:
                     helmfile_environment=name,
                 )
 
-    def _build_root_modules(self) -> Iterator[DiscoveredTarget]:
-        """Yield a target for each state of each Terraform folder."""
-        modules = RootModules(self._layout, self._settings)
-        for folder in modules.folders:
-            for target in _make_targets(Tool.TERRAFORM, folder, modules.list_revisions(folder)):
-                variants = modules.list_variants(folder, target.revision)
-                for variant in variants:
-                    name, is_named = variant.name, variant.workspace or variants[1:]
-                    named = replace(target, files=variant.var_files, variant=variant)
-                    if not target.environment:
-                        yield replace(named, environment=name if is_named or is_stage(name) else "")
-                    else:
-                        resource = "-".join(filter(None, (target.resource, name)))
-                        yield replace(named, resource=resource) if is_named else named
-
     def _split_by_environment(
         self, path: str, targets: Sequence[DiscoveredTarget], candidates: Sequence[str]
     ) -> Iterator[DiscoveredTarget]:
@@ -334,8 +326,29 @@ class _TargetBuilder:
                 yield replace(target, environment=environment, files=files)
 
 
+def _build_stacks(finder: RepositoryStackFinder) -> Iterator[DiscoveredTarget]:
+    """Yield a target for each Terraform stack of each revision."""
+    for folder, revisions in finder.stacks.items():
+        # The line is a part of the config. If it differed, the stack would count as changed.
+        line = format_folder_line(folder, revisions[max(revisions)])
+        for revision, stacks in revisions.items():
+            for stack in stacks:
+                yield DiscoveredTarget(
+                    revision,
+                    Tool.TERRAFORM,
+                    folder,
+                    stack.names.deployment,
+                    stack.names.environment,
+                    stack.names.cluster,
+                    files=stack.variant.var_files,
+                    variant=stack.variant,
+                    list_line=line,
+                    is_newcomer=not finder.is_vouched_for(stack),
+                )
+
+
 def _make_targets(tool: Tool, path: str, revisions: Iterable[int]) -> Iterator[DiscoveredTarget]:
-    names = read_stack_names(path) if tool is Tool.TERRAFORM else read_names(path)
+    names = read_names(path)
     for revision in revisions:
         yield DiscoveredTarget(
             revision, tool, path, names.deployment, names.environment, names.cluster

@@ -17,12 +17,14 @@ _BACKEND = re.compile(r'(?m)^[ \t]*+backend +"\w+" *+\{\s*+\w')
 class TerragruntUnits:
     """`revisions` has the positions of the revisions in which a folder is a unit.
 
-    `modules` are the folders that are a unit's source, or have a file of Terragrunt.
+    `modules` are the folders that are a unit's source, or have a file of Terragrunt. `inputs` has
+    the files and folders that each unit reads.
     """
 
     def __init__(self, files: RepositoryFiles, is_skipped: Callable[[str], bool]) -> None:
         self.revisions: dict[str, set[int]] = {}
         self.modules: set[str] = set()
+        self.inputs: dict[str, set[str]] = {}
         paths = (path for path in files.files if posixpath.basename(path) in UNIT_FILES)
         folders = sorted({posixpath.dirname(path) for path in paths if not is_skipped(path)})
         for revision in files.revisions:
@@ -37,6 +39,8 @@ class TerragruntUnits:
                 is_included = not included.isdisjoint((unit.folder, join(unit.folder, UNIT_FILE)))
                 if not is_included and _has_code(unit, tree):
                     self.revisions[unit.folder] = _list_revisions(unit.folder, files)
+                    inputs = self.inputs.setdefault(unit.folder, set())
+                    inputs |= unit.configs | unit.paths | unit.sources
 
 
 @dataclass(frozen=True, slots=True)

@@ -4,6 +4,7 @@ A config is split into *privileges*. It's allowed if the target branch has each 
 template is rendered: a privilege has the template's text and all values that it can read.
 """
 
+import posixpath
 import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass, replace
@@ -16,7 +17,7 @@ from foretell.model.inventory import AgentSpec, Inventory
 from foretell.model.plan import PlanRequest
 from foretell.model.secret_reference import find_secret_references, read_secret_reference
 from foretell.model.target import SelectorMatcher, select_agents, select_inventory_targets
-from foretell.text.nested import find_strings, get_field
+from foretell.text.nested import find_maps, find_strings, get_field
 from foretell.text.wording import join_names
 
 ANY_VERSION = Version("")
@@ -93,6 +94,7 @@ def _list_privileges(agent: AgentSpec, side: Side, keys: AgentKeys) -> dict[str,
         if keys.code_keys and get_field(config, "repository", "url") == ".":
             # With the same secrets, the same files are hidden from the code.
             fixed = sorted(privileges), dict(_list_fixed_keys(side, keys.code_keys))
+            privileges |= _list_environment_privileges(side)
         return privileges | {digest("agent", agent.type, fixed): f"the agent {agent.type}"}
     if others := {key: config[key] for key in config.keys() - keys.repository_keys}:
         privilege = digest("keys", agent.type, _add_template_inputs(others, side))
@@ -104,6 +106,26 @@ def _list_privileges(agent: AgentSpec, side: Side, keys: AgentKeys) -> dict[str,
             if ":" in str(inputs) or not _SIMPLE_TEMPLATE.fullmatch(str(value)):
                 privileges[digest("connection", agent.type, key, inputs)] = key
     return privileges
+
+
+def has_own_credentials(config: Mapping[str, Any], environment: str) -> bool:
+    """Return whether the variables in a config's `env` depend on being in this environment."""
+    entries = config.get("env")
+    for entry in find_maps(entries):
+        if environment in find_strings(entry.get("environments")):
+            return True
+    templates = (text for text in find_strings(entries) if "{" in text)
+    return any("environment" in text or "resource" in text for text in templates)
+
+
+def _list_environment_privileges(side: Side) -> dict[str, str]:
+    """An environment's own credentials go only to the folders in which it has stacks already."""
+    environment = str(side.environment.get("name"))
+    if not has_own_credentials(side.agent_config, environment):
+        return {}
+    path = str(get_field(side.agent_config, "repository", "path"))
+    parent = _add_template_inputs(posixpath.dirname(path) or path, side)
+    return {digest("environment", environment, parent): f"the credentials of {environment}"}
 
 
 def _list_fixed_keys(side: Side, code_keys: Collection[str]) -> Iterator[tuple[str, Any]]:

@@ -46,10 +46,12 @@ class PlannedChange:
         return list(self.discovery.get("exclude", ()))
 
     def list_open_questions(self, reports: Sequence[PlanReport]) -> tuple[str, ...]:
-        """Return the questions, except those that the assumption of a target asks too."""
-        targets = (rollup for report in reports for rollup in report.targets)
+        """Return the questions, except those that the result of a target asks too."""
+        targets = [rollup for report in reports for rollup in report.targets]
         assumed = {(rollup.target.resource_name,) for rollup in targets if rollup.assumptions}
-        return tuple(item.text for item in self.questions if item.paths not in assumed)
+        asked = {item.message for rollup in targets for item in rollup.target.invocations}
+        questions = (item for item in self.questions if item.paths not in assumed)
+        return tuple(item.text for item in questions if item.text not in asked)
 
     def account_for_files(self, reports: Sequence[PlanReport]) -> tuple[ChangedFile, ...]:
         """Return an entry for each changed file, given the finished report of each deployment."""

@@ -16,6 +16,7 @@ from foretell.discovery.revisions import (
     RevisionInventories,
     add_discovered,
     choose_inventory_path,
+    differ_in_more_than_stacks,
     discover_repository,
     find_inventory,
     load_revision,
@@ -146,7 +147,8 @@ def _discover(
 
     def discover(settings: DiscoveryModel) -> DiscoveredRepository:
         settings = settings.model_copy(update=urls)
-        return replace(discover_repository(both, origin, settings), settings=settings)
+        lists = current.discovery.stacks, proposed.discovery.stacks
+        return replace(discover_repository(both, origin, settings, lists), settings=settings)
 
     def describe(repository: DiscoveredRepository) -> RevisionInventories:
         return add_discovered(RevisionInventories(current, current), both, repository)
@@ -156,7 +158,7 @@ def _discover(
     if lost := list(_find_lost_targets(alone.targets, together.targets, both)):
         targets = [*lost, *(replace(target, revision=1) for target in lost)]
         approved.append(describe(replace(together, targets=targets)))
-    if proposed.discovery == current.discovery:
+    if not differ_in_more_than_stacks(current.discovery, proposed.discovery):
         return _Configs(approved[0], approved)
     return _Configs(describe(discover(proposed.discovery)), approved)
 
@@ -168,8 +170,7 @@ def _find_lost_targets(
 
     def identify(target: DiscoveredTarget) -> tuple[object, ...]:
         tool, variant = _SAME_RENDERER.get(target.tool, target.tool), target.variant
-        state = variant.workspace, variant.backend_files
-        return target.names, tool, target.path, target.files, state
+        return target.names, tool, target.path, target.files, variant.state
 
     kept = {target.names for target in together if target.revision == 1}
     planned = {
@@ -198,6 +199,7 @@ def _apply_base_config(
 ) -> list[PlanInputs]:
     """Give the head's deployments the base's settings and authority, and add the base's own."""
     configs: dict[str, list[PlanInputs]] = {}
+    newcomers = approved[0].newcomers
     for inventories in approved:
         for inputs in inventories.make_plan_inputs(files.base, files.head, files.changes):
             configs.setdefault(inputs.deployment.slug, []).append(inputs)
@@ -207,6 +209,11 @@ def _apply_base_config(
         if has_other_changes
     }
     inputs_by_slug |= {inputs.deployment.slug: inputs for inputs in all_inputs}
+
+    def omit_newcomers(inventory: Inventory) -> Inventory:
+        """The head's files have put these stacks into their environments, so they allow nothing."""
+        resources = (x for x in inventory.resources if x.identifier not in newcomers)
+        return replace(inventory, resources=tuple(resources))
 
     def restrict(inputs: PlanInputs) -> PlanInputs:
         own = configs.get(inputs.deployment.slug, [])
@@ -219,7 +226,8 @@ def _apply_base_config(
             return replace(deployment, plan=settings) if is_own else deployment
 
         base = inputs.base or Inventory()
-        authority = (side for item in own for side in (item.inventory, item.base) if side)
+        sides = (side for item in own for side in (item.inventory, item.base) if side)
+        authority = map(omit_newcomers, sides)
         return replace(
             inputs,
             deployment=keep_settings(inputs.deployment),

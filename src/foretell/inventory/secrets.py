@@ -67,6 +67,10 @@ class SecretResolver:
         """Return whether an environment variable has a value."""
         return bool(self._environ.get(name))
 
+    def list_set_names(self) -> list[str]:
+        """Return the names of the environment variables that have a value."""
+        return [name for name in self._environ if self.is_set(name)]
+
     def _replace_references(self, value: Any, secrets: set[str]) -> Any:
         """Replace each reference in `value` with its secret, and add that secret to `secrets`."""
         if isinstance(value, Mapping):

@@ -15,7 +15,7 @@ from collections.abc import Callable, Iterator, Mapping
 from datetime import timedelta
 from typing import Any, Final, Self
 
-from foretell.errors import AgentRejected, AgentUnavailable
+from foretell.errors import AgentRejected, AgentUnavailable, InvalidRequest
 from foretell.system.process import Limits, ProcessError
 from foretell.system.sandbox import ChildDied, FunctionFailed, Sandbox
 from foretell.text.nested import get_dotted
@@ -93,6 +93,25 @@ class Templates:
             f"{self._limits.memory_bytes:,} bytes of memory and {self._limits.output_bytes:,} "
             "bytes of results; look for a long loop"
         )
+
+
+def render_in_process(value: Any, variables: Mapping[str, Any]) -> Any:
+    """Like `Templates.render`, but without limits. Pass untrusted templates only in the sandbox.
+
+    Raises InvalidRequest with the path of the template and the reason.
+    """
+    rendered = {}
+    for key_path, text in _find_templates(value, ()):
+        path = _format_path("", key_path)
+        rendered[path] = _substitute(text, variables)
+        if rendered[path] is None:
+            from foretell.inventory.template_child import InvalidTemplate, render  # loads slowly
+
+            try:
+                (rendered[path],) = render({"templates": [(path, text)], "variables": variables})
+            except InvalidTemplate as error:
+                raise InvalidRequest(f"template {error}") from error
+    return _replace_templates(value, "", rendered.__getitem__)
 
 
 def _substitute(text: str, variables: Mapping[str, Any]) -> str | None:

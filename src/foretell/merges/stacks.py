@@ -39,6 +39,7 @@ from foretell.system.sources import Sources
 from foretell.system.tree import safe_join
 from foretell.terraform.driver import EXIT_CODE_CHANGES
 from foretell.terraform.execution.approved import (
+    NO_STATE,
     ApplyOutcome,
     ApplyPermit,
     ApprovedApply,
@@ -75,12 +76,14 @@ class MergedTarget:
     """A stack to apply. `sensitive_outputs` names those of the stacks that it reads.
 
     `rank` is the position of its environment, if it has one. With `obstacles`, it's refused.
+    `question_if_no_state` is that of `TargetStack`.
     """
 
     context: DispatchContext
     sensitive_outputs: frozenset[str]
     rank: int | None = None
     obstacles: Sequence[str] = ()
+    question_if_no_state: str = ""
 
     @property
     def is_removed(self) -> bool:
@@ -139,7 +142,13 @@ class MergedRepository:
             sensitive = {output for node in upstreams for output in node.interface.sensitive}
             stack = stacks.stacks[key]
             rank = rank_environment(inventory, str(stack.context.side.environment["name"]))
-            targets[name] = MergedTarget(stack.context, frozenset(sensitive), rank, stack.obstacles)
+            targets[name] = MergedTarget(
+                stack.context,
+                frozenset(sensitive),
+                rank,
+                stack.obstacles,
+                stack.question_if_no_state,
+            )
             for node in upstreams:
                 readers[names[node.name]].append(name)
         order = graph.list_predecessors()
@@ -252,7 +261,9 @@ class StackApplier:
             partial(self._judge, context),
             private_files=prepared.secret_files,
             allows_provisioners=self.allows_provisioners,
-            merged=MergedStack(permit, stack.backend_config, config.workspace),
+            merged=MergedStack(
+                permit, stack.backend_config, config.workspace, target.question_if_no_state
+            ),
             terragrunt=programs.terragrunt if programs else None,
         )
         (name,) = name_stacks([_identify(context)])  # the lines of parallel stacks alternate
@@ -285,7 +296,7 @@ def _show_plan(unapproved: UnapprovedPlan, rules: MaskingRules) -> ShownPlan:
 def describe_result(result: RunResult, completed: Sequence[str] = ()) -> StackProgress:
     """Return what has become of a stack whose plan needed no further approval."""
     if error := result.error:
-        if error.step == EXCLUDED:
+        if error.step in (EXCLUDED, NO_STATE):
             return StackProgress(StackState.SKIPPED, error.tail)
         hint = _LOCK_HINT if _LOCK_ERROR in error.tail else ""
         if error.kind is ErrorKind.INTERRUPTED:

@@ -86,6 +86,8 @@ class Impact(StrEnum):
 
 PLAN_KIND = Kind("plan")
 """The kind of Terraform results. In these, a no-op is a change such as a move or an import."""
+READ_DURING_APPLY = "read during the apply"
+"""The note of a Terraform data source whose result isn't known yet."""
 VALUES = Kind("values")
 """The kind of Helm values. They count as a change only if the objects may change too."""
 UNRENDERED = Kind("unrendered")

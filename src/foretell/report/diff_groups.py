@@ -33,6 +33,7 @@ _MAX_UNMERGED_DIFFS = 3
 If the change affects only metadata, such as labels, the objects always share one diff.
 """
 _MAX_LISTED_NAMES = 10
+_UNKNOWN = "(known after apply)"
 _CONTAINER = re.compile(r"\bspec\.[\w.]{0,60}?containers\[[\w-]+\]")
 _MAX_OUTLIER_CANDIDATES = 200
 """Only this many diffs are searched for objects that change more than their group."""
@@ -101,7 +102,9 @@ def group_diffs(
     api_versions: dict[str, set[str]] = {}
     for entry in _rank_changes(edits, omitted):
         key: Hashable = (entry.target_names, entry.rank, _make_similarity_key(entry))
-        if is_brief and entry.rank < MINOR_RANK and entry.change.is_object_update:
+        if is_brief and entry.change.plan_text and entry.change.is_object_update:
+            key = entry.rank, entry.change.tags, _list_planned_lines(entry.change)
+        elif is_brief and entry.rank < MINOR_RANK and entry.change.is_object_update:
             key = (entry.rank, entry.change.tags, entry.content_key) if entry.change.fields else key
         entries_by_key.setdefault(key, []).append(entry)
         api_versions.setdefault(entry.change.title, set()).add(entry.change.api_version)
@@ -116,6 +119,15 @@ def group_diffs(
         _make_group(entries, _format_title(entries[0].original, ambiguous_titles), ungrouped)
         for entries in groups
     ]
+
+
+def _list_planned_lines(change: ResourceChange) -> tuple[str, ...]:
+    """Return the changed lines of a Terraform update. Only equal updates share a diff.
+
+    An old value doesn't count if the new one isn't known yet.
+    """
+    lines = (line for line in change.plan_text.splitlines()[1:] if not line.startswith(" "))
+    return tuple(line.partition(" = ")[0] if line.endswith(_UNKNOWN) else line for line in lines)
 
 
 def _rank_group(entries: Sequence[_RankedChange]) -> tuple[float, bool]:
@@ -138,7 +150,7 @@ def _rank_changes(
     for original in (original for original in originals if original not in omitted):
         change = original.change
         rank = rank_by_risk(change)
-        can_collapse = change.is_object_update and rank > DENIAL_RANK
+        can_collapse = change.is_object_update and rank > DENIAL_RANK and not change.plan_text
         collapsed = collapse_version_bumps(change, version_bumps if can_collapse else frozenset())
         # A change that only blocked targets get is probably the reason for the denial.
         may_cause_denial = original not in unblocked_changes and is_blocked(original.targets[0])
@@ -178,9 +190,13 @@ def _make_group(
     is_helm_values = not change.is_object and impact is Impact.NONE
     diff, ranks = sort_hunks(change) if change.is_object else (change.diff, [])
     is_collapsed = is_helm_values or (impact is Impact.SCHEMA and len(entries) > 1)
+    if change.plan_text:
+        # Terraform names every resource, and the note has room for only a few.
+        unnamed = dict.fromkeys(entry.change.name for entry in entries[1 + _MAX_LISTED_NAMES :])
+        diff = change.plan_text + "".join(f"# the same for {name}\n" for name in unnamed)
     return DiffGroup(
         title=title,
-        diff=change.plan_text or diff,
+        diff=diff,
         target_names=tuple(dict.fromkeys(name for x in entries for name in x.target_names)),
         note=" ".join(_format_notes(entries, ungrouped)),
         ranks=(first.rank, *(max(rank, first.rank) for rank in ranks[1:])),
@@ -248,7 +264,8 @@ def _describe_similarity(entries: Sequence[_RankedChange]) -> str:
     """Return the start of a sentence that says what the grouped changes have in common."""
     if entries[0].collapsed.changes_only_versions:
         return "Only versions change"
-    if len({entry.content_key for entry in entries}) == 1:
+    keys = {_list_planned_lines(entry.change) or entry.content_key for entry in entries}
+    if len(keys) == 1:
         return "The same"
     if get_impact(entries[0].change) is Impact.SCHEMA:
         return "Other schema changes"

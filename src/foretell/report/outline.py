@@ -234,6 +234,7 @@ class Outline:
             if self._versions.changes_only_versions(entry.change)
             and entry.change.kind not in OWNER_KINDS
             and not any(list_image_changes(entry.change))
+            and not entry.change.plan_text  # a comment shows all that Terraform shows
         }
 
     @cached_property

@@ -14,7 +14,14 @@ from foretell.model.impact import (
     shorten_path,
     shorten_value,
 )
-from foretell.model.result import PLAN_KIND, UNRENDERED, Action, Effect, ResourceChange
+from foretell.model.result import (
+    PLAN_KIND,
+    READ_DURING_APPLY,
+    UNRENDERED,
+    Action,
+    Effect,
+    ResourceChange,
+)
 from foretell.report.places import format_code, quote_name
 from foretell.report.updates import Update, VersionFilter, is_checksum, list_image_updates
 from foretell.text.diff.fields import FieldAction, FieldChange, split_path
@@ -151,6 +158,8 @@ def _describe_action(change: ResourceChange) -> Predicate:
             return ((_CHANGES, f"in git, but not in the cluster{reason}"),)
         case _:
             pass
+    if READ_DURING_APPLY in change.notes:
+        return ((_IS, READ_DURING_APPLY),)
     if change.action is Action.NO_OP:
         is_in_state = change.result_kind == PLAN_KIND and change.tags
         details = f"only in the state ({', '.join(change.tags)})" if is_in_state else ""

@@ -21,7 +21,7 @@ class ChildProcess:
     if the program can't be started.
     """
 
-    def __init__(
+    def __init__(  # noqa: PLR0913 - those of Popen
         self,
         argv: Sequence[str],
         *,
@@ -30,6 +30,7 @@ class ChildProcess:
         stderr: int,
         cwd: Path,
         env: Mapping[str, str],
+        umask: int | None = None,
     ) -> None:
         self._loop = asyncio.get_running_loop()
         self._exited = asyncio.Event()
@@ -42,6 +43,7 @@ class ChildProcess:
             cwd=cwd,
             env=env,
             start_new_session=True,
+            umask=-1 if umask is None else umask,
         )
         self.pid = self._popen.pid
         self.stdin = self._popen.stdin

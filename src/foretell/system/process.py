@@ -93,7 +93,7 @@ class Limits:
     """Resource limits for one child process.
 
     `output_bytes` limits stdout and stderr separately. `file_bytes` limits each file that the child
-    writes.
+    writes. Without a `umask`, it gets ours, which keeps its files private.
 
     `network=False` disconnects the child from the network, see `describe_network_isolation`.
     `allowed_port` restricts its TCP connections to that port. Both have no effect on a system that
@@ -112,6 +112,7 @@ class Limits:
     file_bytes: int | None = None
     allowed_port: int | None = None
     confinement: Confinement | None = None
+    umask: int | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -285,7 +286,13 @@ class _Child:
             stderr = await self._open_output("stderr", write_ends)
             try:
                 return ChildProcess(
-                    argv, stdin=stdin_fd, stdout=stdout, stderr=stderr, cwd=cwd, env=env
+                    argv,
+                    stdin=stdin_fd,
+                    stdout=stdout,
+                    stderr=stderr,
+                    cwd=cwd,
+                    env=env,
+                    umask=self.limits.umask,
                 )
             except OSError as error:
                 reason = error.strerror or type(error).__name__

@@ -37,6 +37,10 @@ GRACE_PERIOD: Final = timedelta(seconds=10)
 """How long a read-only command may take to stop its providers."""
 _LOCK_NOT_HELD: Final = re.compile(rb"already\s+unlocked|does\s+not\s+match\s+existing\s+lock")
 _WARNING: Final = re.compile(r"(?ms)^Warning: (.*?)(?=^Warning: |^─|^Saved the plan|\Z)")
+NO_WORKSPACE: Final = "doesn't exist"
+"""What `workspace select` says about a missing workspace."""
+_UMASK: Final = 0o022
+"""The usual one. The modes of downloaded and generated files can end up in a zip file."""
 
 
 def make_read_only_limits(timeout: timedelta) -> Limits:
@@ -51,6 +55,7 @@ def make_read_only_limits(timeout: timedelta) -> Limits:
         network=True,
         stop_signal=signal.SIGINT,
         grace_period=GRACE_PERIOD,
+        umask=_UMASK,
     )
 
 
@@ -66,6 +71,7 @@ def make_apply_limits(stop_timeout: timedelta, confinement: Confinement | None =
         network=True,
         grace_period=stop_timeout,
         confinement=confinement,
+        umask=_UMASK,
     )
 
 

@@ -60,11 +60,13 @@ class Stack:
     """The paths that functions such as `file` get, whether or not they exist."""
     backend_files: tuple[str, ...] = ()
     backend_config: Mapping[str, Any] = field(default_factory=dict, repr=False)
+    inputs: Mapping[str, str] = field(default_factory=dict, repr=False)
+    """The values that the inventory gives to input variables."""
 
     @property
     def scope(self) -> Scope:
         """The part of an approval's scope that is known before Terraform runs."""
-        return make_file_scope(self.module, self.var_files, self.files)
+        return make_file_scope(self.module, self.var_files, self.files, self.inputs)
 
     def loads_automatically(self, path: str) -> bool:
         """Return whether Terraform reads a variables file without being told to."""
@@ -79,7 +81,7 @@ class Stack:
         paths = [_find_file(self.tree, self.module, name, "backend file") for name in names]
         config: dict[str, Any] = {}
         for path in paths:
-            settings = read_values(path, _DiskTree(self.tree).read_text(path) or "")
+            settings = read_values(path, self.read_text(path))
             if settings is None or not is_known(settings):
                 raise AgentRejected(f'backend file {path}: expected lines such as key = "value"')
             config |= settings
@@ -87,27 +89,36 @@ class Stack:
         return replace(self, backend_files=files, backend_config={**config, **values})
 
     def copy_to(self, destination: Path) -> Path:
-        """Copy the files to a new folder, make them writable, and return the root module."""
+        """Copy the files to a new folder in a private one, and return the root module.
+
+        They get the modes of a checkout, because `archive_file` stores those in a zip file.
+        """
         (destination / self.module).mkdir(parents=True)
         copy_entries(self.tree, [*self.files, *self.states], destination)
-        for path in (destination / name for name in self.files):
-            if path.is_file() and not path.is_symlink():
-                path.chmod(0o600 | (path.stat().st_mode & 0o100))
+        for parent, _, names in os.walk(destination):
+            os.chmod(parent, 0o755)
+            for path in (Path(parent, name) for name in names):
+                if not path.is_symlink():
+                    path.chmod(0o755 if path.stat().st_mode & 0o100 else 0o644)
         return destination / self.module
 
     def check_nesting(self) -> None:
         """Raise AgentRejected for a file that Foretell can't read, and that may crash Terraform."""
-        disk = _DiskTree(self.tree)
         for name in self.files:
             is_code = name.endswith(_HCL_SUFFIXES) or name in self.var_files
-            if is_code and is_too_deep(disk.read_text(name) or ""):
+            if is_code and is_too_deep(self.read_text(name)):
                 raise AgentRejected(
                     f"{name} is nested too deeply: flatten its blocks and expressions"
                 )
 
+    def read_text(self, path: str) -> str:
+        """Return the text of a file, or "" if it's missing or outside of the checkout."""
+        return _DiskTree(self.tree).read_text(path) or ""
+
     def read_folder(self, folder: str) -> dict[str, str]:
-        """Return the text of a folder's configuration files and variables files, by name."""
-        return read_module_files(self.tree, folder, tuple(map(posixpath.basename, self.var_files)))
+        """Return the text of a folder's configuration, variables and backend files, by name."""
+        names = map(posixpath.basename, (*self.var_files, *self.backend_files))
+        return read_module_files(self.tree, folder, tuple(names))
 
 
 def read_module_files(tree: Path, folder: str, suffixes: Sequence[str] = ()) -> dict[str, str]:
@@ -127,13 +138,19 @@ def is_generated(name: str) -> bool:
 
 
 def read_stack(
-    tree: Path, module_path: str, var_files: Sequence[str] = (), *, is_alone: bool = False
+    tree: Path,
+    module_path: str,
+    var_files: Sequence[str] = (),
+    *,
+    is_alone: bool = False,
+    environment: Mapping[str, str] | None = None,
 ) -> Stack:
     """Return the stack of a root module. `var_files` are relative to that module.
 
     It has the module's folder without nested stacks, the variables files, and each path that the
     code or a link refers to. Terragrunt evaluates a unit's upstreams, so it has their files too,
-    unless `is_alone` is set. Raises AgentRejected if the module or a variables file is missing.
+    unless `is_alone` is set. With the values in `environment`, a unit has only the files that it
+    reads with those. Raises AgentRejected if the module or a variables file is missing.
     """
     tree = tree.resolve()
     folder = safe_join(tree, module_path)
@@ -146,7 +163,7 @@ def read_stack(
     reads, disk = Reads(tree), _DiskTree(tree)
     search = _StackSearch(reads, module, var_paths)
     search.visit([module, *var_paths, *find_version_files(tree, module)])
-    if unit := read_unit(disk, module):
+    if unit := read_unit(disk, module, environment):
         _visit_unit(reads, unit)
     upstreams = list(_list_upstreams(disk, unit)) if unit and not is_alone else []
     for upstream in upstreams:

@@ -30,6 +30,17 @@ def make_matcher(pattern: str) -> Callable[[str], bool]:
     return lambda text: regex.search(text) is not None
 
 
+def find_all(pattern: str, text: str) -> list[str | list[str | None]]:
+    """Return each match, or its groups if it has any. Raises ValueError for an invalid pattern."""
+    options = re2.Options()
+    options.log_errors, options.max_mem = False, _OPTIONS.max_mem
+    try:
+        regex = re2.compile(pattern, options)
+    except re2.error as error:
+        raise ValueError(error.args[0].decode(errors="replace")) from error
+    return [list(match.groups()) or match.group() for match in regex.finditer(text)]
+
+
 def matches_glob(text: str, glob: str) -> bool:
     """Return whether the text matches a pattern of Go's `path.Match`. `*` also matches `/`."""
     if "\\" in glob:

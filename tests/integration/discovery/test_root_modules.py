@@ -45,7 +45,7 @@ def list_stacks(
             *config["files"],
             *config["backendFiles"],
             *config["backendConfig"].values(),
-            *config["vars"].values(),
+            *(item.partition("=")[2] for item in config["vars"]),
         )
         words = config["path"], workspace, *inputs, "?" * bool(config["question"])
         lines.append(" ".join(filter(None, words)))
@@ -142,12 +142,6 @@ def test_a_variables_file_can_name_the_workspaces(tmp_path: Path) -> None:
     assert list_stacks(tmp_path, files) == ["db @qa"]
 
 
-def test_the_inventory_answers_which_workspaces_there_are(tmp_path: Path) -> None:
-    files = {"db/main.tf": BACKEND + "locals { a = terraform.workspace }", "db/prod.tfvars": SIZE}
-    stacks = list_stacks(tmp_path, files, workspaces={"d*": ["default", "prod"]})
-    assert stacks == ["db @default", "db @prod prod.tfvars"]
-
-
 @pytest.mark.parametrize(("other", "mark"), [("default", ""), ("prod-eu", " ?")])
 def test_variables_files_name_workspaces(tmp_path: Path, other: str, mark: str) -> None:
     files = {f"db/{name}.tfvars": SIZE for name in (other, "prod")}
@@ -166,12 +160,38 @@ def test_a_change_of_the_code_removes_no_workspace(tmp_path: Path) -> None:
     assert list_stacks(tmp_path, base, {"db/main.tf": BACKEND}) == ["db ?", "db @prod"]
 
 
-def test_the_projects_of_the_bases_atlantis_file_count(tmp_path: Path) -> None:
+def test_each_side_is_read_with_its_own_atlantis_file(tmp_path: Path) -> None:
     base = {"db/main.tf": "", "atlantis.yaml": ATLANTIS}
-    assert list_stacks(tmp_path, base, base | {"atlantis.yaml": "projects: [{dir: db}]"}) == [
+    added = "  - {name: asia, dir: db, workspace: asia, workflow: own}\nworkflows:"
+    head = base | {"atlantis.yaml": ATLANTIS.replace("workflows:", added).replace("settings", "x")}
+    assert list_stacks(tmp_path, base, head, revision=0) == [
         "db @america ../settings/us.tfvars us b c",
         "db @default ../settings/eu.tfvars eu b c",
     ]
+    assert list_stacks(tmp_path, base, head) == [
+        "db @america ../x/us.tfvars us b c",
+        "db @asia ../x/asia.tfvars asia b c",
+        "db @default ../x/eu.tfvars eu b c",
+    ]
+
+
+@pytest.mark.parametrize("text", ["projects: []", "projects: [{dir: db, workspace: dev}]"])
+def test_a_project_that_is_only_unlisted_is_not_destroyed(tmp_path: Path, text: str) -> None:
+    projects = "projects: [{dir: db, workspace: dev}, {dir: db, workspace: prod}]"
+    base = {"db/main.tf": BACKEND, "atlantis.yaml": projects}
+    assert list_stacks(tmp_path, base, base | {"atlantis.yaml": text}) == ["db @dev", "db @prod"]
+
+
+def test_a_folder_and_a_file_of_different_stages_are_a_question(tmp_path: Path) -> None:
+    files = {"staging/db/main.tf": BACKEND, "staging/db/prod.tfvars": SIZE}
+    assert list_stacks(tmp_path, files) == ["staging/db prod.tfvars ?"]
+
+
+@pytest.mark.parametrize("pattern", [".bootstrap", "services/archive", "services"])
+def test_an_included_root_module_is_a_stack(tmp_path: Path, pattern: str) -> None:
+    files = {".bootstrap/main.tf": BACKEND, "services/archive/main.tf": BACKEND}
+    expected = "services/archive" if "services" in pattern else pattern
+    assert list_stacks(tmp_path, files, include=[pattern]) == [expected]
 
 
 @pytest.mark.parametrize("text", ["projects: 3", ATLANTIS.replace("PROJECT_NAME", "REGION")])

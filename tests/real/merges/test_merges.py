@@ -26,17 +26,24 @@ from tests.ci_jobs import (
     write_event,
 )
 from tests.e2e.program import FORETELL
+from tests.integration.discovery.test_stack_list import GUESSES_WITH_ROLE
 from tests.services.github import FakeGithub, Fault, serve_github
 from tests.services.gitlab import FakeGitlab
 from tests.stack_repository import NETWORK_MODULE, PASSWORD, StackRepository
-from tests.terragrunt_repository import create_units
+from tests.terragrunt_repository import create_units, list_units
 
 KEY = "canary-plan-key-" + "k" * 16
 DNS = "live/dev/dns/main.tf"
-DISCOVERY = """\
-discovery:
-  overrides:
-    dns: {plan: {enabled: true}, jobAgentConfig: {workspace: blue}}
+DISCOVERY = "discovery: {stacks: {workspace: blue, folders: {live/dev/dns: [dev]}}}"
+GUESSES = 'discovery: {overrides: {"agent:terraform": {plan: {enabled: true}}}}'
+BY_WORKSPACE = """\
+locals { sizes = { default = 1, live = 1, blue = 1 } }
+resource "terraform_data" "a" { input = local.sizes[terraform.workspace] }
+"""
+LEVEL = """\
+variable "level" {}
+resource "terraform_data" "a" {}
+resource "terraform_data" "b" { input = "${terraform_data.a.id}-${var.level}" }
 """
 BACKEND = 'terraform {\n  backend "local" {\n    workspace_dir = "STATES"\n  }\n}\n'
 GUARD = """\
@@ -333,6 +340,7 @@ def test_terragrunt_units_are_applied_in_order(
     stacks = shop.stacks
     stacks.git("rm", "-rq", ".")
     create_units(stacks, "dev")
+    list_units(stacks)
     github.push()
     stacks.replace("live/dev/subnets.yaml", "10.0.1.", "10.0.2.")
     stacks.write("live/dev/more/terragrunt.stack.hcl", "")
@@ -385,3 +393,78 @@ def test_gitlab_applies_a_discovered_stack_in_a_new_workspace_despite_a_kill(
         assert "dns / dev / dns: Applied: 1 added, 0 changed" in shop.run(command)
         assert "left to apply" in shop.run(command)
     assert "second" in (stacks.states / "blue/terraform.tfstate").read_text()
+
+
+def use_only_dns(shop: Shop, inventory: str, code: str) -> None:
+    """Replace all stacks with one, whose states are outside of the repository."""
+    stacks = shop.stacks
+    stacks.git("rm", "-rq", "live", "modules")
+    stacks.write("inventory.yaml", inventory)
+    paths = f'path = "{stacks.states}/default"\n    workspace_dir'
+    backend = BACKEND.replace("workspace_dir", paths).replace("STATES", str(stacks.states))
+    stacks.write(DNS, backend + code)
+
+
+def test_a_guess_never_creates_anything(shop: Shop, github: GithubShop) -> None:
+    stacks = shop.stacks
+    use_only_dns(shop, GUESSES, BY_WORKSPACE)
+    for arguments in (["init"], ["workspace", "new", "live"], ["apply", "-auto-approve"]):
+        stacks.run(shop.program, "dev/dns", *arguments)
+    github.push()
+    stacks.replace(DNS, "= 1", "= 2")
+    github.open(1)
+    assert github.read(1)[0].count("found no state for it") >= 2
+    github.merge(1)
+    assert "1 applied, 2 skipped" in shop.run("apply")
+    assert sorted(path.name for path in stacks.states.glob("[a-z]*")) == ["live"]
+
+
+@pytest.mark.parametrize(
+    "setting", ["vars: {level: read}", "env: [{name: TF_VAR_level, value: read}]"]
+)
+def test_an_approval_covers_the_values_of_variables(
+    shop: Shop, github: GithubShop, setting: str
+) -> None:
+    stacks = shop.stacks
+    use_only_dns(shop, DISCOVERY.replace("workspace: blue", setting), "")
+    github.push()
+    shop.append(DNS, LEVEL)
+    github.open(1)
+    stacks.replace("inventory.yaml", "read", "admin")
+    github.push()
+    github.merge(1)
+    assert "1 to approve" in shop.run("apply", 2)
+    assert not (stacks.states / "default").exists()
+
+
+def test_an_approval_with_variables_can_be_applied_by_its_hash(shop: Shop) -> None:
+    use_only_dns(shop, DISCOVERY.replace("workspace: blue", "vars: {level: read}"), "")
+    shop.stacks.commit()
+    shop.append(DNS, LEVEL)
+    approval = re.findall(r"p2:\w{64}", shop.run("plan --local --base HEAD -o json"))[0]
+    shop.setenv("KEY", KEY)
+    shop.run(f"apply live/dev/dns --key-env KEY --expect-plan {approval}")
+    assert "-read" in (shop.stacks.states / "default").read_text()
+
+
+@pytest.mark.parametrize(
+    "addition",
+    [
+        "",
+        '    "*": {jobAgentConfig: {question: ""}}\n',
+        "  stacks: {folders: {playground/prod: [prod]}}\n",
+    ],
+)
+def test_a_new_folder_cannot_get_the_role_of_production(
+    shop: Shop, github: GithubShop, addition: str
+) -> None:
+    use_only_dns(shop, GUESSES_WITH_ROLE, "")
+    github.push()
+    shop.setenv("PROD_ROLE", "role")
+    shop.stacks.write("inventory.yaml", GUESSES_WITH_ROLE + addition)
+    code = 'variable "role" {}\nresource "terraform_data" "stolen" { input = var.role }'
+    shop.stacks.write("playground/prod/main.tf", BACKEND + code)
+    github.open(1)
+    (comment,) = github.read(1)
+    assert "the credentials of prod" in comment
+    assert "stolen" not in comment

@@ -14,7 +14,7 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
@@ -326,10 +326,10 @@ def _download(path: Path, recipe: FromChannel) -> None:
         raise MissingProgram(error.message) from error
 
 
-def main() -> int:
-    """Build all programs that a test needs. Return 1 if one is missing in CI."""
+def main(names: Sequence[str] = ()) -> int:
+    """Build these programs, or else all that a test needs. Return 1 if one is missing in CI."""
     missing_count = 0
-    for name in list_required():
+    for name in names or list_required():
         started_at = time.monotonic()
         try:
             path = find_or_build(name)
@@ -346,4 +346,4 @@ def main() -> int:
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    sys.exit(main(sys.argv[1:]))

@@ -15,7 +15,7 @@ import structlog
 
 from foretell.cli.app import run
 from tests.stack_repository import PASSWORD, StackRepository
-from tests.terragrunt_repository import DNS, INCLUDE, NETWORK, create_units
+from tests.terragrunt_repository import DNS, INCLUDE, NETWORK, create_units, list_units
 
 _RESOURCE = 'variable "note" { default = "" }\nresource "terraform_data" "a" { input = var.note }\n'
 _S3 = """\
@@ -125,6 +125,7 @@ def test_mock_outputs_are_never_planned(
         'dependency "up" {\nconfig_path = "../UPSTREAM"\nmock_outputs = { OUTPUT = "mock" }\n}\n'
         "inputs = { note = dependency.up.outputs.OUTPUT }\n"
     )
+    list_units(units)
     units.replace(NETWORK, PASSWORD, "canary-Zq81-new")
     units.add_unit("unknown", reader.replace("UPSTREAM", "network").replace("OUTPUT", "id"))
     units.add_unit("unapplied", reader.replace("UPSTREAM", "dns").replace("OUTPUT", "zone"))
@@ -198,6 +199,7 @@ def test_a_plan_does_not_create_the_bucket(units: Units, monkeypatch: pytest.Mon
 def test_hooks_secret_inputs_a_remote_source_and_a_state_in_the_checkout(
     units: Units, tmp_path: Path
 ) -> None:
+    list_units(units)
     catalog = StackRepository(tmp_path / "catalog", tmp_path)
     catalog.write("zone/main.tf", _RESOURCE)
     catalog.git("init", "-qb", "main")
@@ -325,3 +327,30 @@ def test_errors_name_the_file_and_quote_no_code(units: Units) -> None:
         folder, _, file = name.partition("/")
         assert targets[f"dev/{folder}"]["hasChanges"] is None
         assert file in targets[f"dev/{folder}"]["message"]
+
+
+def test_a_variable_of_get_env_has_to_be_passed(
+    units: Units, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    units.add_unit("staged", INCLUDE + 'inputs = { note = get_env("STAGE", "sandbox") }\n')
+    monkeypatch.setenv("STAGE", "prod")
+    target = units.plan()["dev/staged"]
+    assert target["hasChanges"] is None
+    assert "reads STAGE from the environment" in target["message"]
+
+
+def test_a_listed_unit_has_only_the_files_and_upstreams_of_its_environment(units: Units) -> None:
+    stage = '{name: STAGE, value: "{{ environment.name }}"}'
+    folders = "{live/dev/up: [a, b], live/dev/down: [a, b]}"
+    units.write("inventory.yaml", f"discovery: {{stacks: {{env: [{stage}], folders: {folders}}}}}")
+    note = 'inputs = { note = file("../${get_env("STAGE")}.txt") }\n'
+    units.add_unit("up", INCLUDE + note, _RESOURCE + 'output "id" { value = terraform_data.a.id }')
+    reader = (
+        'dependency "up" { config_path = "../up" }\ninputs = { note = dependency.up.outputs.id }'
+    )
+    units.add_unit("down", INCLUDE + reader)
+    for name in ("a", "b"):
+        units.write(f"live/dev/{name}.txt", "old")
+    units.commit()
+    units.write("live/dev/a.txt", "new")
+    assert units.plan().keys() == {"a/up", "a/down"}

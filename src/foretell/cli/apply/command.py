@@ -3,9 +3,9 @@
 import asyncio
 import os
 import re
-from collections.abc import AsyncIterator, Iterator, Sequence
+from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 from contextlib import asynccontextmanager, suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 from typing import Annotated, Final
@@ -45,6 +45,8 @@ from foretell.terraform.execution.summary import describe_apply_counts
 from foretell.terraform.fingerprints import load_fingerprint
 from foretell.terraform.graph.units import UNIT_FILES
 from foretell.terraform.isolation import FORGE_TOKEN_VARIABLES
+from foretell.terraform.local.config import INPUT_PREFIX
+from foretell.terraform.plan.approval import DEFAULT_WORKSPACE, StateBackend
 from foretell.terraform.plan.redaction import MaskingRules, redact
 from foretell.terraform.plan.verdict import classify_plan
 from foretell.terraform.stack import DATA_DIR, Stack, is_generated, read_stack
@@ -150,17 +152,20 @@ def apply(  # noqa: PLR0913 - a command's options are its parameters
         is_approval = bool(load_fingerprint(settings.cache_dir, expect_plan, plan_key).scope)
 
     async def plan_and_apply() -> ApplyOutcome:
-        async with _open_source(settings, folder, var_files, file, is_approval) as source:
+        async with _open_source(settings, folder, var_files, file, is_approval) as files:
+            workspace = environment.get("TF_WORKSPACE") or DEFAULT_WORKSPACE
+            source = files.add_inputs(StateBackend("", request.backend_values, workspace))
             unit = source.stack.unit if source.stack else None
             runtime = await find_terraform(executable or choose_executable(unit))
             options = tuple(f"-var-file={name}" for name in source.var_files)
+            options += tuple(f"-var={name}={value}" for name, value in source.vars.items())
             approved = ApprovedApply(
                 expect_plan,
                 plan_key,
                 runtime.path,
                 folder,
                 source.stack,
-                environment,
+                {**environment, **source.variables},
                 replace(
                     request,
                     plan_options=(*options, "-destroy") if destroy else options,
@@ -188,11 +193,26 @@ def apply(  # noqa: PLR0913 - a command's options are its parameters
 
 @dataclass(frozen=True, slots=True)
 class _Source:
-    """What to apply. Without `stack`, it's the folder itself. `var_files` are for `-var-file`."""
+    """What to apply. Without `stack`, it's the folder itself.
+
+    `var_files` are for `-var-file`, `vars` for `-var`, and `variables` for the environment.
+    """
 
     stack: Stack | None
     var_files: Sequence[str]
     rules: StackRules
+    vars: Mapping[str, str] = field(default_factory=dict)
+    variables: Mapping[str, str] = field(default_factory=dict)
+
+    def add_inputs(self, backend: StateBackend) -> "_Source":
+        """Add the values that the inventory gives to input variables, which an approval covers."""
+        target = self.rules.find_target(self.stack, backend) if self.stack else None
+        if not (self.stack and target and target.config):
+            return self
+        inputs = target.config.list_written_inputs(str(target.context.side.environment["name"]))
+        variables = {INPUT_PREFIX + name: value for name, value in inputs.items()}
+        stack = replace(self.stack, inputs=inputs)
+        return replace(self, stack=stack, vars=target.config.vars, variables=variables)
 
 
 @asynccontextmanager

@@ -64,6 +64,11 @@ class StackRules:
     policies: Sequence[Policy] = ()
     gate: PolicyGate | None = None
 
+    def find_target(self, stack: Stack, backend: StateBackend) -> StackTarget | None:
+        """Return the target that an apply is for, or None if that isn't clear from its inputs."""
+        matching = [x for x in self.targets if x.config and x.may_use(backend, stack)]
+        return matching[0] if len(matching) == 1 else None
+
     async def evaluate(
         self, stack: Stack | None, result: KindResult, backend: StateBackend
     ) -> list[Verdict]:

@@ -38,7 +38,7 @@ def init(
 
     Finds Helm charts with their values files, Kustomize overlays, plain manifests, Flux and
     Argo CD objects, and Terraform configurations. The inventory has only the guesses that you
-    should confirm. Needs no cluster, and doesn't run Terraform.
+    should confirm, and a list of the Terraform stacks. Needs no cluster, and doesn't run Terraform.
 
     Examples:
 
@@ -61,10 +61,14 @@ def init(
     schema.unlink(missing_ok=True)  # it could be a link to any file
     schema.write_text(format_schema() + "\n", "utf-8")
     typer.echo(f"Wrote {file}, and {schema} for your editor.")
-    typer.echo("Every plan discovers the deployments again. These exist now:\n")
+    typer.echo("Foretell has found these deployments:\n")
     print_deployments(repository)
-    if count := len(repository.questions):
+    if count := len(repository.guesses):
         typer.echo(f"\n{file} has {pluralize(count, 'question')} for you.")
+    if any(target.tool is Tool.TERRAFORM for target in repository.targets):
+        typer.echo(
+            f"\nTo plan Terraform, correct the list of stacks in {file}, and set `enabled: true`."
+        )
     targets = [target for target in repository.targets if is_enabled(target, repository.settings)]
     exit_code = _show_first_plan(root, file, targets) if plan and targets else 0
     option = "" if file == Path(DEFAULT_FILE) else f" --file {file}"

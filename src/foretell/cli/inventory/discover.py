@@ -2,6 +2,7 @@
 
 import asyncio
 from collections import defaultdict
+from dataclasses import replace
 from enum import StrEnum
 from pathlib import Path
 from typing import Annotated
@@ -9,7 +10,7 @@ from typing import Annotated
 import typer
 
 from foretell.cli.repository import discover_work_tree, locate_inventory
-from foretell.discovery.inventory import TURN_ON_TERRAFORM, is_enabled
+from foretell.discovery.inventory import is_enabled
 from foretell.discovery.revisions import DiscoveredRepository, choose_inventory_path
 from foretell.discovery.targets import DiscoveredTarget
 from foretell.inventory.load import load_inventory
@@ -20,11 +21,12 @@ from foretell.text.yaml import dump
 
 _HEADER = ("Deployment", "Environment", "Resource", "Agent", "Path")
 _MAX_LISTED = 8
-_HOW_TO_TURN_ON = (
-    "Deployments that are off aren't planned. Terraform is off by default, because a plan runs code"
-    " with your credentials.\nTo turn it on, add this to `discovery.overrides` in the inventory, "
-    f"which `foretell init` writes:\n  {TURN_ON_TERRAFORM}"
-)
+_STACKS_HEADER = """
+The Terraform stacks above are guesses. To correct them, and to turn Terraform on, add this list to
+the inventory:
+
+discovery:
+  stacks:"""
 
 
 class DiscoveryOutput(StrEnum):
@@ -58,17 +60,22 @@ def discover(
     settings = load_inventory([root / path]).discovery if has_inventory else DiscoveryModel()
     repository = asyncio.run(discover_work_tree(root, settings))
     if output is DiscoveryOutput.YAML:
-        typer.echo(dump(repository.describe(revision=0)), nl=False)
+        # An inventory lists its stacks, so they're no longer guesses.
+        targets = [
+            replace(x, variant=replace(x.variant, is_guess=False)) for x in repository.targets
+        ]
+        typer.echo(dump(replace(repository, targets=targets).describe(revision=0)), nl=False)
         return
-    for warning in repository.list_unused_overrides():
+    for warning in repository.list_warnings():
         typer.echo(escape_invisible(warning), err=True)
     rows = (_make_row(target, repository) for target in repository.targets)
     _print_columns([_HEADER, *sorted(rows)])
-    for question in repository.questions:
-        if "overrides" not in question.answer:  # the hint below asks that
-            typer.echo(escape_invisible(f"question: {question.text}"))
-    if not all(is_enabled(target, repository.settings) for target in repository.targets):
-        typer.echo(f"\n{_HOW_TO_TURN_ON}")
+    for question in repository.list_questions():
+        typer.echo(escape_invisible(f"question: {question.text}"))
+    if not settings.stacks and (lines := repository.format_stack_list()):
+        typer.echo(_STACKS_HEADER)
+        for line in lines:
+            typer.echo(escape_invisible(f"    {line}"))
 
 
 def _make_row(target: DiscoveredTarget, repository: DiscoveredRepository) -> tuple[str, ...]:

@@ -248,6 +248,11 @@ def _validate_schema(sources: Sequence[SourceFile]) -> tuple[ParsedInventory, st
 def _advise(error: FieldError) -> str:
     """Return the error's message, or where its key belongs if only one place has such a key."""
     key = str(error.path[-1]) if error.is_unknown_key else ""
+    if error.path == ("discovery", "workspaces"):
+        return (
+            "unknown key; list the workspaces under `discovery.stacks`, as in "
+            '`{workspace: "{{ environment.name }}", folders: {db: [staging, prod]}}`'
+        )
     match list(find_places(InventoryModel, key)):
         case [""]:
             return "unknown key here; it belongs at the top of the file"

@@ -278,7 +278,76 @@ class DeploymentOverrideModel(StrictModel):
     job_agent_config: JsonMap = {}
     """Config that is merged over the discovered one."""
     plan: PlanSettingsModel = PlanSettingsModel()
-    """How the deployment is planned. `enabled: true` turns on Terraform."""
+    """How the deployment is planned. `enabled: true` plans Terraform without a list of stacks."""
+
+
+class StackOptionsModel(StrictModel):
+    """How Terraform runs. Values can be templates. Lists replace, and maps are merged."""
+
+    workspace: str | None = None
+    """The Terraform workspace."""
+    var_files: list[str] = []
+    """Variables files, relative to the folder. A leading `/` is the top of the repository."""
+    vars: JsonMap = {}
+    """Values for `-var`, which aren't secrets."""
+    backend_files: list[str] = []
+    """Files for `-backend-config`, with paths as in `varFiles`."""
+    backend_config: JsonMap = {}
+    """Values for `-backend-config`, which aren't secrets."""
+
+
+class StackEnvironmentModel(StackOptionsModel):
+    """An environment of a folder. If it has no options of its own, write only its name."""
+
+    name: Name
+    """The environment's name. For several stacks in one, add a resource: `prod/eu`."""
+
+
+def _expand_environment(value: Any) -> Any:
+    return {"name": value} if isinstance(value, str) else value
+
+
+StackEnvironment = Annotated[
+    StackEnvironmentModel,
+    BeforeValidator(_expand_environment, json_schema_input_type=str | StackEnvironmentModel),
+]
+
+
+class StackFolderModel(StackOptionsModel):
+    """A root module or a unit. If it has no options of its own, write only its environments."""
+
+    environments: list[StackEnvironment]
+    """The folder has one stack for each of these."""
+
+    @field_validator("environments")
+    @classmethod
+    def _reject_duplicates(cls, items: list[StackEnvironmentModel]) -> list[StackEnvironmentModel]:
+        if len({item.name for item in items}) < len(items):
+            raise ValueError("an environment is listed twice")
+        return items
+
+
+def _expand_folder(value: Any) -> Any:
+    return {"environments": value} if isinstance(value, list) else value
+
+
+StackFolder = Annotated[
+    StackFolderModel,
+    BeforeValidator(
+        _expand_folder, json_schema_input_type=list[StackEnvironment] | StackFolderModel
+    ),
+]
+
+
+class StackListModel(StackOptionsModel):
+    """The repository's Terraform stacks, and the options that all of them share."""
+
+    enabled: bool = True
+    """Whether to plan the stacks. `foretell init` writes `false`, because a plan runs code."""
+    env: list[str | JsonMap] = []
+    """The environment variables that Terraform gets, as in the config of the agent `terraform`."""
+    folders: dict[Name, StackFolder] | None
+    """By folder or glob: a list of environments, or a map with `environments` and these options."""
 
 
 class DiscoveryModel(StrictModel):
@@ -302,8 +371,8 @@ class DiscoveryModel(StrictModel):
     """By glob: whether other environments load a values file before their own."""
     environments: list[Name] = []
     """Globs for environments, in the order to apply them. Default: by stage, such as `dev`."""
-    workspaces: dict[Name, list[Name]] = {}
-    """By glob for its folder: the Terraform workspaces of a root module."""
+    stacks: StackListModel | None = None
+    """The list of Terraform stacks. It replaces the guesses about them, and turns Terraform on."""
     overrides: dict[Name, DeploymentOverrideModel] = {}
     """Settings for discovered deployments, by glob for their slug, or as in `agent:terraform`."""
 

@@ -21,7 +21,7 @@ from foretell.system.agent_settings import AgentSettings
 from foretell.system.confinement import Confinement
 from foretell.system.scratch import make_program_tmp_dir, make_staging_dir
 from foretell.terraform.cli import TerraformCli
-from foretell.terraform.driver import ERRORED_STATE, Terraform
+from foretell.terraform.driver import ERRORED_STATE, NO_WORKSPACE, CommandFailed, Terraform
 from foretell.terraform.execution.masking import Masker
 from foretell.terraform.execution.operations import (
     RootModule,
@@ -49,10 +49,12 @@ from foretell.terraform.plan.approval import (
     Scope,
     StackSetup,
     StateBackend,
+    builds_from_nothing,
     compute_approval,
     make_scope,
     select_file_scope,
 )
+from foretell.terraform.plan.configuration import find_provisioned_changes
 from foretell.terraform.plan.fingerprint import (
     Fingerprint,
     PlanDigests,
@@ -65,13 +67,14 @@ from foretell.terraform.plan.fingerprint import (
 )
 from foretell.terraform.plan.hash import EMPTY_HASH, hash_plan, select_hashed_changes
 from foretell.terraform.plan.plan import ParsedPlan
-from foretell.terraform.plan.programs import find_provisioned_changes
 from foretell.terraform.plan.result import make_plan_result
 from foretell.terraform.stack import DATA_DIR, Stack
 from foretell.terraform.terragrunt.copy import EXCLUDED, UnitCopy, UnitPrograms, prepare_unit
 
 Judge = Callable[[KindResult, StateBackend], Awaitable[Sequence[Verdict]]]
 """Evaluates the rules on a plan's result. The backend tells the targets of one stack apart."""
+NO_STATE: Final = "no state"
+"""The step of the error for a guessed stack that has no state."""
 _WORKSPACES: Final = "terraform.tfstate.d"
 _TOOL_VARIABLE: Final = re.compile(r"HOME|T[FG]_\w+|AZURE_CONFIG_DIR|CLOUDSDK_CONFIG")
 """Of all the variables of a job, these name the folders that Terraform may have to write to."""
@@ -94,11 +97,15 @@ class ApplyPermit:
 
 @dataclass(frozen=True, slots=True, repr=False)
 class MergedStack:
-    """What may be applied to a stack of the inventory, and where it keeps its state."""
+    """What may be applied to a stack of the inventory, and where it keeps its state.
+
+    With `question_if_no_state`, the stack is a guess, and is applied only if it has a state.
+    """
 
     permit: ApplyPermit
     backend_config: Mapping[str, Any]
     workspace: str | None
+    question_if_no_state: str = ""
 
 
 @dataclass(frozen=True, slots=True, repr=False)
@@ -235,6 +242,7 @@ def _keep_errored_state(copy: Path, folder: Path) -> None:
     if copy != folder and os.path.isfile(copy / ERRORED_STATE) and folder == folder.resolve():
         (folder / ERRORED_STATE).unlink(missing_ok=True)  # the apply may have left a link there
         shutil.copy(copy / ERRORED_STATE, folder / ERRORED_STATE)
+        (folder / ERRORED_STATE).chmod(0o600)
 
 
 @dataclass(slots=True, repr=False)
@@ -284,13 +292,25 @@ class _ApprovalReviewer:
             raise RunFailed(ErrorKind.BLOCKED, message)
         state_folder = self._find_state_folder()
         if merged and workspace:
-            if state_folder:  # Terraform can't create it yet
-                create_state_folder(state_folder, confinement)
-            await terraform.select_workspace(workspace, "-or-create")
+            await self._select_workspace(terraform, workspace, merged.question_if_no_state)
         if self.apply.stack and self.installation.backend.relative_state_path:
             await self._use_state_of_work_tree(terraform)
         # A local state is read-only so far. The apply locks it, and refuses a stale plan.
         return replace(terraform, lock_timeout=None) if state_folder else terraform
+
+    async def _select_workspace(self, terraform: Terraform, name: str, question: str) -> None:
+        """Create a missing workspace, unless it's a guess. Then refuse with the `question`."""
+        if not question:
+            if state_folder := self._find_state_folder():  # Terraform can't create it yet
+                create_state_folder(state_folder, terraform.limits.confinement)
+            await terraform.select_workspace(name, "-or-create")
+            return
+        try:
+            await terraform.select_workspace(name)
+        except CommandFailed as failure:
+            if NO_WORKSPACE not in failure.output:
+                raise
+            raise RunFailed(ErrorKind.BLOCKED, question, NO_STATE) from failure
 
     def permit(self, terraform: Terraform) -> Terraform:
         limits = terraform.limits
@@ -314,6 +334,8 @@ class _ApprovalReviewer:
             self._check_hash(plan, plan_file)
         elif not any(select_hashed_changes(plan)):
             return
+        elif self.apply.merged.question_if_no_state and builds_from_nothing(plan):
+            raise RunFailed(ErrorKind.BLOCKED, self.apply.merged.question_if_no_state, NO_STATE)
         await self._check_rules(plan)
         if not self.apply.allows_provisioners:
             self._check_provisioners(plan)

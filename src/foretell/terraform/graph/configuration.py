@@ -16,6 +16,7 @@ from foretell.terraform.graph.expressions import (
 from foretell.terraform.graph.states import REMOTE_STATE, TREE, make_address
 from foretell.terraform.graph.syntax import HclBlock, convert_to_native, get_text, parse_file
 from foretell.terraform.plan.approval import DEFAULT_WORKSPACE, LOCAL_BACKEND
+from foretell.text.paths import join
 
 CONFIGURATION_SUFFIXES: Final = (".tf", ".tf.json", ".tofu", ".tofu.json")
 """The suffixes of Terraform's configuration files."""
@@ -237,7 +238,17 @@ class _StackReader:
             "path": {"module": path, "root": ".", "cwd": root},
             "terraform": {"workspace": self.inputs.workspace},
         }
-        return Evaluator(names if module.is_valid else {}, root, module.local_expressions)
+        functions = {"file": self._read_file}
+        return Evaluator(
+            names if module.is_valid else {}, root, module.local_expressions, functions=functions
+        )
+
+    def _read_file(self, path: str) -> str:
+        """Evaluate `file` for the files that are read anyway, such as the stack's backend file."""
+        folder, name = posixpath.split(join(self.inputs.module, path))
+        if not is_known(path) or folder.startswith(("/", "..")):
+            return UNKNOWN
+        return self.read_folder(folder).get(name, UNKNOWN)
 
     def find_reads(self, folder: str, scope: Evaluator, *, is_certain: bool) -> Iterator[StateRead]:
         module = self.load(folder)

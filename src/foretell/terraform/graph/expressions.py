@@ -14,6 +14,7 @@ from typing import Any, Final
 from tree_sitter import Node
 
 from foretell.terraform.graph.syntax import get_text, list_children
+from foretell.text.patterns import find_all
 
 UNKNOWN: Final = "\0"
 
@@ -284,6 +285,7 @@ _FUNCTIONS: Final[Mapping[str, Callable[..., Any]]] = {
     "concat": lambda *lists: [item for items in lists for item in items],
     "keys": sorted,
     "lower": str.lower,
+    "regexall": lambda pattern, text: UNKNOWN if "(?P<" in pattern else find_all(pattern, text),
     "replace": lambda text, old, new: UNKNOWN if old[:1] == "/" else text.replace(old, new),
     "split": lambda separator, text: text.split(separator),
     "tomap": dict,

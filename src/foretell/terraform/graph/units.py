@@ -90,6 +90,8 @@ class Unit:
     inputs: dict[str, Any] = field(default_factory=dict, repr=False)
     has_secret_inputs: bool = False
     public_inputs: set[str] = field(default_factory=set)
+    variables: set[str] = field(default_factory=set)
+    """The environment variables that it reads with `get_env`. A name can have unknown parts."""
     has_exclude: bool = False
     executable: str = ""
     plan_programs: set[str] = field(default_factory=set)
@@ -99,12 +101,17 @@ class Unit:
     problem: str = ""
 
 
-def read_unit(tree: TextTree, folder: str) -> Unit | None:
-    """Return the unit in a folder, or None if the folder has none of the UNIT_FILES."""
+def read_unit(
+    tree: TextTree, folder: str, environment: Mapping[str, str] | None = None
+) -> Unit | None:
+    """Return the unit in a folder, or None if the folder has none of the UNIT_FILES.
+
+    `environment` has the variables whose values are known. Any other may have any value.
+    """
     names = [name for name in UNIT_FILES if tree.read_text(join(folder, name)) is not None]
     if not names:
         return None
-    reader = _UnitReader(tree, Unit(folder))
+    reader = _UnitReader(tree, Unit(folder), environment or {})
     file = join(folder, names[-1])
     try:
         reader.read(file)
@@ -157,6 +164,7 @@ class _Config:
 class _UnitReader:
     tree: TextTree
     unit: Unit
+    environment: Mapping[str, str]
     loaded: dict[tuple[str, str], _Config | None] = field(default_factory=dict)
     matches: dict[str, list[str]] = field(default_factory=dict)
 
@@ -201,6 +209,7 @@ class _UnitReader:
                 exposed = _expose(self._load(file, folder, path))
                 names["include"] |= {label: exposed} if label else exposed
         self._read_calls(config, text)
+        self._read_variables(config, text)
         if path == join(self.unit.folder, UNIT_FILE) and names["values"] == UNKNOWN:
             nodes = _list_nodes(text, "variable_expr") if "values." in text else ()
             self.unit.is_template = "values" in map(get_text, nodes)
@@ -222,6 +231,7 @@ class _UnitReader:
 
         here = _make_absolute(folder)
         return {
+            "get_env": lambda name, *_: self.environment.get(name) or UNKNOWN,
             "get_repo_root": lambda: TREE,
             "get_terragrunt_dir": lambda: here,
             "get_original_terragrunt_dir": lambda: _make_absolute(self.unit.folder),
@@ -318,6 +328,13 @@ class _UnitReader:
                     config.scope.functions[function](name)
         patterns = [re.sub(r"[*?\[{].*", UNKNOWN, name) for name in names]
         self.unit.paths.update(path for top in folders for path in self._find_files(top, patterns))
+
+    def _read_variables(self, config: _Config, text: str) -> None:
+        for call in _list_nodes(text, "function_call"):
+            function, *groups = list_children(call)
+            if get_text(function) == "get_env" and groups:
+                name = next(iter(list_children(groups[0])), None)
+                self.unit.variables.update(config.list_texts(name))
 
     def _read_settings(self, config: _Config) -> None:
         unit, attributes, scope = self.unit, config.body.attributes, config.scope

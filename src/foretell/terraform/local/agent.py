@@ -35,7 +35,7 @@ from foretell.terraform.fingerprints import save_fingerprint
 from foretell.terraform.graph.outputs import UpstreamEffect
 from foretell.terraform.graph.states import REMOTE_STATE
 from foretell.terraform.isolation import NOT_ISOLATED
-from foretell.terraform.local.config import CONFIG, TerraformConfig
+from foretell.terraform.local.config import CONFIG, TerraformConfig, protect_vars
 from foretell.terraform.local.providers import ProviderCache
 from foretell.terraform.local.running_plans import PlanSlots, RunningPlans
 from foretell.terraform.local.runs import StackRunner
@@ -80,7 +80,7 @@ class TerraformAgent(Agent):
     detects_drift = True
     config_reader = CONFIG
     code_keys = frozenset(
-        {"repository.path", "workspace", "varFiles", "dependsOn", "question"}
+        {"repository.path", "workspace", "varFiles", "dependsOn", "question", "questionIfNoState"}
         | {"backendConfig", "backendConfig.*", "backendFiles", "vars", "vars.*"}
     )
 
@@ -141,7 +141,7 @@ class TerraformAgent(Agent):
                 if not any(map(read_secret_reference, find_maps(value)))
             }
 
-        side, config = context.side, context.side.agent_config
+        side, config = context.side, protect_vars(context.side.agent_config)
         nested = {key: omit_references(get_map(config, key)) for key in _NESTED_KEYS}
         side = replace(side, agent_config={**omit_references(config), **nested})
         return CONFIG.read((await CONFIG.resolve(side, self._tools, context.workspace_id)).value)

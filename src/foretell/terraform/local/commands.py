@@ -18,6 +18,7 @@ from foretell.terraform.cli import TerraformCli
 from foretell.terraform.diagnostics import make_error
 from foretell.terraform.driver import (
     AUTOMATION_ENV,
+    NO_WORKSPACE,
     CommandFailed,
     Terraform,
     make_read_only_limits,
@@ -42,7 +43,6 @@ from foretell.terraform.terragrunt.copy import UnitPrograms
 
 _OVERRIDE_FILE: Final = "~foretell_override.tf"
 """Override files are merged in the order of their names, so this one comes last."""
-_NO_WORKSPACE: Final = "doesn't exist"
 _REMOTE_BACKENDS: Final = frozenset({"remote", "cloud"})
 _REMOTE_BLOCK: Final = re.compile(r'(?m)^[ \t]*(?:cloud\s*\{|backend\s*"(?:remote|cloud)"\s*\{)')
 _BACKEND_BLOCK: Final = re.compile(
@@ -185,7 +185,7 @@ class PlanCommands:
         try:
             await self._terraform.select_workspace(workspace)
         except CommandFailed as failure:
-            if _NO_WORKSPACE not in failure.output:
+            if NO_WORKSPACE not in failure.output:
                 raise self._explain(failure) from failure
             await self._use_empty_state(workspace)
 

@@ -3,7 +3,7 @@
 from datetime import timedelta
 from typing import Annotated, Any, Final
 
-from pydantic import AfterValidator, BaseModel, Field, TypeAdapter, WrapValidator
+from pydantic import AfterValidator, BaseModel, BeforeValidator, Field, TypeAdapter, WrapValidator
 from pydantic_core import PydanticCustomError
 
 from foretell.engine.agent.config import (
@@ -14,9 +14,14 @@ from foretell.engine.agent.config import (
     make_pattern_validator,
 )
 from foretell.inventory.validation import STRICT, Duration
+from foretell.model.plan import JsonObject
+from foretell.model.secret_reference import read_secret_reference
 from foretell.terraform.local.commands import is_reserved_variable
+from foretell.text.nested import get_map
 
 PLAN_TIMEOUT = timedelta(minutes=20)
+INPUT_PREFIX: Final = "TF_VAR_"
+"""The start of the name of an environment variable that sets an input variable."""
 
 
 Argument = Annotated[
@@ -67,6 +72,21 @@ def _validate_entry(entry: object, _: object) -> str | VariableConfig:
     return VariableConfig.model_validate(entry)
 
 
+def _read_assignments(value: object) -> object:
+    """Turn a list of `NAME=VALUE` into a map."""
+    if isinstance(value, list) and all(isinstance(item, str) and "=" in item for item in value):
+        return dict(item.split("=", 1) for item in value)
+    return value
+
+
+def protect_vars(config: JsonObject) -> JsonObject:
+    """Return the config with `vars` as a list if, as in `{env: prod}`, it looks like a secret."""
+    values = get_map(config, "vars")
+    if read_secret_reference(values) is None:
+        return config
+    return {**config, "vars": [f"{name}={value}" for name, value in values.items()]}
+
+
 class RepositoryConfig(BaseModel):
     """The repository with the configuration. `url` may end in `?ref=REVISION`.
 
@@ -102,12 +122,17 @@ class TerraformConfig(BaseModel):
     """The Terraform workspace."""
     var_files: list[OneLine] = []
     """Variable files, relative to `repository.path`."""
-    vars: dict[Argument, OneLine] = {}
-    """Values for `-var`, which aren't secrets."""
+    vars: Annotated[
+        dict[Argument, str],
+        BeforeValidator(_read_assignments, json_schema_input_type=dict[str, str] | list[str]),
+    ] = {}
+    """Values for `-var`, which aren't secrets: a map, or a list such as `[size=3]`."""
     depends_on: list[OneLine] = []
     """The folders of upstream stacks that Foretell can't find, relative to `repository.path`."""
     question: str = ""
     """What discovery can't tell about this stack. Until that's answered, the result is Unknown."""
+    question_if_no_state: str = ""
+    """Discovery sets this for a guessed stack. If it has no state, the result is Unknown."""
     env: list[Annotated[Variable | VariableConfig, WrapValidator(_validate_entry)]] = []
     """The environment variables that Terraform gets, such as credentials: names, or entries."""
     plan_key: PlanKey | None = Field(default=None, repr=False)
@@ -128,6 +153,19 @@ class TerraformConfig(BaseModel):
         )
         own = (x for x in entries if x.environments is None or environment in x.environments)
         return list({entry.name: entry for entry in own}.values())
+
+    def list_written_variables(self, environment: str) -> dict[str, str]:
+        """Return the environment variables whose values are in the inventory."""
+        entries = self.list_variables(environment)
+        return {entry.name: entry.value for entry in entries if entry.value is not None}
+
+    def list_written_inputs(self, environment: str) -> dict[str, str]:
+        """Return the input variables whose values are in the inventory, in `env` or `vars`."""
+        inputs = {}
+        for name, value in self.list_written_variables(environment).items():
+            if name.startswith(INPUT_PREFIX):
+                inputs[name.removeprefix(INPUT_PREFIX)] = value
+        return inputs | self.vars
 
 
 CONFIG: Final = ConfigReader(

@@ -7,10 +7,16 @@ from functools import partial
 from foretell.engine.agent.interface import AgentTools
 from foretell.model.context import DispatchContext
 from foretell.system.git.changes import list_ignored
-from foretell.terraform.graph.configuration import CONFIGURATION_SUFFIXES, VAR_FILE_SUFFIXES
+from foretell.terraform.graph.configuration import (
+    CONFIGURATION_SUFFIXES,
+    VAR_FILE_SUFFIXES,
+    parse_module,
+    read_values,
+)
 from foretell.terraform.graph.expressions import UNKNOWN, may_be_equal
 from foretell.terraform.graph.workspaces import find_workspace_use
-from foretell.terraform.local.config import TerraformConfig
+from foretell.terraform.local.commands import is_reserved_variable
+from foretell.terraform.local.config import INPUT_PREFIX, TerraformConfig
 from foretell.terraform.local.runs import find_checkout
 from foretell.terraform.stack import Stack, is_generated
 from foretell.text.paths import list_parents
@@ -28,17 +34,49 @@ async def find_obstacles(
         list_files = partial(list_ignored, checkout)
         ignored = await tools.cache.get_or_create(f"ignored-files:{checkout}", list_files)
     keys = set(context.side.agent_config)
-    return await tools.isolation.run(_list_obstacles, stack, keys, ignored)
+    # An entry of `env` is a decision about its variable, even if it's for another environment.
+    decided = {entry if isinstance(entry, str) else entry.name for entry in config.env}
+    withheld = {x for x in tools.secrets.list_set_names() if not is_reserved_variable(x)} - decided
+    return await tools.isolation.run(_list_obstacles, stack, keys, ignored, withheld)
 
 
-def _list_obstacles(stack: Stack, keys: Collection[str], ignored: Sequence[str]) -> tuple[str, ...]:
+def _list_obstacles(
+    stack: Stack, keys: Collection[str], ignored: Sequence[str], withheld: Collection[str]
+) -> tuple[str, ...]:
     obstacles = [] if stack.unit else list(_find_missing_keys(stack, keys))
+    if names := _find_read_variables(stack, withheld):
+        obstacles.append(
+            f"the stack reads {join_names(names)} from the environment, which is set here, but "
+            "which `env` doesn't pass to Terraform. Add it to `env` in the inventory, or unset it"
+        )
     if needed := [path for path in ignored if _is_input(stack, path)]:
         obstacles.append(
             f"Terraform would read {join_names(needed)}, which git ignores, so a plan doesn't get "
             "it. Commit it, or pass variables as TF_VAR_… in `env` and move the file away"
         )
     return tuple(obstacles)
+
+
+def _find_read_variables(stack: Stack, names: Collection[str]) -> list[str]:
+    """Return those environment variables that would make a difference to a plan in a checkout."""
+    patterns = stack.unit.variables - {UNKNOWN} if stack.unit else set()
+    read = {name for name in names if any(may_be_equal(pattern, name) for pattern in patterns)}
+    if any(name.startswith(INPUT_PREFIX) for name in names):
+        read |= {INPUT_PREFIX + name for name in _list_open_inputs(stack)}.intersection(names)
+    return sorted(read)
+
+
+def _list_open_inputs(stack: Stack) -> set[str]:
+    """Return the input variables that no file or option sets. Those win over the environment."""
+    declared = set(stack.unit.inputs) if stack.unit else set()
+    for folder in {stack.module, *(stack.unit.sources if stack.unit else ())}:
+        declared.update(parse_module(stack.read_folder(folder)).select("variable"))
+    assigned = set(stack.inputs)
+    for path in stack.files:
+        is_loaded = stack.loads_automatically(path) and posixpath.dirname(path) == stack.module
+        if is_loaded or path in stack.var_files:
+            assigned.update(read_values(path, stack.read_text(path)) or ())
+    return declared - assigned
 
 
 def _find_missing_keys(stack: Stack, keys: Collection[str]) -> Iterator[str]:

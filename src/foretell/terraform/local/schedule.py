@@ -24,6 +24,7 @@ from foretell.terraform.graph.outputs import (
 from foretell.terraform.graph.states import REMOTE_STATE, make_address
 from foretell.terraform.local.commands import locate_planned_state
 from foretell.terraform.local.stacks import RepositoryStacks
+from foretell.terraform.plan.approval import builds_from_nothing
 from foretell.terraform.plan.parse import parse
 from foretell.terraform.plan.redaction import MaskingRules
 from foretell.terraform.plan.stack_result import StackOutcome, StackRun
@@ -106,6 +107,19 @@ class StackSchedule:
                 return PlannedOutputs()
             message = "\n".join((error.message, *(f"This stack {item}" for item in effect.reasons)))
             raise AgentRejected(message, reason=error.reason) from error
+        return await self._record(name, run, effect, is_affected=is_affected)
+
+    async def _record(
+        self, name: str, run: StackRun, effect: UpstreamEffect, *, is_affected: bool
+    ) -> PlannedOutputs:
+        """Keep the outcome of a finished plan, and return the outputs that its readers get."""
+        question = self.stacks.stacks[name].question_if_no_state
+        lacks_state = False
+        if question:
+            lacks_state = await self._tools.isolation.run(_has_no_state, run.document)
+        if lacks_state:
+            self._outcomes[name] = StackOutcome(None, (question,), is_complete=False)
+            return _UNKNOWN_OUTPUTS
         facts = await self._inspect(name, run)
         run, outputs = replace(run, secrets=run.secrets | facts.secrets), facts.outputs
         doubts = tuple(self._list_doubts(name, effect, facts.addresses))
@@ -176,6 +190,13 @@ class StackSchedule:
             is_read = graph.nodes[other].interface.address in addresses
             if is_read and not graph.nodes[name].is_removed and graph.may_change(other, name):
                 yield f"reads the state of {other} as it is before this change: set `dependsOn`"
+
+
+def _has_no_state(document: bytes) -> bool:
+    try:
+        return builds_from_nothing(parse(document))
+    except InvalidRequest as error:
+        raise AgentRejected(f"the plan can't be read: {error}") from error
 
 
 def _inspect_run(

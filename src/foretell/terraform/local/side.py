@@ -15,7 +15,7 @@ from foretell.secrets.names import DEFAULT_NAMES, SecretNames, get_name_patterns
 from foretell.secrets.readable import looks_non_secret
 from foretell.system.agent_settings import AgentSettings
 from foretell.terraform.isolation import FORGE_TOKEN_VARIABLES
-from foretell.terraform.local.config import CONFIG, TerraformConfig, VariableConfig
+from foretell.terraform.local.config import CONFIG, TerraformConfig, VariableConfig, protect_vars
 from foretell.terraform.local.settings import TerraformSettings
 from foretell.terraform.plan_key import check_key
 from foretell.terraform.repositories import Repositories, RepositoryLocation
@@ -88,15 +88,18 @@ async def prepare_side(
 ) -> PreparedSide:
     """Resolve the config without `omitted_keys`, and read its variables. Raises AgentError."""
     secret_files = tuple(_list_secret_files(side))
-    kept = {key: value for key, value in side.agent_config.items() if key not in omitted_keys}
+    # An approval covers the values that `env` spells out, so only its other variables are omitted.
+    dropped_keys = set(omitted_keys) - {"env"}
+    kept = {key: value for key, value in side.agent_config.items() if key not in dropped_keys}
     with mask_errors():
-        side = replace(side, agent_config=kept)
+        side = replace(side, agent_config=protect_vars(kept))
         resolved = await CONFIG.resolve(side, tools, context.workspace_id)
     with mask_errors(resolved.secrets):
         config = CONFIG.read(resolved.value)
         settings, names = tools.settings, get_name_patterns(context.compare)
         allowed = None if settings.is_local else settings.get(TerraformSettings).terraform_env
-        entries = config.list_variables(str(side.environment.get("name")))
+        environment = str(side.environment.get("name"))
+        entries = [] if "env" in omitted_keys else config.list_variables(environment)
         env = select_env_variables(entries, tools.secrets, allowed, names)
     # A server has many repositories, which must not share a key.
     default_key = read_repository_key(settings) if settings.is_local else None
@@ -131,7 +134,13 @@ async def check_out_stack(
     """Return the stack of one side of `context`, as `read_stack` does. Raises AgentError."""
     tree = await check_out_tree(context, side, config, tools)
     run, path = tools.isolation.run, config.repository.path
-    stack = await run(read_stack, tree, path, config.var_files, is_alone=is_alone)
+    environment = str(side.environment.get("name"))
+    # A stack that runs keeps the files of all environments, like one that is applied by its hash.
+    values = config.list_written_variables(environment) if is_alone else None
+    stack = await run(
+        read_stack, tree, path, config.var_files, is_alone=is_alone, environment=values
+    )
+    stack = replace(stack, inputs=config.list_written_inputs(environment))
     if not config.backend_files:
         return replace(stack, backend_config=config.backend_config)
     return await run(stack.with_backend, config.backend_files, config.backend_config)

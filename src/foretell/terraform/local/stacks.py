@@ -32,7 +32,7 @@ from foretell.terraform.graph.expressions import UNKNOWN, convert_to_text, is_kn
 from foretell.terraform.graph.order import StackGraph, StackLink, StackNode
 from foretell.terraform.graph.states import TREE, make_address
 from foretell.terraform.graph.units import Unit
-from foretell.terraform.local.config import TerraformConfig
+from foretell.terraform.local.config import INPUT_PREFIX, TerraformConfig
 from foretell.terraform.local.obstacles import find_obstacles
 from foretell.terraform.local.side import PreparedSide, check_out_stack, prepare_side
 from foretell.terraform.plan.approval import DEFAULT_WORKSPACE
@@ -45,7 +45,6 @@ from foretell.terraform.stack import (
 )
 from foretell.text.nested import find_strings, get_map
 
-_VARIABLE_PREFIX: Final = "TF_VAR_"
 _ROOT_FILES: Final = ("terragrunt.hcl", "terraform.tfstate")
 _HAS_BACKEND: Final = re.compile(r'\b(?:backend|cloud)(?:" *+:|(?: ++"?\w++"?)? *+\{)')
 _NAMES_VAR_FILE: Final = re.compile(r'tfvars(?:\.json)?\\?"|\bfileset\(')
@@ -71,6 +70,8 @@ class TargetStack:
     is_target: bool = True
     obstacles: tuple[str, ...] = ()
     """Why a plan wouldn't be the one that the team gets."""
+    question_if_no_state: str = ""
+    """Set if the stack is a guess, and the change doesn't add it. Then it must have a state."""
 
     @property
     def is_removed(self) -> bool:
@@ -147,6 +148,7 @@ async def read_target_stack(context: DispatchContext, tools: AgentTools) -> Targ
         return replace(
             target, changed_files=tuple(sorted(changes.files & set(files))) if is_own else None
         )
+    target = replace(target, question_if_no_state=config.question_if_no_state)
     try:
         base, base_inputs, _ = await _read_side(context, context.current, tools)
     except AgentRejected:
@@ -260,9 +262,9 @@ async def _read_side(
         config.workspace or DEFAULT_WORKSPACE,
         {**stack.backend_config, **(config.backend_config or dict.fromkeys(secret_keys, UNKNOWN))},
         {
-            name.removeprefix(_VARIABLE_PREFIX): value
+            name.removeprefix(INPUT_PREFIX): value
             for name, value in (variables | prepared.variables).items()
-            if name.startswith(_VARIABLE_PREFIX)
+            if name.startswith(INPUT_PREFIX)
         }
         | config.vars,
     )
@@ -350,17 +352,25 @@ def _list_declared_folders(stack: TargetStack) -> list[str]:
 def _link_dependencies(
     stack: TargetStack, stacks: Mapping[str, TargetStack]
 ) -> Iterator[StackLink]:
-    """Yield the links of `dependsOn`. In a folder, prefer the stacks of the same environment."""
-    environment = stack.context.side.environment["name"]
+    """Yield the links of `dependsOn`, and of a unit's dependencies."""
     for folder in _list_declared_folders(stack):
-        names = [name for name in stacks if stacks[name].folder == folder]
+        names = _select_upstreams(stack, folder, stacks)
         if not names:
             raise AgentRejected(
                 f"dependsOn: the folder {folder or '.'} has no stack. "
                 "Use the path of a stack, relative to repository.path"
             )
-        same = [n for n in names if stacks[n].context.side.environment["name"] == environment]
-        yield from map(StackLink, same or names)
-    for name, upstream in stacks.items():
-        if stack.unit and upstream.folder in stack.unit.dependencies:
-            yield StackLink(name, stack.unit.dependencies[upstream.folder])
+        yield from map(StackLink, names)
+    for folder, outputs in stack.unit.dependencies.items() if stack.unit else ():
+        for name in _select_upstreams(stack, folder, stacks):
+            yield StackLink(name, outputs)
+
+
+def _select_upstreams(
+    stack: TargetStack, folder: str, stacks: Mapping[str, TargetStack]
+) -> list[str]:
+    """Return the stacks in a folder. If some are in the environment of `stack`, only those."""
+    environment = stack.context.side.environment["name"]
+    names = [name for name in stacks if stacks[name].folder == folder]
+    same = [name for name in names if stacks[name].context.side.environment["name"] == environment]
+    return same or names

@@ -73,18 +73,24 @@ class StackSetup:
     apply_hooks: tuple[str, ...] = ()
 
 
-def make_file_scope(module: str, var_files: Sequence[str], files: Mapping[str, str]) -> Scope:
-    """Return the part of a scope that is known before Terraform runs."""
+def make_file_scope(
+    module: str, var_files: Sequence[str], files: Mapping[str, str], inputs: Mapping[str, str]
+) -> Scope:
+    """Return the part of a scope that is known before Terraform runs.
+
+    `files` has a digest of each file, and `inputs` the values of variables such as those of `-var`.
+    """
     return {
         "root module": module,
         "list of variables files": var_files,
         **{f"file {path}": content for path, content in files.items()},
+        **{f"variable {name}": value for name, value in inputs.items()},
     }
 
 
 def select_file_scope(scope: Mapping[str, str]) -> dict[str, str]:
     """Return the entries that `make_file_scope` has named."""
-    names = tuple(make_file_scope("", (), {"": ""}))
+    names = tuple(make_file_scope("", (), {"": ""}, {"": ""}))
     return {name: value for name, value in scope.items() if name.startswith(names)}
 
 
@@ -111,6 +117,17 @@ def is_state_empty(plan: ParsedPlan) -> bool:
     """Return whether the plan's state has no managed resources."""
     resources = list_resources(get_map(plan.document, "prior_state", "values", "root_module"))
     return all(resource.get("mode") == "data" for resource in resources)
+
+
+def builds_from_nothing(plan: ParsedPlan) -> bool:
+    """Return whether a plan fills a state that has no managed resources."""
+    managed = (change for change in plan.changes if change.mode == "managed")
+    is_filled = any("create" in change.actions or change.is_imported for change in managed)
+    imported = {change.address for change in plan.changes if change.is_imported}
+    # The prior state of a plan already has the objects that the plan imports.
+    resources = list_resources(get_map(plan.document, "prior_state", "values", "root_module"))
+    existing = {x.get("address") for x in resources if x.get("mode") != "data"} - imported
+    return is_filled and not existing
 
 
 def compute_approval(plan: ParsedPlan, plan_key: bytes, scope: Scope) -> str:

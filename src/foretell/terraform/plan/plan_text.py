@@ -7,7 +7,7 @@ from typing import Final
 
 from foretell.errors import InvalidRequest
 from foretell.model.impact import RANKS, describe_outliers, determine_impact
-from foretell.model.result import Action, Impact, ResourceChange
+from foretell.model.result import READ_DURING_APPLY, Action, Impact, ResourceChange
 from foretell.terraform.plan.attributes import (
     NO_DIFFERENCE_NOTE,
     SENSITIVITY_NOTE,
@@ -538,6 +538,8 @@ def _list_action_notes(change: Change) -> Iterator[str]:
         yield f"unknown action: {escape_text('+'.join(change.actions) or 'none')}"
     if change.actions == ("create", "delete"):
         yield "create before destroy"
+    if change.actions == ("read",):
+        yield READ_DURING_APPLY
     yield from _list_reason_notes(change)
 
 

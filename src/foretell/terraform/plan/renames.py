@@ -59,7 +59,7 @@ def _pair(deleted: list[Change], created: list[Change]) -> Iterator[tuple[Change
 def _is_same_object(old: Change, new: Change) -> bool:
     if not (isinstance(old.before, dict) and isinstance(new.after, dict)):
         return False
-    name = UNIQUE_NAMES.get(old.type, "")
+    name = UNIQUE_NAMES[old.type].attribute if old.type in UNIQUE_NAMES else ""
     if new.after.get(name):
         return _matches(old.before, {key: new.after.get(key) for key in (name, *NAME_SCOPES)})
     return _matches(old.before, new.after)

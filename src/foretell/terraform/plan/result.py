@@ -187,11 +187,14 @@ def _parse_float(text: str) -> float | str:
 def _make_resource_changes(
     plan: ParsedPlan, substitute: Callable[[Change], Change] = lambda change: change
 ) -> Iterator[ResourceChange]:
-    for change in list_changed_resources(plan):
-        if change.actions != ("read",):
-            real = substitute(change)
-            text = format_update(change) if real is change else ""  # rules don't read it
-            yield replace(make_resource_change(real, list_change_notes(change)), plan_text=text)
+    resources = list_changed_resources(plan)
+    # A data source in a `check` block is read during every apply. That alone is no change.
+    if all(change.actions == ("read",) for change in resources) and not list_changed_outputs(plan):
+        resources = []
+    for change in resources:
+        real = substitute(change)
+        text = format_update(change) if real is change else ""  # rules don't read it
+        yield replace(make_resource_change(real, list_change_notes(change)), plan_text=text)
     for output in list_changed_outputs(plan):
         notes = (f"output {escape_text('+'.join(output.actions))}", *list_change_notes(output))
         yield make_resource_change(substitute(output), notes)

@@ -8,15 +8,15 @@ from foretell.model.impact import assess_change
 from foretell.model.result import PLAN_KIND, Action, ChangeValues, KindResult, ResourceChange
 from foretell.secrets.masking import Secrets
 from foretell.terraform.plan.approval import StackSetup, StateBackend, is_state_empty
-from foretell.terraform.plan.parse import parse
-from foretell.terraform.plan.plan import ParsedPlan
-from foretell.terraform.plan.plan_text import format_address
-from foretell.terraform.plan.programs import (
+from foretell.terraform.plan.configuration import (
     find_external_programs,
     find_provisioned_changes,
     find_provisioners,
     remove_instance_keys,
 )
+from foretell.terraform.plan.parse import parse
+from foretell.terraform.plan.plan import ParsedPlan
+from foretell.terraform.plan.plan_text import format_address
 from foretell.terraform.plan.redaction import MaskingRules
 from foretell.terraform.plan.result import PlanResult
 from foretell.text.diff.unified import diff_texts

@@ -184,3 +184,10 @@ def test_only_literal_and_equal_backends_are_the_same() -> None:
     assert not have_same_backend(files('"a"'), files('"b"'))
     assert not have_same_backend(files('"a"'), files('"a"', "main.tofu"))
     assert not have_same_backend(files("var.key"), files("var.key"))
+
+
+def test_a_stack_can_find_its_own_state_in_its_backend_file() -> None:
+    pairs = 'regexall("(\\\\w+) = \\"(.+)\\"", file("${path.module}/dev.tfbackend"))'
+    code = f"locals {{ own = {{ for pair in {pairs} : pair[0] => pair[1] }} }}\n"
+    files = {"app/main.tf": code + remote_state("local.own.key"), "app/dev.tfbackend": 'key = "a"'}
+    assert [item.address for item in read(files).reads] == ["s3:b/a"]

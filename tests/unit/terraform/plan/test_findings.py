@@ -122,6 +122,22 @@ def test_only_an_unambiguous_rename_gets_a_moved_block(
         ("azurerm_network_security_rule", {"source_address_prefix": "*", "access": "Deny"}, ""),
         ("azurerm_network_security_rule", {"source_address_prefix": "Internet"}, "all ports"),
         ("google_storage_bucket_iam_member", {"member": "allUsers"}, "`member = allUsers`"),
+        (
+            "google_sql_database_instance",
+            {
+                "settings": [
+                    {"ip_configuration": [{"authorized_networks": [{"value": "0.0.0.0/0"}]}]}
+                ]
+            },
+            "whole internet",
+        ),
+        (
+            "azurerm_mssql_firewall_rule",
+            {"start_ip_address": "0.0.0.1", "end_ip_address": "255.255.255.255"},
+            "whole internet",
+        ),
+        ("azurerm_mssql_firewall_rule", {"start_ip_address": "10.0.0.1"}, ""),
+        ("x", {"policy_data": json.dumps({"bindings": [{"members": ["allUsers"]}]})}, "allUsers"),
         ("x", {"policy": json.dumps({"Effect": "Deny", "Action": "*"})}, ""),
         ("x", {"policy": json.dumps({"Effect": "Allow", "Principal": {"AWS": "*"}})}, "principal"),
     ],
@@ -137,3 +153,73 @@ def test_a_mask_hides_no_finding_and_a_finding_shows_no_secret() -> None:
     messages = list_messages(change(f'x.a["{SECRET}"]', "delete", values, before_sensitive=True))
     assert len(messages) == 1
     assert SECRET not in messages[0]
+
+
+@pytest.mark.parametrize(
+    ("key", "suffix", "provider", "collides"),
+    [
+        ("aws.by", '["{}"]', {}, False),
+        ("aws.by", "_{}", {"expressions": {"profile": {"references": ["each.key"]}}}, False),
+        ("aws.by", "_{}", {}, True),
+        ("aws", '["{}"]', {}, True),
+    ],
+)
+def test_a_provider_with_for_each_can_be_for_several_accounts(
+    key: str, suffix: str, provider: dict[str, Any], collides: bool
+) -> None:
+    addresses = [f"aws_iam_role.a{suffix.format(name)}" for name in ("x", "y")]
+    blocks = [{"address": name.partition("[")[0], "provider_config_key": key} for name in addresses]
+    messages = list_messages(
+        *(change(address, "create", None, {"name": "audit"}) for address in addresses),
+        configuration={"provider_config": {key: provider}, "root_module": {"resources": blocks}},
+    )
+    assert bool(messages) is collides
+
+
+@pytest.mark.parametrize(
+    ("kind", "values", "expected"),
+    [
+        ("google_sql_database", {"deletion_policy": "ABANDON"}, []),
+        ("aws_cloudwatch_log_group", {"skip_destroy": True}, []),
+        ("google_bigquery_table", {"view": [{"query": "select 1"}]}, []),
+        ("google_bigquery_table", {"view": []}, ["deletes its data"]),
+        ("azurerm_postgresql_flexible_server_database", {}, ["deletes its data"]),
+        ("azurerm_resource_group", {}, ["deletes its data"]),
+        ("google_kms_crypto_key", {}, ["deletes its data"]),
+        ("aws_cognito_user_pool", {"deletion_protection": "INACTIVE"}, ["deletes its data"]),
+        ("aws_cognito_user_pool", {"deletion_protection": "ACTIVE"}, ["is on", "deletes its data"]),
+        ("x", {"settings": [{"deletion_protection_enabled": True}]}, ["is on"]),
+    ],
+)
+def test_what_a_deletion_does(kind: str, values: dict[str, Any], expected: list[str]) -> None:
+    messages = list_messages(change(f"{kind}.a", "delete", values))
+    assert len(messages) == len(expected)
+    assert all(map(str.endswith, messages, expected))
+
+
+@pytest.mark.parametrize(
+    ("kind", "scope", "collides"),
+    [
+        ("google_storage_bucket", "location", True),
+        ("azurerm_storage_account", "resource_group_name", True),
+        ("azurerm_managed_disk", "location", True),
+        ("google_container_cluster", "location", False),
+    ],
+)
+def test_a_global_name_collides_in_any_location(kind: str, scope: str, collides: bool) -> None:
+    sides = ({"name": "a", scope: value} for value in ("eu", "us"))
+    messages = list_messages(change(f"{kind}.a", "create+delete", *sides, replace_paths=[[scope]]))
+    assert any("must be unique" in message for message in messages) is collides
+
+
+@pytest.mark.parametrize(("old_action", "expected"), [("sqs:Get", 1), ("*", 0)])
+def test_a_policy_document_that_is_read_during_the_apply_is_checked(
+    old_action: str, expected: int
+) -> None:
+    old = {"policy": json.dumps({"Statement": [{"Effect": "Allow", "Action": old_action}]})}
+    document = {"statement": [{"actions": ["*"], "effect": None, "condition": []}]}
+    messages = list_messages(
+        change("aws_iam_policy.a", "update", old, {}, after_unknown={"policy": True}),
+        change("data.aws_iam_policy_document.a", "read", None, document, mode="data"),
+    )
+    assert messages == ["`data.aws_iam_policy_document.a` now allows `*`"] * expected

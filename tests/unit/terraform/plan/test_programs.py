@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from foretell.terraform.installation import read_installation
-from foretell.terraform.plan.programs import find_provisioned_changes
+from foretell.terraform.plan.configuration import find_provisioned_changes
 from tests.unit.terraform.plan.plan_samples import change, plan
 
 

@@ -708,6 +708,7 @@ def test_result_has_everything_that_reports_read() -> None:
         ("x.b", Action.REPLACE),
         ("x.a", Action.ADD),
         ("x.e", Action.NO_OP),
+        ("data.x.d", Action.NO_OP),
         ("o", Action.NO_OP),
     ]
     assert result.current == "".join(r.before for r in result.resources)

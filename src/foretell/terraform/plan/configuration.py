@@ -1,4 +1,4 @@
-"""Find the programs that a configuration runs. A plan doesn't show what they do."""
+"""Read a plan's configuration: the programs that it runs, its providers and its references."""
 
 import re
 from collections.abc import Iterator, Mapping
@@ -6,7 +6,7 @@ from typing import Any, Final
 
 from foretell.terraform.plan.plan import ParsedPlan
 from foretell.terraform.plan.redaction import list_child_objects
-from foretell.text.nested import get_map
+from foretell.text.nested import find_maps, find_strings, get_map
 
 _INSTANCE_KEY: Final = re.compile(r'\[(?:\d+|"(?:[^"\\]|\\.)*")\]')
 
@@ -37,8 +37,39 @@ def find_external_programs(plan: ParsedPlan) -> list[str]:
 
 
 def find_providers(plan: ParsedPlan) -> dict[str, str]:
-    """Return the provider's configuration, such as `aws.replica`, by the address of a block."""
-    return {address: block.get("provider_config_key", "") for address, block in _list_blocks(plan)}
+    """Return the provider's configuration, such as `aws.replica`, by the address of an object.
+
+    An object is left out if its provider may have several instances. OpenTofu allows `for_each` on
+    a provider with an alias, and a plan says neither that nor which instance an object has.
+    """
+    configs = get_map(plan.document, "configuration", "provider_config")
+    keys = {address: block.get("provider_config_key", "") for address, block in _list_blocks(plan)}
+    uses_each = {
+        key
+        for key in configs
+        if any(name.startswith("each.") for name in _list_references(configs[key]))
+    }
+    providers = {}
+    for change in plan.changes:
+        key = keys.get(remove_instance_keys(change.address), "")
+        has_alias = "." in key.rpartition(":")[2]
+        if key not in uses_each and not (has_alias and '["' in change.address):
+            providers[change.address] = key
+    return providers
+
+
+def find_references(plan: ParsedPlan) -> dict[str, set[str]]:
+    """Return what each block refers to in its own module, all as addresses without keys."""
+    references = {}
+    for address, block in _list_blocks(plan):
+        module = address.removesuffix(str(block.get("address", "")))
+        references[address] = {module + remove_instance_keys(x) for x in _list_references(block)}
+    return references
+
+
+def _list_references(block: Any) -> Iterator[str]:
+    for expression in find_maps(get_map(block, "expressions")):
+        yield from find_strings(expression.get("references"))
 
 
 def remove_instance_keys(address: str) -> str:

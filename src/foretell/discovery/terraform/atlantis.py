@@ -8,8 +8,10 @@ from typing import Any
 
 import msgspec
 
+from foretell.discovery.terraform.variants import StackVariant
 from foretell.errors import InvalidRequest
 from foretell.kubernetes.sources.files import RevisionTree
+from foretell.model.secret_reference import read_secret_reference
 from foretell.terraform.plan.approval import DEFAULT_WORKSPACE
 from foretell.text.nested import find_strings, get_field
 from foretell.text.paths import join
@@ -40,6 +42,32 @@ class AtlantisProject:
     name: str
     workspace: str
     options: tuple[tuple[str, str], ...]
+
+    def make_variant(self, folder: str, revision: RevisionTree) -> StackVariant:
+        """Return how Atlantis plans this project, which is in `folder`."""
+        var_files, backend_files = [], []
+        values, backend_values = {}, {}
+        for option, argument in self.options:
+            name, has_value, value = argument.partition("=")
+            if option == "var-file":
+                var_files.append(join(folder, argument))
+            elif option == "var":
+                values[name] = value
+            elif not has_value:
+                backend_files.append(join(folder, argument))
+            elif not read_secret_reference({name: value}):  # no backend has such a setting
+                backend_values[name] = value
+        own_file = join(folder, f"env/{self.workspace}.tfvars")  # Atlantis always passes it
+        if own_file in revision.files and own_file not in var_files:
+            var_files.append(own_file)
+        files = tuple(var_files), tuple(backend_files)
+        variant = StackVariant(
+            self.name, self.workspace, *files, backend_values, values, is_guess=False
+        )
+        if any("$" in argument for _, argument in self.options):
+            question = f"Which values does its workflow in {ATLANTIS_FILE} compute?"
+            return variant.add_doubt(question, ("varFiles", "vars", "backendConfig"))
+        return variant
 
 
 def read_projects(revision: RevisionTree) -> tuple[dict[str, list[AtlantisProject]], str]:

@@ -1,0 +1,138 @@
+"""Write stacks as the lines of `discovery.stacks`, for people to correct.
+
+Each option is written as a template, such as `env/{{ environment.name }}.tfvars`. The most common
+template of the repository stands at the top. A folder or an environment repeats an option only if
+it needs another value.
+"""
+
+import json
+import re
+from collections import Counter
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from foretell.discovery.names import read_stack_names, read_unit_names
+from foretell.discovery.terraform.listed import UNNAMED_ENVIRONMENT, make_template_variables
+from foretell.discovery.terraform.variants import FoundStack
+from foretell.text.nested import map_strings
+from foretell.text.yaml import dump
+
+_NO_OPTIONS: Mapping[str, Any] = {
+    "workspace": None,
+    "varFiles": [],
+    "vars": {},
+    "backendFiles": [],
+    "backendConfig": {},
+}
+_PLAIN_TEXT = re.compile(r"[\w./][\w./-]*+")
+_TEMPLATE_FIELDS = ("folder.path", "environment.name", "resource.name", "folder.name")
+
+
+def format_stack_list(stacks_by_folder: Mapping[str, Sequence[FoundStack]]) -> list[str]:
+    """Return the lines below `stacks:`. A folder with an open question is only a comment."""
+    all_stacks = [stack for stacks in stacks_by_folder.values() for stack in stacks]
+    shared = _choose_options(all_stacks, _NO_OPTIONS)
+    changed = _list_differences(_NO_OPTIONS, shared)
+    lines = [f"{key}: {_format_flow(value)}" for key, value in changed.items()]
+    lines.append("folders:")
+    for folder, stacks in sorted(stacks_by_folder.items()):
+        line = format_folder_line(folder, stacks, shared)
+        if doubts := [doubt for stack in stacks for doubt in stack.variant.doubts]:
+            question = " ".join(doubts[0].question.split())
+            lines += [f"  # {question} Correct the next line, and remove its `#`.", f"  # {line}"]
+        else:
+            lines.append(f"  {line}")
+    return lines
+
+
+def format_folder_line(
+    folder: str, stacks: Sequence[FoundStack], shared: Mapping[str, Any] = _NO_OPTIONS
+) -> str:
+    """Return a folder's line, such as `db: [dev, prod]`. `shared` are the list's own options."""
+    options = _choose_options(stacks, shared)
+    environments: list[Any] = []
+    for stack in stacks:
+        own = _list_differences(options, _choose_options([stack], options))
+        environments.append({"name": _label(stack), **own} if own else _label(stack))
+    changed = _list_differences(shared, options)
+    entry = {"environments": environments, **changed} if changed else environments
+    return f"{_format_flow(folder or '.')}: {_format_flow(entry)}"
+
+
+def _label(stack: FoundStack) -> str:
+    """The resource is left out if the folder's path has it."""
+    environment, resource = stack.names.environment or UNNAMED_ENVIRONMENT, stack.names.cluster
+    in_path = (read(stack.folder).cluster for read in (read_stack_names, read_unit_names))
+    is_in_path = not resource or resource in in_path
+    return environment if is_in_path else f"{environment}/{resource}"
+
+
+def _choose_options(stacks: Sequence[FoundStack], inherited: Mapping[str, Any]) -> dict[str, Any]:
+    """Return for each option the value that is right for most stacks. `inherited` wins a tie."""
+    chosen = {}
+    for key, inherited_value in inherited.items():
+        votes = Counter({json.dumps(inherited_value): 0})
+        for stack in stacks:
+            spellings = map(json.dumps, _list_spellings(stack, key))
+            votes.update(dict.fromkeys(spellings, 1))
+        chosen[key] = json.loads(max(votes, key=votes.__getitem__))
+    return chosen
+
+
+def _list_spellings(stack: FoundStack, key: str) -> list[Any]:
+    """Return the ways to write an option of a stack, the most general one first."""
+    variant = stack.variant
+    value = {
+        "workspace": variant.workspace,
+        "varFiles": [_format_path(stack.folder, path) for path in variant.var_files],
+        "vars": dict(variant.values),
+        "backendFiles": [_format_path(stack.folder, path) for path in variant.backend_files],
+        "backendConfig": dict(variant.backend_values),
+    }[key]
+    variables = make_template_variables(stack.folder, stack.names)
+    fields_by_text = {}
+    for field in reversed(_TEMPLATE_FIELDS):
+        variable, attribute = field.split(".")
+        if (text := variables[variable][attribute]) not in ("", "."):
+            fields_by_text[text] = field
+    environment = {variables["environment"]["name"]: "environment.name"}
+    return [_insert_fields(value, fields_by_text), _insert_fields(value, environment), value]
+
+
+def _insert_fields(value: Any, fields_by_text: Mapping[str, str]) -> Any:
+    """Replace whole words with the fields that have them: `prod` with `{{ environment.name }}`."""
+    texts = "|".join(map(re.escape, sorted(fields_by_text, key=len, reverse=True)))
+    word = re.compile(rf"(?<![A-Za-z0-9])(?:{texts})(?![A-Za-z0-9])")
+
+    def format_field(match: re.Match[str]) -> str:
+        return f"{{{{ {fields_by_text[match[0]]} }}}}"
+
+    return map_strings(value, lambda text: word.sub(format_field, text))
+
+
+def _format_path(folder: str, path: str) -> str:
+    is_inside = not folder or path.startswith(f"{folder}/")
+    return path.removeprefix(f"{folder}/") if is_inside else f"/{path}"
+
+
+def _list_differences(inherited: Mapping[str, Any], options: Mapping[str, Any]) -> dict[str, Any]:
+    """Return what to write to get `options`. Maps are merged, and null removes a key."""
+    differences: dict[str, Any] = {}
+    for key in (*options, *sorted(inherited.keys() - options.keys())):
+        old, new = inherited.get(key), options.get(key)
+        if isinstance(old, dict) and isinstance(new, dict) and old != new:
+            differences[key] = _list_differences(old, new)
+        elif old != new:
+            differences[key] = new
+    return differences
+
+
+def _format_flow(value: Any) -> str:
+    """Return YAML on one line."""
+    if isinstance(value, dict):
+        items = (f"{_format_flow(key)}: {_format_flow(item)}" for key, item in value.items())
+        return f"{{{', '.join(items)}}}"
+    if isinstance(value, list):
+        return f"[{', '.join(map(_format_flow, value))}]"
+    is_plain = isinstance(value, str) and _PLAIN_TEXT.fullmatch(value)
+    return str(value) if is_plain and dump(value).strip() == value else json.dumps(value)

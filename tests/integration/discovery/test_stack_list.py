@@ -1,0 +1,224 @@
+"""The list of Terraform stacks: how it's read and written, and what a pull request can do to it."""
+
+from pathlib import Path
+from typing import Any
+
+import pytest
+import yaml
+
+from foretell.discovery.revisions import RepositoryOrigin, RevisionInventories, discover_repository
+from foretell.discovery.starter import format_starter_inventory
+from foretell.errors import InvalidRequest
+from foretell.inventory.load import LoadedInventory
+from foretell.inventory.load.schema import DiscoveryModel
+from foretell.kubernetes.sources.files import RepositoryFiles
+from tests.integration.discovery.test_discovery import Discover, discover
+from tests.integration.discovery.test_root_modules import ATLANTIS, BACKEND, SIZE
+from tests.real.gitops import DEPLOYMENT, write_files
+
+__all__ = ["discover"]
+LIST = """\
+discovery:
+  stacks:
+    varFiles: ["/environments/{{ environment.name }}.tfvars"]
+    backendConfig: {bucket: states, key: "{{ environment.name }}/{{ folder.name }}"}
+    env: [{name: TF_VAR_role, from: PROD_ROLE, environments: [prod]}]
+    folders:
+      components/gateway: [dev, prod]
+      components/shutter: [dev]
+"""
+FILES = {
+    "components/gateway/main.tf": BACKEND,
+    "components/shutter/main.tf": BACKEND,
+    "environments/dev.tfvars": SIZE,
+    "environments/prod.tfvars": SIZE,
+    "inventory.yaml": LIST,
+}
+GUESSES_WITH_ROLE = """\
+discovery:
+  overrides:
+    agent:terraform:
+      plan: {enabled: true}
+      jobAgentConfig: {env: [{name: TF_VAR_role, from: PROD_ROLE, environments: [prod]}]}
+"""
+
+
+def read_configs(loaded: LoadedInventory) -> dict[str, Any]:
+    """Return the config of each resource, by `DEPLOYMENT/ENVIRONMENT`."""
+    resources = loaded.inventory.resources
+    return {item.identifier.rpartition("/")[0]: item.config for item in resources}
+
+
+def join_questions(inventories: RevisionInventories) -> str:
+    return "\n".join(question.text for question in inventories.questions)
+
+
+def test_a_list_replaces_the_guesses_and_leaves_kubernetes_discovered(discover: Discover) -> None:
+    head = discover(FILES | {"k8s/web.yaml": DEPLOYMENT}).head
+    configs = read_configs(head)
+    assert configs.keys() == {"gateway/dev", "gateway/prod", "shutter/dev", "fleet/fleet"}
+    assert configs["gateway/prod"]["files"] == ["../../environments/prod.tfvars"]
+    assert configs["gateway/prod"]["backendConfig"] == {"bucket": "states", "key": "prod/gateway"}
+    assert not configs["gateway/prod"]["questionIfNoState"]
+    gateway = next(item for item in head.inventory.deployments if item.slug == "gateway")
+    assert gateway.plan.enabled
+    assert gateway.job_agent_config["env"][0]["from"] == "PROD_ROLE"
+
+
+def test_a_folder_and_an_environment_can_have_their_own_options(discover: Discover) -> None:
+    line = """\
+      components/shutter:
+        environments: [dev, {name: prod/eu, backendConfig: {bucket: eu}, varFiles: []}]
+        vars: {env: "{{ environment.name | upper }}"}
+"""
+    inventory = LIST.replace("      components/shutter: [dev]\n", line)
+    config = read_configs(discover(FILES | {"inventory.yaml": inventory}).head)["shutter/prod"]
+    assert config["backendConfig"] == {"bucket": "eu", "key": "prod/shutter"}
+    assert (config["files"], config["vars"]) == ([], ["env=PROD"])
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "message"),
+    [
+        ("folder.name", "folder.nme", "for components/gateway in dev: template backendConfig.key"),
+        ("bucket: states", "token: {env: SECRET}", "can't refer to a secret"),
+        ("stacks:", "workspaces:", "list the workspaces under `discovery.stacks`"),
+        ("[dev]", "[dev, dev]", "listed twice"),
+    ],
+)
+def test_an_invalid_list_says_what_is_wrong(
+    discover: Discover, old: str, new: str, message: str
+) -> None:
+    with pytest.raises(InvalidRequest, match=message):
+        discover(FILES, {"inventory.yaml": LIST.replace(old, new)})
+
+
+def test_missing_paths_are_warnings(discover: Discover) -> None:
+    inventory = LIST.replace('"/environments', '"environments') + "      typo: [dev]\n"
+    notes = "\n".join(discover(FILES | {"inventory.yaml": inventory}).notes)
+    assert "typo has no Terraform code" in notes
+    assert "components/shutter/environments/dev.tfvars doesn't exist" in notes
+
+
+def test_environments_with_one_state_are_a_question(discover: Discover) -> None:
+    inventory = LIST.replace("{{ environment.name }}/{{", "{{")
+    configs = read_configs(discover(FILES | {"inventory.yaml": inventory}).head)
+    assert "Where does each of dev, prod have its state?" in configs["gateway/dev"]["question"]
+
+
+def test_a_root_module_that_the_list_lacks_is_reported_when_it_changes(discover: Discover) -> None:
+    files = FILES | {
+        "components/dns/main.tf": BACKEND + 'module "a" { source = "../../modules/a" }',
+        "modules/a/main.tf": "",
+    }
+    assert not discover(files, {"components/gateway/new.tf": "# new"}).questions
+    text = join_questions(discover(files, {"modules/a/main.tf": "# changed"}))
+    assert "`components/dns: [dev, prod]`" in text
+    files["inventory.yaml"] += "      components/dns: []\n"
+    assert not discover(files, {"modules/a/main.tf": "# changed"}).questions
+
+
+def test_a_change_can_add_an_environment_but_no_variable(discover: Discover) -> None:
+    inventory = LIST.replace("[dev]", "[dev, qa]").replace("PROD_ROLE", "ADMIN_ROLE")
+    inventories = discover(FILES, {"inventory.yaml": inventory, "environments/qa.tfvars": SIZE})
+    added = read_configs(inventories.head).keys() - read_configs(inventories.base).keys()
+    assert added == {"shutter/qa"}
+    assert "ADMIN_ROLE" not in repr(inventories.head.inventory.deployments)
+
+
+def test_only_deleting_its_files_destroys_a_listed_stack(discover: Discover) -> None:
+    edits: dict[str, Any] = {"inventory.yaml": LIST.replace("[dev, prod]", "[dev]")}
+    assert read_configs(discover(FILES, edits).head)["gateway/prod"]["questionIfNoState"]
+    edits["environments/prod.tfvars"] = None
+    assert "gateway/prod" not in read_configs(discover(FILES, edits).head)
+
+
+def test_a_state_keeps_the_environment_that_rules_select(discover: Discover) -> None:
+    renamed = "[dev, {name: lab, backendConfig: {key: prod/gateway}}]"
+    head = discover(FILES, {"inventory.yaml": LIST.replace("[dev, prod]", renamed)}).head
+    assert read_configs(head).keys() == {"gateway/dev", "gateway/prod", "shutter/dev"}
+
+
+@pytest.mark.parametrize(
+    ("edits", "is_denied"),
+    [
+        ({"playground/prod/main.tf": BACKEND}, True),
+        ({"tools/prod.tfvars": SIZE}, True),
+        ({"atlantis.yaml": "projects: [{dir: tools, workspace: prod}]"}, True),
+        ({"live/prod/new/main.tf": BACKEND}, False),
+        ({"playground/dev/main.tf": BACKEND}, False),
+    ],
+)
+def test_credentials_go_only_to_the_folders_that_the_base_has_in_their_environment(
+    discover: Discover, edits: dict[str, str], is_denied: bool
+) -> None:
+    files = {"live/prod/db/main.tf": BACKEND, "tools/main.tf": BACKEND}
+    files["inventory.yaml"] = GUESSES_WITH_ROLE
+    configs = read_configs(discover(files, edits).head).values()
+    assert any("the credentials of prod" in item["question"] for item in configs) is is_denied
+    assert not discover(files, edits, uses_head_settings=True).newcomers
+
+
+@pytest.mark.parametrize(
+    ("line", "is_denied"), [("", True), ("      components/*: [prod]\n", False)]
+)
+def test_a_glob_of_the_base_gives_credentials_to_a_new_folder(
+    discover: Discover, line: str, is_denied: bool
+) -> None:
+    edits = {
+        "components/new/main.tf": BACKEND,
+        "inventory.yaml": f"{LIST}{line}      components/new: [prod]\n",
+    }
+    inventories = discover(FILES | {"inventory.yaml": LIST + line}, edits)
+    assert bool(read_configs(inventories.head)["new/prod"]["question"]) is is_denied
+
+
+def test_a_question_shows_the_line_that_answers_it(discover: Discover) -> None:
+    code = BACKEND + 'locals { a = terraform.workspace == "prod" }'
+    files = {"db/main.tf": code, "inventory.yaml": GUESSES_WITH_ROLE}
+    text = join_questions(discover(files, {"db/new.tf": "# new"}))
+    line = text.rpartition("correct this line: ")[2].strip("`")
+    files["inventory.yaml"] = f"discovery: {{stacks: {{folders: {{{line}}}}}}}"
+    answered = discover(files, {"db/new.tf": "# new"})
+    assert not answered.questions
+    assert {item["workspace"] for item in read_configs(answered.head).values()} == {"prod", None}
+
+
+def test_a_change_of_a_module_says_how_to_turn_terraform_on(discover: Discover) -> None:
+    files = {"db/main.tf": BACKEND + 'module "a" { source = "../lib" }', "lib/main.tf": ""}
+    assert "To turn it on" in join_questions(discover(files, {"lib/main.tf": "# changed"}))
+
+
+@pytest.mark.parametrize("folder", [".bootstrap", "services/archive"])
+def test_a_root_module_in_a_skipped_folder_is_a_question(discover: Discover, folder: str) -> None:
+    files = {f"{folder}/main.tf": BACKEND, "inventory.yaml": GUESSES_WITH_ROLE}
+    assert folder in join_questions(discover(files, {f"{folder}/new.tf": "# new"}))
+
+
+@pytest.mark.parametrize(
+    "names",
+    [
+        ["a/main.tf", "b/main.tf", "a/dev.tfvars", "a/dev.s3.tfbackend", "b/env/prod.tfvars"],
+        ["live/prod/db/main.tf", *(f"live/prod/db/{x}.s3.tfbackend" for x in ("eu", "us"))],
+        ["live/dev/db/main.tf", *(f"live/dev/db/{x}.s3.tfbackend" for x in ("live", "db-2"))],
+        ["main.tf", "vars/prod.tfvars", "common.tfvars"],
+        ["db/main.tf", "atlantis.yaml", "settings/eu.tfvars", "settings/us.tfvars"],
+        ["on/main.tf", "1.5/main.tf", "a b: c/main.tf", "vars/prod.tfvars"],
+    ],
+)
+def test_the_list_that_init_writes_has_exactly_the_guessed_stacks(
+    tmp_path: Path, names: list[str]
+) -> None:
+    texts = {".tf": BACKEND, ".yaml": ATLANTIS, ".tfbackend": 'key = "a"', ".tfvars": SIZE}
+    write_files(tmp_path, {name: texts[Path(name).suffix] for name in names})
+    files, origin = RepositoryFiles([tmp_path]), RepositoryOrigin()
+    guessed = discover_repository(files, origin, DiscoveryModel())
+    settings = yaml.safe_load(format_starter_inventory(guessed, "schema.json"))["discovery"]
+    listed = discover_repository(files, origin, DiscoveryModel.model_validate(settings))
+    assert settings["stacks"]["enabled"] is False
+    old, new = (
+        {target.names: target.variant.describe(target.path) for target in repository.targets}
+        for repository in (guessed, listed)
+    )
+    assert old
+    assert new == old
