@@ -346,7 +346,7 @@ class DiscoveredRepository:
         for folder in {target.path for target in stacks}:
             paths |= self.stacks.folders.list_inputs(folder)
         for target in stacks:
-            paths.update(target.variant.var_files, target.variant.backend_files)
+            paths.update(target.variant.files)
         return tuple(sorted(paths))
 
 

@@ -218,3 +218,21 @@ def test_a_unit_is_evaluated_again_only_if_a_file_of_it_differs(
     for revisions in (RepositoryFiles(both.revisions[:1]), both, both):
         discover_repository(revisions, RepositoryOrigin("infra"), DiscoveryModel())
     assert folders == ["a", "b", "b"]
+
+
+@pytest.mark.parametrize(
+    "step", ["env: {name: TF_VAR_stage, value: prod}", "plan: {extra_args: [-destroy]}"]
+)
+def test_other_settings_of_an_atlantis_workflow_are_a_question(tmp_path: Path, step: str) -> None:
+    text = f"projects: [{{dir: db}}]\nworkflows: {{default: {{plan: {{steps: [{{{step}}}]}}}}}}"
+    files = {"db/main.tf": BACKEND, "atlantis.yaml": text}
+    assert list_stacks(tmp_path, files) == ["db @default ?"]
+
+
+def test_a_file_that_atlantis_does_not_pass_is_a_question(tmp_path: Path) -> None:
+    files = {
+        "db/main.tf": BACKEND,
+        "db/test.tfvars": SIZE,
+        "atlantis.yaml": "projects: [{dir: db}]",
+    }
+    assert list_stacks(tmp_path, files) == ["db test.tfvars ?"]

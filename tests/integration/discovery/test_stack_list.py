@@ -83,6 +83,7 @@ def test_a_folder_and_an_environment_can_have_their_own_options(discover: Discov
         ("folder.name", "folder.nme", "for components/gateway in dev: template backendConfig.key"),
         ("bucket: states", "token: {env: SECRET}", "can't refer to a secret"),
         ("stacks:", "workspaces:", "list the workspaces under `discovery.stacks`"),
+        ("    env:", "    vars: {version: 1.10}\n    env:", "quote it"),
         ("[dev]", "[dev, dev]", "listed twice"),
     ],
 )
@@ -131,6 +132,9 @@ def test_only_deleting_its_files_destroys_a_listed_stack(discover: Discover) -> 
     assert read_configs(discover(FILES, edits).head)["gateway/prod"]["questionIfNoState"]
     edits["environments/prod.tfvars"] = None
     assert "gateway/prod" not in read_configs(discover(FILES, edits).head)
+    edits["archive/prod.tfvars"] = SIZE
+    moved = read_configs(discover(FILES, edits).head)["gateway/prod"]
+    assert "Do you still deploy it?" in moved["question"]
 
 
 def test_a_state_keeps_the_environment_that_rules_select(discover: Discover) -> None:

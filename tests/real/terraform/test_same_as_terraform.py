@@ -138,3 +138,29 @@ def test_a_variable_called_env_is_no_secret_reference(
     shop.commit()
     write_stack(shop, 'variable "env" {}\nresource "terraform_data" "a" { input = var.env }')
     assert 'input = "prod"' in plan()["prod/db"]["diff"]["raw"]
+
+
+@pytest.mark.parametrize(
+    ("name", "value"), [("TF_WORKSPACE", "a"), ("TF_CLI_ARGS_plan", "-var a=b")]
+)
+def test_options_that_only_the_job_has_make_a_stack_unknown(
+    shop: StackRepository, plan: Plan, monkeypatch: pytest.MonkeyPatch, name: str, value: str
+) -> None:
+    shop.write("inventory.yaml", LIST)
+    shop.commit()
+    write_stack(shop, "")
+    monkeypatch.setenv(name, value)
+    assert f"{name} is set here" in get_message(plan(), "prod/db")
+
+
+def test_a_new_stack_cannot_take_the_state_of_another_one(
+    shop: StackRepository, plan: Plan
+) -> None:
+    shop.write("inventory.yaml", LIST)
+    write_stack(shop, "")
+    shop.commit()
+    shop.write("inventory.yaml", LIST.replace("[prod]", "[prod], live/lab: [staging]"))
+    shop.write("live/lab/main.tf", (shop.folder / "live/db/main.tf").read_text())
+    targets = plan()
+    assert summarize(targets) == {"staging/lab": "completed None"}
+    assert "the same state as live/db in prod" in get_message(targets, "staging/lab")

@@ -329,10 +329,13 @@ def test_errors_name_the_file_and_quote_no_code(units: Units) -> None:
         assert file in targets[f"dev/{folder}"]["message"]
 
 
-def test_a_variable_of_get_env_has_to_be_passed(
-    units: Units, monkeypatch: pytest.MonkeyPatch
+@pytest.mark.parametrize(
+    "call", ['get_env("STAGE", "sandbox")', 'run_cmd("sh", "-c", "echo $${STAGE:-sandbox}")']
+)
+def test_a_variable_that_a_unit_reads_has_to_be_passed(
+    units: Units, monkeypatch: pytest.MonkeyPatch, call: str
 ) -> None:
-    units.add_unit("staged", INCLUDE + 'inputs = { note = get_env("STAGE", "sandbox") }\n')
+    units.add_unit("staged", f"{INCLUDE}inputs = {{ note = {call} }}\n")
     monkeypatch.setenv("STAGE", "prod")
     target = units.plan()["dev/staged"]
     assert target["hasChanges"] is None

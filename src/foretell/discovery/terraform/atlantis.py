@@ -15,11 +15,15 @@ from foretell.model.secret_reference import read_secret_reference
 from foretell.terraform.plan.approval import DEFAULT_WORKSPACE
 from foretell.text.nested import find_strings, get_field
 from foretell.text.paths import join
+from foretell.text.wording import join_names
 from foretell.text.yaml.reading import load_documents
 
 ATLANTIS_FILE = "atlantis.yaml"
 _OPTION = re.compile(r"(?s)--?(var-file|backend-config|var)=(.+)")
 _SPACE_AFTER_OPTION = re.compile(r"(?<![\w-])(--?(?:var-file|backend-config|var)) ++")
+_OTHER_SETTING = re.compile(
+    r"(?<![\w-])(?:TF_VAR_\w++|TF_WORKSPACE|--?(?:destroy|exclude|refresh-only|replace|target)\b)"
+)
 _VARIABLE = re.compile(r"\$\{?(\w++)\}?")
 
 
@@ -37,11 +41,15 @@ class _Config(msgspec.Struct):
 
 @dataclass(frozen=True, slots=True)
 class AtlantisProject:
-    """A project, and the `options` that its workflow passes, such as ("var-file", "a.tfvars")."""
+    """A project, and the `options` that its workflow passes, such as ("var-file", "a.tfvars").
+
+    `other_settings` change the plan too, but Foretell doesn't pass them, such as `-target`.
+    """
 
     name: str
     workspace: str
     options: tuple[tuple[str, str], ...]
+    other_settings: tuple[str, ...] = ()
 
     def make_variant(self, folder: str, revision: RevisionTree) -> StackVariant:
         """Return how Atlantis plans this project, which is in `folder`."""
@@ -64,6 +72,15 @@ class AtlantisProject:
         variant = StackVariant(
             self.name, self.workspace, *files, backend_values, values, is_guess=False
         )
+        return self._add_doubt(variant)
+
+    def _add_doubt(self, variant: StackVariant) -> StackVariant:
+        if self.other_settings:
+            settings = join_names(self.other_settings)
+            question = (
+                f"Its workflow in {ATLANTIS_FILE} uses {settings}. What should Terraform get?"
+            )
+            return variant.add_doubt(question, ("vars",))
         if any("$" in argument for _, argument in self.options):
             question = f"Which values does its workflow in {ATLANTIS_FILE} compute?"
             return variant.add_doubt(question, ("varFiles", "vars", "backendConfig"))
@@ -79,9 +96,12 @@ def read_projects(revision: RevisionTree) -> tuple[dict[str, list[AtlantisProjec
             config = msgspec.convert(document.value, _Config)
             for item in config.projects or ():
                 steps = get_field(config.workflows, item.workflow or "default", "plan", "steps")
-                options = _find_options(_expand(" ".join(find_strings(steps)), item))
+                command = _expand(" ".join(find_strings(steps)), item)
+                options, others = _find_options(command), tuple(_OTHER_SETTING.findall(command))
                 name = _name_project(item, config.projects or [])
-                projects[join(item.dir)].append(AtlantisProject(name, item.workspace, options))
+                projects[join(item.dir)].append(
+                    AtlantisProject(name, item.workspace, options, others)
+                )
     except InvalidRequest as error:
         return {}, error.message
     except (msgspec.ValidationError, ValueError) as error:  # the latter for an unclosed quote

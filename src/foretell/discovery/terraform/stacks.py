@@ -5,21 +5,24 @@ an edit of those files can't destroy a stack, give it another name, or get it cr
 """
 
 import posixpath
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from functools import cached_property
 
 from foretell.discovery.layout import RepositoryLayout
 from foretell.discovery.names import PathNames, is_stage, rank_stage
 from foretell.discovery.questions import Question
-from foretell.discovery.terraform.atlantis import read_projects
+from foretell.discovery.terraform.atlantis import ATLANTIS_FILE, read_projects
 from foretell.discovery.terraform.folders import StackFolders
 from foretell.discovery.terraform.guesses import VariantGuesser
 from foretell.discovery.terraform.list_writer import format_folder_line
 from foretell.discovery.terraform.listed import StackList
 from foretell.discovery.terraform.variants import FoundStack, StackVariant
 from foretell.inventory.load.schema import DiscoveryModel, StackListModel
+from foretell.kubernetes.sources.files import RepositoryFiles
+from foretell.terraform.plan.approval import DEFAULT_WORKSPACE
 from foretell.text.paths import list_parents, matches_any
+from foretell.text.wording import join_names
 
 Revisions = dict[int, list[FoundStack]]
 """The stacks of one folder, by the position of the revision."""
@@ -75,7 +78,7 @@ class RepositoryStackFinder:
                 stacks[revision] = self._read_or_guess(folder, revision)
         is_written_down = self._lists or any(folder in projects for projects, _ in self._atlantis)
         if is_written_down and stacks.keys() == {0, 1}:
-            stacks[0], stacks[1] = _carry_over(stacks[0], stacks[1], self._files.revisions[1].files)
+            stacks[0], stacks[1] = _carry_over(stacks[0], stacks[1], self._files)
         return stacks
 
     def _read_or_guess(self, folder: str, revision: int) -> list[FoundStack]:
@@ -92,17 +95,23 @@ class RepositoryStackFinder:
         projects_by_folder, problem = self._atlantis[revision]
         if problem:
             question = f"How does Atlantis plan it? Foretell can't read {problem}."
-            return [StackVariant().add_doubt(question, ("varFiles",))]
+            is_known = revision > 0 and folder in self._atlantis[0][0]
+            variants = self._list_variants(folder, 0) if is_known else [StackVariant()]
+            return [variant.add_doubt(question, ("varFiles",)) for variant in variants]
         projects = projects_by_folder.get(folder, ())
         if not projects and folder in self._atlantis[0][0]:
             return []  # the base's projects are carried over
-        if any(project.options for project in projects):
+        if any(project.options or project.other_settings for project in projects):
             return [x.make_variant(folder, self._files.revisions[revision]) for x in projects]
         workspaces = sorted({project.workspace for project in projects})
         variants = self._guesser.guess(folder, revision, workspaces)
-        if len(variants) == len(workspaces):  # only the files are guessed
-            return [replace(variant, is_guess=False) for variant in variants]
-        return variants
+        if len(variants) != len(workspaces):
+            return variants
+        if workspaces == [DEFAULT_WORKSPACE] and variants[0].name and variants[0].var_files:
+            files = join_names(variants[0].var_files)
+            question = f"{ATLANTIS_FILE} doesn't pass {files}. Is the stack planned with it?"
+            return [variants[0].add_doubt(question, ("varFiles",))]
+        return [replace(variant, is_guess=False) for variant in variants]
 
     def is_vouched_for(self, stack: FoundStack) -> bool:
         """Return whether the base revision counts a stack's folder as one of its environment.
@@ -164,7 +173,7 @@ class RepositoryStackFinder:
             yield f"warning: discovery.stacks.folders: {pattern} has no Terraform code"
         for revisions in self.stacks.values():
             for stack in revisions.get(len(self._lists) - 1, ()):
-                for path in (*stack.variant.var_files, *stack.variant.backend_files):
+                for path in stack.variant.files:
                     if path not in self._files.revisions[-1].files:
                         yield (
                             f"warning: discovery.stacks: {path} doesn't exist. A path starts in "
@@ -173,7 +182,7 @@ class RepositoryStackFinder:
 
 
 def _carry_over(
-    base: Sequence[FoundStack], head: Sequence[FoundStack], head_files: Collection[str]
+    base: Sequence[FoundStack], head: Sequence[FoundStack], files: RepositoryFiles
 ) -> tuple[list[FoundStack], list[FoundStack]]:
     """Return the stacks of a folder in both revisions, with the base's stacks kept in the head.
 
@@ -187,15 +196,36 @@ def _carry_over(
         is_listed = any(stack.names == old.names for stack in head)
         new_names = (stack for stack in new_head if stack.names not in base_names)
         heir = next((x for x in new_names if x.variant.state == old.variant.state), None)
-        needed_files = *old.variant.var_files, *old.variant.backend_files
         stack = old
         if not is_listed and heir:
             new_head[new_head.index(heir)] = replace(heir, names=old.names)
-        elif not is_listed and all(path in head_files for path in needed_files):
+        elif not is_listed and not (head and _are_own_files_deleted(old, base, files)):
             stack = replace(old, variant=replace(old.variant, is_guess=True))
-            new_head.append(stack)
+            new_head.append(replace(stack, variant=_omit_missing_files(stack.variant, files)))
         new_base.append(stack)
     return new_base, new_head
+
+
+def _are_own_files_deleted(
+    stack: FoundStack, siblings: Sequence[FoundStack], files: RepositoryFiles
+) -> bool:
+    """Return whether the head deletes the files that only this stack has, and doesn't move them."""
+    base, head = files.revisions
+    shared = {path for other in siblings if other is not stack for path in other.variant.files}
+    own = set(stack.variant.files) - shared
+    if not own or not own.isdisjoint(head.files):
+        return False
+    added_contents = {head.read(path) for path in head.files - base.files}
+    return added_contents.isdisjoint(map(base.read, own))
+
+
+def _omit_missing_files(variant: StackVariant, files: RepositoryFiles) -> StackVariant:
+    """Return a variant of the base for the head, with a doubt if one of its files is gone."""
+    missing = [path for path in variant.files if path not in files.revisions[1].files]
+    if not missing:
+        return variant
+    question = f"It's no longer listed, and {join_names(missing)} is gone. Do you still deploy it?"
+    return replace(variant, var_files=(), backend_files=()).add_doubt(question, ())
 
 
 def _name_variant(names: PathNames, variant: StackVariant, *, is_alone: bool) -> PathNames:
@@ -214,7 +244,7 @@ def _compare_stages(names: PathNames, variant: StackVariant) -> StackVariant:
     folder_stage = rank_stage(names.environment)
     if folder_stage is None:
         return variant
-    for name in (variant.workspace or "", *variant.var_files, *variant.backend_files):
+    for name in (variant.workspace or "", *variant.files):
         # The last stage in a path counts, as in `staging/db/prod.tfvars`.
         stages = [rank_stage(part) for part in name.split("/")]
         stages = [stage for stage in stages if stage is not None]

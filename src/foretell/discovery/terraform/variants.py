@@ -37,6 +37,11 @@ class StackVariant:
     is_guess: bool = True
 
     @property
+    def files(self) -> tuple[str, ...]:
+        """Its variables files and its backend files."""
+        return *self.var_files, *self.backend_files
+
+    @property
     def state(self) -> tuple[object, ...]:
         """A value that is equal for two variants of a folder if they choose the same state."""
         backend_values = repr(sorted(self.backend_values.items()))

@@ -52,6 +52,7 @@ _DEPENDENCY: Final = re.compile(
     r"\bdependency\b(?![ \t]++[\w\"])(?>\.([\w-]++)(?>\.outputs\.([\w-]++))?+)?+"
 )
 _COMMENT_LINE: Final = re.compile(r"(?m)^[ \t]*+(?:#|//)(?!.*\$\{).*")
+_SHELL_VARIABLE: Final = re.compile(r"\$(?>\$\{)?+([A-Z_][A-Z0-9_]*+)")
 _MAX_CONFIGS: Final = 200
 
 
@@ -91,7 +92,7 @@ class Unit:
     has_secret_inputs: bool = False
     public_inputs: set[str] = field(default_factory=set)
     variables: set[str] = field(default_factory=set)
-    """The environment variables that it reads with `get_env`. A name can have unknown parts."""
+    """The environment variables that it or its commands read. A name can have unknown parts."""
     has_exclude: bool = False
     executable: str = ""
     plan_programs: set[str] = field(default_factory=set)
@@ -335,6 +336,8 @@ class _UnitReader:
             if get_text(function) == "get_env" and groups:
                 name = next(iter(list_children(groups[0])), None)
                 self.unit.variables.update(config.list_texts(name))
+            elif get_text(function) == "run_cmd":
+                self.unit.variables.update(_SHELL_VARIABLE.findall(get_text(call)))
 
     def _read_settings(self, config: _Config) -> None:
         unit, attributes, scope = self.unit, config.body.attributes, config.scope

@@ -5,6 +5,7 @@ from collections.abc import Collection, Iterator, Sequence
 from functools import partial
 
 from foretell.engine.agent.interface import AgentTools
+from foretell.inventory.secrets import SecretResolver
 from foretell.model.context import DispatchContext
 from foretell.system.git.changes import list_ignored
 from foretell.terraform.graph.configuration import (
@@ -29,6 +30,8 @@ async def find_obstacles(
     """Return the reasons why the result of a stack is unknown without planning it."""
     if config.question:
         return (config.question,)
+    if obstacle := _find_job_options(config, tools.secrets):
+        return (obstacle,)
     ignored: Sequence[str] = ()
     if (checkout := find_checkout(context, config.repository.url)).is_absolute():
         list_files = partial(list_ignored, checkout)
@@ -38,6 +41,22 @@ async def find_obstacles(
     decided = {entry if isinstance(entry, str) else entry.name for entry in config.env}
     withheld = {x for x in tools.secrets.list_set_names() if not is_reserved_variable(x)} - decided
     return await tools.isolation.run(_list_obstacles, stack, keys, ignored, withheld)
+
+
+def _find_job_options(config: TerraformConfig, environment: SecretResolver) -> str:
+    """Describe a variable of the job with which Terraform would plan something else, if any."""
+    if environment.is_set("TF_WORKSPACE") and config.workspace is None:
+        return (
+            "TF_WORKSPACE is set here, but Terraform doesn't get it. Set `workspace`, or unset it"
+        )
+    for name in ("TF_CLI_ARGS", "TF_CLI_ARGS_init", "TF_CLI_ARGS_plan"):
+        options = environment.resolve({"env": name}).value if environment.is_set(name) else ""
+        if "-var" in options or "-backend-config" in options:
+            return (
+                f"{name} is set here, but Terraform doesn't get it. Move its options to `vars`, "
+                "`varFiles` or `backendConfig` in the inventory, and unset it"
+            )
+    return ""
 
 
 def _list_obstacles(

@@ -72,6 +72,8 @@ class TargetStack:
     """Why a plan wouldn't be the one that the team gets."""
     question_if_no_state: str = ""
     """Set if the stack is a guess, and the change doesn't add it. Then it must have a state."""
+    has_new_address: bool = False
+    """Whether the change adds the stack, or gives it another state."""
 
     @property
     def is_removed(self) -> bool:
@@ -111,6 +113,7 @@ async def read_stacks(
     Raises AgentUnavailable.
     """
     targets = await asyncio.gather(*(read_target_stack(context, tools) for context in contexts))
+    targets = _reject_shared_states(targets)
     if not only_targets and _reads_other_stacks(targets):
         targets += await _read_other_stacks(targets, tools)
     stacks = dict(zip(_make_names(targets), targets, strict=True))
@@ -145,9 +148,8 @@ async def read_target_stack(context: DispatchContext, tools: AgentTools) -> Targ
         changes = await Sources(tools.settings).compare(*context.revisions)
         is_own = stack.tree in (changes.base.resolve(), changes.head.resolve())
         files = await tools.isolation.run(_digest_inputs, stack, interface.address)
-        return replace(
-            target, changed_files=tuple(sorted(changes.files & set(files))) if is_own else None
-        )
+        changed = tuple(sorted(changes.files & set(files))) if is_own else None
+        return replace(target, changed_files=changed, has_new_address=context.current is None)
     target = replace(target, question_if_no_state=config.question_if_no_state)
     try:
         base, base_inputs, _ = await _read_side(context, context.current, tools)
@@ -155,7 +157,8 @@ async def read_target_stack(context: DispatchContext, tools: AgentTools) -> Targ
         return target
     changed_files = await tools.isolation.run(_list_changed_files, base, stack, interface.address)
     configs = {digest_config("", side) for side in (context.current, context.proposed)}
-    if changed_files:
+    old = interface
+    if changed_files or inputs != base_inputs:
         old = await tools.isolation.run(_read_interface, base, base_inputs)
         interface = _add_outputs(interface, old)
     return replace(
@@ -163,16 +166,42 @@ async def read_target_stack(context: DispatchContext, tools: AgentTools) -> Targ
         interface=interface,
         is_changed=bool(changed_files) or len(configs) > 1 or inputs != base_inputs,
         changed_files=changed_files,
+        has_new_address=old.address != interface.address,
     )
+
+
+def _reject_shared_states(targets: Sequence[TargetStack]) -> list[TargetStack]:
+    """Give an obstacle to each stack that starts to use the state of another one.
+
+    Otherwise, a change could plan production's state under the name and the rules of staging.
+    """
+    checked = []
+    for stack in targets:
+        address = stack.interface.address
+        others = targets if stack.has_new_address and is_known(address) else ()
+        owners = [x for x in others if x.interface.address == address and not x.is_removed]
+        owner = next((x for x in owners if _identify(x) != _identify(stack)), None)
+        obstacles = stack.obstacles
+        if owner:
+            name = f"{owner.folder or '.'} in {owner.context.side.environment['name']}"
+            obstacles += (
+                f"this stack would have the same state as {name}. Give it another backend key or "
+                "workspace",
+            )
+        checked.append(replace(stack, obstacles=obstacles))
+    return checked
+
+
+def _identify(stack: TargetStack) -> tuple[object, ...]:
+    side = stack.context.side
+    return tuple(item["id"] for item in (side.deployment, side.environment, side.resource))
 
 
 def _list_shadowed(stacks: Mapping[str, TargetStack]) -> Iterator[str]:
     """Yield the second plans of targets, with the base's config (ADR 30). They aren't applied."""
     seen = set()
     for name, stack in stacks.items():
-        side = stack.context.side
-        ids = (item["id"] for item in (side.deployment, side.environment, side.resource))
-        key = (*ids, stack.context.agent.name, stack.folder, stack.interface.address)
+        key = (*_identify(stack), stack.context.agent.name, stack.folder, stack.interface.address)
         if key in seen:
             yield name
         seen.add(key)
