@@ -1,5 +1,6 @@
 """No file names a package registry or a path of one machine, and class names are unique."""
 
+import ast
 import re
 import subprocess
 from collections import Counter
@@ -28,6 +29,13 @@ def test_no_file_names_a_package_registry_or_a_machine_path() -> None:
     assert result.returncode in (0, 1), result.stderr
     matches = {tuple(line.split(":", 1)) for line in result.stdout.splitlines()}
     assert matches <= ALLOWED
+
+
+def test_every_package_says_what_it_is_for_and_where_to_start() -> None:
+    for path in (ROOT / "src").rglob("__init__.py"):
+        docstring = ast.get_docstring(ast.parse(path.read_text())) or ""
+        assert re.search(r"(?i)\bstart\s+(reading|with)\b", docstring), path
+        assert "\n\n" in docstring, path
 
 
 def test_no_two_public_classes_have_the_same_name() -> None:

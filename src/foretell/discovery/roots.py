@@ -64,18 +64,17 @@ class Roots:
 
     def _is_included(self, path: str) -> bool:
         """Return whether a path is a base, a patch, or a chart that a kustomization renders."""
-        if path in self.included or path in self._layout.kustomizations:
-            return path in self.included
+        if path in self.included:
+            return True
+        if path in self._layout.kustomizations:
+            return False
+        # An included folder without a kustomization, such as a chart, includes all of its files.
         folders = (folder for folder in list_parents(path) if folder in self.included)
         return any(folder not in self._layout.kustomizations for folder in folders)
 
     def _consider_deployer(self, path: str, reach: Reach) -> None:
         """Make a path with Flux, Argo CD or helmfile objects a root, unless another deploys it."""
-        list_revisions = self._layout.files.list_revisions
-        if is_within(path, self.deployed) and any(
-            is_within(path, other.deployed) and list_revisions(owner) >= list_revisions(path)
-            for owner, other in self._owners
-        ):
+        if self._is_always_deployed(path):
             self._add_owner(path, reach)
         elif self._only_installs_roots(path, reach):
             self.questions.append(ask_if_deployed(path, "it seems to bootstrap a cluster"))
@@ -88,17 +87,30 @@ class Roots:
         else:
             self._add_deployer(path, reach)
 
-    def _only_installs_roots(self, path: str, reach: Reach) -> bool:
-        """Return whether the path hands over to Flux clusters, or to a chart with environments.
+    def _is_always_deployed(self, path: str) -> bool:
+        """Return whether a known owner deploys the path, in every revision that has the path."""
+        if not is_within(path, self.deployed):
+            return False
+        files = self._layout.files
+        return any(
+            is_within(path, reach.deployed)
+            and files.list_revisions(owner).issuperset(files.list_revisions(path))
+            for owner, reach in self._owners
+        )
 
-        Such a chart is planned once for each environment. A chart that installs it gets the
-        environment's name from outside the repository.
+    def _only_installs_roots(self, path: str, reach: Reach) -> bool:
+        """Return whether the path only installs something that is a better root.
+
+        That is the folder of a Flux cluster, or an app-of-apps chart with a values file for each
+        environment. Planning the installer instead would need the environment's name, which it
+        gets from outside the repository.
         """
         if not reach.paths.isdisjoint(self._clusters):
             return True
         if path not in self._layout.charts or self._values_files.get(path):
             return False
-        folders = self._graph.list_deployed(path) - self._layout.files.files
+        files = self._layout.files.files
+        folders = [item for item in self._graph.list_deployed(path) if item not in files]
         return bool(folders) and all(
             self._values_files.get(folder) and self._graph.list_deployed(folder)
             for folder in folders
@@ -114,16 +126,18 @@ class Roots:
         )
 
     def _add_owner(self, path: str, reach: Reach) -> None:
+        """Record what a path deploys, so that none of it becomes a root."""
         self._owners.append((path, reach))
         self.deployed |= reach.deployed
 
     def _add_deployer(self, path: str, reach: Reach) -> None:
+        """Record what a path deploys, and make the path itself a root."""
         self._add_owner(path, reach)
         if path not in self._layout.helmfiles.paths:
             self.paths.append(self._graph.find_own_folder(path) or path)
         kinds = {item.kind for item in self._graph.list_objects(path)}
         if path in self._clusters or "Kustomization" in kinds:
-            self._flux_folders.update(_list_branches(path, reach.deployed).values())
+            self._flux_folders.update(_map_top_folders(path, reach.deployed).values())
 
     def _add_others(self, candidates: Sequence[str]) -> None:
         """Add the charts, overlays and manifests that deploy nothing further."""
@@ -145,15 +159,20 @@ class Roots:
                 self.paths.append(path)
 
     def _find_managed_folders(self, free_paths: Sequence[str]) -> set[str]:
-        """Return the folders in which most candidates belong to Argo CD or helmfile."""
+        """Return the folders in which most candidates belong to Argo CD or helmfile.
+
+        `free_paths` are the candidates that nothing deploys. If `apps/` has five deployed folders
+        and one free folder, the free one is probably switched off, and not deployed by hand.
+        """
         files = self._layout.files.files
-        branches: dict[str, str] = {}
+        top_folders: dict[str, str] = {}
         for owner, reach in self._owners:
-            branches |= _list_branches(owner, reach.deployed - files)
-        counts = Counter(branches.values())
+            top_folders |= _map_top_folders(owner, reach.deployed - files)
+        deployed_counts = Counter(top_folders.values())
+        free_counts = Counter[str]()
         for folder in {posixpath.dirname(path) if path in files else path for path in free_paths}:
-            counts.subtract(parent for parent in list_parents(folder) if parent in counts)
-        return {folder for folder, count in counts.items() if count > 0}
+            free_counts.update(list_parents(folder))
+        return {folder for folder, count in deployed_counts.items() if count > free_counts[folder]}
 
 
 def list_installable_charts(layout: RepositoryLayout) -> list[str]:
@@ -167,14 +186,18 @@ def list_installable_charts(layout: RepositoryLayout) -> list[str]:
     ]
 
 
-def _list_branches(root: str, paths: Iterable[str]) -> dict[str, str]:
-    """Return the outermost folder of each path that doesn't contain `root`."""
-    shared = {root, *list_parents(root)}
-    return {
-        path: [folder for folder in (path, *list_parents(path)) if folder not in shared][-1]
-        for path in paths
-        if path not in shared
-    }
+def _map_top_folders(root: str, paths: Iterable[str]) -> dict[str, str]:
+    """Map each path to the folder at which it leaves the way to `root`.
+
+    With the root `clusters/prod`, the path `apps/web/base` maps to `apps`.
+    """
+    way_to_root = {root, *list_parents(root)}
+    top_folders = {}
+    for path in paths:
+        for folder in (path, *list_parents(path)):
+            if folder not in way_to_root:
+                top_folders[path] = folder  # the outermost one comes last
+    return top_folders
 
 
 def _find_app_folder(overlay: str) -> str | None:
@@ -190,9 +213,13 @@ def _find_app_folder(overlay: str) -> str | None:
 def _is_unused_base(path: str, overlays: set[str], app_folders: set[str]) -> bool:
     """Return whether a kustomization that nothing includes is still only a building block."""
     if _find_app_folder(path) is not None:
+        # It names an environment, so it's an overlay, unless it lies in that environment's overlay.
         environment = read_names(path).environment
         parents = (parent for parent in list_parents(path) if parent in overlays)
         return any(read_names(parent).environment == environment for parent in parents)
+    # It names no environment, but lies in an overlay, or in an app that has overlays.
     if any(parent in overlays or parent in app_folders for parent in list_parents(path) if parent):
         return True
-    return "" in app_folders and any(map(is_shared, path.split("/")))
+    # If the whole repository is one app, only a name such as `base` gives it away.
+    is_single_app = "" in app_folders
+    return is_single_app and any(map(is_shared, path.split("/")))

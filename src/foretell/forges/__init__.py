@@ -1,1 +1,7 @@
-"""Comments, checks and events of pull requests on GitHub, GitLab, Gitea and Forgejo."""
+"""Comments, checks and events of pull requests on GitHub, GitLab, Gitea and Forgejo.
+
+A *forge* is a service that hosts repositories and pull requests. Each has a folder with its API
+calls. The modules beside them have what all forges share, such as keeping one comment up to date.
+Start reading at `pipeline.py`, which reports a plan from a CI job. `foretell.report` writes the
+texts.
+"""

@@ -190,19 +190,35 @@ def _is_update(change: ResourceChange, field: FieldChange) -> bool:
 
 
 def _list_forms(old: str, new: str) -> Iterator[_Pair]:
-    """Yield the forms in which other fields repeat an update."""
+    """Yield the forms in which other fields repeat an update.
+
+    For `web:v1.2@sha256:…`, these are the whole text, `v1.2@sha256:…`, the digest, the tag, and
+    the version number in the tag.
+    """
     yield old, new
+    old_tag, new_tag = old, new
     before, after = IMAGE.fullmatch(old), IMAGE.fullmatch(new)
     if before and after:
+        old_tag, new_tag = before["tag"], after["tag"]
         yield old[before.start("tag") :], new[after.start("tag") :]
         yield before["digest"] or "", after["digest"] or ""
-        old, new = before["tag"], after["tag"]
-        yield old, new
-    yield from zip(VERSION.findall(old)[:1], VERSION.findall(new)[:1], strict=False)
+        yield old_tag, new_tag
+    old_version, new_version = _find_version(old_tag), _find_version(new_tag)
+    if old_version and new_version:
+        yield old_version, new_version
+
+
+def _find_version(text: str) -> str:
+    """Return the first version number in a text, or ""."""
+    return next(iter(VERSION.findall(text)), "")
 
 
 def _is_copy(change: ResourceChange, field: FieldChange, updates: _Updates) -> bool:
-    """Return whether a field only follows the updates. Elsewhere, a version can name a folder."""
+    """Return whether a field only repeats one of the updates.
+
+    Only checksums count, and fields that are known to hold a version. In another field, such as a
+    volume's `subPath`, the same number could select different data.
+    """
     old, new, path = field.old, field.new, field.path
     if not (isinstance(old, str) and isinstance(new, str)) or "selector" in path.lower():
         return False
@@ -227,7 +243,7 @@ def _repeats(old: str, new: str, updates: frozenset[_Pair]) -> bool:
     for old_word, new_word in zip(before, after, strict=True):
         if old_word == new_word or (old_word, new_word) in updates:
             continue
-        versions = tuple("".join(VERSION.findall(word)[:1]) for word in (old_word, new_word))
+        versions = _find_version(old_word), _find_version(new_word)
         is_update = is_minor_update(old_word, new_word) or is_image_update(old_word, new_word)
         if not (is_update and versions in updates):
             return False

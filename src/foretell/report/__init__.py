@@ -1,1 +1,7 @@
-"""Show plans: in a terminal, and as Markdown, HTML and JSON."""
+"""Show plans: in a terminal, and as Markdown, HTML and JSON.
+
+All formats say the same things. Start reading at `outline.py`, which chooses them for a commit: the
+first line (`headline.py`), the problems (`alerts.py`), and what changes where (`sentences.py` and
+`places.py`). `terminal.py`, `markdown/` and `html/` only format that. `document.py` defines the
+JSON.
+"""

@@ -1,6 +1,6 @@
 """Decide what is secret, and mask it. Callers use `masking.Secrets`.
 
-The modules follow the sections of docs/reference/secrets.md:
+Start reading at `masking.py`. The other modules follow the sections of docs/reference/secrets.md:
 
 What is secret             `walker` applies the rules to a document, `scanner` to a string
   1. It's marked sensitive `sensitivity`

@@ -56,20 +56,21 @@ def find_stack_files(
         is_input = path.endswith(VAR_FILE_SUFFIXES) or _is_backend_file(files, path)
         if not is_input or is_skipped(path) or _EXAMPLE.search(posixpath.basename(path)):
             continue
-        top = next((x for x in list_parents(path) if x in modules or x in modules_below), None)
-        folder, name = posixpath.split(path)
-        has_code = any(x.endswith(CONFIGURATION_SUFFIXES) for x in files.list_children(folder))
-        if top is None or (has_code and (folder != top or AUTO_VAR_FILE.search(name))):
+        # The file belongs to the nearest folder that is a root module, or has some below it.
+        homes = (item for item in list_parents(path) if item in modules or item in modules_below)
+        home = next(homes, None)
+        if home is None or _is_used_otherwise(files, path, home):
             continue
-        relative = posixpath.relpath(path, top or ".")
+        relative = posixpath.relpath(path, home or ".")
         is_backend = _is_backend_file(files, path)
         words = re.split(r"[/._-]", _EXTENSION.sub("", relative))
-        owners = [top] if top in modules else _select_owners(modules_below[top], words)
+        owners = [home] if home in modules else _select_owners(modules_below[home], words)
         for module in owners:
-            is_used = (module == top and not is_backend) or _sets_variable(files, path, module)
-            if is_used or is_backend:
+            is_own_variables_file = module == home and not is_backend
+            sets_variables = is_own_variables_file or _sets_variable(files, path, module)
+            if sets_variables or is_backend:
                 name = _name_file(relative, module)
-                found[module].append(StackFile(path, name, is_backend, is_used))
+                found[module].append(StackFile(path, name, is_backend, sets_variables))
     return found
 
 
@@ -80,6 +81,13 @@ def list_assigned(files: RepositoryFiles, paths: Iterable[str]) -> set[str]:
     }
 
 
+def _is_used_otherwise(files: RepositoryFiles, path: str, home: str) -> bool:
+    """Return whether a file is in the folder of another module, or Terraform loads it anyway."""
+    folder, name = posixpath.split(path)
+    has_code = any(file.endswith(CONFIGURATION_SUFFIXES) for file in files.list_children(folder))
+    return has_code and (folder != home or bool(AUTO_VAR_FILE.search(name)))
+
+
 def _is_backend_file(files: RepositoryFiles, path: str) -> bool:
     has_location = _MAY_BE_BACKEND.search(path) and _LOCATION & list_assigned(files, [path])
     return bool(has_location) or path.endswith(".tfbackend")
@@ -87,22 +95,33 @@ def _is_backend_file(files: RepositoryFiles, path: str) -> bool:
 
 def _select_owners(modules: list[str], words: list[str]) -> Iterator[str]:
     """Yield the modules that a file outside of them is for, as `vars/dns/prod.tfvars` names one."""
-    name = f"-{'-'.join(words)}-"
-    named = [x for x in modules if f"-{re.sub('[._]', '-', posixpath.basename(x))}-" in name]
+    dashed_path = f"-{'-'.join(words)}-"
+    named_modules = []
+    for module in modules:
+        dashed_name = re.sub("[._]", "-", posixpath.basename(module))
+        if f"-{dashed_name}-" in dashed_path:
+            named_modules.append(module)
     stages = set(filter(is_stage, words))
-    for module in named or modules:
+    for module in named_modules or modules:
         environment = read_stack_names(module).environment
-        if not (stages and environment) or environment.split("-")[0] in stages:
+        is_for_another_stage = stages and environment and environment.split("-")[0] not in stages
+        if not is_for_another_stage:
             yield module
 
 
 def _sets_variable(files: RepositoryFiles, path: str, module: str) -> bool:
-    """A module that links to a file loads it already, and at another precedence."""
-    own = [x for x in files.list_children(module) if x.endswith((".tf", ".tofu", ".tfvars"))]
-    texts = [files.read(file) for file in own if file != path]
-    declared = {name for text in texts for name in _DECLARED.findall(text)}
-    is_new = path.endswith(VAR_FILE_SUFFIXES) and files.read(path) not in texts
-    return is_new and not declared.isdisjoint(list_assigned(files, [path]))
+    """Return whether a file sets a variable of the module, and isn't loaded by it already."""
+    if not path.endswith(VAR_FILE_SUFFIXES):
+        return False
+    own_texts = [
+        files.read(file)
+        for file in files.list_children(module)
+        if file != path and file.endswith((".tf", ".tofu", ".tfvars"))
+    ]
+    if files.read(path) in own_texts:
+        return False  # the module links to it, and passing it again would raise its precedence
+    declared = {name for text in own_texts for name in _DECLARED.findall(text)}
+    return not declared.isdisjoint(list_assigned(files, [path]))
 
 
 def _name_file(relative: str, module: str) -> str:
@@ -110,8 +129,12 @@ def _name_file(relative: str, module: str) -> str:
     own = {*module.split("/"), read_stack_names(module).environment}
     parts = re.split(r"[/.]", _EXTENSION.sub("", relative))
     names = []
-    for part in (part for part in parts if part not in own):
-        pairs = re.findall(r"([_-]?)([^_-]+)", part)
-        kept = [pair for pair in pairs if not _FILLER.fullmatch(pair[1])]
-        names.append("".join(map("".join, kept)).lstrip("_-"))
+    for part in parts:
+        if part in own:
+            continue
+        name = ""
+        for separator, word in re.findall(r"([_-]?)([^_-]+)", part):
+            if not _FILLER.fullmatch(word):
+                name += separator + word
+        names.append(name.lstrip("_-"))
     return "-".join(name for name in dict.fromkeys(names) if name and name not in own)

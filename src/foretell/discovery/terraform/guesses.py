@@ -69,9 +69,12 @@ class VariantGuesser:
         """Return whether a name is that of an environment which has all of its files."""
         own_files, other_names = files_by_name[name], files_by_name.keys() - {name}
         other_files = [file for other in other_names for file in files_by_name[other]]
-        kinds = {file.is_backend for file in (*own_files, *other_files)}
-        if True in kinds:
-            return {file.is_backend for file in own_files} == kinds
+        all_files = (*own_files, *other_files)
+        if any(file.is_backend for file in all_files):
+            has_backend = any(file.is_backend for file in own_files)
+            has_variables = any(not file.is_backend for file in own_files)
+            needs_variables = any(not file.is_backend for file in all_files)
+            return has_backend and (has_variables or not needs_variables)
         assigned = list_assigned(self._files, (file.path for file in own_files))
         if not other_names:  # a file that overrides `terraform.tfvars` may be optional
             automatic = filter(is_automatic, self._files.list_children(folder))
@@ -85,24 +88,37 @@ class VariantGuesser:
     def _find_workspaces(
         self, folder: str, revision: int, variants: list[StackVariant], files: Sequence[StackFile]
     ) -> list[StackVariant]:
-        """Give the variants their workspaces. A change of the code can't remove one."""
+        """Give the variants their workspaces, or a question if the code doesn't tell.
+
+        A workspace that the base's code names still exists if the change stops naming it.
+        """
         old_use = self._read_workspaces(folder, self._folders.list_revisions(folder)[0])
         if old_use is None:
-            return variants
-        names = old_use.names | (self._read_workspaces(folder, revision) or old_use).names
-        known = f", besides {join_names(sorted(names))}" if names else ""
+            return variants  # the code doesn't use `terraform.workspace`
+        new_use = self._read_workspaces(folder, revision) or old_use
+        workspaces = old_use.names | new_use.names
+        known = f", besides {join_names(sorted(workspaces))}" if workspaces else ""
         question = f"It uses `terraform.workspace`. Which workspaces does it have{known}?"
         unclear = [variant.add_doubt(question, ("workspace",)) for variant in variants]
+
+        # Without files for environments, only the code can name the workspaces.
         if not self._has_files_by_environment(folder):
-            assigned = _assign_workspaces(variants, sorted(names), files)
+            assigned = _assign_workspaces(variants, sorted(workspaces), files)
             if old_use.are_all:
                 return assigned
             return [variant for variant in assigned if variant.name] + unclear
-        other_names = names - {DEFAULT_WORKSPACE}
-        if not other_names and all(x.name and x.backend_files for x in variants):
-            return variants if names else unclear  # other workspaces are temporary copies
-        names_of_files = {variant.name for variant in variants}
-        if "" in names_of_files or not other_names <= names_of_files:
+
+        # If each environment has its own backend, they can all use the default workspace.
+        if all(variant.name and variant.backend_files for variant in variants):
+            if workspaces == {DEFAULT_WORKSPACE}:
+                return variants
+            if not workspaces:
+                return unclear
+
+        # Otherwise, each environment is a workspace, unless the code names one without files.
+        environments = {variant.name for variant in variants}
+        without_files = workspaces - environments - {DEFAULT_WORKSPACE}
+        if "" in environments or without_files:
             return unclear
         return [replace(variant, workspace=variant.name) for variant in variants]
 
@@ -137,11 +153,13 @@ def _assign_workspaces(
 ) -> list[StackVariant]:
     """Return a variant for each workspace, with the files that are named after it."""
     names = {variant.name for variant in variants} - {""}
+    has_unmatched_files = not names <= set(workspaces)
     assigned = []
     for workspace in workspaces:
+        # The files of `prod` also fit the workspace `shop-prod`.
         matches = (name for name in names if f"-{workspace}".endswith(f"-{name}"))
         variant = _make_variant(max(matches, key=len, default=""), stack_files)
-        if not variant.name and not names <= set(workspaces):
+        if not variant.name and has_unmatched_files:
             question = f"Which variables files does its workspace {workspace} get?"
             variant = variant.add_doubt(question, ("varFiles",))
         name = "" if workspace == DEFAULT_WORKSPACE else workspace

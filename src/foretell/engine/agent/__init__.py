@@ -1,1 +1,6 @@
-"""Agents: their interface, their registry, and the tools that they share."""
+"""Agents: their interface, their registry, and the tools that they share.
+
+An agent computes the changes of one target, for example with Helm or Terraform. The agents
+themselves are in `foretell.kubernetes` and `foretell.terraform`. Start reading at `interface.py`,
+which says what an agent gets and returns. docs/guides/write-an-agent.md has an example.
+"""

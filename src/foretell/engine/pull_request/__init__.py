@@ -1,4 +1,9 @@
-"""The `pull_request` step, which turns webhook events into plans."""
+"""The `pull_request` step, which turns webhook events into plans.
+
+Events can arrive late, twice or out of order. So `state.py` folds them into one stored state for
+each pull request, and `step.py` requests the plans that this state lacks. Start reading at
+`step.py`.
+"""
 
 from foretell.engine.pull_request.services import PullRequestServices
 from foretell.engine.pull_request.step import DELIVERY_RETENTION, pull_request

@@ -89,19 +89,22 @@ class OwnerChange:
         return self.latest.deployer.delay
 
     @property
-    def new_identity(self) -> str:
+    def renamed_part(self) -> str:
         """The part of the Helm release's identity that changes, such as "name", or ""."""
         before, after = (self.current or self.latest).identity, self.latest.identity
         parts = ("namespace", "name", *self.latest.deployer.reinstalls_for)
-        changed = (key for key in parts if before[key] and after[key] not in ("", before[key]))
-        return next(changed, "")
+        for part in parts:
+            are_both_known = before[part] and after[part]
+            if are_both_known and before[part] != after[part]:
+                return part
+        return ""
 
     @property
     def is_reinstalled(self) -> bool:
         """Whether its Helm release is uninstalled, because the release gets a new identity."""
         deployer = self.latest.deployer
         is_suspended = deployer.suspension or self.suspension
-        return self.new_identity in deployer.reinstalls_for and not is_suspended
+        return self.renamed_part in deployer.reinstalls_for and not is_suspended
 
     @property
     def is_deleted(self) -> bool:
@@ -116,7 +119,7 @@ class OwnerChange:
     @property
     def is_install(self) -> bool:
         """Whether Helm installs a release, instead of upgrading one."""
-        if self.current is None or self.new_identity:
+        if self.current is None or self.renamed_part:
             return True
         return self.is_deleted and not self.current.deployer.no_cascade
 
@@ -241,8 +244,10 @@ def _decide_removal(case: ObjectCase) -> Prediction:
     if case.before is None:
         return Prediction(Effect.NONE)
     new_owners = [claim.owner for claim in case.new_claims]
-    # If the configured path and an owner both have an object, the owner is what deploys that path.
-    claims = [claim for claim in case.old_claims if claim.owner.latest.owner] or case.old_claims
+    # An object can come both from a Flux or Argo CD object and from the target's own `path`, whose
+    # claim has no title. The Flux or Argo CD object then deploys that path, so its rules count.
+    titled_claims = [claim for claim in case.old_claims if claim.owner.latest.owner]
+    claims = titled_claims or case.old_claims
     removals = [
         _give_up(case, claim, case.before)
         for claim in claims
@@ -267,21 +272,23 @@ def _give_up(case: ObjectCase, claim: Claim, manifest: KubeObject) -> Prediction
     if owner.is_deleted:
         rules = claim.read_rules(owner.current.deployer, manifest)
         cause = f"its {owner.current.kind} is {owner.deletion}" if owner.current.owner else ""
-        keep, reason = rules.no_cascade, rules.cascade_delay or cause
+        reason_to_keep = rules.no_cascade
+        reason = rules.cascade_delay or cause
         suspension = owner.current.hold
     elif owner.is_reinstalled:
-        keep = claim.read_rules(owner.latest.deployer, manifest).no_cascade
-        reason = f"the release's {owner.new_identity} changes"
+        reason_to_keep = claim.read_rules(owner.latest.deployer, manifest).no_cascade
+        reason = f"the release's {owner.renamed_part} changes"
     else:
         all_rules = [claim.read_rules(deployer, manifest) for deployer in owner.deployers]
         rules = all_rules[-1]
         is_kept = all(item.no_prune for item in all_rules) and case.helm_move is not Effect.DELETED
-        keep, reason = rules.no_prune if is_kept else "", rules.prune_delay or owner.delay
+        reason_to_keep = rules.no_prune if is_kept else ""
+        reason = rules.prune_delay or owner.delay
         suspension = owner.suspension
         if rules.no_prune and not all_rules[0].no_prune:
             reason = "pruning may be turned off too late"
-    if keep:
-        return Prediction(Effect.KEPT, keep)
+    if reason_to_keep:
+        return Prediction(Effect.KEPT, reason_to_keep)
     if suspension:
         return Prediction(Effect.NOT_APPLIED, suspension)
     if case.new_claims and all(other.owner is not owner for other in case.new_claims):
@@ -308,15 +315,18 @@ def _find_refusal(case: ObjectCase, claim: Claim, *, exists: bool) -> str:
     rules = claim.read_rules(deployer, case.after)
     if reason := owner.suspension or rules.no_apply or (rules.no_update if exists else ""):
         return reason
-    if rules.is_sync_hook and not case.is_synced and not owner.delay:
+    # With a delay, the change waits for a sync that somebody starts, so there is one.
+    has_sync = case.is_synced or bool(owner.delay)
+    if rules.is_sync_hook and not has_sync:
         return "a hook alone doesn't start a sync"
     if not (exists and case.is_ignored):
         return ""
     if deployer.tool is not DeployTool.ARGO_CD or respects_ignored_fields(deployer):
         return f"its {owner.latest.kind} ignores these fields"
-    # Without that option, a sync applies the ignored fields too. They only don't start one.
+    # By default, a difference in ignored fields starts no sync in Argo CD. But a sync that runs
+    # for another reason applies them, unless it skips the objects that look unchanged.
     is_selective = "ApplyOutOfSyncOnly=true" in deployer.sync_options
-    is_applied = (case.is_synced or owner.delay) and not is_selective
+    is_applied = has_sync and not is_selective
     return "" if is_applied else "ignored fields don't start a sync"
 
 

@@ -84,7 +84,7 @@ class Owners:
         """Whether a Helm release is renamed, or gets an object that another one has."""
         current = [owner.current for owner in self.changes if owner.current]
         proposed = [owner.proposed for owner in self.changes if owner.proposed]
-        is_renamed = any(owner.new_identity for owner in self.changes)
+        is_renamed = any(owner.renamed_part for owner in self.changes)
         return is_renamed or any(find_release_moves(current, proposed))
 
     def list_doubts(self) -> list[Doubt]:
@@ -290,8 +290,8 @@ def _describe_owner(owner: OwnerChange) -> Iterator[str]:
     if not (owner.current and owner.proposed):
         return
     before, after, title = owner.current, owner.proposed, owner.proposed.owner
-    if owner.new_identity:
-        yield _describe_new_identity(before, after, owner.new_identity)
+    if owner.renamed_part:
+        yield _describe_new_identity(before, after, owner.renamed_part)
     if after.is_recreated and not before.deployer.no_cascade:
         yield f"{title} is {owner.deletion}, which also deletes the objects that it deploys"
     if owner.is_resumed:

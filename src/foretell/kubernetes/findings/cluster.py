@@ -109,6 +109,10 @@ class Address(NamedTuple):
         """Return the address, without the namespace if the kind has none."""
         return cls(kind, "" if kind in _CLUSTER_SCOPED_KINDS else namespace, name)
 
+    def is_sibling(self, other: Self) -> bool:
+        """Return whether both have the same kind and namespace."""
+        return (self.kind, self.namespace) == (other.kind, other.namespace)
+
     def __str__(self) -> str:
         if any(map(str.isspace, self.name)):
             # The name of a role may have spaces, and must not pass for the rest of a message.

@@ -58,7 +58,7 @@ def _find_refusal(
 def _may_select(state: ClusterState, selector: KubeObject, namespace: str) -> bool:
     name_label = "kubernetes.io/metadata.name"
     if get_field(selector, "matchLabels", name_label) not in (None, namespace):
-        return not namespace
+        return not namespace  # an unknown namespace may be the one that the selector names
     item = state.find(Address("Namespace", "", namespace))
     labels = item.selectable_labels if item else None
     return labels is None or is_unresolved(labels) or matches_selector(selector, labels)

@@ -5,7 +5,7 @@ Source: the Kubernetes docs, "Network Policies", "Service" and "Ingress".
 
 import re
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 from foretell.kubernetes.diff.identity import KubeObject
 from foretell.kubernetes.findings.cluster import (
@@ -52,14 +52,17 @@ def check_isolated_pods(cluster: Transition) -> Iterator[RawFinding]:
 def check_lost_policies(cluster: Transition) -> Iterator[RawFinding]:
     """Find pods that lose a policy, and get no other one in its place."""
     for direction in ("Ingress", "Egress"):
-        after, by_loss = _map_policies(cluster.after, direction), defaultdict(list)
-        for item, policies in _map_policies(cluster.before, direction).items():
+        after = _map_policies(cluster.after, direction)
+        by_loss = defaultdict(list)
+        for item, old_policies in _map_policies(cluster.before, direction).items():
             remaining = after.get(item, [])
-            if item.identity in cluster.after.objects and not any(
-                map(cluster.is_changed, remaining)
-            ):
-                for policy in (other for other in policies if other in cluster.removed):
-                    by_loss[policy, bool(remaining)].append(item)
+            has_replacement = any(map(cluster.is_changed, remaining))
+            if has_replacement or item.identity not in cluster.after.objects:
+                continue
+            is_isolated = bool(remaining)
+            for policy in old_policies:
+                if policy in cluster.removed:
+                    by_loss[policy, is_isolated].append(item)
         for (policy, is_isolated), items in by_loss.items():
             effect = "may lose traffic that it allowed" if is_isolated else "is unrestricted"
             message = f"Without {policy}, the {direction.lower()} of {join_objects(items)} {effect}"
@@ -71,13 +74,9 @@ def check_allowed_ports(cluster: Transition) -> Iterator[RawFinding]:
     for old, item, _ in cluster.updates:
         moved = list_moved_ports(old.pod, item.pod)
         policies = _map_policies(cluster.after, "Ingress").get(item, []) if moved else []
-        rules = [(one, rule) for one in policies for rule in get_maps(one.value, "spec", "ingress")]
-        ports = [
-            (policy, port) for policy, rule in rules for port in get_maps(rule, "ports") or [{}]
-        ]
-        allowed = {str(port.get("port")): policy for policy, port in ports}
-        if not all(map(str.isdigit, allowed)) or any("endPort" in port for _, port in ports):
-            continue  # a name, a range, or a rule for all ports may cover it
+        allowed = _map_allowed_ports(policies)
+        if allowed is None:
+            continue
         for number, new in moved.items():
             if (policy := allowed.get(number)) and new not in allowed:
                 message = (
@@ -85,6 +84,25 @@ def check_allowed_ports(cluster: Transition) -> Iterator[RawFinding]:
                 )
                 path = ("spec", "ingress")
                 yield policy.report(Severity.BREAKS, Check.NETWORK_POLICY, path, message, item)
+
+
+def _map_allowed_ports(policies: Iterable[ClusterObject]) -> dict[str, ClusterObject] | None:
+    """Map each port number that ingress rules allow to its policy.
+
+    Return None if a rule may allow more: it has a port's name, a range, or no ports at all.
+    """
+    allowed = {}
+    for policy in policies:
+        for rule in get_maps(policy.value, "spec", "ingress"):
+            ports = get_maps(rule, "ports")
+            if not ports:
+                return None
+            for port in ports:
+                number = str(port.get("port"))
+                if not number.isdigit() or "endPort" in port:
+                    return None
+                allowed[number] = policy
+    return allowed
 
 
 def check_lost_addresses(cluster: Transition) -> Iterator[RawFinding]:

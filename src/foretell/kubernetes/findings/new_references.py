@@ -54,14 +54,18 @@ def check_new_references(cluster: Transition) -> Iterator[RawFinding]:
         target = link.target
         if target in used or operators.is_created_again(cluster, target):
             continue
-        is_owner = operators.is_deployer(item) and target.kind not in LOCAL_KINDS
-        if not is_owner and operators.may_exist_elsewhere(cluster, target.namespace, [target.name]):
+        # What a Flux or Argo CD object refers to is expected in git. Others may come from an
+        # operator, or from a source that isn't rendered.
+        is_deployer_link = operators.is_deployer(item) and target.kind not in LOCAL_KINDS
+        if not is_deployer_link and operators.may_exist_elsewhere(
+            cluster, target.namespace, [target.name]
+        ):
             continue
         defined = _list_defined(cluster.after, target.kind)
         meant = next((other for other in defined if _is_similar(other, target)), None)
         meant = meant or _find_unused(cluster, target)
         # People often create Secrets by hand, beside those in git.
-        has_siblings = target.kind != "Secret" and any(x[:2] == target[:2] for x in defined)
+        has_siblings = target.kind != "Secret" and any(map(target.is_sibling, defined))
         has_namespace = cluster.after.find(Address("Namespace", "", target.namespace))
         if not (meant or has_siblings or (has_namespace and target.kind in _DEPLOYED_WITH_USERS)):
             continue
@@ -92,27 +96,32 @@ def check_middlewares(cluster: Transition) -> Iterator[RawFinding]:
     Source: Traefik's docs, "Provider Namespace". It calls one `NAMESPACE-NAME@kubernetescrd`.
     """
     before, after = _name_middlewares(cluster.before), _name_middlewares(cluster.after)
-    namespaces = tuple(f"{item.identity.namespace}-" for item in after.values())
-    is_unknown = "-" in namespaces or is_unresolved(list(after))
+    namespaces = {item.identity.namespace for item in after.values()}
+    if "" in namespaces or is_unresolved(list(after)):
+        return  # the full name of some Middleware is unknown
+    known_prefixes = tuple(f"{namespace}-" for namespace in namespaces)
     for item in cluster.after.list_kind(("networking.k8s.io", "Ingress")):
         old = cluster.before.objects.get(item.identity)
         for name in list_middlewares(item):
             was_missing = old and name in list_middlewares(old) and name not in before
-            if name in after or was_missing or is_unknown or is_unresolved(name):
+            if name in after or was_missing or is_unresolved(name):
                 continue
-            cause, bare = before.get(name), name.removesuffix(CRD_PROVIDER)
-            meant = [x for x in after if f"-{x}".endswith(f"-{bare}{CRD_PROVIDER}")]
-            is_certain = cause or meant or bare == name  # without a provider, it's never found
-            if not (is_certain or name.startswith(namespaces)):
-                continue
-            if cluster.input.lacks_neighbors and not cause and bare != name:
-                continue
+            removed = before.get(name)
+            lacks_provider = not name.endswith(CRD_PROVIDER)  # Traefik then never finds it
+            suffix = f"-{name.removesuffix(CRD_PROVIDER)}{CRD_PROVIDER}"
+            similar_names = [other for other in after if f"-{other}".endswith(suffix)]
+            is_certain = removed or similar_names or lacks_provider
+            if not is_certain and not name.startswith(known_prefixes):
+                continue  # another repository may have the Middlewares of that namespace
+            if cluster.input.lacks_neighbors and not (removed or lacks_provider):
+                continue  # an application that wasn't rendered may have it
             message = f"{item} uses the middleware `{name}`, which the manifests don't have"
-            message += f". Did you mean `{meant[0]}`?" if meant else ""
+            if similar_names:
+                message += f". Did you mean `{similar_names[0]}`?"
             severity = (
                 Severity.BREAKS if is_certain and not cluster.input.has_gaps else Severity.NOTE
             )
-            yield item.report(severity, Check.MISSING_OBJECT, MIDDLEWARES, message, cause)
+            yield item.report(severity, Check.MISSING_OBJECT, MIDDLEWARES, message, removed)
 
 
 def _name_middlewares(state: ClusterState) -> dict[str, ClusterObject]:

@@ -29,23 +29,26 @@ def is_created_again(cluster: Transition, address: Address) -> bool:
         elif cluster.is_changed(item) and item.identity.kind == address.kind:
             if is_unresolved(item.identity.name):
                 return True
-        elif cluster.is_changed(item) and _is_operated(item) and _names(item, [address.name]):
+        elif cluster.is_changed(item) and _is_operated(item) and _may_create(item, [address.name]):
             return True
     return False
 
 
 def may_exist_elsewhere(cluster: Transition, namespace: str, names: Collection[str]) -> bool:
     """Return whether an operator or a source that isn't rendered may use one of these names."""
-    return cluster.input.has_gaps or any(
-        _names(item, names)
-        for item in cluster.after.objects.values()
-        if (_is_operated(item) and item.identity.namespace in ("", namespace))
-        or (
-            item.identity.kind in _DEPLOYING_KINDS
-            and item.identity.title not in cluster.input.rendered_owners
-            and (not namespace or namespace in find_strings(item.value))
+    if cluster.input.has_gaps:
+        return True
+    for item in cluster.after.objects.values():
+        identity = item.identity
+        is_operated_here = _is_operated(item) and identity.namespace in ("", namespace)
+        is_unrendered = (
+            identity.kind in _DEPLOYING_KINDS
+            and identity.title not in cluster.input.rendered_owners
         )
-    )
+        may_deploy_here = is_unrendered and (not namespace or namespace in find_strings(item.value))
+        if (is_operated_here or may_deploy_here) and _may_create(item, names):
+            return True
+    return False
 
 
 def is_deployer(item: ClusterObject) -> bool:
@@ -128,7 +131,14 @@ def _is_operated(item: ClusterObject) -> bool:
     return is_custom and (group, kind) not in LINKING_KINDS and kind not in _OBSERVING_KINDS
 
 
-def _names(item: ClusterObject, names: Collection[str]) -> bool:
-    """Return whether the object has one of the names in its spec, or its own name is in one."""
+def _may_create(item: ClusterObject, names: Collection[str]) -> bool:
+    """Return whether an object of one of these names may come from `item`.
+
+    Its spec then has that name, or the name is derived from its own, as `db-app` is from `db`.
+    """
     texts = set(find_strings(item.value.get("spec")))
-    return any(f"-{item.identity.name}-" in f"-{name}-" or name in texts for name in names)
+    for name in names:
+        is_derived = f"-{item.identity.name}-" in f"-{name}-"
+        if is_derived or name in texts:
+            return True
+    return False

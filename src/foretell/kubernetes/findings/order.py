@@ -5,13 +5,13 @@ and Waves" and "Sync Options". Flux's FAQ on the order of CRDs.
 """
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from foretell.kubernetes.diff.identity import CRD, read_crd_scopes
 from foretell.kubernetes.diff.releases import DeployTool, split_crds_folder
 from foretell.kubernetes.findings import operators
 from foretell.kubernetes.findings.cluster import ClusterObject, RawFinding, Transition
-from foretell.kubernetes.findings.links import PULLS, list_links, list_parts
+from foretell.kubernetes.findings.links import PULLS, Link, list_links, list_parts
 from foretell.kubernetes.findings.references import is_checkable
 from foretell.model.finding import Check, Severity
 from foretell.text.nested import get_field
@@ -34,11 +34,10 @@ def check_early_workloads(cluster: Transition) -> Iterator[RawFinding]:
         # If the current version needs it too, the cluster has it from elsewhere.
         used = {(link.target, link.part) for link in list_links(old)} if old else set()
         for link in filter(is_checkable, list_links(item)):
-            target, current = written.get(link.target), cluster.before.find(link.target)
+            target = written.get(link.target)
             if not target or target.release is not item.release or (link.target, link.part) in used:
                 continue
-            is_new_key = current and link.part in list_parts(target) - list_parts(current)
-            if link.verb == PULLS or not (is_new_key if link.part else current is None):
+            if link.verb == PULLS or not _is_added(cluster, link, target):
                 continue
             step, later = _find_step(item, item), _find_step(target, item)
             if step and later and step < later:
@@ -48,11 +47,23 @@ def check_early_workloads(cluster: Transition) -> Iterator[RawFinding]:
                 yield item.report(Severity.BREAKS, Check.WRONG_ORDER, link.path, message, target)
 
 
+def _is_added(cluster: Transition, link: Link, target: ClusterObject) -> bool:
+    """Return whether the change adds what a link needs: a key of an old object, or a new object.
+
+    The keys of a new object don't count, because there is also a link to that object as a whole.
+    """
+    old_target = cluster.before.find(link.target)
+    if not link.part:
+        return old_target is None
+    return old_target is not None and link.part in list_parts(target) - list_parts(old_target)
+
+
 def _find_step(item: ClusterObject, workload: ClusterObject) -> tuple[int, int] | None:
     """Return an object's phase and its weight or wave, or None if the deployer has no order."""
     release, annotations = workload.release, item.annotations
     tool = release.deployer.tool if release else DeployTool.UNKNOWN
-    hooks, weight = str(annotations.get("helm.sh/hook", "")), annotations.get("helm.sh/hook-weight")
+    hooks = str(annotations.get("helm.sh/hook", ""))
+    weight = annotations.get("helm.sh/hook-weight")
     if tool is DeployTool.HELM:
         assert release
         assert workload.row
@@ -61,7 +72,9 @@ def _find_step(item: ClusterObject, workload: ClusterObject) -> tuple[int, int] 
         if not (deployer.runs_upgrade_hooks if is_upgrade else deployer.runs_install_hooks):
             return None
         action = "upgrade" if is_upgrade else "install"
-        pre, post, weight = [f"pre-{action}"], [f"post-{action}"], hooks and weight
+        pre, post = [f"pre-{action}"], [f"post-{action}"]
+        if not hooks:
+            weight = None  # Helm orders only hooks by weight
     elif tool in (DeployTool.FLUX, DeployTool.FLUX_OPERATOR):
         return None
     else:
@@ -70,7 +83,8 @@ def _find_step(item: ClusterObject, workload: ClusterObject) -> tuple[int, int] 
         pre, post = ["PreSync", "pre-install", "pre-upgrade"], ["PostSync", "post-install"]
     phases = {phase.strip() for phase in hooks.split(",")}
     number = int(str(weight)) if _INTEGER.fullmatch(str(weight)) else 0
-    for phase, names in ((_PRE, pre), (_MAIN, ["", "Sync"]), (_POST, post)):
+    main = ["", "Sync"]  # an object that is no hook has the empty name
+    for phase, names in ((_PRE, pre), (_MAIN, main), (_POST, post)):
         if phases.intersection(names):
             return phase, number
     return None
@@ -86,14 +100,13 @@ def check_early_custom_resources(cluster: Transition) -> Iterator[RawFinding]:
         kind, release = item.identity.group_kind, item.release
         if kind in known or not release or not _needs_crd_first(item):
             continue
-        siblings = [x for x in installers if x.release and x.release.owner == release.owner]
-        if crd := crds.get(kind):
-            owner = crd.release.owner if crd.release else None
-            cause = next((x for x in siblings if x.identity.title == owner), None)
-            if release.deployer.runs_helm and _is_template(crd) and crd.release is release:
-                cause = crd
-        else:
-            cause = next((x for x in siblings if _may_install(cluster, x, kind[0])), None)
+        crd = crds.get(kind)
+        own_installers = [
+            installer
+            for installer in installers
+            if installer.release and installer.release.owner == release.owner
+        ]
+        cause = _find_crd_source(cluster, item, crd, own_installers)
         if cause:
             known.add(kind)  # its first object is enough
             source = "its CRD" if cause is crd else f"{cause}, which installs its CRD"
@@ -103,6 +116,26 @@ def check_early_custom_resources(cluster: Transition) -> Iterator[RawFinding]:
             )
             severity = Severity.BREAKS if crd else Severity.NOTE
             yield item.report(severity, Check.WRONG_ORDER, ("kind",), message)
+
+
+def _find_crd_source(
+    cluster: Transition,
+    item: ClusterObject,
+    crd: ClusterObject | None,
+    installers: Sequence[ClusterObject],
+) -> ClusterObject | None:
+    """Return what brings an object's CRD in the same deployment: the CRD, or one of `installers`.
+
+    `crd` is None if no render has it. The installer is then guessed from the API group.
+    """
+    if crd is None:
+        group, _ = item.identity.group_kind
+        return next((other for other in installers if _may_install(cluster, other, group)), None)
+    if crd.release is None:
+        return None
+    if crd.release is item.release and crd.release.deployer.runs_helm and _is_template(crd):
+        return crd
+    return next((other for other in installers if other.identity.title == crd.release.owner), None)
 
 
 def _needs_crd_first(item: ClusterObject) -> bool:

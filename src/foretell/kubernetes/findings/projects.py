@@ -59,9 +59,15 @@ def _find_refusal(
     project: ClusterObject, application: ClusterObject, item: ClusterObject, *, is_global: bool
 ) -> str:
     """Return what the project doesn't permit of an object, or ""."""
-    spec, scope = get_map(project.value, "spec"), "cluster" if is_global else "namespace"
-    allowed, denied = (get_maps(spec, f"{scope}Resource{x}list") for x in ("White", "Black"))
-    is_allowed = _lists_kind(allowed, item) or not (allowed or is_global)
+    spec = get_map(project.value, "spec")
+    if is_global:
+        allowed = get_maps(spec, "clusterResourceWhitelist")
+        denied = get_maps(spec, "clusterResourceBlacklist")
+        is_allowed = _lists_kind(allowed, item)
+    else:
+        allowed = get_maps(spec, "namespaceResourceWhitelist")
+        denied = get_maps(spec, "namespaceResourceBlacklist")
+        is_allowed = not allowed or _lists_kind(allowed, item)  # an empty list allows all kinds
     if not is_allowed or _lists_kind(denied, item):
         return f"the kind `{item.identity.kind}`"
     # `find_unpermitted_applications` judges the Application's own namespace.
@@ -92,17 +98,17 @@ def _lists_kind(entries: Iterable[KubeObject], item: ClusterObject) -> bool:
 
 
 def _permits_namespace(project: ClusterObject, application: ClusterObject, namespace: str) -> bool:
-    """A cluster's name can't be compared with a URL, so such an entry counts too."""
+    """Return whether a project permits a namespace in the cluster of an Application.
+
+    If the project names a cluster by its URL and the Application by its name, or the other way
+    around, they may mean the same cluster. So that entry of the project counts too.
+    """
     destination = get_map(application.value, "spec", "destination")
-    patterns = [
-        str(entry.get("namespace") or "")
-        for entry in get_maps(project.value, "spec", "destinations")
-        if all(
-            _is_permitted(str(destination[key]), [str(entry[key])])
-            for key in ("server", "name")
-            if destination.get(key) and entry.get(key)
-        )
-    ]
+    patterns = []
+    for entry in get_maps(project.value, "spec", "destinations"):
+        shared_keys = [key for key in ("server", "name") if destination.get(key) and entry.get(key)]
+        if all(_is_permitted(str(destination[key]), [str(entry[key])]) for key in shared_keys):
+            patterns.append(str(entry.get("namespace") or ""))
     return _is_permitted(namespace, patterns)
 
 

@@ -2,7 +2,6 @@
 
 import re
 from collections.abc import Iterator
-from itertools import zip_longest
 
 from foretell.kubernetes.diff.identity import NAMESPACE
 from foretell.kubernetes.findings import operators
@@ -76,11 +75,7 @@ def check_new_namespaces(cluster: Transition) -> Iterator[RawFinding]:
 
     A deployer may create the namespace. So it only breaks if an object leaves the right one.
     """
-    before, after = (
-        {item.address.namespace for item in side.objects.values()}
-        | {item.identity.name for item in side.list_kind(NAMESPACE)}
-        for side in (cluster.before, cluster.after)
-    )
+    before, after = _list_namespaces(cluster.before), _list_namespaces(cluster.after)
     for name in sorted(after - before - {""}):
         meant = next((other for other in sorted(before & after) if is_typo(name, other)), None)
         if not meant or is_unresolved(name) or cluster.after.find(Address("Namespace", "", name)):
@@ -104,7 +99,7 @@ def check_missing_parts(cluster: Transition) -> Iterator[RawFinding]:
         target = cluster.after.find(link.target) if link.part else None
         if not target or not (cluster.is_changed(item) or cluster.is_changed(target)):
             continue
-        if not _lacks_part(target, link.part) or _lacked_part(cluster, item, link):
+        if not _lacks_part(target, link.part) or _was_already_broken(cluster, item, link):
             continue
         old_target = cluster.before.find(link.target)
         is_lost = old_target is not None and link.part in list_parts(old_target)
@@ -177,6 +172,12 @@ def find_renamed(cluster: Transition, old: ClusterObject) -> ClusterObject | Non
     return next((item for item in siblings if {**item.value, "metadata": None} == content), None)
 
 
+def _list_namespaces(state: ClusterState) -> set[str]:
+    """Return the names of the namespaces that objects are in, or that a manifest defines."""
+    used = {item.address.namespace for item in state.objects.values()}
+    return used | {item.identity.name for item in state.list_kind(NAMESPACE)}
+
+
 def is_typo(name: str, other: str) -> bool:
     """Return whether two names differ by one letter, or by two swapped ones.
 
@@ -186,14 +187,23 @@ def is_typo(name: str, other: str) -> bool:
         return False
     if _SERIAL.findall(name) != _SERIAL.findall(other):
         return False
-    start = next(index for index, pair in enumerate(zip_longest(name, other)) if len(set(pair)) > 1)
-    first, second = name[start:], other[start:]
-    is_swapped = first == second[:2][::-1] + second[2:]
-    return is_swapped or first[1:] in (second, second[1:]) or first == second[1:]
+    ending, other_ending = name, other
+    while ending[:1] == other_ending[:1]:  # skip to the first difference
+        ending, other_ending = ending[1:], other_ending[1:]
+    is_swapped = ending == other_ending[1:2] + other_ending[:1] + other_ending[2:]
+    has_wrong_letter = ending[1:] == other_ending[1:]
+    has_extra_letter = ending[1:] == other_ending
+    lacks_letter = ending == other_ending[1:]
+    return is_swapped or has_wrong_letter or has_extra_letter or lacks_letter
 
 
 def _find_similar(cluster: Transition, previous: Address, target: Address) -> ClusterObject | None:
-    """Return the object that stayed in its namespace, replaces `previous`, or has a typo."""
+    """Return the object that a reference may mean, if it changed from `previous` to `target`.
+
+    If `previous` is gone, that is the object to which it was renamed. If the reference only got
+    another namespace, or a suffix on a Service's name, it's `previous` itself. Otherwise, it's an
+    object with almost the target's name.
+    """
     snapshot = cluster.after
     if not snapshot.find(previous) and (old := cluster.before.find(previous)):
         return find_renamed(cluster, old)
@@ -201,8 +211,10 @@ def _find_similar(cluster: Transition, previous: Address, target: Address) -> Cl
     is_variant = target.kind == "Service" and target.name.startswith(f"{previous.name}-")
     if is_variant or (previous.kind, previous.name) == (target.kind, target.name):
         return snapshot.find(previous)
-    siblings = (item for address, item in snapshot.by_address.items() if address[:2] == target[:2])
-    return next((item for item in siblings if is_typo(item.identity.name, target.name)), None)
+    for address, item in snapshot.by_address.items():
+        if address.is_sibling(target) and is_typo(item.identity.name, target.name):
+            return item
+    return None
 
 
 def _find_doubt(cluster: Transition, item: ClusterObject, link: Link, cause: ClusterObject) -> str:
@@ -240,9 +252,13 @@ def _lacks_part(target: ClusterObject, part: str) -> bool:
     return part not in parts and not is_alias and not is_unresolved(list(parts))
 
 
-def _lacked_part(cluster: Transition, item: ClusterObject, link: Link) -> bool:
+def _was_already_broken(cluster: Transition, item: ClusterObject, link: Link) -> bool:
     """Return whether the object needed this part before too, and didn't have it either."""
     old = cluster.before.objects.get(item.identity)
-    links = (other for other in (list_links(old) if old else ()) if other.part == link.part)
-    targets = (cluster.before.find(other.target) for other in links if other.is_required)
-    return any(target and _lacks_part(target, link.part) for target in targets)
+    for old_link in list_links(old) if old else ():
+        if old_link.part != link.part or not old_link.is_required:
+            continue
+        old_target = cluster.before.find(old_link.target)
+        if old_target and _lacks_part(old_target, link.part):
+            return True
+    return False

@@ -1,6 +1,6 @@
 """Checks for selectors that lose their pods, and for ports that pods no longer have."""
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from foretell.kubernetes.diff.identity import NAMESPACE, GroupKind
@@ -121,8 +121,9 @@ def _check_selector(
         selector, old_selector = get_at(item.value, path), get_at(old.value, path)
         if not isinstance(selector, dict) or not isinstance(old_selector, dict):
             continue
-        is_remote = {"namespaceSelector", "namespaces"} & set(get_at(item.value, path[:-1]))
-        if (is_remote and NAMESPACE not in kinds) or is_unresolved(selector):
+        rule = get_at(item.value, path[:-1])
+        selects_in_other_namespaces = "namespaceSelector" in rule or "namespaces" in rule
+        if (selects_in_other_namespaces and NAMESPACE not in kinds) or is_unresolved(selector):
             continue
         before = cluster.before.select(namespace, old_selector, kinds)
         if not before or cluster.after.select(namespace, selector, kinds):
@@ -133,11 +134,11 @@ def _check_selector(
         if not lost or _has_unresolved_labels(cluster, lost):
             continue
         is_edited = selector != old_selector
-        is_open = is_edited and (
+        may_match_unseen_objects = is_edited and (
             NAMESPACE in kinds
             or may_exist_elsewhere(cluster, namespace, list(find_strings(selector)))
         )
-        severity = Severity.NOTE if is_open else Severity.BREAKS
+        severity = Severity.NOTE if may_match_unseen_objects else Severity.BREAKS
         message = f"A selector of {item} no longer matches {join_objects(lost)}"
         yield item.report(
             severity, Check.EMPTY_SELECTOR, path, message, item if is_edited else lost[0]
@@ -156,16 +157,20 @@ def find_successor(cluster: Transition, old: ClusterObject) -> ClusterObject | N
 def _list_covered(
     cluster: Transition, item: ClusterObject, pointer: str, kinds: Sequence[GroupKind]
 ) -> set[ClusterObject]:
-    """Return what another rule of `item` selects, or a changed object that may replace it."""
-    peers = cluster.after.list_kind(item.identity.group_kind)
-    return {
-        selected
-        for peer in peers
-        if peer == item or (cluster.is_changed(peer) and peer.identity.scope == item.identity.scope)
-        for path in find_by_pointer(peer.value, pointer)
-        if isinstance(selector := get_at(peer.value, path), dict)
-        for selected in cluster.after.select(item.identity.namespace, selector, kinds)
-    }
+    """Return the objects that are still selected after the change.
+
+    That can be by any rule of `item`, or by a changed object of its kind, which may replace it.
+    """
+    covered: set[ClusterObject] = set()
+    for peer in cluster.after.list_kind(item.identity.group_kind):
+        may_replace_item = cluster.is_changed(peer) and peer.identity.scope == item.identity.scope
+        if peer != item and not may_replace_item:
+            continue
+        for path in find_by_pointer(peer.value, pointer):
+            selector = get_at(peer.value, path)
+            if isinstance(selector, dict):
+                covered.update(cluster.after.select(item.identity.namespace, selector, kinds))
+    return covered
 
 
 def check_added_backends(cluster: Transition) -> Iterator[RawFinding]:
@@ -190,13 +195,11 @@ def check_target_ports(cluster: Transition) -> Iterator[RawFinding]:
         before, after = list_backends(cluster.before, old), list_backends(cluster.after, service)
         if not (after and any(map(cluster.is_changed, (service, *after)))):
             continue
-        old_ports, ports = (
-            {port for item in side for port in list_ports(item.pod)} for side in (before, after)
-        )
+        old_ports, ports = _list_declared_ports(before), _list_declared_ports(after)
         old_targets = _list_target_ports(old)
         for index, (key, target) in enumerate(_list_target_ports(service).items()):
-            held = old_targets.get(key, target) in old_ports
-            if not held or target in ports or is_unresolved([target, *ports]):
+            worked_before = old_targets.get(key, target) in old_ports
+            if not worked_before or target in ports or is_unresolved([target, *ports]):
                 continue
             is_renumbered = any(port.isdigit() for port in ports - old_ports)
             has_same_pods = not any(map(cluster.is_changed, after))
@@ -216,17 +219,19 @@ def check_new_target_ports(cluster: Transition) -> Iterator[RawFinding]:
     """Find new Services that target an unknown name, or none of the numbers that pods declare."""
     for service in (item for item in cluster.added if item.identity.group_kind == SERVICE):
         backends = list_backends(cluster.after, service)
-        ports = {port for item in backends for port in list_ports(item.pod)}
+        ports = _list_declared_ports(backends)
         targets = list(_list_target_ports(service).values())
         if not backends or is_unresolved([*targets, *ports]):
             continue
-        is_unserved = ports.isdisjoint(targets)
+        has_working_port = not ports.isdisjoint(targets)
         for index, target in enumerate(targets):
-            may_listen = target.isdigit() and not (ports and is_unserved)
+            # A pod can listen on a number that it doesn't declare. That is likely if it declares
+            # none at all, or if another port of the Service fits.
+            may_listen = target.isdigit() and (has_working_port or not ports)
             if target in ports or may_listen or any(mentions_port(b.pod, target) for b in backends):
                 continue
             message = f"{service} targets port `{target}`, which {backends[0]} doesn't declare"
-            is_certain = is_unserved and not target.isdigit()
+            is_certain = not has_working_port and not target.isdigit()
             is_certain = is_certain and _takes_over_traffic(cluster, service)
             severity = Severity.BREAKS if is_certain else Severity.NOTE
             path = ("spec", "ports", index, "targetPort")
@@ -234,10 +239,13 @@ def check_new_target_ports(cluster: Transition) -> Iterator[RawFinding]:
 
 
 def check_protocols(cluster: Transition) -> Iterator[RawFinding]:
-    """Find ports whose protocol no longer is that of their pods. Only a name has to match it."""
+    """Find ports of Services whose protocol no longer is that of their pods.
+
+    That breaks a port that is targeted by its name. A number may still work, so it gets a note.
+    """
     for old, service in cluster.list_lasting(SERVICE):
         before, after = list_backends(cluster.before, old), list_backends(cluster.after, service)
-        held = {
+        working_targets = {
             target
             for (_, protocol), target in _list_target_ports(old).items()
             if protocol in _list_protocols(before, target)
@@ -245,8 +253,11 @@ def check_protocols(cluster: Transition) -> Iterator[RawFinding]:
         ports = _list_target_ports(service)
         for index, ((_, protocol), target) in enumerate(ports.items()):
             declared = _list_protocols(after, target)
-            is_served = any(key[1] in declared for key, other in ports.items() if other == target)
-            if target not in held or not declared or is_served:
+            is_served = any(
+                other_target == target and other_protocol in declared
+                for (_, other_protocol), other_target in ports.items()
+            )
+            if target not in working_targets or not declared or is_served:
                 continue
             if is_unresolved([protocol, *declared]):
                 continue
@@ -291,6 +302,10 @@ def list_backends(
     if not selector or get_map(service.value, "spec").get("type") == "ExternalName":
         return []
     return snapshot.select(service.identity.namespace, {"matchLabels": selector}, kinds)
+
+
+def _list_declared_ports(workloads: Iterable[ClusterObject]) -> set[str]:
+    return {port for workload in workloads for port in list_ports(workload.pod)}
 
 
 def _list_target_ports(service: ClusterObject) -> dict[tuple[str, str], str]:

@@ -57,22 +57,27 @@ def check_unread_values(cluster: Transition) -> Iterator[RawFinding]:
         names = [
             f"`{value.path}`" + (f" (did you mean `{value.meant}`?)" if value.meant else "")
             for value in upgrade.new.unread_values
-            if (value.meant or value.path not in read) and _is_new_slip(cluster, upgrade, value)
+            if (value.meant or value.path not in read) and _is_new_mistake(cluster, upgrade, value)
         ]
         if names:
             message = f"The chart {upgrade.new.name} doesn't read the new value {join_names(names)}"
             yield upgrade.report(Check.UNKNOWN_VALUES, message)
 
 
-def _is_new_slip(cluster: Transition, upgrade: _Upgrade, value: UnreadValue) -> bool:
+def _is_new_mistake(cluster: Transition, upgrade: _Upgrade, value: UnreadValue) -> bool:
+    """Return whether the change adds this value, and the chart almost certainly ignores it."""
     _, release, old, new = upgrade
-    if old is None:  # it may get old values that are meant for other charts
-        return bool(value.meant) and not value.may_be_read
-    # If the text of the templates leaves a doubt, the render must show that it has no effect.
-    is_suspect = bool(value.meant) or value.path in new.unknown_values
-    has_effect = any(item.release is release for _, item in cluster.list_written())
-    is_unread = not value.may_be_read or (is_suspect and not has_effect)
-    return is_unread and value.path not in old.value_paths
+    is_like_a_typo = bool(value.meant)
+    if old is None:
+        # A new release can get a shared values file, with values for other charts.
+        return is_like_a_typo and not value.may_be_read
+    if value.path in old.value_paths:
+        return False
+    if not value.may_be_read:
+        return True
+    # A template uses the whole map around the value, so only the render can tell.
+    changes_objects = any(item.release is release for _, item in cluster.list_written())
+    return not changes_objects and (is_like_a_typo or value.path in new.unknown_values)
 
 
 def check_repeated_keys(cluster: Transition) -> Iterator[RawFinding]:
@@ -84,9 +89,12 @@ def check_repeated_keys(cluster: Transition) -> Iterator[RawFinding]:
                 yield upgrade.report(Check.REPEATED_KEY, f"{file} has `{key}` twice, {advice}")
     for old, item in cluster.list_written():
         for path in _list_yaml_texts(item):
-            before, after = get_at(old and old.value, path), get_at(item.value, path)
+            before = get_at(old.value, path) if old else None
+            after = get_at(item.value, path)
             keys = _list_repeated_keys(after) if before != after else set()
-            for key in sorted(keys and keys - _list_repeated_keys(before)):
+            if not keys:
+                continue
+            for key in sorted(keys - _list_repeated_keys(before)):
                 message = f"{item}: `{path[-1]}` has `{key}` twice, {advice}"
                 yield item.report(Severity.NOTE, Check.REPEATED_KEY, path, message)
 

@@ -1,1 +1,7 @@
-"""Flux: its Kustomizations and HelmReleases."""
+"""Flux: its Kustomizations and HelmReleases.
+
+This package does what Flux's controllers do before they render: it turns their objects into sources
+that Kustomize or Helm can render. Start reading at `translate.py` for a Kustomization, and at
+`releases.py` for a HelmRelease. `owner.py` reads options such as `prune`, which decide what happens
+to the objects.
+"""

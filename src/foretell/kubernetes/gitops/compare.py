@@ -167,7 +167,10 @@ class RowComparer:
         return any(find_scope(scopes.get(item.cluster, ()), item.identity) for item in objects)
 
     async def _find_shared_secrets(self, rows: Sequence[Row]) -> Mapping[str, Sequence[str]]:
-        """Return for each row the secrets of all Secrets and parent rows, if it has a copy."""
+        """Return the secrets to mask in each row, for the rows that contain one from elsewhere.
+
+        A row can get a secret from any Secret, or from a Flux or Argo CD object above it.
+        """
         row_objects = {
             row.name: _list_unique(
                 item for side in row.sides for item in (*side.objects, *side.second_render)
@@ -177,7 +180,9 @@ class RowComparer:
         }
         if not row_objects:
             return {}
-        parents = {title for row in rows for title in row.owners - row.titles}
+        parents = set[str]()
+        for row in rows:
+            parents |= row.owners - row.titles  # the owners that another row shows
         renders = (*self.pairs.current, *self.pairs.proposed)
         objects = (x for x in list_objects(renders) if x.kind == "Secret" or x.title in parents)
         values = [
@@ -186,14 +191,14 @@ class RowComparer:
             for item in render.values
             if render.source.title in parents or is_secret_manifest(item)
         ]
-        secrets, names = await self.tools.isolation.run(
+        secrets, row_names = await self.tools.isolation.run(
             find_shared_secrets,
             _list_unique(objects),
             values,
             row_objects,
             self.target.context.compare,
         )
-        return dict.fromkeys(names, secrets)
+        return dict.fromkeys(row_names, secrets)
 
     async def _compare_row(self, row: Row, secrets: frozenset[str]) -> TargetDiff:
         """Compare a row's objects, separately for each cluster that they're deployed to."""
@@ -223,16 +228,22 @@ class RowComparer:
         )
 
     def _gives_rules_all_objects(self, row: Row, diffs: Sequence[TargetDiff]) -> bool:
-        """Return whether rules get all that the row deploys, if only as variants."""
+        """Return whether the input of rules has every object that the row deploys."""
         if any(diff.results[0].has_changes is None for diff in diffs):
             return False
-        doubts = [x for x in row.doubts if is_unknown([x]) or x.reason is Reason.PLACEHOLDER]
-        # If the change makes the base's YAML plain, rules get the objects that can't be compared.
-        is_made_plain = any(doubt.reason is Reason.ODD_YAML for doubt in doubts) and all(
-            doubt.reason in (Reason.ODD_YAML, Reason.ONE_SIDE) for doubt in doubts
-        )
-        has_gaps = any(pair.after.gaps for pair in row.pairs if pair.after and pair.is_affected)
-        return not doubts or (is_made_plain and not has_gaps and not self.left_out.current)
+        reasons = {
+            doubt.reason
+            for doubt in row.doubts
+            if is_unknown([doubt]) or doubt.reason is Reason.PLACEHOLDER
+        }
+        if not reasons:
+            return True
+        # There is one exception: the base has ambiguous YAML, and the change repairs it. The new
+        # objects can't be compared then, but rules still get them.
+        is_only_odd_yaml = reasons in ({Reason.ODD_YAML}, {Reason.ODD_YAML, Reason.ONE_SIDE})
+        if not is_only_odd_yaml or self.left_out.current:
+            return False
+        return not any(pair.after.gaps for pair in row.pairs if pair.after and pair.is_affected)
 
     async def _compare_cluster(self, row: Row, cluster: str, secrets: frozenset[str]) -> TargetDiff:
         pairs, target = self.pairs, self.target
@@ -279,24 +290,25 @@ class RowComparer:
 
         objects = list(filter(is_compared, side.objects))
         overwritten = find_overwritten_objects(objects, other_side.objects)
-        definitions = {(item.key, item.owners) for item in overwritten}
-        text, second_render = (
-            _join_unique(
-                x for x in items if is_compared(x) and (x.key, x.owners) not in definitions
-            )
-            for items in (objects, side.second_render)
-        )
+        overwritten_keys = {(item.key, item.owners) for item in overwritten}
+
+        def is_shown(item: RenderedObject) -> bool:
+            return is_compared(item) and (item.key, item.owners) not in overwritten_keys
+
+        text = _join_unique(filter(is_shown, objects))
+        second_render = _join_unique(filter(is_shown, side.second_render))
         all_objects = (*side.objects, *side.second_render)
         variants = (*(item for item in all_objects if item in left_out), *side.variants)
         related = (*filterfalse(is_compared, side.objects), *overwritten, *side.related)
-        is_whole = len(self.pairs.pairs) == 1 or not (cluster or row.name or _has_others(row))
+        has_several_sources = len(self.pairs.pairs) != 1
+        is_only_a_part = has_several_sources and bool(cluster or row.name or _has_others(row))
         return Manifests(
             text,
             # Reuse the same string if both are equal, so that pickle serializes it only once.
             text if second_render == text else second_render,
             name=self.target.name,
             values=side.values,
-            is_partial=not is_whole or any(doubt.hides_objects for doubt in row.doubts),
+            is_partial=is_only_a_part or any(doubt.hides_objects for doubt in row.doubts),
             related=join_documents(related),
             parsed={join_documents([item]): item.value for item in (*all_objects, *side.related)},
             releases=tuple(list_releases(side, objects, cluster)),
@@ -317,8 +329,10 @@ class RowComparer:
         for pair in pairs:
             gaps = [gap for render in pair.renders for gap in render.gaps]
             unreadable = {gap.file for gap in gaps if gap.lacks_objects or gap.has_placeholder}
-            # If each gap names its file, the other files are shown as objects.
-            files |= pair.changed_files & unreadable if all(unreadable) else pair.changed_files
+            if "" in unreadable:  # a gap doesn't name its file, so any file may be behind it
+                files |= pair.changed_files
+            else:  # the other files are shown as objects
+                files |= pair.changed_files & unreadable
             sides = [x.source.settings if x else {} for x in (pair.before, pair.after)]
             if unreadable and sides[0] != sides[1]:
                 settings[pair.source.title or "the agent's config"] = sides

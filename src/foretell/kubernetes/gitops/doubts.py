@@ -86,9 +86,9 @@ def _doubt_new_gaps(pair: SourcePair, change: TargetChange) -> Iterator[Doubt]:
         is_deleted = gap.missing_input and gap.file in pair.changed_files
         # No controller passes a value with `--set`, but the job that deploys a new chart may.
         is_new_chart = pair.before is None and not pair.source.owner
-        if gap.has_placeholder and is_new_chart and not is_deleted:
-            yield _assume_placeholder(gap, title)
-        elif is_deleted or (gap.is_error and not _may_be_due_to_cluster_name(pair, change)):
+        may_come_from_job = gap.has_placeholder and is_new_chart
+        is_error = gap.is_error and not may_come_from_job
+        if is_deleted or (is_error and not _may_be_due_to_cluster_name(pair, change)):
             yield Doubt(Reason.NEW_ERROR, gap.message, title)
         elif gap.has_placeholder and (gap.missing_input or pair.before is None):
             yield _assume_placeholder(gap, title)
@@ -103,13 +103,15 @@ def _doubt_old_gaps(pair: SourcePair, change: TargetChange) -> Iterator[Doubt]:
     for gap in pair.after.gaps if pair.after else ():
         if gap in new_gaps:
             continue
-        if gap.check and not gap.lacks_objects:
+        is_refused_by_flux = bool(gap.check)
+        if is_refused_by_flux and not gap.lacks_objects:
             # The cluster may run a version of Flux that accepts it. One example is enough.
             if gap.check not in refusals:
                 detail = f"Flux would refuse {title} with or without this change: {gap.message}"
                 yield Doubt(Reason.REMARK, detail, title, is_standing=True)
             refusals.add(gap.check)
-        elif gap.is_error and not gap.check and not _may_be_old(gap, change):
+        elif gap.is_error and not is_refused_by_flux and not _may_be_old(gap, change):
+            # Both sides have this error, but the base can't be blamed for it.
             yield Doubt(Reason.NEW_ERROR, gap.message, title)
         elif gap.has_placeholder and gap.file not in pair.changed_files:
             yield replace(_assume_placeholder(gap, title), is_standing=True)
@@ -227,25 +229,28 @@ def _doubt_new_sync(pair: SourcePair, change: TargetChange) -> Iterator[Doubt]:
 def _doubt_hidden_values_of_objects(pair: SourcePair, change: TargetChange) -> Iterator[Doubt]:
     for item in pair.after.objects if pair.after and change.pairs.has_current else ():
         old = change.current_objects.get(item.key)
-        previous, text = (old.placeholders, old.text) if old else ((), "")
-        # A placeholder can also become plain text, if the substitution is turned off.
-        previous = tuple(placeholder for placeholder in previous if placeholder.text in item.text)
-        differing = set(previous) ^ set(item.placeholders)
-        kept = {placeholder for placeholder in differing if placeholder.text in text}
-        yield from _doubt_placeholders(item.title, kept, differing - kept, change)
+        old_placeholders, old_manifest = (old.placeholders, old.text) if old else ((), "")
+        # Without substitution, `${name}` stays in the manifest, but is no longer a placeholder.
+        still_present = {other for other in old_placeholders if other.text in item.text}
+        differing = still_present.symmetric_difference(item.placeholders)
+        with_new_value = {other for other in differing if other.text in old_manifest}
+        yield from _doubt_placeholders(
+            item.title, with_new_value, differing - with_new_value, change
+        )
 
 
 def _doubt_hidden_values_of_charts(pair: SourcePair, change: TargetChange) -> Iterator[Doubt]:
     before, after, title = pair.before, pair.after, pair.source.title
-    if not (
-        after and change.pairs.has_current and (placeholders := _list_chart_placeholders(after))
-    ):
+    if not after or not change.pairs.has_current:
+        return
+    placeholders = _list_chart_placeholders(after)
+    if not placeholders:
         return
     previous = _list_chart_placeholders(before) if before else ()
-    added = set(placeholders) - set(previous)
     previous_texts = {placeholder.text for placeholder in previous}
-    kept = {placeholder for placeholder in added if placeholder.text in previous_texts}
-    yield from _doubt_placeholders(title, kept, added - kept, change)
+    differing = set(placeholders) - set(previous)
+    with_new_value = {other for other in differing if other.text in previous_texts}
+    yield from _doubt_placeholders(title, with_new_value, differing - with_new_value, change)
     if not (before and previous) or title in change.edited_owners:
         return
     old_input, new_input = ((x.charts[0].templates_digest, x.values) for x in (before, after))
@@ -264,15 +269,25 @@ def _list_chart_placeholders(render: Render) -> tuple[Placeholder, ...]:
 
 
 def _doubt_placeholders(
-    title: str, kept: Collection[Placeholder], added: Collection[Placeholder], change: TargetChange
+    title: str,
+    with_new_value: Collection[Placeholder],
+    added: Collection[Placeholder],
+    change: TargetChange,
 ) -> Iterator[Doubt]:
-    """`kept` placeholders stand for another value now. `added` ones weren't used before."""
-    differing = {placeholder.source for placeholder in kept} - {""}
-    if added:
-        differing |= {placeholder.source for placeholder in added} & change.edited_titles
-    undefined = {placeholder.source for placeholder in added if not placeholder.is_defined}
-    for source in sorted(differing | undefined - {""}):
-        state = "may change with this commit" if source in differing else "only the cluster has"
+    """Yield a doubt for each object that supplies a hidden value which may change, or be missing.
+
+    Both sides use the placeholders `with_new_value`, and only the change uses the `added` ones.
+    """
+    changed_sources = {placeholder.source for placeholder in with_new_value}
+    undefined_sources = set()
+    for placeholder in added:
+        if placeholder.source in change.edited_titles:
+            changed_sources.add(placeholder.source)
+        if not placeholder.is_defined:
+            undefined_sources.add(placeholder.source)
+    for source in sorted(filter(None, changed_sources | undefined_sources)):
+        is_changed = source in changed_sources
+        state = "may change with this commit" if is_changed else "only the cluster has"
         yield Doubt(Reason.HIDDEN_VALUE, f"it uses a value from {source} that {state}", title)
 
 
@@ -283,11 +298,13 @@ def _doubt_new_queries(pair: SourcePair, change: TargetChange) -> Iterator[Doubt
     after = pair.after
     if not (after and change.has_mandatory_rules and change.compares_revisions):
         return
-    known = pair.before.charts if pair.before else ()
-    edits_chart = after.remotes or any(map(_CHART_CODE.search, pair.changed_files))
-    if not (known or edits_chart):  # a new release of a chart that the base has too
-        known = tuple(replace(chart, value_queries=()) for chart in after.charts)
-    if has_new_queries(known, after.charts):
+    old_charts = pair.before.charts if pair.before else ()
+    is_base_chart = not after.remotes and not any(map(_CHART_CODE.search, pair.changed_files))
+    if not old_charts and is_base_chart:
+        # This is a new release of a chart that the base has too. The queries in its templates are
+        # known, and only those in the release's values are new.
+        old_charts = tuple(replace(chart, value_queries=()) for chart in after.charts)
+    if has_new_queries(old_charts, after.charts):
         detail = "its chart has a new use of `lookup` or .Capabilities, which rules can't see"
         yield Doubt(Reason.NEW_USE, detail, pair.source.title)
 

@@ -1,6 +1,7 @@
 """The settings, from environment variables and the YAML file in `FORETELL_CONFIG`.
 
-A variable `FORETELL_<FIELD>` takes precedence over the file.
+A variable `FORETELL_<FIELD>` takes precedence over the file. Start reading at `schema.py`, which
+lists the settings. `read.py` loads them.
 """
 
 from foretell.system.settings.agents import make_agent_settings, make_settings, make_settings_model

@@ -59,9 +59,10 @@ def _pair(deleted: list[Change], created: list[Change]) -> Iterator[tuple[Change
 def _is_same_object(old: Change, new: Change) -> bool:
     if not (isinstance(old.before, dict) and isinstance(new.after, dict)):
         return False
-    name = UNIQUE_NAMES[old.type].attribute if old.type in UNIQUE_NAMES else ""
-    if new.after.get(name):
-        return _matches(old.before, {key: new.after.get(key) for key in (name, *NAME_SCOPES)})
+    unique_name = UNIQUE_NAMES.get(old.type)
+    if unique_name and new.after.get(unique_name.attribute):
+        identifying_keys = (unique_name.attribute, *NAME_SCOPES)
+        return _matches(old.before, {key: new.after.get(key) for key in identifying_keys})
     return _matches(old.before, new.after)
 
 

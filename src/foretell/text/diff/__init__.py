@@ -1,1 +1,5 @@
-"""Compare two values field by field, and two texts line by line."""
+"""Compare two values field by field, and two texts line by line.
+
+Start reading at `fields.py` for values. It pairs the elements of lists with `align.py`. For texts,
+start at `unified.py`, which formats the equal and changed lines that `blocks.py` finds.
+"""

@@ -1,7 +1,8 @@
 """Read and write YAML as Kubernetes does, which follows neither YAML 1.1 nor YAML 1.2.
 
 kubectl, Helm and the API server use `sigs.k8s.io/yaml`, a fork of go-yaml v2, and convert its
-values to JSON. `tests/real/text/test_yaml_oracle.py` compares this package with helm.
+values to JSON. `tests/real/text/test_yaml_oracle.py` compares this package with helm. Start reading
+at `reading.py`, or at `writing.py` for the output.
 """
 
 from foretell.text.yaml.parser import (

@@ -101,14 +101,15 @@ def list_candidates(cluster: Transition) -> list[Candidate]:
     guarded = {_read_guarded_namespace(item) for item in sides} - {None}
     custom_kinds = read_crd_scopes(item.after.value for item in changed)
     has_new_policy = any(item.after.identity.group_kind in POLICIES for item in changed)
-    unchanged = [
-        Candidate(old, item)
-        for identity, item in cluster.after.objects.items()
-        if (old := cluster.before.objects.get(identity)) and not cluster.is_changed(item)
-        if has_new_policy
-        or identity.group_kind in custom_kinds
-        or (identity.group_kind in POD_PATHS and identity.namespace in guarded)
-    ]
+    unchanged = []
+    for identity, item in cluster.after.objects.items():
+        old = cluster.before.objects.get(identity)
+        if not old or cluster.is_changed(item):
+            continue
+        has_changed_crd = identity.group_kind in custom_kinds
+        has_guarded_pods = identity.group_kind in POD_PATHS and identity.namespace in guarded
+        if has_new_policy or has_changed_crd or has_guarded_pods:
+            unchanged.append(Candidate(old, item))
     return [
         item
         for item in (*changed, *unchanged)
@@ -159,14 +160,17 @@ def plan_baseline(cluster_input: ClusterInput, result: TrialResult) -> Trial:
 def _make_trial(
     pairs: Sequence[tuple[ClusterObject | None, ClusterObject]],
     cluster: Transition,
-    after: ClusterState,
+    state: ClusterState,
 ) -> Trial:
+    """Return the trial of pairs of an old and a new object. `state` is the side that is judged."""
     judged = [item for _, item in pairs]
     known = set(judged)
-    context = [item for item in dict.fromkeys(_list_context(judged, after)) if item not in known]
+    context = [item for item in dict.fromkeys(_list_context(judged, state)) if item not in known]
     context += read_neighbors(cluster.input.catalog_crds) if judged else ()
-    rivals = _list_rival_services(judged, cluster) if after is cluster.after else []
-    # Unless a rule can read it, a namespace's name doesn't matter. Targets then share trials.
+    is_proposed_side = state is cluster.after
+    rivals = _list_rival_services(judged, cluster) if is_proposed_side else []
+    # Unless a rule can read the names of namespaces, they're replaced. Targets that differ only in
+    # these names then have equal trials, which run once.
     stand_ins = StandIns(
         cluster.input.placeholders,
         renames_namespaces=all(
@@ -184,8 +188,8 @@ def _make_trial(
     steps += (TrialStep(prepare(item), None, is_context=True) for item in rivals)
     for index, (old, new) in enumerate(pairs):
         if old and new.identity.group_kind == CLAIM:
-            steps[index], name = _assign_class(steps[index], after)
-            if not any(item.identity.name == name for item in after.list_kind(STORAGE_CLASS)):
+            steps[index], name = _assign_class(steps[index], state)
+            if not any(item.identity.name == name for item in state.list_kind(STORAGE_CLASS)):
                 steps.append(TrialStep(_make_class(name), _make_class(name), is_context=True))
     return Trial(tuple(steps), cluster.input.kube_version)
 
@@ -235,14 +239,17 @@ def _list_rival_services(
     """Return the other Services that hold a port or an address which a judged one asks for."""
     services = [item for item in judged if item.identity.group_kind == SERVICE]
     rivals = []
-    for old in cluster.before.list_kind(SERVICE):
-        for new in services if old not in services else ():
-            # Only Argo CD prunes before it applies. Another owner prunes while this one retries.
-            prunes_first = new.release and new.release.deployer.tool is DeployTool.ARGO_CD
-            is_pruned_later = old.row is new.row and not prunes_first
-            remains = old.identity in cluster.after.objects or is_pruned_later
-            if remains and list_allocations(old) & list_allocations(new):
-                rivals.append(old)
+    for other in cluster.before.list_kind(SERVICE):
+        if other in services:
+            continue
+        for service in services:
+            # A removed Service is in the way only if the same owner prunes it after applying this
+            # one. Argo CD prunes first, and a different owner prunes while this one retries.
+            prunes_first = service.release and service.release.deployer.tool is DeployTool.ARGO_CD
+            is_pruned_later = other.row is service.row and not prunes_first
+            remains = other.identity in cluster.after.objects or is_pruned_later
+            if remains and list_allocations(other) & list_allocations(service):
+                rivals.append(other)
     return list(dict.fromkeys(rivals))
 
 

@@ -1,4 +1,9 @@
-"""Run an embedded PostgreSQL if FORETELL_DATABASE_URL is not set."""
+"""Run an embedded PostgreSQL if FORETELL_DATABASE_URL is not set.
+
+People can then try the server without installing a database. Several processes can share one
+embedded server, and the last one stops it. Start reading at `server.py`. `reaper.py` stops it if
+they were all killed.
+"""
 
 from foretell.server.store.embedded.server import EmbeddedPostgres
 

@@ -1,4 +1,8 @@
-"""Database migrations: a module and an SQL file per version. Never edit a released one."""
+"""Database migrations: a module and an SQL file per version. Never edit a released one.
+
+Alembic runs them through `env.py`, when `foretell.server.store.migrate` asks it to. To learn the
+schema, start reading at `versions/0001_tables.sql`.
+"""
 
 from pathlib import Path
 

@@ -1,7 +1,7 @@
 """Enqueue jobs on the caller's own connection and transaction.
 
 A job is therefore committed or rolled back together with the caller's other writes. The queue uses
-the tables of the pgqueuer library.
+the tables of the pgqueuer library. Start reading at `enqueue.sql`.
 """
 
 from collections.abc import Sequence
