@@ -12,7 +12,7 @@ DIST := dist
 IMAGE ?= foretell
 BUILDER ?= $(firstword $(shell command -v docker || command -v podman) buildah)
 .DEFAULT_GOAL := help
-.PHONY: help setup demo test test-python test-e2e check format lint types imports docs docs-site reference real-programs test-real test-aws check-providers bench chaos fuzz version dist image lock pin-programs clean
+.PHONY: help setup demo demo-server demo-operator test test-python test-e2e check format lint types imports docs docs-site reference real-programs test-real test-aws check-providers bench chaos fuzz version dist image lock pin-programs clean
 
 help: ## list the commands
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  make %-16s %s\n", $$1, $$2}'
@@ -33,6 +33,12 @@ setup: .venv/.installed ## install the locked environment into .venv
 
 demo: setup ## plan a real chart for several targets
 	$(BIN)/foretell demo
+
+demo-server: setup ## start a server with that example, and show how to use its page and its API
+	$(BIN)/foretell serve --demo --port 0
+
+demo-operator: setup ## approve a TerraformPlan with kubectl, on a real API server
+	$(BIN)/python -m tests.real.operator_demo
 
 # Three workers keep two cores busy, because some tests wait.
 test: setup ## run the unit, contract and integration tests
@@ -82,7 +88,7 @@ reference: setup ## generate the reference pages and the OpenAPI description fro
 real-programs: setup ## download or build the programs for test-real
 	$(BIN)/python tests/real/programs/build.py
 
-test-real: setup ## test against real programs, such as Helm and Argo CD
+test-real: real-programs ## test against real programs, such as Helm and Argo CD
 	$(BIN)/pytest -q -n 3 tests/real
 
 test-aws: setup ## take a pull request through Gitea to moto, with the real AWS provider
@@ -102,10 +108,12 @@ fix: setup ## format the code and fix what the linter can
 	$(BIN)/ruff check --fix src tests bench tools
 
 chaos: setup ## kill servers, workers and connections, and check that nothing is lost
+	$(BIN)/python tests/real/programs/build.py helm4 opa
 	$(BIN)/python -m tests.chaos
 	$(BIN)/python -m tests.partition
 
-fuzz: setup ## send random requests to the whole API
+fuzz: setup ## send random requests to the whole API, and try new examples in the property tests
+	$(BIN)/pytest -q -n 3 -m hypothesis --hypothesis-profile=fuzz tests/unit
 	$(BIN)/python -m tests.fuzz
 
 version: setup ## copy the version from pyproject.toml to the chart and the OpenAPI description

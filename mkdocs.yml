@@ -33,7 +33,7 @@ markdown_extensions:
       permalink: true
       slugify: !!python/object/apply:pymdownx.slugs.slugify {kwds: {case: lower}}  # as on GitHub
 nav:
-  - Get started: [README.md, guides/install.md, tutorial.md]
+  - Get started: [README.md, guides/install.md, tutorial.md, guides/troubleshooting.md]
   - Guides:
       - Plan your repository: guides/discovery.md
       - Tools:
@@ -71,6 +71,7 @@ nav:
       - concepts/where-to-run.md
       - concepts/gitops.md
       - SECURITY.md
+      - specification.md
       - glossary.md
   - Reference:
       - Results:

@@ -13,7 +13,7 @@ from urllib.parse import urlsplit
 import psycopg
 import pytest
 import structlog
-from hypothesis import settings
+from hypothesis import HealthCheck, settings
 from psycopg_pool import ConnectionPool
 
 from foretell.server.store.embedded import EmbeddedPostgres
@@ -23,8 +23,18 @@ from foretell.system.sandbox import CopyingIsolation, ThreadIsolation
 from foretell.system.settings import read_settings
 from tests.programs import find_program
 
-# No deadline: an example can be slow on a busy machine.
-settings.register_profile("foretell", deadline=None, max_examples=30)
+# No deadline: an example can be slow on a busy machine. `make test` always uses the same examples,
+# so that it doesn't fail by chance. `make fuzz` looks for new ones.
+settings.register_profile(
+    "foretell",
+    deadline=None,
+    suppress_health_check=[HealthCheck.too_slow],
+    max_examples=30,
+    derandomize=True,
+)
+settings.register_profile(
+    "fuzz", settings.get_profile("foretell"), max_examples=300, derandomize=False
+)
 settings.load_profile("foretell")
 
 SERVER_VARIABLE = "FORETELL_TEST_DATABASE_URL"

@@ -29,7 +29,7 @@ from tests.chaos import POLICY
 from tests.e2e.program import FORETELL, PLAN
 from tests.real.postgres_server import PostgresServer
 from tests.real.processes import Processes
-from tests.real.programs.build import find
+from tests.real.programs.build import MissingProgram, find
 
 WORKERS = 4
 VARIANTS = 8
@@ -217,14 +217,19 @@ async def run(folder: Path, dsn: str) -> None:
 
 def main() -> None:
     if os.geteuid() != 0 or not shutil.which("ip"):
-        sys.exit("network namespaces need root permissions and iproute2")
+        print("skipped: cutting a worker off the network needs root permissions and iproute2")
+        return
+    try:
+        postgres_programs = find("postgres").parent
+    except MissingProgram as error:
+        sys.exit(f"Cannot cut a worker off the network: {error}")
     structlog.configure(wrapper_class=structlog.make_filtering_bound_logger(logging.WARNING))
     with (
         open_network(),
         tempfile.TemporaryDirectory(prefix="foretell-partition-") as folder,
         tempfile.TemporaryDirectory(prefix="foretell-postgres-") as postgres_folder,
     ):
-        postgres = PostgresServer(find("postgres").parent, Path(postgres_folder))
+        postgres = PostgresServer(postgres_programs, Path(postgres_folder))
         try:
             asyncio.run(run(Path(folder), postgres.start(f"{SUBNET}.254")))
         finally:

@@ -127,7 +127,7 @@ class Reason(StrEnum):
     SEVERAL_DEFINITIONS = "several-definitions"
     """Several files or applications define the same object, and the diff can show only one.
 
-    `only the change of one of its owners is shown`
+    `several applications change it, and only one of these changes is shown`
 
     Remove or rename one definition."""
     ONE_SIDE = "one-side"

@@ -73,6 +73,14 @@ def list_decisions() -> list[Path]:
     return sorted((ROOT / "docs" / "adr").glob("[0-9]*.md"))
 
 
+def test_the_specification_names_tests_that_exist() -> None:
+    page = (ROOT / "docs/specification.md").read_text()
+    links = re.findall(r"\[([^\]]+)\]\(\.\./(tests/[\w/]+\.py)\)", page)
+    assert links
+    for words, path in links:
+        assert f"def test_{words.replace(' ', '_')}(" in (ROOT / path).read_text(), words
+
+
 def test_decisions_are_numbered_without_gaps() -> None:
     numbers = [int(path.name[:4]) for path in list_decisions()]
     assert numbers == list(range(1, len(numbers) + 1))

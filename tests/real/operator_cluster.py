@@ -31,7 +31,7 @@ from foretell.system.api_server import CERTIFICATE_FILE
 from tests.real.api_server import GO_ENVIRONMENT, FindProgram, Kubernetes, start_kubernetes
 from tests.real.operator_pod import run_container
 from tests.real.processes import TIMEOUT_SECONDS, Processes, find_free_ports, is_listening
-from tests.real.programs.build import find
+from tests.real.programs.build import PROGRAMS, MissingProgram, find, find_or_build, is_built
 
 ROOT = Path(__file__).parents[2]
 EXAMPLES = ROOT / "examples/operator"
@@ -39,6 +39,7 @@ RUNNER_IMAGE = "foretell:1"
 BIN = Path(sys.executable).parent
 MERGE = {"Content-Type": "application/merge-patch+json"}
 SYSTEM = "captf-system"
+_PROGRAMS = ("kube-controller-manager", "kube-apiserver", "etcd", "kubectl", "helm4", "tofu")
 _WEBHOOK_ADDRESS = f"captf-webhook.{SYSTEM}.svc:443"
 
 _T = TypeVar("_T")
@@ -365,22 +366,40 @@ def start_cluster(
         yield cluster
 
 
-def format_export(first: Cluster, second: Cluster, clusterctl: Path) -> str:
+def download_programs() -> None:
+    """Download what a cluster needs. Exit with an explanation if that isn't possible."""
+    for name in _PROGRAMS:
+        try:
+            if not is_built(name):
+                print(f"Downloading {name} {PROGRAMS[name].version}.", flush=True)
+            find_or_build(name)
+        except MissingProgram as error:
+            sys.exit(
+                f"Cannot run the operator on this machine, because it needs {name}: {error}.\n"
+                "It runs on Linux on x86-64, also in a container. The output of a run is in "
+                "docs/guides/kubernetes-approvals.md."
+            )
+
+
+def format_export(first: Cluster, second: Cluster, clusterctl: Path | None) -> str:
     """Return the shell command that sets the tutorial's variables."""
+    path = f"{clusterctl.parent}:{first.path}" if clusterctl else first.path
     return (
         f"export KUBECONFIG={first.kubeconfig} NEW_KUBECONFIG={second.kubeconfig} "
-        f"PATH={clusterctl.parent}:{first.path}:$PATH CLUSTERCTL_DISABLE_VERSIONCHECK=true"
+        f"PATH={path}:$PATH CLUSTERCTL_DISABLE_VERSIONCHECK=true"
     )
 
 
 def main() -> None:
+    download_programs()
+    clusterctl = find("clusterctl") if is_built("clusterctl") else None
     with (
         suppress(KeyboardInterrupt),
         start_cluster(has_operator=True) as first,
         start_cluster(has_operator=True) as second,
     ):
         print("Ready. Press Ctrl-C to stop. In another terminal, run:\n")
-        print(format_export(first, second, find("clusterctl")), flush=True)
+        print(format_export(first, second, clusterctl), flush=True)
         while True:
             for cluster in (first, second):
                 cluster.run_jobs(Namespace(cluster.api, "default"))

@@ -9,6 +9,7 @@ from rich.console import Console
 
 from foretell.report.terminal import make_console
 from foretell.text.invisible import escape_invisible
+from foretell.text.wording import pluralize
 
 if TYPE_CHECKING:
     from rich.progress import Progress, TaskID
@@ -16,7 +17,8 @@ if TYPE_CHECKING:
 ProgressCallback = Callable[[str, int, int, str], None]
 """Called with (deployment name, settled invocations, total invocations, wait reason).
 
-The wait reason says what an agent is waiting for. It's "" if there is nothing to report.
+The total is 0 if it's unknown. The wait reason says what an agent is waiting for. It's "" if
+there is nothing to report.
 """
 _SECONDS_BETWEEN_LINES = 30
 """Outside a terminal, a line only shows that a slow plan is still running."""
@@ -74,9 +76,10 @@ class _PlainProgress:
         self._wait_reasons = _WaitReasons(console)
 
     def update(self, deployment_name: str, done: int, total: int, wait_reason: str) -> None:
-        line = f"{deployment_name}: {done} of {total} targets"
+        count = f"{done} of {total} targets" if total else f"{pluralize(done, 'target')} planned"
+        line = f"{deployment_name}: {count}"
         is_due = monotonic() - self._printed_at >= _SECONDS_BETWEEN_LINES
-        if is_due and done < total and line != self._line:
+        if is_due and done != total and line != self._line:
             self._line, self._printed_at = line, monotonic()
             self._console.print(line)
         self._wait_reasons.print(deployment_name, wait_reason)

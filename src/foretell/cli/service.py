@@ -99,15 +99,14 @@ async def _serve(settings: Settings, *, demo: bool, first_token: bool) -> None:
     # Listen first: if the port is in use, no token is created and the demo isn't reset.
     async with open_backend(settings) as backend, serve_api(backend) as url:
         token = await ensure_first_token(backend.store, backend.clock) if first_token else None
-        if token is not None and not demo:
+        if token is not None:
             typer.echo(f"The first admin token, shown only once:\n\n    {token}\n")
         typer.echo(f"Foretell listens on {url}")
         if demo:
-            typer.echo(format_next_steps(url, token, await create_example(backend)))
-            link = (settings.public_url or url) + await start_demo_plan(backend)
-            typer.echo(
-                f"Open the plan in your browser. This link signs you in once:\n\n    {link}\n"
-            )
+            inventory = await create_example(backend)
+            demo_token, path = await start_demo_plan(backend)
+            link = (settings.public_url or url) + path
+            typer.echo(format_next_steps(url, link, demo_token, inventory))
         await run_service(backend)
         typer.echo("Foretell has stopped")
 

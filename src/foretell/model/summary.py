@@ -80,10 +80,10 @@ class LineCounts:
 class Summary:
     """Counts over all targets of a plan; each target is in exactly one category.
 
-    `violations` counts the denials of all rules. Of these, `blocking` counts the ones that fail the
-    check, and `overridden` the ones that enough people have overridden. `validation_errors` counts
-    rules that failed to evaluate, which fail the check too. `unaffected` counts those of the
-    `unchanged` targets that weren't rendered, because none of their inputs changed.
+    `violations` counts the denials of all rules. `blocking` counts the denials and the findings
+    that fail the check, and `overridden` those that enough people have overridden.
+    `validation_errors` counts rules that failed to evaluate, which fail the check too. `unaffected`
+    counts those of the `unchanged` targets that weren't rendered, because no input changed.
     """
 
     total: int = 0
@@ -219,7 +219,7 @@ def summarize(targets: Sequence[TargetRollup]) -> Summary:
             sum(result.additions for result in results),
             sum(result.deletions for result in results),
         ),
-        violations=sum(map(count_denials, verdicts)),
+        violations=sum(count_denials(verdict) for verdict in verdicts if not verdict.is_finding),
         blocking=sum(count_denials(verdict) for verdict in verdicts if verdict.blocks),
         overridden=sum(count_denials(verdict) for verdict in verdicts if verdict.overridden_by),
         validation_errors=sum(verdict.status is VerdictStatus.ERRORED for verdict in verdicts),
@@ -483,7 +483,7 @@ def format_summary_line(targets: Sequence[TargetRollup], summary: Summary) -> st
     resource_counts = _describe_resource_counts(count_distinct_changes(targets))
     verdicts = (verdict for target in targets for verdict in target.verdicts)
     failures = sum(count_denials(verdict) for verdict in verdicts if verdict.is_finding)
-    violations = summary.violations - failures
+    violations = summary.violations
     has_several_errors = summary.validation_errors > 1
     noun = "objects" if summary.suppressed > 1 else "object"
     problems = [

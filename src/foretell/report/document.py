@@ -5,6 +5,7 @@ that was added later has a default: a newer command line works with an older ser
 """
 
 from collections.abc import Mapping
+from dataclasses import replace
 from datetime import datetime
 from enum import StrEnum
 from typing import Annotated, Any, Literal, TypeVar, dataclass_transform
@@ -84,6 +85,8 @@ class SummaryDocument(Document, kw_only=True):
 
     Each target is counted in exactly one of `changed`, `unchanged`, `unknown`, `errored`,
     `unsupported` and `computing`. `unaffected` is the part of `unchanged` that wasn't rendered.
+    `violations` counts the denials of rules. `blocking` counts the denials and the findings that
+    fail the check.
     """
 
     total: int
@@ -340,7 +343,7 @@ class ChangedFileDocument(Document, kw_only=True):
 
 
 class PlanDocument(Document, kw_only=True):
-    """A plan. `summary` is null and `targets` is empty until the targets are known.
+    """A plan. `summary` is null and `targets` is empty while it's computing.
 
     `lastPush` is set in completed plans, if an earlier push of the pull request was planned.
     `edits` groups the targets of a completed plan by their changes, the most dangerous first.
@@ -444,6 +447,8 @@ def encode_report(report: PlanReport, mode: DiffMode = DiffMode.FULL) -> bytes:
 
 def make_report_document(report: PlanReport, mode: DiffMode = DiffMode.FULL) -> PlanDocument:
     """Return the document of a plan."""
+    if report.status is PlanStatus.COMPUTING:  # RFC 0004, "Async response"
+        report = replace(report, summary=None, targets=())
     edits = group_edits(report.targets) if report.status is PlanStatus.COMPLETED else ()
     changed = (edit for edit in edits if edit.category is TargetCategory.CHANGED)
     largest = max(changed, key=lambda edit: len(edit.targets), default=None)

@@ -89,7 +89,7 @@ def summarize_plan(
         text = f"{summary.total - summary.computing:,} of {summary.total:,} planned"
         return Headline(text, DisplayStatus.COMPUTING)
     problems = (
-        (summary.blocking, "violation blocks this", "violations block this", DisplayStatus.BLOCKED),
+        (summary.blocking, "problem blocks this", "problems block this", DisplayStatus.BLOCKED),
         (summary.validation_errors, "rule fails", "rules fail", DisplayStatus.BLOCKED),
         (summary.errored, "target fails", "targets fail", DisplayStatus.ERRORED),
         (

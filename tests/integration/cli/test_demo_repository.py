@@ -6,7 +6,7 @@ import pytest
 
 from foretell.cli.demo.helm import find_demo_helm
 from foretell.cli.demo.repository import BASE_TAG, HEAD_TAG, make_repository
-from foretell.cli.demo.server import add_repository_fields, format_next_steps
+from foretell.cli.demo.server import add_repository_fields
 from foretell.errors import InvalidRequest
 from foretell.inventory.load import load_inventory
 from foretell.system.git import Checkouts
@@ -42,15 +42,6 @@ async def test_the_servers_inventory_names_the_repository(tmp_path: Path) -> Non
     assert agent.config["revision"] == "{{ version.tag }}"
     (deployment,) = load_inventory([file]).inventory.deployments
     assert deployment.metadata == {"github/owner": "acme", "github/repo": "shop"}
-
-
-def test_the_next_commands_contain_the_token_only_if_it_is_new() -> None:
-    assert "export FORETELL_TOKEN=ft_1\n" in format_next_steps(
-        "http://x", "ft_1", Path("inventory.yaml")
-    )
-    without_token = format_next_steps("http://x", None, Path("inventory.yaml"))
-    assert "the first start" in without_token
-    assert "token create" in without_token
 
 
 async def test_the_demo_does_not_use_an_old_helm(

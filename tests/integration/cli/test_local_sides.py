@@ -1,6 +1,7 @@
 """The two sides of a local plan."""
 
 import subprocess
+import sys
 from contextlib import chdir
 from pathlib import Path
 from tempfile import mkdtemp
@@ -20,6 +21,7 @@ environments: [{name: production}]
 resources: [{identifier: eu-1}]
 deployments: [{name: Web}]
 """
+CONFIG_MAP = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: web}\n"
 
 
 @pytest.fixture
@@ -219,6 +221,25 @@ async def test_the_inventory_names_the_default_branch_if_git_cannot(repository: 
         await discover_sides(repository)
     write(repository / "inventory.yaml", "discovery: {branch: trunk}")
     assert list_slugs(await discover_sides(repository)) == (["web"], ["api", "web"])
+
+
+@pytest.mark.parametrize("options", [[], ["--local"]])
+def test_a_plan_shows_the_commits_of_the_branch_and_names_its_base(
+    repository: Path, options: list[str]
+) -> None:
+    inventory = INVENTORY.replace("helm, config: {chart: charts/", "manifests, config: {path: ")
+    write(repository / "inventory.yaml", inventory)
+    write(repository / "web" / "map.yaml", CONFIG_MAP)
+    git(repository, "branch", "--move", "main")
+    commit(repository)
+    git(repository, "checkout", "--quiet", "-b", "feature")
+    write(repository / "web" / "map.yaml", CONFIG_MAP + "data: {color: blue}\n")
+    commit(repository)
+
+    command = [f"{Path(sys.executable).parent}/foretell", "plan", "--no-validate", *options]
+    process = subprocess.run(command, cwd=repository, capture_output=True, text=True, check=True)
+    assert "color: blue" in process.stdout
+    assert "the merge base with main" in process.stderr
 
 
 async def test_a_clone_without_the_merge_base_or_without_commits_says_so(repository: Path) -> None:

@@ -59,7 +59,7 @@ def assess(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys) -> Iterator[
 
     def assess(edits: Edits) -> str:
         write_files(branches.folder, edits)
-        run(["plan", "--local", "--no-validate", "-o", "json"])
+        run(["plan", "--base=HEAD", "--no-validate", "-o", "json"])
         branches.git("stash", "--include-untracked")
         return str(json.loads(capsys.readouterr().out)["risk"])
 

@@ -117,6 +117,18 @@ async def test_a_failing_rule_engine_is_tried_again_without_calling_the_agent(
     assert "canary" not in harness.dump()
 
 
+async def test_rules_run_once_and_see_all_kinds(harness: EngineHarness) -> None:
+    results = make_result("plan"), make_result("cost", has_changes=False)
+    harness.agents = FakeAgents(ScriptedAgent(Done(results)))
+    harness.policies = [make_policy("rule")]
+    validator = harness.validator = ScriptedValidator()
+    await harness.save_inventory()
+    await harness.run_plan()
+    (document,) = validator.documents
+    assert document["plan"]["has_changes"] is True
+    assert document["cost"]["has_changes"] is False
+
+
 async def test_rules_see_parsed_sides_and_changes(harness: EngineHarness) -> None:
     change = ResourceChange("Deployment", "web", Action.MODIFY, before='{"n": 1}', after="text")
     result = KindResult(

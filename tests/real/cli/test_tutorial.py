@@ -20,7 +20,7 @@ def test_the_tutorial_has_the_real_output(real_program, tmp_path: Path) -> None:
         Path(sys.executable).with_name("foretell"),
     ):
         (programs / program.name).symlink_to(program)
-    (tmp_path / ".gitconfig").write_text("[user]\nname = Kim\nemail = kim@example.com\n")
+    (tmp_path / ".gitconfig").write_text("[user]\nuseConfigOnly = true\n")  # git can't guess one
     environment = {
         "PATH": f"{programs}:{os.environ['PATH']}",
         "HOME": str(tmp_path),

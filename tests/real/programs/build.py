@@ -220,6 +220,11 @@ def find(name: str) -> Path:
             assert_never(program.recipe)
 
 
+def is_built(name: str) -> bool:
+    """Return whether the program has been downloaded or built already."""
+    return _get_cache_path(name, PROGRAMS[name]).exists()
+
+
 @cache
 def read_version(name: str) -> str:
     """Return the line with the version that the program prints, or else the pinned version."""

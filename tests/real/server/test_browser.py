@@ -118,7 +118,7 @@ async def test_a_review_by_mouse(fleet: Fleet, page: Page) -> None:
     for name in (
         "shop",
         "Storefront",
-        "1 violation blocks this",
+        "1 problem blocks this",
     ):
         await page.get_by_role("link", name=name).click()
         await page.wait_for_load_state()

@@ -184,7 +184,7 @@ def test_closing_the_terminal_keeps_the_state(foretell: Foretell) -> None:
 
 @OPENTOFU_ONLY
 def test_nothing_runs_without_a_hash_or_beside_an_unsaved_state(foretell: Foretell) -> None:
-    assert "expected p2:" in foretell("apply infra --expect-plan=", 1)
+    assert "expected `p2:`" in foretell("apply infra --expect-plan=", 1)
     Path("infra/errored.tfstate").touch()
     assert "state push" in foretell(f"apply infra --expect-plan p2:{'0' * 64}", 1)
     assert not STATE.exists()

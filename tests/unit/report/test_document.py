@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from foretell.errors import InvalidRequest
 from foretell.model.context import AgentRef
-from foretell.model.plan import AgentId, InvocationId
+from foretell.model.plan import AgentId, InvocationId, PlanStatus
 from foretell.model.result import Status
 from foretell.model.rollup import InvocationState, aggregate_targets
 from foretell.model.summary import PlanReport, summarize
@@ -42,6 +42,9 @@ def test_a_document_survives_a_round_trip(seed: int) -> None:
 def test_a_round_trip_keeps_counts_and_flags(seed: int) -> None:
     report = RandomValues(seed).report()
     copy = round_trip(report)
+    if report.status is PlanStatus.COMPUTING:
+        assert (copy.summary, copy.targets) == (None, ())
+        return
     assert copy.summary == report.summary
     assert [row.has_changes for row in copy.targets] == [row.has_changes for row in report.targets]
     assert [row.status for row in copy.targets] == [row.status for row in report.targets]
@@ -157,7 +160,7 @@ def map_objects(value: Any, transform: Callable[[dict[str, Any]], dict[str, Any]
 @settings(max_examples=20)
 @given(seeds)
 def test_a_newer_command_line_reads_the_plan_of_an_older_server(seed: int) -> None:
-    report = RandomValues(seed).report()
+    report = replace(RandomValues(seed).report(), status=PlanStatus.COMPLETED)
     older = map_objects(
         json.loads(encode_report(report)),
         lambda fields: {name: fields[name] for name in fields if name not in ADDED_LATER},

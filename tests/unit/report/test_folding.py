@@ -133,7 +133,7 @@ def test_a_terminal_shows_values_only_if_the_objects_are_unknown(
     manifest = make_result("manifest", *([make_update("web", IMAGE)] if has_objects else []))
     manifest = replace(manifest, has_changes=has_objects or None)
     report = Scenario([make_target("prod", "eu", make_invocation(manifest, values))]).report()
-    assert ("<summary>Helm values: prod / eu" in format_comment(report)) is has_objects
+    assert ("**Helm values**" in format_comment(report)) is has_objects
     write_stored_plan(report, Output.TABLE)
     text = capsys.readouterr().out
     assert ("+tag: 2" in text) is not has_objects

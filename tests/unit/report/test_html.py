@@ -6,7 +6,7 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
-from hypothesis import given, settings
+from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from foretell.kubernetes.diff import Comparison
@@ -27,8 +27,8 @@ from tests.random_reports import RandomValues
 from tests.unit.report.golden_plans import Scenario, make_invocation, make_result, make_target
 
 ALLOWED_TAG = re.compile(
-    r"/?(a|article|b|code|del|details|div|h1|h2|ins|mark|p|progress|section|small|span|summary"
-    r"|table|tbody|td|th|thead|time|tr)"
+    r"/?(a|article|b|code|del|details|div|h1|h2|ins|li|mark|p|progress|section|small|span|summary"
+    r"|table|tbody|td|th|thead|time|tr|ul)"
     r'( href="#[\w-]*"| (aria-hidden|class|colspan|data-\w+|datetime|id|max|tabindex|title|value)'
     r'="[^"<]*"| open| )*'
 )
@@ -36,6 +36,7 @@ ALLOWED_TAG = re.compile(
 
 @settings(max_examples=50)
 @given(st.integers(0, 2**32))
+@example(1188)  # one of the few reports with a list
 def test_a_file_has_only_allowed_tags_and_working_links(seed: int) -> None:
     page = render_plan_file(CommitReport.from_plan(RandomValues(seed).report()))
     body = page[page.index("<article>") : page.rindex("</main>")]

@@ -205,7 +205,10 @@ def test_many_violations_leave_room_for_deleted_objects() -> None:
 
 def test_omitted_diffs_are_counted() -> None:
     report = make_report(3)
-    full_text = format_comment(report, 10**7)
+    by_target = format_comment(report, 10**7)
+    assert " diff</summary>" in by_target
+    # Before anything is left out, each change is shown only once for all of its targets.
+    full_text = format_comment(report, len(by_target) - 1)
     assert "left out" not in full_text
     assert "<details>" in full_text
     short = format_comment(report, len(full_text) - 1)

@@ -131,8 +131,13 @@ def test_a_rendered_comment_has_the_expected_structure(name: str) -> None:
     tables = page.tags.count("table")
     assert tables == (2 if len(report.targets) > 20 else bool(report.targets))
     collapsibles = page.tags.count("pre") + tables - 1 if tables else 0
+    diffs = [group_diffs(group_edits([target])) for target in report.targets]
+    if " diff</summary>" in format_comment(report):  # one section for each target
+        collapsibles = sum(map(bool, diffs))
+        assert page.tags.count("pre") == sum(map(len, diffs))
+    else:
+        assert page.tags.count("pre") <= len(group_diffs(group_edits(report.targets)))
     assert page.tags.count("details") == page.tags.count("summary") == collapsibles
-    assert page.tags.count("pre") <= len(group_diffs(group_edits(report.targets)))
     rows = [row for row in page.rows if row and len(row) == len(TARGET_COLUMNS)]
     assert len(page.rows) - len(rows) <= (22 if tables == 2 else 0) + tables
     expected = Counter(describe_changes(row) for row in report.targets)

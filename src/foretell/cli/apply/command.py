@@ -293,7 +293,7 @@ def _check_mode(ctx: typer.Context, *, has_hash: bool) -> None:
 def _check_arguments(folder: Path, expect_plan: str) -> None:
     if not _PLAN_HASH.fullmatch(expect_plan):
         raise InvalidRequest(
-            "--expect-plan: expected p2: and 64 hex digits. Copy the hash from the plan of the "
+            "--expect-plan: expected `p2:` and 64 hex digits. Copy the hash from the plan of the "
             "pull request, or from `foretell tfplan hash`"
         )
     if (folder / ERRORED_STATE).exists():

@@ -48,13 +48,24 @@ def demo(
     write_report(report, output)
     exit_code = report.choose_exit_code(detailed=True)
     if output is Output.TABLE:
+        typer.echo(_describe_kinds(report))
         typer.echo(_format_next_steps(exit_code, keep))
     raise CommandExit(EXIT_ERROR if exit_code == EXIT_ERROR else 0)
 
 
+def _describe_kinds(report: CommitReport) -> str:
+    """Show that the result of a target consists of several diffs."""
+    rollup = max(report.targets, key=lambda rollup: len(rollup.resources))
+    name = rollup.target.resource_name
+    lines = [f"\nEach target has several kinds of diffs, which rules judge together. {name} has:"]
+    for result in rollup.results:
+        lines.append(f"  {result.kind:<9} +{result.additions} -{result.deletions}")
+    return "\n".join(lines)
+
+
 def _format_next_steps(exit_code: int, folder: Path | None) -> str:
     purpose, command = (
-        ("To plan your own changes to the example", f"plan --local -f {folder}/inventory.yaml")
+        ("To plan your own changes to the example", f"plan -f {folder}/inventory.yaml")
         if folder
         else ("To change this repository and plan it", "demo --keep /tmp/shop")
     )

@@ -54,10 +54,10 @@ async def create_example(backend: "Backend") -> Path:
     return file
 
 
-async def start_demo_plan(backend: "Backend") -> str:
-    """Submit the demo plan. Return a URL path that signs the user in and opens the plan.
+async def start_demo_plan(backend: "Backend") -> tuple[str, str]:
+    """Submit the demo plan, and create a temporary admin token for the demo workspace.
 
-    For the sign-in, it creates a temporary admin token for the demo workspace.
+    Return that token, and a URL path that signs the user in and opens the plan.
     """
     from foretell.engine.submit import Submission, submit
     from foretell.server.auth.sessions import SESSION_TTL, create_login_code
@@ -66,14 +66,14 @@ async def start_demo_plan(backend: "Backend") -> str:
     store, clock, tasks = backend.store, backend.clock, backend.tasks
     workspace_id = WorkspaceId(make_workspace_id("demo"))
     grant = Grant("demo", Role.ADMIN, workspace_id, clock.now() + SESSION_TTL)
-    _, token = await create_token(store, clock, grant)
+    secret, token = await create_token(store, clock, grant)
     async with store.begin() as tx:
         code = await create_login_code(tx, token.id, clock.now())
         deployment = await tx.find_deployment(workspace_id, "storefront")
     assert deployment is not None, "`create_example` saves this deployment"
     submission = Submission(workspace_id, deployment.id, PlanRequest(HEAD_TAG))
     plan = await submit(store, tasks.selectors, clock, tasks.limits, submission)
-    return f"/login?code={code}&next={make_page_path('demo', deployment.slug, plan.id)}"
+    return secret, f"/login?code={code}&next={make_page_path('demo', deployment.slug, plan.id)}"
 
 
 def _get_repository_folder(settings: Settings) -> Path:
@@ -115,32 +115,27 @@ async def _record_base_version_as_deployed(backend: "Backend", inventory: Invent
                 )
 
 
-def format_next_steps(url: str, token: str | None, inventory: Path) -> str:
-    """Return the commands to run next.
-
-    `token` is the admin token, which is known only on the server's first start. Later, it's None.
-    """
+def format_next_steps(url: str, link: str, token: str, inventory: Path) -> str:
+    """Return what to try next. `link` opens the plan's page, and `token` is for the example."""
     name = get_command_name(absolute=True)
-    token_hint = (
-        "the first admin token, which is shown only once"
-        if token
-        else "the token that the first start printed,\n"
-        f"or one that `{name} token create me --role admin` creates"
-    )
     return f"""
-Workspace `demo` holds an example: release {BASE_TAG} runs on nine clusters. What would
-{HEAD_TAG} change? In another terminal, with {token_hint}:
+The workspace `demo` holds an example: release {BASE_TAG} runs on nine clusters.
+
+To see what {HEAD_TAG} would change, open this page. The link signs you in once:
+
+    {link}
+
+To ask the API for the same plan, run this in another terminal:
+
+    curl -sS -X POST {url}/v1/workspaces/demo/deployments/storefront/plan \\
+      -H "Authorization: Bearer {token}" \\
+      -H "Prefer: wait=30" -d '{{"tag": "{HEAD_TAG}"}}'
+
+To use the command line, or to change the targets and rules in the inventory:
 
     export FORETELL_URL={url}
-    export FORETELL_TOKEN={token or "…"}
+    export FORETELL_TOKEN={token}
     {name} plan -w demo -d storefront --tag {HEAD_TAG}
-
-or
-
-    curl -X POST $FORETELL_URL/v1/workspaces/demo/deployments/storefront/plan \\
-      -H "Authorization: Bearer $FORETELL_TOKEN" -d '{{"tag": "{HEAD_TAG}"}}'
-
-To change the targets or the rules, edit the inventory and apply it:
-
     {name} inventory apply {inventory}
-"""
+
+Press Ctrl-C to stop the server."""

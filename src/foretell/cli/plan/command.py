@@ -160,7 +160,7 @@ BaseOption = Annotated[
     str,
     typer.Option(
         metavar="REVISION",
-        show_default="the merge base with the default branch, or HEAD with --local",
+        show_default="the merge base with the default branch",
         help="The revision to compare with. With --argocd: plan only affected Applications.",
     ),
 ]
@@ -184,7 +184,7 @@ def register(app: typer.Typer) -> None:
 def plan(  # noqa: PLR0913 - a command's options are its parameters
     ctx: typer.Context,
     local: Annotated[
-        bool, typer.Option("--local", help="Plan on this machine, by default against HEAD.")
+        bool, typer.Option("--local", help="Plan on this machine. This is the default.")
     ] = False,
     file: InventoryOption = None,
     base: BaseOption = "",
@@ -203,7 +203,8 @@ def plan(  # noqa: PLR0913 - a command's options are its parameters
     policy_input: Annotated[
         Path | None,
         typer.Option(
-            metavar="FOLDER", help="Write the policy input of each target to this folder."
+            metavar="FOLDER",
+            help="Save the input of rules to this folder, to write and test rules with it.",
         ),
     ] = None,
     validate: ValidateOption = True,
@@ -267,7 +268,7 @@ def plan(  # noqa: PLR0913 - a command's options are its parameters
 
       foretell plan
 
-      foretell plan --local
+      foretell plan --base HEAD
 
       foretell plan --local --base origin/main --head HEAD
 
@@ -287,7 +288,7 @@ def plan(  # noqa: PLR0913 - a command's options are its parameters
 
             local_options = LocalPlanOptions(
                 file,
-                base or ("HEAD" if local else ""),
+                base,
                 head or WORKTREE,
                 deployment,
                 tag,
@@ -297,7 +298,7 @@ def plan(  # noqa: PLR0913 - a command's options are its parameters
                 validates=validate,
             )
             if comment:
-                report = _plan_in_job(replace(local_options, base=base, head=head or "HEAD"))
+                report = _plan_in_job(replace(local_options, head=head or "HEAD"))
             else:
                 report = run_with_progress(partial(plan_locally, local_options))
         case PlanMode.ARGO_CD:

@@ -77,11 +77,10 @@ async def _wait_for_plan(
     client: ApiClient, deployment: DeploymentRef, report: PlanReport, progress: ProgressCallback
 ) -> None:
     settled_ids: set[str] = set()
-    total = report.summary.total if report.summary else 0
     async for event in client.stream_events(deployment, report.id):
         if event.name == "target":
             settled_ids.add(event.id)
-            progress(report.deployment_name, len(settled_ids), max(total, len(settled_ids)), "")
+            progress(report.deployment_name, len(settled_ids), 0, "")
 
 
 async def fetch_report(

@@ -63,13 +63,17 @@ async def read_revisions(
     inventory and the revisions. Raises ForetellError if something can't be read.
     """
     root, paths = locate_inventory(file)
-    base_name = revisions[0] or await _find_branch_point(checkouts, root, paths, revisions[1])
+    base_name, description = revisions[0], revisions[0]
+    if not base_name:
+        base_name, description = await _find_branch_point(checkouts, root, paths, revisions[1])
     base, head, branch_warning, origin = await asyncio.gather(
         _check_out(checkouts, root, base_name),
         _check_out(checkouts, root, revisions[1]),
         get_outdated_branch_warning(root, base_name, revisions[1]),
         read_origin(root),
     )
+    subject = "your files" if head.revision == WORKTREE else head.revision
+    typer.echo(escape_invisible(f"Comparing {subject} with {description}"), err=True)
     if branch_warning:
         typer.echo(f"warning: {branch_warning}", err=True)
     # The base comes first, so that a change can't escape its policies with another inventory.
@@ -102,8 +106,11 @@ def make_missing_inventory_error(file: Path) -> InvalidRequest:
 
 async def _find_branch_point(
     checkouts: Checkouts, root: Path, inventory_paths: Sequence[Path], head: str
-) -> str:
-    """Return the commit at which `head` left the default branch. Raises ForetellError."""
+) -> tuple[str, str]:
+    """Return the commit at which `head` left the default branch, and its name for people.
+
+    Without a default branch, uncommitted changes are compared with HEAD. Raises ForetellError.
+    """
     configured_branch = None
     with suppress(InvalidRequest):  # it's optional, and problems are reported later
         inventory = root / choose_inventory_path(inventory_paths, root)
@@ -111,11 +118,11 @@ async def _find_branch_point(
     tip = "HEAD" if head == WORKTREE else head
     branch = await find_default_branch(root, configured_branch)
     if branch and (merge_base := await find_merge_base(root, branch, tip)):
-        subject = "your files" if head == WORKTREE else head
-        message = f"Comparing {subject} with {merge_base[:12]}, the merge base with {branch}"
-        typer.echo(escape_invisible(message), err=True)
-        return merge_base[:12]
+        return merge_base[:12], f"{merge_base[:12]}, the merge base with {branch}"
     await _resolve(checkouts, root, tip)  # raises if there is no such commit
+    may_use_head = not (branch or configured_branch) and head == WORKTREE
+    if may_use_head and await is_uncommitted(root, Path()):
+        return "HEAD", "HEAD, because this clone has no default branch. To choose, pass --base"
     if not branch:
         raise InvalidRequest(
             f"cannot find the default branch ({configured_branch or 'origin/HEAD, main or master'})"

@@ -121,9 +121,7 @@ def run_tests(  # noqa: PLR0913 - a command's options are its parameters
     folder: Folder,
     record: Annotated[
         str,
-        typer.Option(
-            help="A plan's id. Save its masked policy input as examples, then run the tests."
-        ),
+        typer.Option(help="The id of a plan whose masked input is first saved as new test cases."),
     ] = "",
     rule: Annotated[
         str, typer.Option(help="With --record: save examples only for this rule file.")

@@ -288,8 +288,8 @@ class StackOptionsModel(StrictModel):
     """The Terraform workspace."""
     var_files: list[str] = []
     """Variables files, relative to the folder. A leading `/` is the top of the repository."""
-    vars: JsonMap = {}
-    """Values for `-var`, which aren't secrets."""
+    vars: dict[str, str | None] = {}
+    """Values for `-var`, which aren't secrets. Quote numbers, so that YAML doesn't change them."""
     backend_files: list[str] = []
     """Files for `-backend-config`, with paths as in `varFiles`."""
     backend_config: JsonMap = {}

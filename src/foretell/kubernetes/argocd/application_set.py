@@ -41,7 +41,7 @@ def generate_applications(context: StepContext, source: ApplicationSet) -> Rende
     names = [Fields(item).get_map("metadata").get_str("name") for item in applications]
     gaps += (
         RenderGap(
-            f"it contains applications with duplicate name: {name}. Only the first one is deployed",
+            f"it generates several Applications named {name}. Only the first one is deployed",
             Reason.SEVERAL_DEFINITIONS,
             is_error=True,
             lacks_objects=False,

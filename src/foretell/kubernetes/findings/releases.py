@@ -26,8 +26,8 @@ def check_recreated_data(cluster: Transition) -> Iterator[RawFinding]:
         if facts.effect is Effect.RECREATED and facts.impact is Impact.DATA_LOSS:
             reason = f": {facts.reason}" if facts.reason else ""
             message = (
-                f"{item} is created again, and can lose its data{reason}. "
-                "Protect it from deletion in an earlier commit"
+                f"{item} is deleted and created again, and can lose its data{reason}. "
+                "To keep it, first deploy a change that turns off its pruning"
             )
             yield item.report(Severity.NOTE, Check.RECREATED, (), message)
 

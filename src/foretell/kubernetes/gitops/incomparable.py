@@ -24,13 +24,16 @@ class LeftOut:
 
 def list_own_gaps(render: Render | None, other: Render | None) -> list[RenderGap]:
     """Return the gaps of one side of a source that its `other` side doesn't have."""
-    remaining = Counter(gap.identity for gap in other.gaps) if other else Counter()
-    checks = {gap.check for gap in other.gaps if gap.check} if other else set()
+    other_gaps = other.gaps if other else ()
+    unmatched = Counter(gap.identity for gap in other_gaps)
+    # If both sides fail one of Flux's checks, the cluster probably runs an older Flux that lacks
+    # this check. So no fault of that kind counts.
+    lacking_checks = {gap.check for gap in other_gaps if gap.check}
     gaps = []
     for gap in render.gaps if render else ():
-        remaining[gap.identity] -= 1
-        # If Flux accepts one fault of a kind, it's an older version that accepts them all.
-        if remaining[gap.identity] < 0 and gap.check not in checks:
+        if unmatched[gap.identity] > 0:
+            unmatched[gap.identity] -= 1
+        elif gap.check not in lacking_checks:
             gaps.append(gap)
     return gaps
 
@@ -48,9 +51,15 @@ def is_repaired(pair: SourcePair) -> bool:
     """Return whether the base can't be deployed, and the change renders completely."""
     if pair.after is None or pair.after.lacks_objects:
         return False
-    gaps = [gap for gap in list_own_gaps(pair.before, pair.after) if not gap.has_placeholder]
-    may_have_worked = any(gap.lacks_objects and not gap.is_error for gap in gaps)
-    return any(gap.is_error for gap in gaps) and not may_have_worked
+    has_failed = False
+    for gap in list_own_gaps(pair.before, pair.after):
+        if gap.has_placeholder:
+            continue
+        if gap.is_error:
+            has_failed = True
+        elif gap.lacks_objects:
+            return False  # only Foretell can't render these objects, so they may be deployed
+    return has_failed
 
 
 def list_toggled_namespaces(pair: SourcePair) -> Iterator[tuple[RenderedObject, RenderedObject]]:
@@ -91,6 +100,7 @@ def find_left_out_objects(pairs: SourcePairs) -> LeftOut:
         toggled += list_toggled_namespaces(pair)
     if not (incomplete_before or incomplete_after or generators or toggled):
         return LeftOut()
+    # An object of one side is left out if the render of the *other* side is incomplete.
     before = _select_objects(pairs.current, pairs.proposed, incomplete_after, refused, generators)
     after = _select_objects(pairs.proposed, pairs.current, incomplete_before, refused, generators)
     return LeftOut(before | {old for old, _ in toggled}, after | {new for _, new in toggled})
@@ -112,12 +122,13 @@ def _select_objects(
     other_texts = {item.text for item in other_objects}
     selected = set()
     for item in list_objects(side, with_second_render=True):
+        owners, direct_owner = set(item.owners), item.owners[-1]
         # Kustomize adds prefixes, suffixes and a hash to a generator's name.
         is_generated = item.kind in ("ConfigMap", "Secret") and any(
-            owner == item.owners[-1] and name in item.name for owner, name in generators
+            owner == direct_owner and name in item.name for owner, name in generators
         )
-        is_missing = item.key not in other_keys and not incomplete.isdisjoint(item.owners)
-        is_unsure = is_generated or not refused.isdisjoint(item.owners)
+        is_missing = item.key not in other_keys and bool(owners & incomplete)
+        is_unsure = is_generated or bool(owners & refused)
         if is_missing or (is_unsure and item.text not in other_texts):
             selected.add(item)
     return frozenset(selected)
@@ -241,9 +252,12 @@ def find_overwritten_objects(
 
 
 def doubt_duplicate_objects(pairs: SourcePairs) -> Iterator[Doubt]:
-    """Yield a doubt for each object with several definitions, if one that isn't shown changes."""
+    """Yield a doubt for each object that has several different definitions, if they change.
+
+    The diff shows only one definition of an object, so it can hide a change of the others.
+    """
     sides = [_group_definitions(list_objects(side)) for side in pairs.sides]
-    for side, other in zip(sides, reversed(sides), strict=True):
+    for side, other in zip(sides, reversed(sides), strict=True):  # each side with the opposite one
         for key, definitions in side.items():
             texts = {item.text for item in definitions}
             if len(texts) == 1:
@@ -253,19 +267,23 @@ def doubt_duplicate_objects(pairs: SourcePairs) -> Iterator[Doubt]:
                 if texts != other_texts:
                     detail = "it has several definitions. Plan each cluster as its own target"
                     yield Doubt(Reason.SEVERAL_DEFINITIONS, detail, title)
-            elif len(texts - other_texts) > 1:
-                detail = "only the change of one of its owners is shown"
+            elif len(texts - other_texts) > 1:  # one changed definition would be shown
+                detail = "several applications change it, and only one of these changes is shown"
                 yield Doubt(Reason.SEVERAL_DEFINITIONS, detail, title)
 
 
 def _have_separate_owners(definitions: Sequence[RenderedObject]) -> bool:
     """Return whether several Flux or Argo CD objects define the object, each of them once.
 
-    The configured path may repeat a definition, because one of these owners may deploy that path.
+    A definition without an owner comes from the target's own `path`. It may only repeat that of
+    an owner, which then deploys that path.
     """
     owned = [item for item in definitions if item.owners[-1]]
-    are_all_owned = {item.text for item in owned} == {item.text for item in definitions}
-    return are_all_owned and len({item.owners[-1] for item in owned}) == len(owned) > 1
+    owned_texts = {item.text for item in owned}
+    if any(item.text not in owned_texts for item in definitions):
+        return False
+    owners = {item.owners[-1] for item in owned}
+    return len(owners) > 1 and len(owners) == len(owned)
 
 
 def _group_definitions(

@@ -4,6 +4,7 @@ If the comment is too long, diffs are shortened or left out first. Table rows an
 out next. The comment says how much is missing.
 """
 
+from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 
 from foretell.model.commit import describe_failure
@@ -16,14 +17,15 @@ from foretell.model.summary import (
     PushChanges,
     describe_unaffected,
     format_summary_line,
+    format_target_name,
 )
 from foretell.report.alerts import list_alerts, list_standing_facts
 from foretell.report.approvals import APPROVALS, list_approvals
 from foretell.report.comparison import TargetReport
 from foretell.report.diff_groups import DiffGroup, group_diffs
-from foretell.report.edits import count_charts, group_edits
+from foretell.report.edits import MANY_TARGETS, count_charts, group_edits
 from foretell.report.files import list_commit_notices
-from foretell.report.markdown.escape import escape_inline, format_code
+from foretell.report.markdown.escape import escape_html, escape_inline, format_code
 from foretell.report.markdown.findings import format_about, format_finding_lines
 from foretell.report.markdown.table import (
     format_change_table,
@@ -35,6 +37,7 @@ from foretell.report.markdown.truncation import (
     CollapsibleDiff,
     append_diffs_within_limit,
     describe_omitted_diffs,
+    format_diff_block,
     join_lines_within_limit,
 )
 from foretell.report.places import Places
@@ -117,7 +120,41 @@ def _format_comment(
     reserved = min(sum(diff.measure() for diff in diffs[:RESERVED_DIFF_COUNT]), budget // 4)
     table = format_target_table(targets, edits, budget - len("\n\n"), reserved) if edits else ""
     overview = "\n\n".join(part for part in [*above_table, table, *below_table] if part)
+    by_target = _fold_by_target(targets, limit - len(overview)) if diffs else ""
+    if by_target:
+        return abbreviate_plan_hashes(overview + by_target)
     return abbreviate_plan_hashes(append_diffs_within_limit(overview, diffs, limit, footer))
+
+
+def _fold_by_target(targets: Sequence[TargetRollup], budget: int) -> str:
+    """Return a folded section for each target, as RFC 0004 has it.
+
+    Return "" for many targets, or if the diffs don't fit. It's then better to show each distinct
+    change only once, and the most dangerous one first.
+    """
+    if len(targets) > MANY_TARGETS:
+        return ""
+    name_counts = Counter(rollup.target.resource_name for rollup in targets)
+    text = ""
+    for rollup in targets:
+        groups = group_diffs(group_edits([rollup]))
+        if len(text) + sum(len(group.diff) for group in groups) > budget:
+            return ""
+        name = rollup.target.resource_name
+        if name_counts[name] > 1:
+            name = format_target_name(rollup)
+        parts = [part for group in groups for part in _list_parts(group)]
+        if parts:
+            summary = f"<details>\n<summary>{escape_html(name)} diff</summary>"
+            text += "\n\n".join(["", summary, *parts, "</details>"])
+    return f"{text}\n" if text and len(text) < budget else ""
+
+
+def _list_parts(group: DiffGroup) -> list[str]:
+    """Return the title, the note and the code block of a diff."""
+    title = f"Helm {group.title}" if group.is_helm_values else group.title
+    parts = f"**{escape_inline(title)}**", escape_inline(group.note), format_diff_block(group.diff)
+    return [part for part in parts if part]
 
 
 def format_approvals(targets: Sequence[TargetRollup], budget: int) -> str:

@@ -46,7 +46,7 @@ class CollapsibleDiff:
         note_length = len(self.note) + _SEPARATOR_LENGTH if self.note else 0
         fence_length = _FENCE_LENGTH
         if "```" in self.diff:  # needs a longer fence
-            fence_length = len(_format_diff_block(self.diff)) - len(self.diff) + 1
+            fence_length = len(format_diff_block(self.diff)) - len(self.diff) + 1
         return _DETAILS_LENGTH + title_length + note_length + fence_length + _SEPARATOR_LENGTH
 
     def measure(self) -> int:
@@ -56,7 +56,7 @@ class CollapsibleDiff:
 
 def format_collapsible(section: CollapsibleDiff, omitted_lines: int = 0) -> str:
     """Return `section` as Markdown, with the number of lines omitted from its diff."""
-    diff = _format_diff_block(section.diff)
+    diff = format_diff_block(section.diff)
     if omitted_lines:
         diff += f"\n\n*… {format_count(omitted_lines, 'more line')}*"
     note_lines = [section.note, ""] if section.note else []
@@ -71,10 +71,10 @@ def format_truncated_diff(diff: str, budget: int) -> str:
     If the diff doesn't fit, long lines are first shortened to their changed part, so that a change
     in a one-line JSON dashboard stays visible. Returns "" if nothing fits.
     """
-    if len(diff) <= budget and len(block := _format_diff_block(diff)) <= budget:
+    if len(diff) <= budget and len(block := format_diff_block(diff)) <= budget:
         return block
     diff = shorten_lines(diff)
-    if len(diff) <= budget and len(block := _format_diff_block(diff)) <= budget:
+    if len(diff) <= budget and len(block := format_diff_block(diff)) <= budget:
         return block
     return _format_first_lines(diff, budget)
 
@@ -92,14 +92,15 @@ def _format_first_lines(diff: str, budget: int) -> str:
         note = f"*… {format_count(omitted, 'more line')}*"
         if not visible_lines:
             return note if budget >= MIN_SECTION_LENGTH // 2 else ""
-        text = "\n\n".join([_format_diff_block("\n".join(visible_lines)), note])
+        text = "\n\n".join([format_diff_block("\n".join(visible_lines)), note])
         # Backticks in the diff make the fence longer.
         if len(text) <= budget:
             return text
         count //= 2
 
 
-def _format_diff_block(diff: str) -> str:
+def format_diff_block(diff: str) -> str:
+    """Return a whole diff as a code block that GitHub colors."""
     return format_code_block(move_signs_to_first_column(diff), "diff")
 
 

@@ -185,7 +185,7 @@ class StackSchedule:
             is_read = make_address("local", config, None, folder) in addresses
             is_read |= unit is not None and outputs.folder in unit.dependencies
             if linked[upstream].is_certain and not is_read:
-                yield f"this plan doesn't show the effect of that change in {upstream}"
+                yield f"this plan lacks the new outputs of {upstream}: apply that stack first"
         for other in graph.nodes.keys() - linked.keys() - {name}:
             is_read = graph.nodes[other].interface.address in addresses
             if is_read and not graph.nodes[name].is_removed and graph.may_change(other, name):

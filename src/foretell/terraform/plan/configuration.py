@@ -6,7 +6,7 @@ from typing import Any, Final
 
 from foretell.terraform.plan.plan import ParsedPlan
 from foretell.terraform.plan.redaction import list_child_objects
-from foretell.text.nested import find_maps, find_strings, get_map
+from foretell.text.nested import find_maps, find_strings, get_map, get_maps
 
 _INSTANCE_KEY: Final = re.compile(r'\[(?:\d+|"(?:[^"\\]|\\.)*")\]')
 
@@ -51,7 +51,7 @@ def find_providers(plan: ParsedPlan) -> dict[str, str]:
     }
     providers = {}
     for change in plan.changes:
-        key = keys.get(remove_instance_keys(change.address), "")
+        key = str(keys.get(remove_instance_keys(change.address), ""))
         has_alias = "." in key.rpartition(":")[2]
         if key not in uses_each and not (has_alias and '["' in change.address):
             providers[change.address] = key
@@ -84,7 +84,7 @@ def _list_blocks(plan: ParsedPlan) -> Iterator[tuple[str, Mapping[str, Any]]]:
 def _list_module_blocks(
     module: Mapping[str, Any], prefix: str
 ) -> Iterator[tuple[str, Mapping[str, Any]]]:
-    for resource in module.get("resources") or ():
+    for resource in get_maps(module, "resources"):
         yield f"{prefix}{resource.get('address', '')}", resource
     for name, call in list_child_objects(module.get("module_calls")):
         yield from _list_module_blocks(get_map(call, "module"), f"{prefix}module.{name}.")

@@ -135,7 +135,7 @@ def test_the_first_of_two_applications_with_one_name_is_deployed(tmp_path: Path)
     template = {"metadata": {"name": "x"}, "spec": {"project": "{{a}}"}}
     output = generate(tmp_path, listed(A1, A2), "", template=template)
     assert [item["spec"]["project"] for item in parse(output)] == ["1"]
-    assert [(gap.is_error, "duplicate name: x" in gap.message) for gap in output.gaps] == [(1, 1)]
+    assert [(gap.is_error, "named x" in gap.message) for gap in output.gaps] == [(1, 1)]
 
 
 def test_a_generator_that_asks_another_system_leaves_the_others(tmp_path: Path) -> None:

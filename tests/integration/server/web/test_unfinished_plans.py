@@ -40,8 +40,9 @@ async def test_a_finished_target_shows_its_diff_and_verdict_at_once(fleet: Fleet
         fleet.api.app.state.services, plan, DiffMode.FULL, None, AsyncMock()
     )
     assert (await anext(events)).startswith(b"retry:")
+    document = (await api.get(url)).json()
+    assert (document["status"], document["summary"], document["targets"]) == ("computing", None, [])
     texts = {
-        "API": (await api.get(url)).text,
         "events": b"".join([await anext(events) for _ in range(5)]).decode(),
         "page": await read_page(browser, f"{page}?edit={target.target.id}"),
         "comment": format_comment(report),

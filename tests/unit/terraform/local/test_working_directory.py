@@ -128,6 +128,7 @@ async def test_two_lock_files_store_an_equal_provider_once(
     tmp_path: Path, tree: Path, mode: int
 ) -> None:
     providers = ProviderCache(tmp_path / "providers")
+    (tree / "infra" / LOCK_FILE).chmod(0o644)
     for name in ("1", "2"):
         (tree / "infra" / LOCK_FILE).write_text(f"{LOCKED}\n# {name}")
         with create_working_directory(tmp_path / "work", name, read_stack(tree, "infra")) as folder:

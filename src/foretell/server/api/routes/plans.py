@@ -1,7 +1,6 @@
 """Plans: request, read, follow and cancel them."""
 
 import asyncio
-from dataclasses import replace
 from typing import Annotated
 from urllib.parse import quote
 
@@ -160,7 +159,6 @@ def _add_page_link(services: Services, access: Access, plan: Plan, response: Res
 def _encode_without_targets(access: Access, deployment: Deployment, plan: Plan) -> ETaggedDocument:
     """Return the plan's JSON without targets, for use when the database is unavailable."""
     names = (deployment.slug, deployment.name)
-    plan = replace(plan, fanned_out_at=None)  # omits the summary, which would count 0 targets
     return add_etag(encode_report(make_report(plan, access.workspace.slug, names, ())))
 
 
