@@ -123,7 +123,7 @@ def test_claim_that_moves_can_lose_its_data(capsys: pytest.CaptureFixture[str]) 
 
 
 @pytest.mark.parametrize(
-    ("is_moved", "advice"), [(True, "Protect it from deletion"), (False, "overwrite each other")]
+    ("is_moved", "advice"), [(True, "turns off its pruning"), (False, "overwrite each other")]
 )
 def test_owners_are_reported_once(
     capsys: pytest.CaptureFixture[str], is_moved: bool, advice: str
