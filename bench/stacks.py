@@ -2,9 +2,10 @@
 
 A commit changes a module of 3 environments, and so affects 9 of 12 stacks. Their only provider is
 the built-in one, so Terraform needs less CPU than for any real stack. The second line gives each
-stack 300 more resources. Needs terraform or tofu, but no network.
+stack 300 more resources. It downloads OpenTofu if necessary.
 """
 
+import asyncio
 import os
 import shutil
 import subprocess
@@ -15,6 +16,8 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 from bench import Line
+from foretell.system.programs import TOFU, Programs
+from foretell.system.settings import read_settings
 from tests.stack_repository import ENVIRONMENTS, NETWORK_MODULE, StackRepository
 
 AFFECTED = [f"{name}/{stack}" for name in ENVIRONMENTS for stack in ("network", "database", "app")]
@@ -23,10 +26,10 @@ RESOURCES = 'resource "terraform_data" "more" {\n  count = %d\n  input = count.i
 
 
 def run() -> Iterator[Line]:
-    program = shutil.which("tofu") or shutil.which("terraform")
-    for count in (0, 300) if program else ():
+    program = asyncio.run(Programs(read_settings()).find(TOFU))
+    for count in (0, 300):
         with tempfile.TemporaryDirectory() as folder:
-            yield _compare(Path(str(program)), Path(folder), count)
+            yield _compare(program, Path(folder), count)
 
 
 def _compare(program: Path, folder: Path, count: int) -> Line:

@@ -2,9 +2,10 @@
 
 Foretell parses, masks, summarizes and hashes the plan in a separate process, whose peak memory is
 reported. `rules` is the time to create the policy input. Foretell and Terraform alternate, and the
-fastest round of each counts. Needs terraform or tofu, but no network.
+fastest round of each counts. Without terraform, it downloads OpenTofu.
 """
 
+import asyncio
 import gc
 import json
 import os
@@ -18,6 +19,8 @@ from pathlib import Path
 from typing import Any
 
 from bench import Line
+from foretell.system.programs import TOFU, Programs
+from foretell.system.settings import read_settings
 from foretell.terraform.plan.hash import hash_plan
 from foretell.terraform.plan.parse import parse
 from foretell.terraform.plan.plan_text import format_plan_text
@@ -52,9 +55,7 @@ resource "terraform_data" "r" {
 
 
 def run() -> Iterator[Line]:
-    program = shutil.which("terraform") or shutil.which("tofu")
-    if program is None:
-        return
+    program = shutil.which("terraform") or str(asyncio.run(Programs(read_settings()).find(TOFU)))
     with tempfile.TemporaryDirectory() as folder:
         yield from _make_lines(program, Path(folder))
 

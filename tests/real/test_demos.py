@@ -24,7 +24,7 @@ def env(real_program: Callable[[str], Path], cache_with_opa: Path) -> Iterator[d
         yield os.environ | {
             "PATH": os.pathsep.join([*map(str, programs), os.environ["PATH"]]),
             "FORETELL_CACHE_DIR": str(cache_with_opa),
-            "FORETELL_DATA_DIR": installation.env["FORETELL_DATA_DIR"],
+            "FORETELL_DATA_DIR": str(installation.data_folder),
         }
 
 

@@ -51,8 +51,9 @@ def test_init_writes_questions_that_can_be_answered_by_removing_comment_signs(ca
     modeline, _, schema = inventory.read_text().splitlines()[0].partition("=")
     assert modeline == "# yaml-language-server: $schema"
     assert '"title":"Foretell inventory"' in Path(schema).read_text()
-    answered = inventory.read_text().replace("\n  # ", "\n  ").replace(": false", ": true")
-    inventory.write_text(answered)
+    questions, heading, stacks = inventory.read_text().partition("\n  # Your Terraform stacks")
+    answered = questions.replace("\n  # ", "\n  ") + heading + stacks
+    inventory.write_text(answered.replace(": false", ": true"))
     assert run(["inventory", "discover"]) == 0
     listing = capsys.readouterr().out
     assert re.search(r"web +harbor .*values-base.yaml .*values-harbor.yaml", listing)

@@ -14,8 +14,9 @@ SECRETS = {
 }
 INVENTORY = """\
 discovery:
-  overrides:
-    "*": {plan: {enabled: true}, jobAgentConfig: {env: [AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY]}}
+  stacks:
+    env: [AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY]
+    folders: {infra: [default]}
 """
 
 
