@@ -63,10 +63,19 @@ class TargetPlans:
                 await self._save(plan, cause)
         # An approval is often ignored before a Job has computed the plan that needs a new one.
         # Name that plan now. A plan without an approval gets only one event.
-        is_new = run and unfinished and produced_plan(self._scope.target, run, unfinished)
-        for previous in plans[1:2] if is_new else ():
-            if previous.phase is PlanPhase.SUPERSEDED and previous.approved_by:
-                await self._emit_transition(previous, cause)
+        if run and unfinished and produced_plan(self._scope.target, run, unfinished):
+            for previous in self._list_predecessors(unfinished):
+                if previous.phase is PlanPhase.SUPERSEDED and previous.approved_by:
+                    await self._emit_transition(previous, cause)
+
+    def _list_predecessors(self, newest: TerraformPlan) -> list[TerraformPlan]:
+        """Return the plan that was created last before `newest`, or several if that's unclear.
+
+        Kubernetes records only whole seconds, so plans of the same second have no known order.
+        """
+        others = [stored for name, stored in self._stored.items() if name != newest.name]
+        last_second = max((stored.created_at for stored in others), default=None)
+        return [stored.plan for stored in others if stored.created_at == last_second]
 
     async def supersede_unfinished(self, cause: str) -> None:
         """Supersede the unfinished plan, if there is one."""

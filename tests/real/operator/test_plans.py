@@ -330,6 +330,22 @@ async def test_an_ignored_approval_names_the_new_plan_and_changed_labels_are_res
     assert manual.plan()["metadata"]["labels"] == labels | {"team": "a"}
 
 
+@pytest.mark.parametrize("approved", ["a", "b"])
+async def test_an_ignored_approval_names_the_new_plan_after_two_plans_in_one_second(
+    manual, approved
+):
+    creation_times = set()
+    while len(creation_times) != 1:  # the API server sets the time, so try until it's the same
+        manual.namespace.delete("TerraformPlan", "")
+        add_plan(manual, "a", "Superseded")
+        add_plan(manual, "b", "Superseded")
+        creation_times = {manual.plan(name)["metadata"]["creationTimestamp"] for name in "ab"}
+    await manual.approve(name=approved)
+    await manual.fake_plan()
+    note = f"TerraformPlan {approved} is superseded: the current plan is {manual.pending_plan}"
+    assert f"Warning: {note}. The approval by alice is ignored" in manual.events("PlanSuperseded")
+
+
 @pytest.mark.parametrize("paused", [True, False], ids=["paused", "running"])
 async def test_a_plan_is_kept_while_paused_or_running(manual, paused):
     await manual.fake_plan()
