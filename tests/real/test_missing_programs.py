@@ -1,5 +1,6 @@
-"""A missing program is reported."""
+"""A missing program is downloaded or reported."""
 
+import subprocess
 from pathlib import Path
 
 import pytest
@@ -24,11 +25,20 @@ def test_the_error_for_a_missing_program_names_the_build_command() -> None:
 
 
 @pytest.mark.usefixtures("empty_machine")
+def test_a_missing_go_is_downloaded_with_its_standard_library(tmp_path: Path) -> None:
+    go = build.find_go()
+    environment = {"HOME": str(tmp_path)}
+    folder = subprocess.check_output([go, "list", "-f", "{{.Dir}}", "fmt"], env=environment)
+    assert Path(folder.decode().strip()).is_relative_to(tmp_path)
+
+
+@pytest.mark.usefixtures("empty_machine")
 @pytest.mark.parametrize(("ci", "exit_code"), [("true", 1), ("", 0)])
-def test_without_go_the_build_fails_only_in_ci(
+def test_if_go_cannot_be_downloaded_the_build_fails_only_in_ci(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], ci: str, exit_code: int
 ) -> None:
     monkeypatch.setenv("CI", ci)
+    monkeypatch.setenv("FORETELL_PROGRAM_CHANNEL", "not a channel")
     assert build.main() == exit_code
     assert "clusterctl: skipped, Go is not installed" in capsys.readouterr().out
 

@@ -122,7 +122,7 @@ def _read_builds(content: bytes, name: str, version: str) -> dict[str, IndexReco
 def unpack_file(archive: bytes, member: str, destination: Path) -> None:
     """Write one regular file of a `.conda` package or a tar archive. Raises Unavailable."""
     try:
-        with _open_tar(archive) as tar:
+        with open_tar(archive) as tar:
             entry = next((x for x in tar if x.name == member and x.isfile()), None)
             if not (content := entry and tar.extractfile(entry)):
                 raise Unavailable(f"the package has no file {member}")
@@ -133,7 +133,7 @@ def unpack_file(archive: bytes, member: str, destination: Path) -> None:
 
 
 @contextmanager
-def _open_tar(archive: bytes) -> Iterator[tarfile.TarFile]:
+def open_tar(archive: bytes) -> Iterator[tarfile.TarFile]:
     """Open the files as a stream. A `.conda` package is a ZIP archive with `pkg-NAME.tar.zst`."""
     with ExitStack() as stack:
         stream: Any = io.BytesIO(archive)

@@ -239,7 +239,7 @@ async def download_executable(channel: "Channel", archive: PackageFile, destinat
     else:
         url, folder = archive.file, "controller-tools/envtest"
     content = await download(url)
-    await asyncio.to_thread(_verify_checksum, content, archive)
+    await asyncio.to_thread(verify_checksum, content, archive)
     try:
         with make_staging_dir(destination.parent) as staging_dir:
             executable = staging_dir / destination.name
@@ -250,7 +250,8 @@ async def download_executable(channel: "Channel", archive: PackageFile, destinat
         raise Unavailable(f"cannot write {destination}: {error.strerror}") from error
 
 
-def _verify_checksum(content: bytes, archive: PackageFile) -> None:
+def verify_checksum(content: bytes, archive: PackageFile) -> None:
+    """Raise Unavailable unless `content` has the archive's pinned checksum."""
     name, bits = Path(archive.file).name, len(archive.checksum) * 4
     actual = hashlib.new(f"sha{bits}", content).hexdigest()
     if actual != archive.checksum:

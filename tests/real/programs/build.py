@@ -21,13 +21,31 @@ from pathlib import Path
 from typing import assert_never
 
 from foretell.errors import Unavailable
-from foretell.system.conda import Channel
-from foretell.system.programs import Pin, download_executable, read_pins
+from foretell.system.conda import Channel, download, open_tar
+from foretell.system.programs import (
+    PackageFile,
+    Pin,
+    download_executable,
+    read_pins,
+    verify_checksum,
+)
 from foretell.system.settings import read_settings
 
 PROGRAMS_FOLDER = Path(__file__).parent
 TESTS_FOLDER = PROGRAMS_FOLDER.parent
 _PINS = read_pins() | read_pins(PROGRAMS_FOLDER / "programs.json")
+# For machines without Go. It isn't in programs.json, which has only single executables.
+_GO = Pin(
+    "go",
+    "1.26.3",
+    (
+        PackageFile(
+            "linux-64",
+            "go-1.26.3-h1a1113d_0.conda",
+            "79ca91d63d14f0eb151a6e3e199b880e277e8485083f7001321b6c3178f877da",
+        ),
+    ),
+)
 
 
 class MissingProgram(Exception):
@@ -283,15 +301,47 @@ def _run_recipe(path: Path, recipe: FromGo | FromGoModule | FromChannel) -> None
             assert_never(recipe)
 
 
-def _find_go() -> str:
-    go = shutil.which("go") or shutil.which("/usr/local/go/bin/go")
-    if go is None:
-        raise MissingProgram("Go is not installed: install Go 1.26 or later")
-    return go
+def find_go() -> str:
+    """Return the path of the installed Go, or else download Go. Raises MissingProgram."""
+    if installed := shutil.which("go") or shutil.which("/usr/local/go/bin/go"):
+        return installed
+    folder = get_cache_folder() / f"go-{_GO.version}"
+    if not folder.exists():
+        try:
+            package = asyncio.run(_download_go())
+        except Unavailable as error:
+            raise MissingProgram(
+                f"Go is not installed, and can't be downloaded: {error.message}. "
+                "Install Go 1.26 or later"
+            ) from error
+        _unpack_go(package, folder)
+    return str(folder / "bin" / "go")
+
+
+async def _download_go() -> bytes:
+    channel = Channel(read_settings().program_channel)
+    archive = await _GO.find_archive(channel)
+    package = await download(channel.locate(archive.platform, archive.file))
+    verify_checksum(package, archive)
+    return package
+
+
+def _unpack_go(package: bytes, destination: Path) -> None:
+    """Unpack the package's folder `go`, which has the compiler and the standard library."""
+    destination.parent.mkdir(parents=True, exist_ok=True)
+    with tempfile.TemporaryDirectory(dir=destination.parent, prefix=".go-") as work:
+        with open_tar(package) as tar:
+            for entry in tar:
+                if entry.isfile() and (content := tar.extractfile(entry)):
+                    file = Path(work, entry.name)
+                    file.parent.mkdir(parents=True, exist_ok=True)
+                    file.write_bytes(content.read())
+                    file.chmod(entry.mode)
+        _move_into_place(Path(work, "go"), destination)
 
 
 def _build(path: Path, recipe: FromGo) -> None:
-    go = _find_go()
+    go = find_go()
     ldflags = f"-s -w {recipe.ldflags}".strip()
     arguments = ["-mod=readonly", "-trimpath", "-ldflags", ldflags, "-o", str(path), recipe.package]
     recipe_folder = PROGRAMS_FOLDER / recipe.folder
@@ -313,7 +363,7 @@ def _build(path: Path, recipe: FromGo) -> None:
 
 def _copy_from_module(path: Path, recipe: FromGoModule) -> None:
     path.mkdir()
-    command = [_find_go(), "mod", "download", "-json", recipe.module]
+    command = [find_go(), "mod", "download", "-json", recipe.module]
     module = json.loads(subprocess.run(command, cwd=path, capture_output=True, check=True).stdout)
     if module["Sum"] != recipe.checksum:
         raise MissingProgram(f"{recipe.module} has the hash {module['Sum']}, not {recipe.checksum}")
