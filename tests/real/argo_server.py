@@ -129,6 +129,8 @@ def _prepare_environment(find: FindProgram, folder: Path) -> dict[str, str]:
         "PATH": os.pathsep.join([*programs, os.defpath]),
         "HOME": home,
         "TMPDIR": temporary,
+        # By default, all users and test runs of the machine share one socket in /tmp.
+        "ARGOCD_ASK_PASS_SOCK": str(folder / "ask.sock"),
         "ARGOCD_GPG_ENABLED": "false",
         "ARGOCD_TLS_DATA_PATH": tls,
         "ARGOCD_SSH_DATA_PATH": ssh,

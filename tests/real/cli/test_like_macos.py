@@ -24,7 +24,8 @@ def run(real_program: Callable[[str], Path], tmp_path: Path) -> Run:
 
     def run_foretell(*arguments: str, **variables: str) -> str:
         command = ["unshare", "-Urm", sys.executable, like_macos.__file__]
-        env = dict.fromkeys(("HOME", "TMPDIR"), str(tmp_path / "tmp"))
+        # The command sees itself as root, whose data folder is /var/lib/foretell by default.
+        env = dict.fromkeys(("HOME", "TMPDIR", "XDG_DATA_HOME"), str(tmp_path / "tmp"))
         env |= {"PATH": os.pathsep.join([*folders, os.defpath]), "COLUMNS": "300", **variables}
         process = subprocess.run(
             [*command, Path(sys.executable).with_name("foretell"), *arguments],

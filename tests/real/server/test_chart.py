@@ -22,6 +22,7 @@ from foretell.system.settings import read_settings
 from tests.real.api_server import Kubernetes
 from tests.real.image import ROOT, Image
 from tests.real.processes import Processes, find_free_ports
+from tests.real.programs.build import find_go
 
 CHART = ROOT / "charts" / "foretell"
 IMAGE = {"repository": "registry.example/foretell"}
@@ -135,7 +136,7 @@ def test_it_installs_and_upgrades_in_a_restricted_namespace(
 
 def read_crds(folder: Path, module: str, *files: str) -> str:
     """Return definitions from the Go module of their operator."""
-    command = ["go", "mod", "download", "-json", module]
+    command = [find_go(), "mod", "download", "-json", module]
     root = Path(json.loads(subprocess.check_output(command, cwd=folder))["Dir"])
     return "\n---\n".join((root / file).read_text() for file in files)
 

@@ -85,6 +85,7 @@ def test_an_input_that_git_ignores_makes_a_stack_unknown(
     assert f"would read live/db/{name.partition('/')[0]}, which" in get_message(targets, "shop/db")
 
 
+@pytest.mark.usefixtures("program")
 def test_the_values_of_an_atlantis_workflow_are_passed(shop: StackRepository, plan: Plan) -> None:
     workflow = "{default: {plan: {steps: [{plan: {extra_args: [-var, replicas=2]}}]}}}"
     shop.write("atlantis.yaml", f"projects: [{{dir: live/db}}]\nworkflows: {workflow}")
