@@ -48,8 +48,10 @@ CASES = {
         'deny contains "no"\nwarn contains {"msg": "look"}', ("no",), ("look",)
     ),
     "list": Case('deny := ["b", "a"]', ("a", "b")),
-    "undefined": Case('deny := {"a"} if input.nothing'),
-    "default": Case('default deny := ["no"]\ndeny := [] if input.nothing', ("no",)),
+    "undefined": Case('deny := {"a"} if input.resource.metadata.nothing'),
+    "default": Case(
+        'default deny := ["no"]\ndeny := [] if input.resource.metadata.nothing', ("no",)
+    ),
     "Conftest's names": Case(
         'deny_latest contains "a"\nviolation contains {"msg": "b"}\nwarn_tag contains "c"\n'
         "deny_if(x) if x == 1",
@@ -169,10 +171,17 @@ deny contains msg if {
 }
 
 deny contains "the cause is reported, not each use of the variable" if {
-	some object in input.proposd # did you mean 'proposed_version'?
+	some object in input.proposd # did you mean `input.manifest.proposed`
 	object.spec.replicas > 5
-	resource := input.review
-	resource.object.kind == "Pod" # the input has no `review`
+	resource := input.review # the input has no `review`
+	resource.object.kind == "Pod"
+}
+
+deny contains "a key at the top" if {
+	input.hasChanges # did you mean `input.manifest.has_changes`
+	input.changes[_].kind == "Secret" # did you mean `input.manifest.changes`
+	input.manifests.has_changes # did you mean 'manifest'?
+	input.dangerous # the input has no `dangerous`
 }
 
 deny contains "in every kind of expression" if {

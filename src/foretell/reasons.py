@@ -234,6 +234,22 @@ class Reason(StrEnum):
     `too many other charts may relate to this change, so the checks saw only some of them`
 
     Plan with `--all`."""
+    BEHIND = "behind"
+    """A server has planned a pull request without the newest commits of its target branch. That
+    happens with Argo CD, after a conflict, and for a request to the API. What those commits changed
+    can show as undone, although the merge would keep it.
+
+    `the branch is behind main`
+
+    Merge the target branch into the pull request, or rebase it."""
+    NOT_DEPLOYED = "not-deployed"
+    """A target doesn't run the newest commit of the target branch. A server compares with what is
+    deployed, so the diff also has what other pull requests have changed since.
+
+    `the deployed version 1.8.2 isn't the newest commit of main`
+
+    If the target does run a newer version, [record
+    that](../guides/server.md#4-record-what-is-deployed)."""
     REMARK = "remark"
     """The render differs from the deployment in a way that usually doesn't matter.
 

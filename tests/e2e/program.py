@@ -16,8 +16,8 @@ from typing import Any
 import httpx
 
 from foretell.server.store.embedded.binaries import DATABASE, ROLE
+from tests.waiting import TIMEOUT
 
-TIMEOUT = 90
 ATTEMPTS = 20
 UNAVAILABLE = 503
 FORETELL = Path(sys.executable).with_name("foretell")

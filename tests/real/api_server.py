@@ -12,6 +12,7 @@ import httpx
 
 from foretell.system.api_server import make_etcd_command, prepare_api_server
 from tests.real.processes import Processes, find_free_ports
+from tests.waiting import TIMEOUT
 
 FindProgram = Callable[[str], Path]
 Object = Mapping[str, Any]
@@ -110,7 +111,10 @@ def start_kubernetes(
     kubeconfig.write_text(json.dumps(_make_kubeconfig(address, token)))
     # The API server generates a self-signed certificate at startup.
     http = httpx.Client(
-        base_url=address, headers={"Authorization": f"Bearer {token}"}, verify=False, timeout=30
+        base_url=address,
+        headers={"Authorization": f"Bearer {token}"},
+        verify=False,
+        timeout=TIMEOUT,
     )
 
     def is_ready() -> bool:

@@ -18,7 +18,8 @@ import httpx
 import yaml
 
 from tests.real.api_server import GO_ENVIRONMENT, FindProgram, Kubernetes, start_kubernetes
-from tests.real.processes import TIMEOUT_SECONDS, Processes, find_free_ports, is_listening
+from tests.real.processes import Processes, find_free_ports, is_listening
+from tests.waiting import TIMEOUT
 
 T = TypeVar("T")
 IN_CLUSTER = "https://kubernetes.default.svc"
@@ -38,7 +39,7 @@ class ArgoCd:
     def api(self, account: str) -> httpx.Client:
         """Return an API client for `account`. The caller has to close it."""
         headers = {"Authorization": f"Bearer {self.tokens[account]}"}
-        return httpx.Client(base_url=f"{self.address}/api/v1", headers=headers, timeout=60)
+        return httpx.Client(base_url=f"{self.address}/api/v1", headers=headers, timeout=TIMEOUT)
 
     def get_manifests(self, account: str, application: str) -> list[dict[str, Any]]:
         with self.api(account) as api:
@@ -56,7 +57,7 @@ class ArgoCd:
 
     def wait_until(self, read_value: Callable[[], T]) -> T:
         """Poll until `read_value()` returns a truthy value, and return it."""
-        deadline = time.monotonic() + TIMEOUT_SECONDS
+        deadline = time.monotonic() + TIMEOUT
         while not (value := read_value()):
             assert time.monotonic() < deadline, "timed out waiting for Argo CD"
             time.sleep(0.05)
@@ -268,7 +269,7 @@ def _create_tokens(
     )
     secret = kubernetes.get("Secret", "argocd-initial-admin-secret") or {}
     password = base64.b64decode(secret["data"]["password"]).decode()
-    with httpx.Client(base_url=f"{address}/api/v1", timeout=30) as api:
+    with httpx.Client(base_url=f"{address}/api/v1", timeout=TIMEOUT) as api:
         credentials = {"username": "admin", "password": password}
         session = api.post("/session", json=credentials).raise_for_status().json()["token"]
         api.headers["Authorization"] = f"Bearer {session}"

@@ -33,6 +33,7 @@ _SLOW_FIXTURE_BY_FILE = {
     **dict.fromkeys(("test_argo_import", "test_argo_server", "test_argocd_agent"), "argo_cd"),
     **dict.fromkeys(("test_chart", "test_ci_templates", "test_image"), "image"),
     **dict.fromkeys(("test_plans", "test_exports", "test_jobs", "test_replicas"), "cluster"),
+    "test_rfc_argo_cd": "argo_cd",
     "test_pages": "cluster",
     **dict.fromkeys(("test_api_server", "test_flux_and_argo_files"), "kubernetes"),
     "test_helm_upgrade": "kubernetes",

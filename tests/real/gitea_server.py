@@ -27,7 +27,8 @@ from cryptography.hazmat.primitives.asymmetric import rsa
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
 from tests.real.action_runner import ACTION, read_documented_workflow, run_steps
-from tests.real.processes import TIMEOUT_SECONDS, Processes, find_free_ports, is_listening
+from tests.real.processes import Processes, find_free_ports, is_listening
+from tests.waiting import TIMEOUT
 
 OWNER = "alice"
 """Administers the server, and owns all repositories."""
@@ -277,7 +278,7 @@ class GiteaJob:
             stdin=subprocess.DEVNULL,
             capture_output=True,
             text=True,
-            timeout=300,
+            timeout=TIMEOUT,
         )
 
 
@@ -309,7 +310,7 @@ def start_gitea(program: Path) -> Iterator[Gitea]:
         try:
             processes.start("gitea", command, {"HOME": folder, "PATH": os.environ["PATH"]})
             processes.wait_until("gitea", lambda: is_listening(port))
-            with httpx.Client(base_url=f"http://127.0.0.1:{port}", timeout=TIMEOUT_SECONDS) as http:
+            with httpx.Client(base_url=f"http://127.0.0.1:{port}", timeout=TIMEOUT) as http:
                 yield Gitea(http, processes)
         finally:
             processes.stop()

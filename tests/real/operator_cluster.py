@@ -30,8 +30,9 @@ from foretell.operator.scope import decode_secret_data, make_owner_reference
 from foretell.system.api_server import CERTIFICATE_FILE
 from tests.real.api_server import GO_ENVIRONMENT, FindProgram, Kubernetes, start_kubernetes
 from tests.real.operator_pod import run_container
-from tests.real.processes import TIMEOUT_SECONDS, Processes, find_free_ports, is_listening
+from tests.real.processes import Processes, find_free_ports, is_listening
 from tests.real.programs.build import PROGRAMS, MissingProgram, find, find_or_build, is_built
+from tests.waiting import TIMEOUT
 
 ROOT = Path(__file__).parents[2]
 EXAMPLES = ROOT / "examples/operator"
@@ -47,7 +48,7 @@ _T = TypeVar("_T")
 
 def wait_for(read: Callable[[], _T | None]) -> _T:
     """Return the first true value of `read`."""
-    deadline, delay = time.monotonic() + TIMEOUT_SECONDS, 0.01
+    deadline, delay = time.monotonic() + TIMEOUT, 0.01
     while not (value := read()):
         assert time.monotonic() < deadline, "timed out"
         time.sleep(delay := min(delay * 2, 0.3))
@@ -212,7 +213,7 @@ class Cluster:
             input=stdin,
             capture_output=True,
             text=True,
-            timeout=120,
+            timeout=TIMEOUT,
         )
         assert not (check and completed.returncode), completed.stdout
         return completed.stdout

@@ -9,8 +9,8 @@ import time
 from contextlib import suppress
 
 from tests.real.operator_cluster import Cluster, Namespace, download_programs, start_cluster
+from tests.waiting import TIMEOUT
 
-TIMEOUT_SECONDS = 300
 CHANGE = """--type merge -p '{"spec":{"variables":{"size":"large"}}}'"""
 APPROVAL = """--type merge -p '{"spec":{"approved":true,"approvedBy":"USER"}}'"""
 
@@ -22,7 +22,7 @@ def show(cluster: Cluster, command: str, *, check: bool = True) -> None:
 
 def run_jobs_until(cluster: Cluster, query: str) -> str:
     """Run the operator's Jobs until `kubectl get QUERY` prints something, and return that."""
-    deadline = time.monotonic() + TIMEOUT_SECONDS
+    deadline = time.monotonic() + TIMEOUT
     while not (output := cluster.shell(f"kubectl get {query}")):
         if time.monotonic() > deadline:
             sys.exit(f"The demo timed out. The log:\n{cluster.processes.read_log_tail('operator')}")

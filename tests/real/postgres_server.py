@@ -8,6 +8,7 @@ import subprocess
 from pathlib import Path
 
 from tests.real.processes import find_free_ports
+from tests.waiting import TIMEOUT
 
 
 def _choose_account() -> str | None:
@@ -41,7 +42,7 @@ class PostgresServer:
                 user=self._user,
                 group=pwd.getpwnam(self._user).pw_gid if self._user else None,
                 extra_groups=[] if self._user else None,
-                timeout=120,
+                timeout=TIMEOUT,
             )
         if completed.returncode != 0:
             raise AssertionError(f"{program} failed:\n{self._log.read_text()}")

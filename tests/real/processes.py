@@ -7,8 +7,7 @@ import time
 from collections.abc import Callable, Mapping
 from pathlib import Path
 
-TIMEOUT_SECONDS = 60.0
-"""Much longer than a normal start, so that tests don't fail on a busy machine."""
+from tests.waiting import TIMEOUT
 
 
 def find_free_ports(count: int) -> list[int]:
@@ -47,7 +46,7 @@ class Processes:
 
     def wait_until(self, name: str, is_ready: Callable[[], bool]) -> None:
         """Wait until `is_ready()` is true. On an exit or a timeout, fail with the log."""
-        deadline = time.monotonic() + TIMEOUT_SECONDS
+        deadline = time.monotonic() + TIMEOUT
         while not is_ready():
             code = self._running[name].poll()
             if code is not None:

@@ -26,6 +26,7 @@ from tests.real.action_runner import HOME, Runner, publish_chart
 from tests.real.image import Image
 from tests.services.github import serve_github
 from tests.services.gitlab import FakeGitlab
+from tests.waiting import TIMEOUT
 
 INVENTORY = """\
 jobAgents: [{name: helm, type: helm, config: {chart: web}}]
@@ -133,7 +134,7 @@ async def test_the_component_runs_in_the_image(image: Image) -> None:
         variables["FORETELL_DATA_DIR"] = "/tmp/data"  # unlike a job's root, this one is read-only
         script = "\n".join(["cd /builds", *job["script"]])
         command = image.make_command("sh", "-ec", script, **variables)
-        await asyncio.to_thread(subprocess.run, command, check=True, timeout=300)
+        await asyncio.to_thread(subprocess.run, command, check=True, timeout=TIMEOUT)
     [note] = gitlab.notes.values()
     assert "color: blue" in note["body"]
     assert_absent(CANARY, note["body"])

@@ -14,6 +14,7 @@ from tests.real.image import Image
 from tests.real.operator_cluster import EXAMPLES, RUNNER_IMAGE, Cluster
 from tests.real.operator_scenario import Scenario
 from tests.real.programs.build import PROGRAMS
+from tests.waiting import TIMEOUT
 
 _ENTER_POD = """
 mkdir proc dev
@@ -28,7 +29,7 @@ exec chroot "$@"
 
 def run(image: Image, *argv: str, **env: str) -> str:
     command = image.make_command(*argv, **env)
-    process = subprocess.run(command, capture_output=True, text=True, timeout=300)
+    process = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT)
     assert process.returncode == 0, process.stdout + process.stderr
     return process.stdout
 

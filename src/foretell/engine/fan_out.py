@@ -9,11 +9,13 @@ import structlog
 from foretell.engine.agent.interface import Agents
 from foretell.engine.agent_checks import AgentChecks, check_agents
 from foretell.engine.base_config import add_base_config_targets
+from foretell.engine.baseline import find_target_branch
 from foretell.engine.progress import make_progress_job
 from foretell.engine.render_groups import make_invoke_jobs
 from foretell.engine.repository_plan import DeploymentReader
 from foretell.engine.retry import reuse_results
 from foretell.engine.store.interface import Store
+from foretell.engine.store.pull_requests import Forge
 from foretell.engine.store.rows import Job, PlanInputs, PlannedTarget, Step
 from foretell.engine.targets import TargetBuilder
 from foretell.engine.validate import apply_policies
@@ -43,13 +45,14 @@ MAX_REPOSITORY_AGENT_CHECKS = 100_000
 """The limit for its deployments times its job agents, which the worker's own process checks."""
 
 
-async def fan_out(
+async def fan_out(  # noqa: PLR0913 - a step gets each of its services
     store: Store,
     agents: Agents,
     selectors: Selectors,
     clock: Clock,
     plan_id: PlanId,
     reader: DeploymentReader | None = None,
+    forge: Forge | None = None,
 ) -> None:
     """Save the plan's targets and enqueue the next jobs. Does nothing if it already has targets.
 
@@ -69,6 +72,7 @@ async def fan_out(
             all_inputs, findings = await reader.read_deployments(plan, inputs)
             targets = await _build_repository_targets(plan, all_inputs, agents, selectors)
         else:
+            inputs = replace(inputs, target_branch=await find_target_branch(forge, plan.request))
             targets = await build_targets(plan, inputs, agents, selectors)
         targets = await apply_policies(selectors, inputs.inventory.policies, targets)
         _check_request_size(plan.request, sum(len(target.invocations) for target in targets))

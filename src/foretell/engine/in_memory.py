@@ -301,6 +301,7 @@ class _PlanRun:
             remotes=done.remotes,
             is_fully_shown=done.is_fully_shown,
             doubts=done.doubts,
+            compared=done.compared,
             verdicts=verdicts,
             results=self._record_results(invocation, done),
         )

@@ -13,6 +13,7 @@ import structlog
 
 from foretell.bugs import BUG_NOTICE, format_stack, name_type
 from foretell.engine.agent.interface import Agent, Agents, describe_missing_agent
+from foretell.engine.baseline import add_baseline
 from foretell.engine.parts import list_parts
 from foretell.engine.store.interface import Store, Tx
 from foretell.engine.store.rows import FinalStatus, Job, PlannedPart, Step
@@ -186,7 +187,7 @@ async def _call_agent(agent: Agent, clock: Clock, invocation: Invocation) -> Age
             for done in (outcome, *outcome.parts.values()):
                 if problem := find_kind_problem(done.results, RESERVED_INPUT_KEYS):
                     return FinalStatus(Status.ERRORED, "rejected", problem)
-            return outcome
+            return add_baseline(outcome, context, agent)
         case _:  # a third-party agent can return anything
             raise TypeError
 

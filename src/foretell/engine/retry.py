@@ -178,6 +178,7 @@ async def _read_outcome(tx: Tx, state: InvocationState) -> Done:
         is_affected=state.is_affected,
         changed_files=state.changed_files,
         doubts=state.doubts,
+        compared=state.compared,
     )
 
 

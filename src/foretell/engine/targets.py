@@ -16,7 +16,6 @@ from foretell.engine.store.rows import PlanInputs, PlannedInvocation, PlannedTar
 from foretell.errors import ForetellError, InvalidRequest
 from foretell.model.context import (
     AgentRef,
-    Deployed,
     DispatchContext,
     PartRef,
     Side,
@@ -260,6 +259,7 @@ class TargetBuilder:
                 revisions=(base_source, source) if base_source and source else None,
                 plans_all=self._plan.request.plans_all,
                 assumes_sources=self._plan.request.assumes_sources,
+                target_branch=self._inputs.target_branch,
             )
         except ForetellError as error:
             status, message = Status.ERRORED, error.message
@@ -314,24 +314,25 @@ class TargetBuilder:
         if head is None:
             return None
         deployed = self._inputs.deployed.get((head.environment.id, head.resource.id))
-        if deployed is None and not self._agent_checks[spec.type, spec.name].reads_live_state:
-            deployed = _assume_merge_base(self._plan.request)
-        if deployed is None:
+        builder, request = self._head.side_builder, self._plan.request
+        if deployed:
+            return builder.build_side(head, spec, deployed.version, variables=deployed.variables)
+        reads_live_state = self._agent_checks[spec.type, spec.name].reads_live_state
+        if reads_live_state or not request.webhook.merge_base:
             return None
-        return self._head.side_builder.build_side(
-            head, spec, deployed.version, variables=deployed.variables
-        )
+        side = builder.build_side(head, spec, _make_merge_base_version(request))
+        return replace(side, is_merge_base=True)
 
 
 def _make_ref(spec: AgentSpec) -> AgentRef:
     return AgentRef(spec.id, spec.name, spec.type)
 
 
-def _assume_merge_base(request: PlanRequest) -> Deployed | None:
-    """Return the merge base of a pull request from the webhook as a version, or None."""
+def _make_merge_base_version(request: PlanRequest) -> Version:
+    """Return the merge base of a pull request from the webhook as a version."""
     sha, branch = request.webhook.merge_base, request.webhook.base_branch
     metadata = {**request.metadata, "git/sha": sha, "git/branch": branch}
-    return Deployed(Version(sha, metadata=metadata)) if sha else None
+    return Version(sha, metadata=metadata)
 
 
 def _check_part(part: Target, parent: Target | None, base: Target | None) -> None:

@@ -52,6 +52,7 @@ from foretell.model.result import (
     SourceUse,
     join_notes,
 )
+from foretell.model.revision import NOT_COMPARED, ComparedRevisions
 from foretell.reasons import Reason
 from foretell.secrets.masking import Secrets
 from foretell.secrets.names import get_name_patterns
@@ -367,8 +368,11 @@ def _digest_inputs(context: DispatchContext, *sides: ConfiguredSide[C] | None) -
     ]
     secrets = [side and sorted({*side.secrets, *side.placeholders}) for side in sides]
     deployments = [side and side.raw.deployment for side in sides]
+    revisions = [
+        side and (side.raw.agent_config.get("revision"), side.raw.is_merge_base) for side in sides
+    ]
     shared = replace(shared, invocation_id=InvocationId(""))
-    return digest("inputs", encode([shared, inputs, secrets, deployments]))
+    return digest("inputs", encode([shared, inputs, secrets, deployments, revisions]))
 
 
 @dataclass(frozen=True, slots=True)
@@ -390,6 +394,7 @@ class TargetDiff:
     remotes: tuple[RemoteChange, ...] = ()
     is_fully_shown: bool = False
     doubts: tuple[Doubt, ...] = ()
+    compared: ComparedRevisions = NOT_COMPARED
 
     def to_outcome(self) -> Done:
         """Return the diff as the outcome of an agent, with what its doubts mean for it."""
@@ -414,6 +419,7 @@ class TargetDiff:
             lacks_only_owners=self.lacks_only_owners,
             remotes=self.remotes,
             is_fully_shown=self.is_fully_shown,
+            compared=self.compared,
         )
 
 

@@ -74,6 +74,21 @@ class Source:
 
 
 @dataclass(frozen=True, slots=True)
+class TargetBranch:
+    """The branch into which a plan's pull request would be merged.
+
+    `merge_base` is its newest commit that the pull request contains. `tip` is its newest commit, or
+    "" if the forge didn't say. With `plans_merge`, agents that can do so plan the result of the
+    merge in place of the pull request's head.
+    """
+
+    name: str
+    merge_base: str
+    tip: str = ""
+    plans_merge: bool = False
+
+
+@dataclass(frozen=True, slots=True)
 class Deployed:
     """The version deployed to a target. If `variables` is None, the inventory's are used."""
 
@@ -91,6 +106,7 @@ class Side:
 
     `request_config` is merged over `agent_config`. Templates and secret references in
     `request_config` aren't resolved. `clusters` are the resources that are clusters of Argo CD.
+    `is_merge_base` means that no version is recorded, so the pull request's base stands for it.
     """
 
     version: Version
@@ -103,6 +119,7 @@ class Side:
     inventory_variables: JsonObject | None = None
     request_config: JsonObject = field(default_factory=dict)
     clusters: tuple[JsonObject, ...] = ()
+    is_merge_base: bool = False
 
     def build_template_variables(self) -> dict[str, Any]:
         """Return the variables for templates.
@@ -181,6 +198,8 @@ class DispatchContext:
 
     `base_identities` describe the target as the base revision does, if that differs. Policies also
     apply under these, so that new names or metadata can't take a target out of a policy.
+
+    `target_branch` is set if a server plans a pull request with the workspace's inventory.
     """
 
     invocation_id: InvocationId
@@ -200,6 +219,7 @@ class DispatchContext:
     part: str = ""
     parts: tuple[PartRef, ...] = ()
     base_identities: tuple[TargetIdentity, ...] = ()
+    target_branch: TargetBranch | None = None
 
     @property
     def base(self) -> Source | None:

@@ -21,6 +21,8 @@ REMARKS = frozenset(
         Reason.NOT_EVALUATED,
         Reason.NOT_CHECKED,
         Reason.SKIPPED_NEIGHBORS,
+        Reason.BEHIND,
+        Reason.NOT_DEPLOYED,
         Reason.REMARK,
     }
 )

@@ -13,7 +13,7 @@ from foretell.model.finding import Severity
 from foretell.model.override import OverrideRequirement
 from foretell.model.plan import AgentId, DeploymentId, EnvironmentId, JsonObject, ResourceId
 
-TYPES_WITHOUT_PLAN = frozenset({"github-actions"})
+TYPES_WITHOUT_PLAN = frozenset({"github-actions", "github-app"})
 """Types of job agents that can deploy, but not plan. An inventory may contain them."""
 CLUSTER_LABEL = "argocd.argoproj.io/secret-type"
 """With the value `cluster`, marks a Secret or a resource as a cluster of Argo CD."""

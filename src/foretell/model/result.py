@@ -14,6 +14,7 @@ from foretell.model.context import DispatchContext
 from foretell.model.doubt import Doubt
 from foretell.model.finding import Finding
 from foretell.model.plan import InvocationId, JsonObject, PlanId, PlanReason, PlanStatus, TargetId
+from foretell.model.revision import NOT_COMPARED, ComparedRevisions
 from foretell.reasons import Reason
 from foretell.text.diff.fields import FieldChange
 from foretell.text.diff.hunks import remove_header
@@ -408,6 +409,9 @@ class Done:
 
     `doubts` say why a result is unknown, in whole or in part, and what was assumed. `message` has a
     sentence for each, except for the assumptions and for those that are standing.
+
+    `compared` has the commits that the agent has rendered. The engine adds the baseline, unless
+    the agent knows better.
     """
 
     results: tuple[KindResult, ...]
@@ -423,6 +427,7 @@ class Done:
     remotes: tuple[RemoteChange, ...] = ()
     is_fully_shown: bool = False
     doubts: tuple[Doubt, ...] = ()
+    compared: ComparedRevisions = NOT_COMPARED
 
     @property
     def is_complete(self) -> bool:

@@ -30,6 +30,7 @@ from foretell.model.result import (
     SourceUse,
     Status,
 )
+from foretell.model.revision import NOT_COMPARED, ComparedRevisions
 from foretell.model.verdict import Verdict
 
 ASSUMED = "assumed"
@@ -63,6 +64,11 @@ class ResultState(KindChanges):
     kind: Kind
     status: Status
     has_changes: bool | None
+
+    @property
+    def is_only_information(self) -> bool:
+        """Whether its diff isn't a change, as for an Application that only gets a new revision."""
+        return self.has_changes is False and not self.resources
 
     @classmethod
     def from_result(cls, id: ResultId, result: KindResult) -> "ResultState":
@@ -111,6 +117,7 @@ class InvocationState:
     is_affected: bool = True
     changed_files: tuple[str, ...] | None = None
     doubts: tuple[Doubt, ...] = ()
+    compared: ComparedRevisions = NOT_COMPARED
     uses: tuple[SourceUse, ...] = field(default=(), compare=False)
     lacks_only_owners: bool = field(default=False, compare=False)
     remotes: tuple[RemoteChange, ...] = field(default=(), compare=False)
@@ -232,7 +239,10 @@ class TargetRollup:
     @property
     def diff(self) -> str | None:
         """Return the joined diffs of the deciding results, None if there is none."""
-        diffs = [result.diff for result in self.deciding_results if result.diff]
+        diffs = []
+        for result in self.deciding_results:
+            if result.diff and not result.is_only_information:
+                diffs.append(result.diff)
         return "".join(diffs) if diffs else None
 
 

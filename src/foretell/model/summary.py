@@ -12,6 +12,7 @@ from foretell.model.digest import digest
 from foretell.model.override import list_overriders
 from foretell.model.plan import CommitRef, Plan, PlanId, PlanReason, PlanStatus
 from foretell.model.result import Action, ResourceChange, Status
+from foretell.model.revision import is_same_commit
 from foretell.model.rollup import ASSUMED, ResultState, TargetRollup
 from foretell.model.target import is_target_list
 from foretell.model.verdict import Verdict, VerdictStatus
@@ -573,7 +574,7 @@ def update_commit_history(
 ) -> tuple[PlannedCommit, ...]:
     """Return a pull request's last two planned commits: `latest` and the one before it."""
     earlier_commits = [
-        other for other in commits if not _is_same_commit(other.commit, latest.commit)
+        other for other in commits if not is_same_commit(other.commit, latest.commit)
     ]
     return (latest, *earlier_commits[:1])
 
@@ -590,11 +591,6 @@ def compare_commits(commits: Sequence[PlannedCommit]) -> PushChanges | None:
         altered=tuple(name for name in latest if name in older and older[name] != latest[name]),
         same=sum(older.get(name) == value for name, value in latest.items()),
     )
-
-
-def _is_same_commit(left: str, right: str) -> bool:
-    """Return whether two commit hashes match. Either may be abbreviated."""
-    return left.startswith(right) or right.startswith(left)
 
 
 def _digest_target(rollup: TargetRollup, commit: str) -> str:

@@ -3,7 +3,8 @@
 Such a reference is undefined in Rego, which isn't an error: the rule denies nothing, and passes.
 """
 
-from collections.abc import Iterator, Sequence
+import difflib
+from collections.abc import Iterable, Iterator, Sequence
 from functools import cache
 from typing import Any
 
@@ -20,20 +21,46 @@ from foretell.model.plan import (
     ResourceId,
     WorkspaceId,
 )
-from foretell.model.result import PLAN_KIND, Action, Kind, KindResult, ResourceChange
+from foretell.model.result import PLAN_KIND, UNRENDERED, Action, Kind, KindResult, ResourceChange
 from foretell.model.target import Target
 from foretell.policy.input import MANIFEST_KINDS, make_policy_input
 from foretell.policy.rego import Module, Reference, RefPath, Segment
 from foretell.text.diff.fields import FieldAction, FieldChange
+
+_TYPO_SIMILARITY = 0.75
 
 
 def find_undefined_paths(module: Module) -> Iterator[tuple[Reference, str]]:
     """Yield each reference to a field of `input` that never exists, with an explanation."""
     if module.replaces_input:
         return
-    for reference in module.references:
-        if reference.path[:1] == ("input",) and (reason := _explain_undefined(reference)):
+    references = [item for item in module.references if item.path[:1] == ("input",)]
+    plugin_kinds = {item.path[:2] for item in references if _may_read_plugin_kind(item.path)}
+    for reference in references:
+        path = reference.path
+        if path in plugin_kinds or _may_read_plugin_kind(path):
+            continue
+        if reason := _explain_undefined(reference):
             yield reference, reason
+
+
+def _may_read_plugin_kind(path: RefPath) -> bool:
+    """Return whether a path such as `input.pulumi.changes` may read the kind of a plug-in.
+
+    Such a kind can have any name, but it has the fields of every kind. A name that is close to one
+    of ours, such as `manifests`, is taken for a typo.
+    """
+    if len(path) < 3:
+        return False
+    example, (_, key, field, *_) = _make_example_input(), path
+    has_field_of_kind = field is None or field in example[PLAN_KIND]
+    return has_field_of_kind and not _find_similar(str(key), [*example, *example[PLAN_KIND]])
+
+
+def _find_similar(key: str, names: Iterable[str]) -> str:
+    """Return the name that `key` seems to be a misspelling of, or ""."""
+    matches = difflib.get_close_matches(key.lower(), list(names), n=1, cutoff=_TYPO_SIMILARITY)
+    return matches[0] if matches else ""
 
 
 def _explain_undefined(reference: Reference) -> str:
@@ -60,16 +87,18 @@ def _explain_undefined(reference: Reference) -> str:
 
 
 def _explain_missing_top_level_key(reference: Reference) -> str:
-    """Explain an unknown `input.KEY`. Returns "" if KEY may be the result kind of a plug-in."""
-    example = _make_example_input()
-    _, key, *subpath = reference.path
-    # A plug-in can add a result kind with any name. So accept `input.KEY.proposed`, and any other
-    # field that `input.plan` has too.
-    may_be_plugin_kind = not subpath or subpath[0] is None or subpath[0] in example[PLAN_KIND]
-    # After `x := input.KEY.field`, report the assignment, and not each use of `x`.
-    is_reported_at_assignment = reference.variable_path_length > 2
-    if may_be_plugin_kind or is_reported_at_assignment:
+    """Explain an unknown `input.KEY`."""
+    example, key = _make_example_input(), reference.path[1]
+    # After `x := input.KEY`, report the assignment, and not each use of `x`.
+    if reference.variable_path_length >= 2:
         return ""
+    if not _find_similar(str(key), example) and (
+        field := _find_similar(str(key), example[PLAN_KIND])
+    ):
+        return (
+            f"the input has no `{key}`: did you mean `input.manifest.{field}`, or for Terraform "
+            f"`input.plan.{field}`?"
+        )
     return (
         f"the input has no `{key}` (the planned state is in `input.manifest.proposed` or "
         f"`input.plan.proposed`): {suggest(str(key), [*example])}"
@@ -130,7 +159,7 @@ def _make_example_input() -> dict[str, Any]:
         immutable_fields=("p",),
         hook_phases=("test",),
     )
-    kinds = (*sorted(MANIFEST_KINDS), PLAN_KIND)
+    kinds = (*sorted(MANIFEST_KINDS), PLAN_KIND, UNRENDERED)
     findings = (Finding(Severity.NOTE, "c", "o", "f", "m"),)
     results = [
         KindResult(Kind(kind), "{}", "{}", True, resources=(change,), findings=findings)

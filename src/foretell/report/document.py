@@ -41,6 +41,7 @@ from foretell.model.result import (
     ResourceChange,
     Status,
 )
+from foretell.model.revision import Baseline, ComparedRevisions
 from foretell.model.rollup import (
     AgentRollup,
     InvocationState,
@@ -217,6 +218,20 @@ class DoubtDocument(Document, kw_only=True):
     standing: bool
 
 
+class ComparedDocument(Document, kw_only=True):
+    """What an agent has compared. What is unknown is empty.
+
+    `version` names the `baseline`, and is a tag or a commit. If the proposed commit was merged into
+    the target branch for the plan, `mergedInto` is the commit of that branch.
+    """
+
+    baseline: Baseline | None = None
+    version: str = ""
+    current_commit: str = ""
+    proposed_commit: str = ""
+    merged_into: str = ""
+
+
 class AgentDocument(Document, kw_only=True):
     """The results of one agent for one target.
 
@@ -232,6 +247,7 @@ class AgentDocument(Document, kw_only=True):
     affected: bool = True
     changed_files: tuple[str, ...] | None = None
     doubts: tuple[DoubtDocument, ...] = ()
+    compared: ComparedDocument = msgspec.field(default_factory=ComparedDocument)
     phases: tuple[Phase, ...] = ()
     results: tuple[ResultDocument, ...]
     validations: tuple[VerdictDocument, ...]
@@ -641,6 +657,7 @@ def _make_agent_document(rollup: AgentRollup, mode: DiffMode) -> AgentDocument:
             )
             for x in invocation.doubts
         ),
+        compared=msgspec.convert(invocation.compared, ComparedDocument, from_attributes=True),
         phases=invocation.phases,
         results=tuple(_make_result_document(result, mode) for result in invocation.results),
         validations=tuple(map(_make_verdict_document, invocation.verdicts)),
@@ -800,6 +817,7 @@ def _read_agent(
         is_affected=document.affected,
         changed_files=document.changed_files,
         doubts=tuple(Doubt(x.reason, x.detail, x.subject, x.standing) for x in document.doubts),
+        compared=msgspec.convert(document.compared, ComparedRevisions, from_attributes=True),
         phases=document.phases,
         results=tuple(
             _read_result(result, tuple(changes_by_result.get(result.id, ())))

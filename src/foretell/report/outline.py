@@ -18,6 +18,7 @@ from foretell.model.rollup import TargetRollup, select_affected
 from foretell.model.summary import TargetCategory, describe_changes
 from foretell.report.alerts import list_alerts, list_standing_facts, loses_data
 from foretell.report.applications import list_applications
+from foretell.report.baselines import describe_baselines
 from foretell.report.diff_groups import DiffGroup, group_diffs
 from foretell.report.edits import SharedChange, describe_inputs, group_edits, list_shared_changes
 from foretell.report.files import describe_files, list_commit_notices
@@ -289,8 +290,13 @@ class Outline:
         """Return what would be true without this change, each sentence once."""
         return list_standing_facts(self.targets)[:MAX_ITEMS]
 
+    @cached_property
+    def baselines(self) -> str:
+        """What the plan was compared with, or "" if that is unknown."""
+        return describe_baselines(self.report.targets, self.places)
+
     def format_footer(self) -> str:
-        """Return the risk, the counts of what doesn't change, and the commit."""
+        """Return the risk, the counts of what doesn't change, and the compared revisions."""
         report, summary = self.report, self.report.summary
         unaffected = [
             rollup
@@ -304,6 +310,7 @@ class Outline:
             f"{summary.suppressed:,} suppressed" if summary.suppressed else "",
             describe_files(report.files).removesuffix("."),
             *dict.fromkeys(revisions),
+            self.baselines and f"compared with {self.baselines}",
         )
         return " · ".join(filter(None, parts))
 

@@ -10,12 +10,13 @@ from pathlib import Path
 from typing import Self
 
 from foretell.errors import AgentRejected
-from foretell.model.context import Source
+from foretell.model.context import DispatchContext, Side, Source
 from foretell.system.agent_settings import AgentSettings
 from foretell.system.cache import CacheLimit
 from foretell.system.git import Checkouts
 from foretell.system.git.checkouts import FULL_SHA
 from foretell.system.git.merge import merge_commits
+from foretell.system.git.versions import asks_for_version, check_out_version, find_version_revision
 from foretell.system.memory_cache import MemoryCache
 from foretell.system.network import Network
 from foretell.system.reads import Changes, compare_folders
@@ -27,12 +28,15 @@ from foretell.text.urls import Url, UrlOrPath, parse_url_or_path
 class SourceTree:
     """A folder whose files never change, and the `path` in it that an agent's config refers to.
 
-    `root` is the top of the repository, or one of the folders that a server may read.
+    `root` is the top of the repository, or one of the folders that a server may read. `commit`
+    and `merged_into` are those of `VersionFiles`.
     """
 
     root: Path
     path: str
     revision: str = ""
+    commit: str = ""
+    merged_into: str = ""
 
     @property
     def name(self) -> str:
@@ -118,8 +122,9 @@ class Sources:
         """
         if repo_url is not None:
             revision = revision or "HEAD"
-            root = await self._check_out(parse_url_or_path(repo_url), revision, source, plan_id)
-            return SourceTree(root, path, revision)
+            checkouts, repository = self._open_repository(repo_url, source)
+            sha = await checkouts.resolve(repository, revision, plan_id)
+            return SourceTree(await checkouts.check_out(repository, sha), path, revision, sha)
         if source is not None:
             root = await self.check_out_source(source)
             return SourceTree(root, path, source.revision[:12])
@@ -128,6 +133,20 @@ class Sources:
                 f"revision {revision!r} needs a repository: set repoURL, or remove revision"
             )
         return await asyncio.to_thread(self._find_local, path)
+
+    async def find_version(
+        self, path: str, repo_url: str, revision: str, side: Side, context: DispatchContext
+    ) -> SourceTree:
+        """Like `find`, for the `repoURL` and the `revision` in a side's own config.
+
+        If the revision is the version's tag, checks out the commit that the version means.
+        """
+        checkouts, repository = self._open_repository(repo_url, side.source)
+        if asks_for_version(side.agent_config.get("revision"), revision, side):
+            revision = await find_version_revision(checkouts, repository, side, context)
+        sha = await checkouts.resolve(repository, revision, context.plan_id)
+        files = await check_out_version(checkouts, repository, sha, side, context)
+        return SourceTree(files.root, path, revision, files.commit, files.merged_into)
 
     async def resolve(self, url: str, revision: str) -> str:
         """Return the commit that `revision` names now. Raises as `find` does."""
@@ -185,11 +204,9 @@ class Sources:
             lambda: self._unrestricted_checkouts.resolve(Path(source.repository), source.revision),
         )
 
-    async def _check_out(
-        self, repository: UrlOrPath, revision: str, source: Source | None, plan_id: str = ""
-    ) -> Path:
-        """Check out `revision`. A local path other than `source` must be on the allow list."""
-        checkouts = self._checkouts
+    def _open_repository(self, url: str, source: Source | None) -> tuple[Checkouts, UrlOrPath]:
+        """Return a repository with its cache. A local path other than `source` must be allowed."""
+        checkouts, repository = self._checkouts, parse_url_or_path(url)
         if isinstance(repository, Path):
             if is_planned_repository(repository, source):
                 checkouts = self._unrestricted_checkouts
@@ -200,8 +217,7 @@ class Sources:
                     f"repoURL {str(repository)!r} is a relative path: write a URL or an absolute "
                     "path"
                 )
-        sha = await checkouts.resolve(repository, revision, plan_id)
-        return await checkouts.check_out(repository, sha)
+        return checkouts, repository
 
     def _find_local(self, path: str) -> SourceTree:
         """Find `path` in the allowed folders. A relative path is tried in each one, in order."""

@@ -6,19 +6,25 @@ from typing import Final
 
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentRejected
-from foretell.model.context import Side, Source, Version
+from foretell.model.context import DispatchContext, Side, Source
 from foretell.model.digest import digest
-from foretell.model.plan import CommitRef, PlanId
+from foretell.model.plan import CommitRef
+from foretell.model.revision import choose_revision
 from foretell.system.git.checkouts import FULL_SHA, Checkouts
+from foretell.system.git.versions import (
+    VersionFiles,
+    asks_for_version,
+    check_out_version,
+    find_version_revision,
+)
 from foretell.system.memory_cache import MemoryCache
 from foretell.system.sources import AllowedLocations, is_planned_repository
 from foretell.terraform.settings import TerraformRepositorySettings
+from foretell.text.nested import get_field
 from foretell.text.urls import Url, UrlOrPath, parse_url_or_path
 
 LOCAL_REPOSITORY: Final = "."
 """The value of `repository.url` that refers to the repository of a local plan."""
-SHA_KEY: Final = "git/sha"
-"""The key in a version's metadata whose value is the commit SHA."""
 _REF_SEPARATOR: Final = "?ref="
 
 
@@ -28,19 +34,6 @@ class RepositoryLocation:
 
     url: str
     token: str = field(default="", repr=False)
-
-
-@dataclass(frozen=True, slots=True)
-class Commit:
-    """A commit of a repository. An empty `sha` means a folder outside of git."""
-
-    repository: UrlOrPath = field(repr=False)
-    sha: str
-
-    @property
-    def name(self) -> str:
-        """The abbreviated commit id, for messages."""
-        return self.sha[:12] or "uncommitted"
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,36 +56,24 @@ class Repositories:
         )
         return cls(allow_list.make_checkouts(tools.settings), allow_list, tools.cache)
 
-    async def find_commit(
-        self, location: RepositoryLocation, plan: PlanId, side: Side, head: CommitRef | None
-    ) -> Commit:
-        """Return the commit to plan for `side`. `head` is the head of the plan's pull request.
+    async def check_out(
+        self, location: RepositoryLocation, side: Side, context: DispatchContext
+    ) -> VersionFiles:
+        """Return the files to plan for one side of `context`. Uncommitted ones have no `commit`.
 
         All targets of a plan get the same commit, even if a branch moves. Raises AgentRejected if
         no commit is set or it isn't allowed, and AgentUnavailable if the repository can't be
         reached.
         """
-        source, version = side.source, side.version
-        revision_inputs = (
-            [source.repository, source.revision] if source else [],
-            [head.owner, head.repo, head.sha] if head else [],
-            [version.tag, version.metadata.get(SHA_KEY)],
-        )
-        key = digest("terraform-commit", plan, location.url, location.token, revision_inputs)
-        return await self.cache.get_or_create(
-            key, lambda: self._resolve_commit(location, side, head)
-        )
+        role = side is context.proposed, side.is_merge_base
+        inputs = repr((side.source, side.version, _get_url_template(side), role, context.head))
+        key = digest("terraform-commit", context.plan_id, location.url, location.token, inputs)
+        return await self.cache.get_or_create(key, lambda: self._check_out(location, side, context))
 
-    async def check_out(self, commit: Commit) -> Path:
-        """Return a read-only folder with the commit's files."""
-        if not commit.sha and isinstance(commit.repository, Path):
-            return commit.repository
-        return await self.checkouts.check_out(commit.repository, commit.sha)
-
-    async def _resolve_commit(
-        self, location: RepositoryLocation, side: Side, head: CommitRef | None
-    ) -> Commit:
-        """Find the commit without the cache. `?ref=` in the URL overrides any other revision."""
+    async def _check_out(
+        self, location: RepositoryLocation, side: Side, context: DispatchContext
+    ) -> VersionFiles:
+        """Find the files without the cache. `?ref=` in the URL overrides any other revision."""
         url, _, revision = location.url.partition(_REF_SEPARATOR)
         source = _get_source_if_same_repository(url, side.source)
         if source is None and url == LOCAL_REPOSITORY:
@@ -102,16 +83,16 @@ class Repositories:
             )
         repository = Path(source.repository) if source else parse_url_or_path(url)
         self._check_repository_allowed(repository)
-        if not revision:
-            revision = (
-                source.revision if source else _choose_revision(repository, side.version, head)
-            )
-        if not revision:  # a local plan of uncommitted files
-            return Commit(repository, "")
+        if source and not (revision or source.revision):  # a local plan of uncommitted files
+            return VersionFiles(Path(source.repository))
         repository = _add_token(repository, location.token)
-        sha = await self.checkouts.resolve(repository, revision)
+        if not revision:
+            revision = source.revision if source else _require_revision(repository, side, context)
+        elif asks_for_version(_get_url_template(side), revision, side):
+            revision = await find_version_revision(self.checkouts, repository, side, context)
+        sha = await self.checkouts.resolve(repository, revision, context.plan_id)
         await self._reject_fork_commit(repository, sha)
-        return Commit(repository, sha)
+        return await check_out_version(self.checkouts, repository, sha, side, context)
 
     def _check_repository_allowed(self, repository: UrlOrPath) -> None:
         if self.allow_list.allows(repository):
@@ -152,30 +133,31 @@ def _get_source_if_same_repository(url: str, source: Source | None) -> Source | 
     )
 
 
-def _choose_revision(repository: UrlOrPath, version: Version, head: CommitRef | None) -> str:
+def _get_url_template(side: Side) -> object:
+    return get_field(side.agent_config, "repository", "url")
+
+
+def _require_revision(repository: UrlOrPath, side: Side, context: DispatchContext) -> str:
     """Return the revision to plan if `repository.url` has no `?ref=`.
 
-    Tries in order: the pull request's head (if the pull request is in this repository), the
-    version's `git/sha` metadata, and the version's tag (if it's a full SHA). Raises AgentRejected
-    if none applies, because falling back to a branch could plan the wrong code.
+    Raises AgentRejected if the version names none, because a branch could have the wrong code.
     """
-    revision = _find_pull_request_sha(repository, head) or version.metadata.get(SHA_KEY)
-    if isinstance(revision, str) and revision:
+    version, head, is_deployed = side.version, context.head, side is not context.proposed
+    # The config doesn't say that the tag is in this repository. It may be the tag of an image.
+    is_own_pull_request = not is_deployed and _has_pull_request(repository, head)
+    is_in_git = FULL_SHA.fullmatch(version.tag) is not None and not is_own_pull_request
+    if revision := choose_revision(version, head, is_deployed=is_deployed, is_tag_in_git=is_in_git):
         return revision
-    if FULL_SHA.fullmatch(version.tag):
-        return version.tag
     raise AgentRejected(
         f"cannot determine which commit of {repository} to plan for version {version.tag}: "
-        f"add the pull request to the request (`github`), set the metadata {SHA_KEY} of the "
-        "version, or append a revision to repository.url, "
-        f"such as {_REF_SEPARATOR}{{{{ version.tag }}}}"
+        "add `metadata.commit` or `github` to the request, or append a revision to "
+        f"repository.url, such as {_REF_SEPARATOR}{{{{ version.tag }}}}"
     )
 
 
-def _find_pull_request_sha(repository: UrlOrPath, head: CommitRef | None) -> str:
-    """Return the head commit if the pull request belongs to this repository."""
+def _has_pull_request(repository: UrlOrPath, head: CommitRef | None) -> bool:
+    """Return whether the pull request belongs to this repository."""
     if head is None:
-        return ""
+        return False
     path = repository.repository if isinstance(repository, Url) else str(repository).lower()
-    name = f"{head.owner}/{head.repo}".lower()
-    return head.sha if f"/{path}".removesuffix(".git").endswith(f"/{name}") else ""
+    return f"/{path}".removesuffix(".git").endswith(f"/{head.owner}/{head.repo}".lower())

@@ -12,8 +12,7 @@ from foretell.engine.store.rows import FinalStatus
 from foretell.model.plan import PlanId, PlanReason
 from foretell.model.result import Status
 from tests.contract.store.harness import NOW, UNCHANGED, StoreHarness, StoreTests
-
-TIMEOUT_SECONDS = 30.0
+from tests.waiting import TIMEOUT
 
 
 @asynccontextmanager
@@ -21,7 +20,7 @@ async def watch_without_polling(store: Store, id: PlanId) -> AsyncIterator[Async
     """Start the store's first watcher. Polling would wake it even if notifications were lost."""
     with pytest.MonkeyPatch.context() as monkeypatch:
         monkeypatch.setattr("foretell.server.store.postgres.POLL_INTERVAL", timedelta(hours=1))
-        async with asyncio.timeout(TIMEOUT_SECONDS), store.watch(id) as notifications:
+        async with asyncio.timeout(TIMEOUT), store.watch(id) as notifications:
             await anext(notifications)  # at the start
             await anext(notifications)  # the store is listening
             yield notifications

@@ -98,7 +98,7 @@ async def test_all_deployments_share_one_comment_and_one_check(github, branches)
     assert "### Foretell: Broken can't be rendered" in web
     assert "**Error** in Broken: the test runner failed" in web
     assert f"-version: {branches.main}\n+version: {branches.merge}" in web
-    assert f" · {branches.head[:7]}</sub>" in web
+    assert f" · {branches.head[:7]} · compared with {branches.main[:7]}</sub>" in web
     checks = github.list_checks("acme/shop", branches.head)
     assert {check.name: check.conclusion for check in checks} == {"foretell / plan": "failure"}
 

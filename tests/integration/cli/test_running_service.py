@@ -9,6 +9,7 @@ from typing import Any
 
 from foretell.cli.service import run_service
 from foretell.errors import Unavailable
+from tests.waiting import TIMEOUT
 
 
 class FakeTasks:
@@ -44,6 +45,6 @@ async def test_a_service_sweeps_at_its_start_and_regularly() -> None:
         settings=SimpleNamespace(sweep_interval=timedelta(milliseconds=1)),
         tasks=tasks,
     )
-    async with asyncio.timeout(10):
+    async with asyncio.timeout(TIMEOUT):
         await run_service(backend)
     assert tasks.sweeps == 3

@@ -18,6 +18,7 @@ from foretell.testing.scripted import ScriptedAgent
 from tests.fakes import FakeAgents
 from tests.integration.engine.crashing_worker import SignalingReporter
 from tests.integration.engine.harness import MINUTE, EngineHarness, make_policy
+from tests.waiting import TIMEOUT
 
 CANARY = "canary-5f0c9d"
 SECRETS = SecretResolver({"TOKEN": CANARY}, None)
@@ -83,7 +84,7 @@ async def test_the_worker_logs_no_secret(
     harness.reporters = [reporter]
     queue = Queue(PostgresQueue(harness.dsn), harness.tasks.get_handlers())
     running = asyncio.create_task(queue.run())
-    async with asyncio.timeout(20):
+    async with asyncio.timeout(TIMEOUT):
         await reporter.all_reported.wait()
         await queue.stop()
         await running

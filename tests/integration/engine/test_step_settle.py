@@ -17,6 +17,7 @@ from foretell.system.ids import new_id
 from foretell.testing.scripted import UNCHANGED, ScriptedAgent
 from tests.fakes import FakeAgents, RecordingReporter
 from tests.integration.engine.harness import EngineHarness, make_resources
+from tests.waiting import TIMEOUT
 
 
 async def test_a_plan_with_an_unsettled_invocation_is_not_complete(harness: EngineHarness) -> None:
@@ -152,7 +153,7 @@ async def test_watchers_see_that_a_plan_completes(harness: EngineHarness) -> Non
                 if (await harness.get_plan(plan.id)).status is PlanStatus.COMPLETED:
                     return
 
-    async with asyncio.timeout(20):
+    async with asyncio.timeout(TIMEOUT):
         await asyncio.gather(wait_until_complete(), harness.drain())
 
 

@@ -28,9 +28,8 @@ from tests.fakes import FakeAgents
 from tests.integration.engine.crashing_worker import SignalingReporter, run_worker
 from tests.integration.engine.faulty_store import FaultyStore
 from tests.integration.engine.harness import EngineHarness, make_policy, make_resources
+from tests.waiting import TIMEOUT
 
-TIMEOUT = 300
-"""Long enough for a busy machine: only a plan that hangs reaches it."""
 INTERRUPT_EVERY = 100
 
 

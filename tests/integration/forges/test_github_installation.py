@@ -36,6 +36,7 @@ from foretell.system.settings import Settings
 from tests.github_clients import SHA, make_fake_github
 from tests.integration.server.api.github_events import SECRET, send_event
 from tests.services.github import FakeGithub, app_key, serve_github, shapes
+from tests.waiting import TIMEOUT
 
 CHECKS = {"foretell / production / eu", "foretell / production / us"}
 
@@ -58,7 +59,7 @@ class InstallationHarness:
 
     async def wait_until(self, condition: Callable[[], bool]) -> None:
         """Wait for a condition, and check it after each response of GitHub."""
-        async with asyncio.timeout(120):
+        async with asyncio.timeout(TIMEOUT):
             while not condition():
                 await self.called.wait()
                 self.called.clear()

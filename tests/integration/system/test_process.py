@@ -11,10 +11,11 @@ import pytest
 from foretell.system import process, process_tree
 from foretell.system.process import Limits, run
 from foretell.system.scratch import OWNER_ENV_VAR
+from tests.waiting import TIMEOUT, skip_time
 
 MIB = 1024**2
 LIMITS = Limits(
-    timeout=timedelta(seconds=20), memory_bytes=256 * MIB, output_bytes=MIB, network=True
+    timeout=timedelta(seconds=TIMEOUT), memory_bytes=256 * MIB, output_bytes=MIB, network=True
 )
 
 
@@ -96,12 +97,14 @@ async def test_too_much_output_is_an_error(descriptor: int) -> None:
 
 
 async def test_a_timeout_kills_grandchildren_too(fifo: Path) -> None:
-    pids = asyncio.ensure_future(read_fifo(fifo))
-    limits = replace(LIMITS, timeout=timedelta(seconds=1), grace_period=timedelta(milliseconds=200))
-    with pytest.raises(process.TimedOut, match=r"did not finish within 1 s.*raise its timeout"):
-        await run(python_argv(FORKING_SCRIPT, str(fifo)), limits=limits)
-    async with asyncio.timeout(5):
-        for pid in (await pids).split():
+    limits = replace(LIMITS, grace_period=timedelta(milliseconds=200))
+    task = asyncio.ensure_future(run(python_argv(FORKING_SCRIPT, str(fifo)), limits=limits))
+    pids = await read_fifo(fifo)
+    skip_time(limits.timeout)
+    with pytest.raises(process.TimedOut, match=r"did not finish within 300 s.*raise its timeout"):
+        await task
+    async with asyncio.timeout(TIMEOUT):
+        for pid in pids.split():
             await wait_for_exit(int(pid))
 
 
@@ -112,7 +115,7 @@ async def test_a_cancellation_kills_grandchildren_too(fifo: Path) -> None:
     task.cancel()
     with pytest.raises(asyncio.CancelledError):
         await task
-    async with asyncio.timeout(5):
+    async with asyncio.timeout(TIMEOUT):
         await wait_for_exit(parent)
         await wait_for_exit(child)
 
@@ -161,7 +164,7 @@ async def test_background_processes_are_killed_when_the_program_ends() -> None:
         "import os, time\npid = os.fork()\nif pid == 0:\n    time.sleep(1000)\nprint(pid)"
     )
     process = await run(argv, limits=LIMITS)
-    async with asyncio.timeout(5):
+    async with asyncio.timeout(TIMEOUT):
         await wait_for_exit(int(process.stdout))
 
 
@@ -313,6 +316,6 @@ for start in (start_program, start_sandbox):
 
 async def test_the_event_loop_can_end_while_a_child_is_starting() -> None:
     """An error in one task ends a command while its other tasks are at any point of their work."""
-    limits = replace(LIMITS, timeout=timedelta(seconds=60), memory_bytes=1024 * MIB)
+    limits = replace(LIMITS, memory_bytes=1024 * MIB)
     completed = await run([sys.executable, "-W", "error", "-c", ABANDONING_SCRIPT], limits=limits)
     assert (completed.returncode, completed.stderr) == (0, b"")

@@ -26,10 +26,11 @@ from foretell.system.sandbox import (
 )
 from foretell.system.scratch import OWNER_ENV_VAR
 from foretell.text.yaml import LoadedDocument, load_documents
+from tests.waiting import TIMEOUT
 
 MIB = 1024**2
 LIMITS = Limits(
-    timeout=timedelta(seconds=10), memory_bytes=128 * MIB, output_bytes=MIB, network=False
+    timeout=timedelta(seconds=TIMEOUT), memory_bytes=128 * MIB, output_bytes=MIB, network=False
 )
 EVAL = "builtins:eval"
 

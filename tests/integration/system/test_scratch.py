@@ -14,8 +14,8 @@ from foretell.engine.local import open_runner
 from foretell.system import scratch
 from foretell.system.scratch import OWNER_ENV_VAR
 from foretell.system.settings import Settings
+from tests.waiting import TIMEOUT
 
-TIMEOUT_SECONDS = 60
 PROGRAM = """
 import asyncio, sys
 from pathlib import Path
@@ -62,7 +62,7 @@ def find_children(folder: str) -> list[str]:
 
 
 def wait_until(is_done: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + TIMEOUT_SECONDS
+    deadline = time.monotonic() + TIMEOUT
     while not is_done():
         assert time.monotonic() < deadline
         time.sleep(0.1)

@@ -14,9 +14,10 @@ from typing import ClassVar
 import yaml
 
 from foretell.text.nested import get_field, get_map, get_maps
-from tests.real.conformance.objects import TIMEOUT_SECONDS, LiveObjects, is_terminating
+from tests.real.conformance.objects import LiveObjects, is_terminating
 from tests.real.conformance.scenario import ROOT, Json, Scenario
 from tests.real.conformance.servers import Servers
+from tests.waiting import TIMEOUT
 
 _MAX_STEPS = 30
 
@@ -201,6 +202,6 @@ class FluxController(Controller):
             input=stdin,
             capture_output=True,
             text=True,
-            timeout=TIMEOUT_SECONDS,
+            timeout=TIMEOUT,
         )
         return process.stderr if process.returncode else ""

@@ -8,8 +8,8 @@ from dataclasses import dataclass
 from foretell.model.result import format_object_title
 from tests.real.api_server import Kubernetes
 from tests.real.conformance.scenario import KINDS, LABEL, Json
+from tests.waiting import TIMEOUT
 
-TIMEOUT_SECONDS = 120
 _LABELED = ("Application", "ApplicationSet", "CustomResourceDefinition", "Namespace", "Secret")
 """The kinds that are cluster-scoped, or in Argo CD's namespace."""
 _LARGE = ("Application", "CustomResourceDefinition")
@@ -89,7 +89,7 @@ class LiveObjects:
 
     def wait_for(self, item: Json, is_ready: Callable[[Json], bool]) -> Json | None:
         """Return an object when it's ready. If it's being deleted, return None when it's gone."""
-        deadline = time.monotonic() + TIMEOUT_SECONDS
+        deadline = time.monotonic() + TIMEOUT
         uid, name = item["metadata"]["uid"], item["metadata"]["name"]
         path = self._format_path(item).rpartition("/")[0]
         query = {"fieldSelector": f"metadata.name={name}"}

@@ -87,7 +87,8 @@ def test_a_denied_change_can_be_merged_only_after_it_is_fixed(
     text = comment.inner_text().replace("\u200b", "")
     assert HOSTILE in text
     assert "<!--" not in text
-    assert comment.locator("a[href]:not(.anchor)").all_inner_texts() == [job.context["sha"][:7]]
+    head, base = comment.locator("a[href]:not(.anchor)").all_inner_texts()
+    assert (head, f"compared with {base}" in text) == (job.context["sha"][:7], True)
 
     # The job's token could edit and delete these comments.
     forgery = denial["body"].partition("\n")[0] + "\nNo changes."

@@ -26,7 +26,7 @@ from tests.real.argo_repository import (
     make_repository,
 )
 from tests.real.argo_server import ArgoCd
-from tests.real.processes import TIMEOUT_SECONDS
+from tests.waiting import TIMEOUT
 
 REFRESH = {"argocd.argoproj.io/refresh": "hard"}
 """Makes Argo CD look up the branch again, whose commit it has cached."""
@@ -285,7 +285,7 @@ def test_an_interrupted_plan_leaves_nothing_on_the_server(
     try:
         argo_cd.wait_until(argo_cd.list_temporary_applications)
         process.send_signal(signal.SIGINT)
-        assert process.wait(TIMEOUT_SECONDS) != 0
+        assert process.wait(TIMEOUT) != 0
     finally:
         process.kill()
         process.wait()

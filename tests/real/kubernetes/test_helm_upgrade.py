@@ -19,6 +19,7 @@ from foretell.model.result import Action, Done
 from foretell.system.settings import make_settings
 from foretell.testing.agents import agent_tools, make_context, make_side
 from tests.real.api_server import Kubernetes
+from tests.waiting import TIMEOUT
 
 KEEP = {"helm.sh/resource-policy": "keep"}
 CRD, CONFIG_MAP = "CustomResourceDefinition", "ConfigMap"
@@ -74,7 +75,7 @@ class Release:
             env={"HOME": str(self.folder), "KUBECONFIG": os.fspath(self.kubernetes.kubeconfig)},
             capture_output=True,
             text=True,
-            timeout=300,
+            timeout=TIMEOUT,
         )
         return process.stderr if process.returncode else ""
 

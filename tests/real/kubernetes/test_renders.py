@@ -10,6 +10,7 @@ from foretell.kubernetes.diff import CompareOptions, compare
 from foretell.model.result import Action
 from foretell.model.summary import count_changes
 from tests.canary import assert_absent
+from tests.waiting import TIMEOUT
 
 EXTRA = """\
 apiVersion: v1
@@ -45,7 +46,12 @@ def render(
 
     def run(*arguments: str) -> str:
         process = subprocess.run(
-            [helm, *arguments], cwd=tmp_path, capture_output=True, text=True, timeout=60, check=True
+            [helm, *arguments],
+            cwd=tmp_path,
+            capture_output=True,
+            text=True,
+            timeout=TIMEOUT,
+            check=True,
         )
         return process.stdout
 

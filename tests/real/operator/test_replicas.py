@@ -17,6 +17,7 @@ from foretell.system.http_server import serve_app
 from foretell.testing.clock import ManualClock
 from tests.admission_cases import plan
 from tests.real.operator_cluster import SYSTEM
+from tests.waiting import TIMEOUT
 
 KIND = "ValidatingWebhookConfiguration"
 WEBHOOKS = f"/apis/admissionregistration.k8s.io/v1/{KIND.lower()}s"
@@ -43,7 +44,7 @@ async def test_a_leader_stops_without_the_lease_and_releases_it_at_the_end(clust
         finally:
             changes.put_nowait("stopped")
 
-    async with asyncio.timeout(60), asyncio.TaskGroup() as group:
+    async with asyncio.timeout(TIMEOUT), asyncio.TaskGroup() as group:
         task = group.create_task(election.run(lead))
         assert await changes.get() == "started"
         namespace.patch("Lease", LEASE, spec={"holderIdentity": "b"})

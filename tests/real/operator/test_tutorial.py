@@ -17,13 +17,13 @@ from tests.real.operator_cluster import (
     start_cluster,
     wait_for,
 )
+from tests.waiting import TIMEOUT
 
 TUTORIAL = ROOT / "docs/guides/kubernetes-approvals.md"
 STEP = re.compile(r"(?m)^\$ (.*)\n((?:(?!\$ |```).*\n)*)")
 VARYING = re.compile(r"(?m)[0-9a-f]{10,}|(\d+[ms])+$")
 SWITCH_CLUSTER = "export KUBECONFIG=$NEW_KUBECONFIG"
 IS_WRITING = bool(os.environ.get("FORETELL_WRITE_GOLDEN"))
-TIMEOUT_SECONDS = 300
 
 
 def normalize(output: str) -> list[str]:
@@ -38,7 +38,7 @@ def run_step(cluster: Cluster, command: str, expected: str) -> str:
     if "\nkubectl get" not in command:
         return cluster.shell(command, check=False)
     output, idle_since = "", time.monotonic()
-    while time.monotonic() - idle_since < (20 if IS_WRITING else TIMEOUT_SECONDS):
+    while time.monotonic() - idle_since < (20 if IS_WRITING else TIMEOUT):
         time.sleep(0.3)
         if cluster.run_jobs(namespace):
             idle_since = time.monotonic()

@@ -23,6 +23,7 @@ from tests.real.api_server import Kubernetes
 from tests.real.image import ROOT, Image
 from tests.real.processes import Processes, find_free_ports
 from tests.real.programs.build import find_go
+from tests.waiting import TIMEOUT
 
 CHART = ROOT / "charts" / "foretell"
 IMAGE = {"repository": "registry.example/foretell"}
@@ -71,7 +72,7 @@ class Helm:
             env={"HOME": str(self.home)},
             capture_output=True,
             text=True,
-            timeout=120,
+            timeout=TIMEOUT,
         )
 
     def render(self, **values: Any) -> dict[str, Any]:
@@ -272,7 +273,7 @@ def start_server(
     processes.wait_until("server", lambda: "Foretell listens" in processes.read_log_tail("server"))
     url = f"http://127.0.0.1:{port}"
     for probe in ("startupProbe", "livenessProbe", "readinessProbe"):
-        httpx.get(url + container[probe]["httpGet"]["path"], timeout=30).raise_for_status()
+        httpx.get(url + container[probe]["httpGet"]["path"], timeout=TIMEOUT).raise_for_status()
     return url
 
 

@@ -21,6 +21,7 @@ from foretell.kubernetes.sources.folders import may_change_in_kustomize
 from foretell.kubernetes.sources.objects import parse_objects
 from foretell.text.yaml import load_documents, load_plain_documents, load_plain_values
 from tests.real.text.test_yaml_oracle import CHART, canonicalize
+from tests.waiting import TIMEOUT
 
 TEXT_COUNT = int(os.environ.get("FUZZ_YAML_TEXTS", "400"))
 SEED = int(os.environ.get("FUZZ_YAML_SEED", "1"))
@@ -117,7 +118,7 @@ Reader = Callable[[Sequence[Path]], Any]
 
 
 def run(*command: str | Path) -> str:
-    return subprocess.run(command, capture_output=True, check=True, timeout=120).stdout.decode()
+    return subprocess.run(command, capture_output=True, check=True, timeout=TIMEOUT).stdout.decode()
 
 
 def write_accepted(

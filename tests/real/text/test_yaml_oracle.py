@@ -11,6 +11,7 @@ import pytest
 
 from foretell.errors import InvalidRequest
 from foretell.text.yaml import dump, load_documents
+from tests.waiting import TIMEOUT
 
 SEED = 20_04
 SAMPLE_COUNT = 3_000
@@ -41,7 +42,7 @@ def oracle(
         (tmp_path / "templates" / "oracle.yaml").write_text(TEMPLATE)
         (tmp_path / "texts.json").write_text(json.dumps(texts))
         command = [str(helm), "template", "oracle", str(tmp_path)]
-        process = subprocess.run(command, capture_output=True, text=True, timeout=120)
+        process = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT)
         assert process.returncode == 0, process.stderr
         lines = [line[2:] for line in process.stdout.split("\n") if line.startswith("# {")]
         values = [json.loads(line) for line in lines]

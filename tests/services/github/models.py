@@ -43,10 +43,13 @@ class Pull:
     files: tuple[str, ...] = ()
     base_ref: str = "main"
     base_sha: str = "0" * 40
+    base_tip: str = ""
+    """The newest commit of the base branch, if that has moved on from `base_sha`."""
     head_ref: str = "feature"
     merge_sha: str | None = None
     older_shas: tuple[str, ...] = ()
     merged_at: datetime | None = None
+    updated_at: datetime | None = None
     reviews: list[tuple[str, str, str, datetime]] = field(default_factory=list)
     """The author, state, commit and time of each review."""
 

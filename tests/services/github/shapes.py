@@ -124,7 +124,7 @@ def pull(pull: Pull) -> dict[str, Any]:
         "auto_merge": None,
         "merge_commit_sha": pull.merge_sha,
         "created_at": format_time(pull.created_at),
-        "updated_at": format_time(pull.created_at),
+        "updated_at": format_time(pull.updated_at or pull.created_at),
         "closed_at": None if pull.state == "open" else format_time(pull.created_at),
         "merged_at": format_time(pull.merged_at),
         "url": url,

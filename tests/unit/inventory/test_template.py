@@ -15,6 +15,7 @@ from foretell.errors import AgentRejected
 from foretell.inventory import template as templating
 from foretell.inventory.template import LIMITS, Templates
 from foretell.testing.agents import make_side
+from tests.waiting import skip_time
 
 PAGE = Path(__file__).parents[3] / "docs/reference/templates.md"
 VARIABLES = {
@@ -33,12 +34,13 @@ async def templates() -> AsyncIterator[Templates]:
         yield templates
 
 
-@pytest_asyncio.fixture(loop_scope="module")
-async def short_timeout_templates() -> AsyncIterator[Templates]:
-    async with Templates(
-        limits=replace(LIMITS, timeout=timedelta(seconds=0.5)), size=1
-    ) as templates:
-        yield templates
+async def render_and_time_out(templates: Templates, config: dict[str, str]) -> None:
+    """Render an endless template, without waiting for its whole time limit."""
+    await templates.render("{{ 1 + 1 }}", {"unique": str(config)})  # starts the child process
+    task = asyncio.create_task(templates.render(config, VARIABLES))
+    await asyncio.wait([task], timeout=0.2)
+    skip_time(LIMITS.timeout)
+    await task
 
 
 def read_doc_table(heading: str) -> list[tuple[str, str]]:
@@ -197,15 +199,15 @@ async def test_templates_with_huge_results_are_stopped(
     ],
 )
 async def test_endless_templates_are_stopped_and_others_still_work(
-    short_timeout_templates: Templates, template: str
+    templates: Templates, template: str
 ) -> None:
     with pytest.raises(AgentRejected, match=r"template a takes too much time or memory"):
-        await short_timeout_templates.render({"a": template}, VARIABLES)
+        await render_and_time_out(templates, {"a": template})
     with pytest.raises(
         AgentRejected, match=r"template a, or another template in this config, takes"
     ):
-        await short_timeout_templates.render({"a": "{{ 1 }}", "b": template}, VARIABLES)
-    assert await short_timeout_templates.render("{{ release.name }}", VARIABLES) == "web"
+        await render_and_time_out(templates, {"a": "{{ 1 }}", "b": template})
+    assert await templates.render("{{ release.name }}", VARIABLES) == "web"
 
 
 async def test_parallel_renders_use_their_own_variables() -> None:

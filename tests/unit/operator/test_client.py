@@ -18,6 +18,7 @@ from foretell.operator.manager import Manager
 from foretell.system.http import HttpClient, HttpOptions, RetryPolicy
 from foretell.system.http_server import serve_app
 from foretell.testing.clock import ManualClock
+from tests.waiting import TIMEOUT
 
 SERVER = "https://kubernetes.test"
 CONFIG = f"""
@@ -94,7 +95,7 @@ async def test_a_watch_error_is_logged_backs_off_and_fails_readiness_until_it_en
     transport = httpx.ASGITransport(make_monitoring_app(manager.watch_errors.values))
     message = "cannot watch Jobs: etcd is too old"
     async with (
-        asyncio.timeout(60),
+        asyncio.timeout(TIMEOUT),
         httpx.AsyncClient(transport=transport, base_url=SERVER) as probe,
         asyncio.TaskGroup() as group,
     ):

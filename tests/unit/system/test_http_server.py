@@ -9,6 +9,7 @@ import pytest
 from fastapi import FastAPI, Request
 
 from foretell.system import http_server as server
+from tests.waiting import TIMEOUT
 
 HEADER = b"GET / HTTP/1.1\r\nHost: x\r\n"
 BODY = b"POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 1000000\r\n\r\n"
@@ -33,7 +34,7 @@ async def test_a_request_that_never_ends_is_closed_although_bytes_arrive(
         reader, writer = await asyncio.open_connection("127.0.0.1", urlsplit(address).port)
         writer.write(prefix)
         with suppress(ConnectionResetError):
-            async with asyncio.timeout(60):
+            async with asyncio.timeout(TIMEOUT):
                 while not reader.at_eof():
                     writer.write(b"a")
                     with suppress(TimeoutError):
@@ -56,5 +57,5 @@ async def test_an_incomplete_second_request_is_closed(monkeypatch: pytest.Monkey
         reader, writer = await asyncio.open_connection("127.0.0.1", urlsplit(address).port)
         writer.write(HEADER + b"\r\n" + BODY)
         with suppress(ConnectionResetError):
-            await asyncio.wait_for(reader.read(), 20)
+            await asyncio.wait_for(reader.read(), TIMEOUT)
         writer.close()

@@ -1,6 +1,7 @@
 """Which commit of a repository is planned, and whether that's allowed."""
 
 import subprocess
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -9,10 +10,11 @@ from foretell.errors import AgentRejected
 from foretell.model.context import Side, Source
 from foretell.model.plan import CommitRef, PlanId
 from foretell.system.git import Checkouts
+from foretell.system.git.versions import VersionFiles
 from foretell.system.memory_cache import MemoryCache
 from foretell.system.sources import AllowedLocations
 from foretell.terraform.repositories import Repositories, RepositoryLocation
-from foretell.testing.agents import make_side
+from foretell.testing.agents import make_context, make_side
 from foretell.text.urls import UrlOrPath, parse_url_or_path
 
 PLAN = PlanId("p-1")
@@ -26,12 +28,23 @@ def make_repositories(
     return Repositories(checkouts or Checkouts(cache), AllowedLocations(addresses), MemoryCache())
 
 
+async def check_out(
+    repositories: Repositories,
+    location: RepositoryLocation,
+    plan: PlanId,
+    side: Side,
+    head: CommitRef | None,
+) -> VersionFiles:
+    context = make_context("terraform", current=None, proposed=side, plan=plan)
+    return await repositories.check_out(location, side, replace(context, head=head))
+
+
 async def expect_rejection(
     allowed: list[str] | None, url: str, side: Side, cache: Path, head: CommitRef | None = None
 ) -> str:
     with pytest.raises(AgentRejected) as caught:
-        await make_repositories(cache, allowed).find_commit(
-            RepositoryLocation(url), PLAN, side, head
+        await check_out(
+            make_repositories(cache, allowed), RepositoryLocation(url), PLAN, side, head
         )
     return caught.value.message
 
@@ -77,15 +90,14 @@ async def test_a_server_has_no_local_repository(tmp_path: Path) -> None:
 async def test_a_missing_commit_is_an_error(tmp_path: Path) -> None:
     message = await expect_rejection(None, str(tmp_path), make_side({}, tag="v1.2"), tmp_path)
     assert f"cannot determine which commit of {tmp_path} to plan for version v1.2" in message
-    assert "git/sha" in message
+    assert "metadata.commit" in message
 
 
 async def test_a_local_plan_reads_its_own_folder(tmp_path: Path) -> None:
     repositories = make_repositories(tmp_path / "cache")
     side = make_side({}, source=Source(str(tmp_path), ""))
-    commit = await repositories.find_commit(RepositoryLocation("."), PLAN, side, None)
-    assert commit.name == "uncommitted"
-    assert await repositories.check_out(commit) == tmp_path
+    files = await check_out(repositories, RepositoryLocation("."), PLAN, side, None)
+    assert files == VersionFiles(tmp_path)
 
 
 @pytest.fixture
@@ -113,27 +125,27 @@ async def test_the_head_counts_only_for_its_own_repository(
     side = make_side({}, tag=deployed)
     for name, sha in (("infra", proposed), ("web", deployed)):
         head = CommitRef("acme", name, proposed, 7)
-        commit = await make_repositories(tmp_path).find_commit(
-            RepositoryLocation(str(repository)), PLAN, side, head
+        files = await check_out(
+            make_repositories(tmp_path), RepositoryLocation(str(repository)), PLAN, side, head
         )
-        assert commit.sha == sha
+        assert files.commit == sha
 
 
 async def test_all_targets_of_a_plan_use_the_same_commit_of_a_branch(
     tmp_path: Path, repository: Path
 ) -> None:
     repositories, url = make_repositories(tmp_path), f"{repository}?ref=main"
-    first = await repositories.find_commit(
-        RepositoryLocation(url), PLAN, make_side({}, resource={"id": "1"}), None
+    first = await check_out(
+        repositories, RepositoryLocation(url), PLAN, make_side({}, resource={"id": "1"}), None
     )
     newer = add_commit(repository)
-    second = await repositories.find_commit(
-        RepositoryLocation(url), PLAN, make_side({}, resource={"id": "2"}), None
+    second = await check_out(
+        repositories, RepositoryLocation(url), PLAN, make_side({}, resource={"id": "2"}), None
     )
     assert second == first
     assert (
-        await repositories.find_commit(RepositoryLocation(url), PlanId("p-2"), make_side({}), None)
-    ).sha == newer
+        await check_out(repositories, RepositoryLocation(url), PlanId("p-2"), make_side({}), None)
+    ).commit == newer
 
 
 async def test_a_revision_in_the_config_takes_precedence(tmp_path: Path, repository: Path) -> None:
@@ -142,8 +154,8 @@ async def test_a_revision_in_the_config_takes_precedence(tmp_path: Path, reposit
     repositories = make_repositories(tmp_path)
     for url, sha in ((".", older), (".?ref=main", newer), (str(repository), older)):
         assert (
-            await repositories.find_commit(RepositoryLocation(url), PLAN, side, None)
-        ).sha == sha
+            await check_out(repositories, RepositoryLocation(url), PLAN, side, None)
+        ).commit == sha
 
 
 class RecordingCheckouts(Checkouts):
@@ -156,6 +168,9 @@ class RecordingCheckouts(Checkouts):
     async def resolve(self, repository: UrlOrPath, revision: str, plan_id: str = "") -> str:
         self.addresses.append(repository)
         return "a" * 40
+
+    async def check_out(self, repository: UrlOrPath, sha: str) -> Path:
+        return Path(sha)
 
     async def is_on_branch_or_tag(self, repository: UrlOrPath, sha: str) -> bool:
         return True
@@ -175,16 +190,20 @@ async def test_a_token_needs_https_and_is_in_no_repr(
     checkouts = RecordingCheckouts(tmp_path)
     location = RepositoryLocation(f"{url}?ref=main", "t/k")
     repositories = make_repositories(tmp_path, checkouts=checkouts)
-    commit = await repositories.find_commit(location, PLAN, make_side({}), None)
+    files = await check_out(repositories, location, PLAN, make_side({}), None)
     assert checkouts.addresses.pop() == parse_url_or_path(expected)
-    assert "t%2Fk" not in repr((location, commit))
+    assert "t%2Fk" not in repr((location, files))
 
 
 async def test_a_token_is_sent_only_to_allowed_addresses(tmp_path: Path) -> None:
     checkouts = RecordingCheckouts(tmp_path)
     repositories = make_repositories(tmp_path, ["https://git.test/acme"], checkouts)
     with pytest.raises(AgentRejected, match="is not allowed"):
-        await repositories.find_commit(
-            RepositoryLocation("https://evil.test/acme", "t"), PLAN, make_side({}), None
+        await check_out(
+            repositories,
+            RepositoryLocation("https://evil.test/acme", "t"),
+            PLAN,
+            make_side({}),
+            None,
         )
     assert checkouts.addresses == []

@@ -1,13 +1,10 @@
 """Texts that provoke regex backtracking are processed in linear time.
 
-A child process gets a CPU limit for each text. Linear work needs under a hundredth of it; quadratic
-work needs several times as much.
+Each text is processed in two sizes. Only the ratio of their CPU times counts, so the machine's
+speed doesn't: it's about 16 for linear work, and 256 for quadratic work.
 """
 
 import re
-import resource
-import subprocess
-import sys
 import time
 from collections.abc import Callable
 
@@ -18,8 +15,11 @@ from foretell.secrets.gitleaks_rules import PATTERNS
 from foretell.secrets.masking import Secrets, mask_credentials
 from foretell.secrets.names import DEFAULT_NAMES
 
-REPEATS = 50_000
-CPU_SECONDS_PER_TEXT = 4
+SMALL, LARGE = 1_000, 16_000
+MAX_GROWTH = 64
+ATTEMPTS = 5
+
+MakeText = Callable[[int], str]
 
 _WORD = re.compile(r"[\w.-]{3,}")
 TOKENS = sorted({prefix for pattern in PATTERNS.values() for prefix in _WORD.findall(pattern)})
@@ -35,14 +35,14 @@ ASSIGNMENTS = (
 MANIFESTS = ("kind: Secret\n", "data:\n", "a://:{", "-----BEGIN PRIVATE KEY")
 EMOJI = (":a", ":+", "a")
 NAMES = ("no_", "a", "a.", "aB")
-WHOLE_TEXTS = (
-    f"a=1\npassword: projects/{'/secrets/x' * REPEATS} b",
-    f"abcdefghijkl{chr(10) * REPEATS}!",
+WHOLE_TEXTS: tuple[MakeText, ...] = (
+    lambda count: f"a=1\npassword: projects/{'/secrets/x' * count} b",
+    lambda count: f"abcdefghijkl{chr(10) * count}!",
 )
 
 
-def repeat_each(*prefixes: str) -> list[str]:
-    return [prefix * REPEATS for prefix in prefixes]
+def repeat_each(*prefixes: str) -> list[MakeText]:
+    return [prefix.__mul__ for prefix in prefixes]
 
 
 def mask_value(text: str) -> object:
@@ -53,10 +53,12 @@ def mask_value(text: str) -> object:
 
 def find_known_secrets(text: str) -> object:
     """Search for secrets that all begin like the text."""
-    return Secrets(values=[text[:length] + "!" for length in range(8, 2000)]).mask_text(text)
+    return Secrets(values=[text[:length] + "!" for length in range(8, len(text) // 25)]).mask_text(
+        text
+    )
 
 
-FUNCTIONS: dict[str, tuple[Callable[[str], object], list[str]]] = {
+FUNCTIONS: dict[str, tuple[Callable[[str], object], list[MakeText]]] = {
     "mask_credentials": (mask_credentials, repeat_each(*TOKENS, *MESSAGES, "eyJ-")),
     "mask_value": (mask_value, [*repeat_each(*ASSIGNMENTS, *MANIFESTS), *WHOLE_TEXTS]),
     "find_known_secrets": (find_known_secrets, repeat_each("a", "ab")),
@@ -67,21 +69,27 @@ FUNCTIONS: dict[str, tuple[Callable[[str], object], list[str]]] = {
 
 @pytest.mark.parametrize("function", FUNCTIONS)
 def test_processes_any_text_in_linear_time(function: str) -> None:
-    child = subprocess.run(
-        [sys.executable, __file__, function], capture_output=True, text=True, check=False
-    )
-    assert child.returncode == 0, f"{function} is too slow for {child.stdout.splitlines()[-1:]}"
+    process, texts = FUNCTIONS[function]
+    for make_text in texts:
+        assert grows_linearly(process, make_text), f"it's quadratic for {make_text(3)!r}"
 
 
-def process_texts(name: str) -> None:
-    """Print the beginning of each text, and process it under its own CPU limit."""
-    function, texts = FUNCTIONS[name]
-    for text in texts:
-        print(repr(text[:40]), flush=True)
-        limit = int(time.process_time()) + CPU_SECONDS_PER_TEXT
-        resource.setrlimit(resource.RLIMIT_CPU, (limit, resource.RLIM_INFINITY))
-        function(text)
+def test_quadratic_work_is_noticed() -> None:
+    assert not grows_linearly(re.compile(r"a++b").search, "a".__mul__)
 
 
-if __name__ == "__main__":
-    process_texts(sys.argv[1])
+def grows_linearly(process: Callable[[str], object], make_text: MakeText) -> bool:
+    """Noise only adds time, so the fastest run of each size counts."""
+
+    def measure(count: int) -> float:
+        text, started_at = make_text(count), time.thread_time()
+        process(text)
+        return time.thread_time() - started_at
+
+    small, large = [measure(SMALL + ATTEMPTS)], []
+    for attempt in range(ATTEMPTS):  # each has other texts, which no cache knows
+        small.append(measure(SMALL + attempt))
+        large.append(measure(LARGE + attempt))
+        if min(large) <= MAX_GROWTH * min(small):
+            return True
+    return False

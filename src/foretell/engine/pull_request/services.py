@@ -93,12 +93,13 @@ async def fetch_merge_base(services: PullRequestServices, pull_request: PullRequ
         return ""
     owner, repo = pull_request.owner, pull_request.repo
     try:
-        return await services.forge.find_merge_base(
+        branch = await services.forge.compare_with_branch(
             owner, repo, pull_request.base, pull_request.sha
         )
     except Forbidden as error:
         _log.warning("forge.forbidden", error=error.message)
         return ""
+    return branch.merge_base if branch else ""
 
 
 async def add_reaction(

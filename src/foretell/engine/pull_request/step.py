@@ -45,6 +45,7 @@ from foretell.model.pull_request import (
     PullRequestFilters,
     make_pr_key,
 )
+from foretell.model.revision import COMMIT_KEYS
 
 DELIVERY_RETENTION = timedelta(days=30)
 """How long webhook deliveries are stored, to detect duplicates. The API ignores older events."""
@@ -87,6 +88,9 @@ async def pull_request(services: PullRequestServices, pr_or_commit_key: str) -> 
                 await _schedule_retry(tx, pr_or_commit_key, error)
                 return
             _log.error("webhook.given_up", pr_or_commit=pr_or_commit_key, error=error.message)
+            # Drop only the oldest event. A later one, such as `closed`, may not need GitHub.
+            deliveries = deliveries[:1]
+            await tx.enqueue([Job(Step.PULL_REQUEST, pr_or_commit_key, _RETRY_DELAY)])
         await tx.finish_deliveries(deliveries)
         await tx.prune_pull_requests(now - DELIVERY_RETENTION)
 
@@ -367,7 +371,8 @@ def _replace_commit(request: PlanRequest, sha: str) -> PlanRequest:
     ref = request.github
     if ref is None or sha.startswith(ref.sha.lower()):
         return request
-    return replace(request, github=replace(ref, sha=sha))
+    commits = {key: sha for key in COMMIT_KEYS if key in request.metadata}
+    return replace(request, github=replace(ref, sha=sha), metadata={**request.metadata, **commits})
 
 
 async def _list_plans_to_rerun(tx: Tx, event: CheckRerequested) -> Sequence[Plan]:

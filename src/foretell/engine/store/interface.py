@@ -317,6 +317,9 @@ class TokenTx(Protocol):
 class InstallationTx(Protocol):
     """Database operations on the installation."""
 
+    async def find_schema_problem(self) -> str:
+        """Return why this version can't use the database's schema, and what to do. "" if it can."""
+
     async def get_or_set_installation_key_id(self, key_id: str) -> str:
         """Return the stored id of the installation key. If there is none, store `key_id`."""
 

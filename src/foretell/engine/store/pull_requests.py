@@ -6,6 +6,7 @@ from datetime import datetime
 from enum import StrEnum
 from typing import Protocol
 
+from foretell.model.context import TargetBranch
 from foretell.model.plan import DeploymentId, Plan, WorkspaceId
 from foretell.model.pull_request import Event, PullRequest
 
@@ -33,8 +34,10 @@ class Forge(Protocol):
         Returns None if the list is incomplete: GitHub lists at most 3,000 files.
         """
 
-    async def find_merge_base(self, owner: str, repo: str, branch: str, sha: str) -> str:
-        """Return the newest commit that both the branch and `sha` contain, or "" if none does."""
+    async def compare_with_branch(
+        self, owner: str, repo: str, branch: str, sha: str
+    ) -> TargetBranch | None:
+        """Return the tip of a branch and its merge base with `sha`. None if they have none."""
 
     async def has_write_access(self, owner: str, repo: str, login: str) -> bool:
         """Return whether the person may push to the repository."""

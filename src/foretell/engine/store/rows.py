@@ -13,6 +13,7 @@ from foretell.model.context import (
     DispatchContext,
     PartRef,
     Source,
+    TargetBranch,
     TargetIdentity,
 )
 from foretell.model.inventory import (
@@ -126,6 +127,7 @@ class PlanInputs:
     changes: Changes | None = None
     base_configs: tuple["PlanInputs", ...] = ()
     authority: tuple[Inventory, ...] | None = None
+    target_branch: TargetBranch | None = None
 
 
 @dataclass(frozen=True, slots=True)

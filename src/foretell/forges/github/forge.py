@@ -10,6 +10,7 @@ from foretell.forges.github.auth import GithubRepository
 from foretell.forges.github.client import Github
 from foretell.forges.github.events import parse_pull_request
 from foretell.forges.github.history import has_write_access
+from foretell.model.context import TargetBranch
 from foretell.model.plan import CommitRef
 from foretell.model.pull_request import PullRequest
 
@@ -44,15 +45,18 @@ class GithubForge:
         }
         return frozenset(name for name in names if name)
 
-    async def find_merge_base(self, owner: str, repo: str, branch: str, sha: str) -> str:
+    async def compare_with_branch(
+        self, owner: str, repo: str, branch: str, sha: str
+    ) -> TargetBranch | None:
         path = f"compare/{quote(branch)}...{sha}"
         try:
             comparison = await self._github.get(
                 GithubRepository(owner, repo), path, {"per_page": "1"}
             )
         except NotFound:  # they have no common commit, or one of them is gone
-            return ""
-        return str(comparison["merge_base_commit"]["sha"])
+            return None
+        tip = comparison.get("base_commit", {}).get("sha", "")
+        return TargetBranch(branch, comparison["merge_base_commit"]["sha"], tip)
 
     async def has_write_access(self, owner: str, repo: str, login: str) -> bool:
         return await has_write_access(self._github, GithubRepository(owner, repo), login)

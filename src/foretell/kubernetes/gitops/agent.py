@@ -3,6 +3,7 @@
 from abc import abstractmethod
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import TypeVar
 
 from pydantic import BaseModel
@@ -37,6 +38,7 @@ from foretell.kubernetes.sources.specs import DeploySpec
 from foretell.model.context import DispatchContext
 from foretell.model.digest import digest
 from foretell.model.doubt import Doubt
+from foretell.model.revision import ComparedRevisions
 from foretell.reasons import Reason
 from foretell.secrets.masking import Secrets
 from foretell.system.memory_cache import MemoryCache
@@ -141,6 +143,7 @@ class SourceAgent(KubernetesAgent[C]):
         )
         doubts = [*_find_source_doubts(change, sides), *opened[-1].notes]
         diff = await self._compare(target, pairs, cascade, doubts)
+        diff = replace(diff, compared=_list_commits(sides, opened))
         return await self.add_results(diff, pairs, sides) if diff.is_affected else diff
 
     async def _open_sides(self, sides: ConfiguredSides[C]) -> list[OpenSide]:
@@ -187,20 +190,7 @@ class SourceAgent(KubernetesAgent[C]):
     async def check_out(self, side: ConfiguredSide[C], config: FolderConfig) -> OpenSide:
         """Return a side whose files are at the `path` of this config."""
         source, context = side.raw.source, side.context
-        # With a repoURL, both sides share the checkout even if their paths differ.
-        origin = config.repo_url or (config.path, repr(source))
-        checkout = await self.shared.fetches.get_or_create(
-            digest("checkout", context.plan_id, origin, config.revision),
-            lambda: self.sources.find(
-                config.path,
-                repo_url=config.repo_url,
-                revision=config.revision,
-                source=source,
-                plan_id=context.plan_id,
-            ),
-        )
-        if config.repo_url:
-            checkout = replace(checkout, path=config.path)
+        checkout = await self._find_files(side, config)
         notes = []
         if config.revision is None and source is None and _changes_version(context):
             detail = (
@@ -211,6 +201,27 @@ class SourceAgent(KubernetesAgent[C]):
         links_files = _is_in_pull_request(config, context) if config.repo_url else bool(source)
         render_context = self.make_context(checkout, config, context)
         return OpenSide(checkout, render_context, tuple(notes), links_files)
+
+    async def _find_files(self, side: ConfiguredSide[C], config: FolderConfig) -> SourceTree:
+        """Return the checkout with the config's path. The targets of a plan share checkouts."""
+        raw, context, url, revision = side.raw, side.context, config.repo_url, config.revision
+        if url and revision:
+            find = partial(self.sources.find_version, config.path, url, revision, raw, context)
+            role = raw is context.proposed, raw.is_merge_base
+            origin = repr((url, raw.agent_config.get("revision"), raw.version, role))
+        else:
+            find = partial(
+                self.sources.find,
+                config.path,
+                repo_url=url,
+                revision=revision,
+                source=raw.source,
+                plan_id=context.plan_id,
+            )
+            origin = url or repr((config.path, raw.source))
+        key = digest("checkout", context.plan_id, origin, revision)
+        checkout = await self.shared.fetches.get_or_create(key, find)
+        return replace(checkout, path=config.path) if url else checkout
 
     def make_context(
         self, checkout: SourceTree, config: FolderConfig, context: DispatchContext
@@ -227,6 +238,15 @@ class SourceAgent(KubernetesAgent[C]):
             assumes_sources=context.assumes_sources,
             base=context.base,
         )
+
+
+def _list_commits(sides: ConfiguredSides[C], opened: Sequence[OpenSide]) -> ComparedRevisions:
+    current, proposed = opened[0].checkout, opened[-1].checkout
+    return ComparedRevisions(
+        current_commit=current.commit if sides.current else "",
+        proposed_commit=proposed.commit if sides.proposed else "",
+        merged_into=proposed.merged_into,
+    )
 
 
 def _raise_error_of_root(pairs: SourcePairs) -> None:

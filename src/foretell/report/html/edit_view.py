@@ -15,6 +15,7 @@ from foretell.report.hunks import list_hunks, sort_hunks
 from foretell.report.sentences import format_predicate, list_facts, name_object
 from foretell.report.updates import VersionFilter
 from foretell.report.versions import VersionBump, collapse_version_bumps, describe_version_bumps
+from foretell.text.diff.hunks import has_hunks
 from foretell.text.invisible import escape_invisible
 
 MAX_PRELOADED_LINES = 5_000
@@ -37,10 +38,14 @@ class Hunks(NamedTuple):
 
 
 class KindSummary(NamedTuple):
-    """The totals of a target's results of one kind, such as `manifest` or `values`."""
+    """The totals of a target's results of one kind, such as `manifest` or `values`.
+
+    `other_diff` shows a difference that doesn't count as a change.
+    """
 
     lines: LineCounts
     has_changes: bool | None
+    other_diff: str
 
 
 @dataclass
@@ -123,9 +128,9 @@ class EditView:
 def _summarize_result_kind(target: TargetRow, kind: str) -> KindSummary:
     """Return the line counts of a target's results of one kind, and whether they have changes."""
     results = [result for result in target.rollup.results if get_kind_label(result.kind) == kind]
-    return KindSummary(
-        sum_lines(results), aggregate_has_changes(result.has_changes for result in results)
-    )
+    has_changes = aggregate_has_changes(result.has_changes for result in results)
+    diffs = [result.diff or "" for result in results if result.is_only_information]
+    return KindSummary(sum_lines(results), has_changes, "".join(filter(has_hunks, diffs)))
 
 
 def list_objects(plan: TargetsView, target: TargetRow) -> list[ObjectView]:

@@ -21,12 +21,13 @@ from foretell.model.summary import (
 )
 from foretell.report.alerts import list_alerts, list_standing_facts
 from foretell.report.approvals import APPROVALS, list_approvals
+from foretell.report.baselines import describe_baselines
 from foretell.report.comparison import TargetReport
 from foretell.report.diff_groups import DiffGroup, group_diffs
 from foretell.report.edits import MANY_TARGETS, count_charts, group_edits
 from foretell.report.files import list_commit_notices
 from foretell.report.markdown.escape import escape_html, escape_inline, format_code
-from foretell.report.markdown.findings import format_about, format_finding_lines
+from foretell.report.markdown.findings import format_about, format_finding_lines, format_text
 from foretell.report.markdown.table import (
     format_change_table,
     format_highlights,
@@ -218,6 +219,9 @@ def _format_below_table(report: PlanReport) -> Iterator[str]:
         if unaffected := describe_unaffected(report.summary):
             yield unaffected
         yield f"**Summary:** {format_summary_line(report.targets, report.summary)}"
+    places = Places(report.targets, report.deployment_name)
+    if baselines := describe_baselines(report.targets, places):
+        yield f"**Compared with:** {format_text(baselines)}"
     if report.push is not None:
         yield _describe_push(report.push)
     if about := format_about(list_standing_facts(report.targets), _MAX_ABOUT_LENGTH):

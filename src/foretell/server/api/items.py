@@ -11,7 +11,7 @@ from pydantic import BaseModel
 
 from foretell.engine.store.interface import Tx
 from foretell.engine.store.rows import Workspace
-from foretell.errors import Conflict, InvalidRequest, NotFound, Problem
+from foretell.errors import Conflict, InvalidRequest, NotFound, Problem, ProgramUnusable
 from foretell.inventory.changes import ItemAction, ItemChange, compare_inventories, index_items
 from foretell.inventory.identity import parse_uuid
 from foretell.inventory.load import LoadedInventory, parse_untrusted_inventory
@@ -105,17 +105,19 @@ class ItemLookup:
 
 async def save_item(
     services: Services, workspace: Workspace, lookup: ItemLookup, body: dict[str, Any]
-) -> tuple[InventoryItem, bool]:
-    """Save the item, and return it and whether it is new. Raises InvalidRequest and Conflict."""
+) -> tuple[InventoryItem, bool, list[Problem]]:
+    """Save the item, and return it, whether it is new, and the warnings about its rules.
+
+    Raises InvalidRequest and Conflict.
+    """
     item = await _parse_item(services, workspace.slug, lookup, body)
-    if isinstance(item, Policy):
-        await _check_rules(services, [item])
+    warnings = await _check_rules(services, [item]) if isinstance(item, Policy) else []
     async with _translate_conflict(), services.store.begin() as tx:
         old = lookup.find(await tx.get_inventory(workspace.id))
         if old is not None:
             item = _copy_with_id(item, old.id)
         await tx.put_items(workspace.id, [item])
-    return item, old is None
+    return item, old is None, warnings
 
 
 async def save_inventory(
@@ -177,9 +179,8 @@ async def _check_rules(services: Services, policies: Iterable[Policy]) -> list[P
         for rule in list_rules(policy):
             try:
                 warnings += await services.validator.check([rule])
-            except InvalidRequest as error:
-                field = f"{policy.name}: {rule.name}: rego"
-                problems = error.problems or [Problem("body", field, error.message)]
+            except ProgramUnusable as error:
+                problems = [Problem("body", f"{policy.name}: {rule.name}: rego", error.message)]
                 raise InvalidRequest(error.message, problems) from error
     return warnings
 

@@ -19,6 +19,7 @@ from foretell.inventory.load.schema import JsonMap, Name, Slug, StrictModel
 from foretell.inventory.validation import describe_field_errors
 from foretell.model.context import Deployed, Version
 from foretell.model.plan import CommitRef, JsonObject, PlanRequest
+from foretell.model.revision import reject_contradictions
 
 MAX_BYTES = 5_000_000
 """Enough for an inventory of 10,000 resources."""
@@ -296,13 +297,15 @@ def parse_plan_request(body: JsonObject) -> PlanRequest:
 def _make_plan_request(
     version: VersionBody, metadata: JsonObject, options: _PlanOptions
 ) -> PlanRequest:
+    github = options.github.to_model() if options.github else _read_github_ref(metadata)
+    reject_contradictions(metadata, github)
     return PlanRequest(
         tag=version.tag,
         name=version.name,
         config=version.config,
         job_agent_config=version.job_agent_config,
         metadata=metadata,
-        github=options.github.to_model() if options.github else _read_github_ref(metadata),
+        github=github,
         environment_selector=options.environment_selector,
         resource_selector=options.resource_selector,
     )
@@ -342,6 +345,7 @@ class DeployedVersionBody(StrictModel):
 
     def to_model(self) -> Deployed:
         """Convert the body to its type in `foretell.model`."""
+        reject_contradictions(self.metadata, None)
         version = Version(self.tag, self.name, self.config, self.metadata)
         return Deployed(version, self.variables)
 

@@ -23,6 +23,7 @@ from foretell.model.inventory import (
 from foretell.model.plan import DeploymentId, EnvironmentId, ResourceId, WorkspaceId
 from foretell.server.store.codec import decode, dump
 from foretell.server.store.rows import decode_plan, decode_token
+from foretell.server.store.schema import find_schema_problem
 from foretell.server.store.session import Json, Row, Session
 
 
@@ -222,6 +223,13 @@ class Tokens(Session):
 
 class Installation(Session):
     """Database operations on installation-wide values."""
+
+    async def find_schema_problem(self) -> str:
+        columns = {name for (name,) in await self.fetch_rows("schema_columns", {})}
+        revision = ""
+        if "alembic_version.version_num" in columns:
+            revision = await self.fetch_value("schema_revision", {}) or ""
+        return find_schema_problem(revision, columns)
 
     async def get_or_set_installation_key_id(self, key_id: str) -> str:
         return str(await self.fetch_value("installation_key_id", {"key_id": key_id}))

@@ -78,6 +78,7 @@ class Invocations(Session):
             "is_affected": done.is_affected,
             "changed_files": None if done.changed_files is None else Json(dump(done.changed_files)),
             "doubts": Json(dump(done.doubts)),
+            "compared": Json(dump(done.compared)),
             **asdict(FinalStatus.from_outcome(done)),
             **_make_result_params(first),
         }

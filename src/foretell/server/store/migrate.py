@@ -9,6 +9,8 @@ import psycopg
 import sqlalchemy
 from alembic import command
 from alembic.config import Config
+from alembic.migration import MigrationContext
+from alembic.script import ScriptDirectory
 from psycopg.conninfo import conninfo_to_dict, timeout_from_conninfo
 from sqlalchemy.exc import OperationalError
 from sqlalchemy.pool import NullPool
@@ -19,11 +21,11 @@ ADVISORY_LOCK_KEY = 0x666F726574656C6C
 """Key of the advisory lock for migrations: "foretell" as a number."""
 
 
-def migrate(dsn: str) -> None:
-    """Apply all migrations. Safe to run repeatedly and concurrently.
+def migrate(dsn: str, revision: str = "head") -> None:
+    """Apply the migrations up to `revision`. Safe to run repeatedly and concurrently.
 
-    `dsn` is a libpq URI or keyword string. Raises InvalidRequest if it's neither, and Unavailable
-    if the server can't be reached.
+    `dsn` is a libpq URI or keyword string. Raises InvalidRequest if it's neither, or if a newer
+    version has migrated the database. Raises Unavailable if the server can't be reached.
     """
     check_dsn(dsn)
     engine = sqlalchemy.create_engine(
@@ -36,12 +38,23 @@ def migrate(dsn: str) -> None:
             config = Config()
             config.set_main_option("script_location", "foretell.server.store:migrations")
             config.attributes["connection"] = connection
-            command.upgrade(config, "head")
+            _reject_unknown_schema(connection, config)
+            command.upgrade(config, revision)
     except OperationalError as error:
         reason = " ".join(str(error.orig).split())
         raise Unavailable(f"cannot migrate the database: {reason}") from error
     finally:
         engine.dispose()
+
+
+def _reject_unknown_schema(connection: sqlalchemy.Connection, config: Config) -> None:
+    current = MigrationContext.configure(connection).get_current_revision()
+    known = [script.revision for script in ScriptDirectory.from_config(config).walk_revisions()]
+    if current and current not in known:
+        raise InvalidRequest(
+            f"the database has the schema {current}, which this version of Foretell doesn't know. "
+            "Use the version that migrated it, or restore a backup"
+        )
 
 
 async def migrate_async(dsn: str) -> None:

@@ -27,6 +27,7 @@ from foretell.model.result import (
     ResourceChange,
     Status,
 )
+from foretell.model.revision import ComparedRevisions
 from foretell.model.roles import Role
 from foretell.model.rollup import InvocationState, ResultState, TargetRollup, TargetState
 from foretell.model.summary import PlanReport, PushChanges, make_report
@@ -179,7 +180,7 @@ def _decode_invocations(rows: Iterable[Row]) -> tuple[InvocationState, ...]:
 def _decode_invocation_state(rows: Sequence[Row]) -> InvocationState:
     id, _, agent_id, agent_name, agent_type, *state = rows[0][TARGET_COLUMN_COUNT:]
     status, reason, message, phases, has_results, seconds, *state = state
-    is_affected, changed_files, doubts, *_ = state
+    is_affected, changed_files, doubts, compared, *_ = state
     return InvocationState(
         id=id,
         agent=AgentRef(agent_id, agent_name, agent_type),
@@ -193,6 +194,7 @@ def _decode_invocation_state(rows: Sequence[Row]) -> InvocationState:
         is_affected=is_affected,
         changed_files=None if changed_files is None else decode_all(str, changed_files),
         doubts=decode_all(Doubt, doubts),
+        compared=decode(ComparedRevisions, compared),
     )
 
 

@@ -81,7 +81,13 @@ class Tasks:
     async def fan_out(self, id: str) -> None:
         """Create the targets and invocations of a plan."""
         await fan_out(
-            self.store, self.agents, self.selectors, self.clock, PlanId(id), self.repository_reader
+            self.store,
+            self.agents,
+            self.selectors,
+            self.clock,
+            PlanId(id),
+            self.repository_reader,
+            self.forge,
         )
 
     async def invoke(self, id: str) -> None:

@@ -31,6 +31,7 @@ from foretell.system.git.command import (
     parse_refs,
     run_git,
 )
+from foretell.system.git.merge import merge_commits
 from foretell.system.memory_cache import MemoryCache
 from foretell.system.network import UNRESTRICTED, Network
 from foretell.system.output import tail
@@ -128,6 +129,36 @@ class Checkouts:
         except FileNotFoundError:
             await self._extract_once(repository, sha, folder)
         return folder
+
+    async def check_out_merge(
+        self, repository: UrlOrPath, merge_base: str, tip: str, head: str
+    ) -> Path:
+        """Return a read-only folder with the result of merging `head` into `tip`.
+
+        The commits are full ids. Raises MergeFailed for a conflict, and otherwise as `resolve`.
+        """
+        for sha in (merge_base, tip, head):
+            clone = await self.fetch(repository, sha)
+        merges, sha = await merge_commits(self._mirrors_dir.parent, clone, merge_base, tip, head)
+        folder = self._checkouts_dir / _make_folder_name(repository) / sha
+        try:
+            os.utime(folder)  # marks it as recently used
+        except FileNotFoundError:
+            await self._write_tree(merges / "objects", repository, sha, folder)
+        return folder
+
+    async def has_tag(self, repository: UrlOrPath, name: str, plan_id: str = "") -> bool:
+        """Return whether the repository has a tag of this name. Raises as `resolve` does."""
+        if not _REF_NAME.fullmatch(name):
+            return False
+        ref = f"refs/tags/{name}"
+        if isinstance(repository, Url):
+            return ref in await self._get_refs(repository, plan_id)
+        try:
+            await self.resolve(repository, ref)
+        except RevisionNotFound:
+            return False
+        return True
 
     async def list_changes(self, repository: Path, base: str, head: str) -> list[str]:
         """Return the files, links and submodules that differ between two commits, by full id."""
@@ -246,11 +277,7 @@ class Checkouts:
     async def _resolve_remote(self, repository: Url, revision: str, plan_id: str) -> str | None:
         is_commit = FULL_SHA.fullmatch(revision)
         if not is_commit:
-            list_refs = partial(self._list_refs, repository)
-            key = f"{plan_id} {_make_folder_name(repository)}"
-            refs = await (
-                self._refs_by_plan.get_or_create(key, list_refs) if plan_id else list_refs()
-            )
+            refs = await self._get_refs(repository, plan_id)
             for name in list_candidate_refs(revision):
                 if name in refs:
                     return refs[name]
@@ -261,6 +288,13 @@ class Checkouts:
                 return cached_sha or await self._fetch_commit(mirror, repository, revision)
             await self._fetch_all(mirror, repository)
             return await self._resolve_commit(repo_args, revision)
+
+    async def _get_refs(self, repository: Url, plan_id: str) -> dict[str, str]:
+        """Return the commit of each reference. Calls with the same `plan_id` share one answer."""
+        if not plan_id:
+            return await self._list_refs(repository)
+        key = f"{plan_id} {_make_folder_name(repository)}"
+        return await self._refs_by_plan.get_or_create(key, partial(self._list_refs, repository))
 
     async def _list_refs(self, repository: Url) -> dict[str, str]:
         async with self._lock_mirror(repository) as mirror:

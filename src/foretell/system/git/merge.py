@@ -20,12 +20,16 @@ _FIXED_AUTHOR: Final = {
 """With these, each worker computes the same commit id."""
 
 
+class MergeFailed(AgentRejected):
+    """Two commits have a conflict, or git is too old to merge them."""
+
+
 async def merge_commits(
     cache_root: Path, repository: Path, merge_base: str, tip: str, head: str
 ) -> tuple[Path, str]:
     """Return a repository in the cache that has the merge of `head` into `tip`, and its id.
 
-    The commits are full ids. Their history isn't needed. Raises AgentRejected for a conflict.
+    The commits are full ids. Their history isn't needed. Raises MergeFailed for a conflict.
     """
     objects = await _run_git(repository, "rev-parse", "--git-path", "objects")
     name = hashlib.sha256(os.fsencode(repository.resolve())).hexdigest()[:32]
@@ -46,7 +50,7 @@ async def merge_commits(
     tree, *conflicts = os.fsdecode(merged.stdout).rstrip("\0").split("\0")
     if merged.returncode != 0:
         reason = f"conflicts in {join_names(conflicts)}" if conflicts else "it needs git 2.38"
-        raise AgentRejected(
+        raise MergeFailed(
             f"cannot compute the merge with the target branch: {reason}. Merge the target branch "
             "into the pull request, or rebase it"
         )

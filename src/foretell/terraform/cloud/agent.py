@@ -125,7 +125,7 @@ class TerraformCloudAgent(Agent):
         # Cached, because a client keeps its connections and its rate limit.
         self._get_client = lru_cache(_MAX_CLIENTS)(self._make_client)
         self._repositories = Repositories.from_tools(tools)
-        self._archives = ArchiveCache(self._repositories, tools.isolation)
+        self._archives = ArchiveCache(tools.isolation)
 
     def find_config_errors(self, config: JsonObject, *, partial: bool) -> Sequence[FieldError]:
         """Return the errors in `config`; see `docs/reference/agents.md`."""

@@ -21,7 +21,6 @@ from foretell.system.memory_cache import MemoryCache
 from foretell.system.sandbox import Isolation
 from foretell.system.tree import safe_join
 from foretell.terraform.graph.configuration import CONFIGURATION_SUFFIXES
-from foretell.terraform.repositories import Commit, Repositories
 
 DEFAULT_RULES: Final = (".git/", ".terraform/", "!.terraform/modules/")
 """Rules that apply by default (HCP Terraform, "Excluding files from upload")."""
@@ -166,16 +165,14 @@ class Archive:
 class ArchiveCache:
     """Pack each folder of a commit once for all targets of a plan."""
 
-    def __init__(self, repositories: Repositories, isolation: Isolation) -> None:
+    def __init__(self, isolation: Isolation) -> None:
         self._isolation = isolation
-        self._repositories = repositories
         self._cache = MemoryCache(max_results=4)
 
-    async def pack(self, commit: Commit, path: str, working_directory: str) -> Archive:
-        """Return the archive for a workspace with this working directory."""
-        tree = await self._repositories.check_out(commit)
+    async def pack(self, tree: Path, path: str, working_directory: str) -> Archive:
+        """Return the archive of a checkout, for a workspace with this working directory."""
         root = choose_archive_root(tree, path, working_directory)
-        key = digest("archive", str(commit.repository), commit.sha, root, str(tree))
+        key = digest("archive", root, str(tree))
         archive = await self._cache.get_or_create(
             key, lambda: self._isolation.run(pack, tree, root)
         )

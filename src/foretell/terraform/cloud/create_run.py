@@ -69,14 +69,18 @@ async def upload_configuration(
     """Pack the commit's files, and upload them as a configuration version."""
     repository, context = invocation.config.repository, invocation.context
     location = RepositoryLocation(repository.url, repository.token or "")
-    commit = await invocation.repositories.find_commit(
-        location, context.plan_id, invocation.side, context.head
+    files = await invocation.repositories.check_out(location, invocation.side, context)
+    archive = await invocation.archives.pack(
+        files.root, repository.path, workspace.working_directory
     )
-    archive = await invocation.archives.pack(commit, repository.path, workspace.working_directory)
     version = await invocation.client.create_configuration_version(workspace.id)
     await invocation.client.upload(version.upload_url, archive.content)
     return replace(
-        progress, configuration_version=version.id, workspace=workspace.id, commit=commit.name
+        progress,
+        configuration_version=version.id,
+        workspace=workspace.id,
+        commit=files.commit,
+        merged_into=files.merged_into,
     )
 
 
@@ -222,7 +226,7 @@ def _format_run_message(invocation: CloudInvocation, commit: str) -> str:
     text = f"{side.deployment.get('slug', '')} {side.version.tag}".replace("\n", " ")
     title = invocation.secrets.mask(text)[:_MAX_TITLE_LENGTH]
     prefix = make_message_prefix(invocation.installation_id, invocation.id)
-    return f"{prefix} {title} at {commit}"
+    return f"{prefix} {title} at {commit[:12] or 'uncommitted'}"
 
 
 def _record_run(invocation: CloudInvocation, progress: Progress, run: Run) -> Pending:

@@ -178,6 +178,7 @@ class Progress:
     workspace: str = ""
     configuration_version: str = ""
     commit: str = ""
+    merged_into: str = ""
     run: str = ""
     status: str = ""
     polls: int = 0

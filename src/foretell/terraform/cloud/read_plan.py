@@ -22,6 +22,7 @@ from foretell.model.result import (
     Phase,
     ResourceChange,
 )
+from foretell.model.revision import ComparedRevisions
 from foretell.secrets.names import SecretNames, get_name_patterns
 from foretell.system.http import Response
 from foretell.system.output import tail
@@ -393,6 +394,9 @@ async def read_plan(
         message=invocation.secrets.mask(message),
         phases=_make_phases(invocation, progress),
         failure=failure or (_PLAN_FAILED_MESSAGE if plan_result.errored else ""),
+        compared=ComparedRevisions(
+            proposed_commit=progress.commit, merged_into=progress.merged_into
+        ),
     )
 
 
@@ -454,7 +458,8 @@ def _describe_run(invocation: CloudInvocation, progress: Progress, run: Run) -> 
         f"{config.address}/app/{config.organization}/workspaces/"
         f"{config.template.workspace}/runs/{run.id}"
     )
-    return f"commit {progress.commit}, {progress.configuration_version}, {url}"
+    commit = progress.commit[:12] or "uncommitted"
+    return f"commit {commit}, {progress.configuration_version}, {url}"
 
 
 def _make_phases(invocation: CloudInvocation, progress: Progress) -> tuple[Phase, ...]:

@@ -25,6 +25,7 @@ from foretell.model.result import (
     Unsupported,
     join_notes,
 )
+from foretell.model.revision import ComparedRevisions
 from foretell.model.secret_reference import read_secret_reference
 from foretell.secrets.masking import Secrets
 from foretell.secrets.names import get_name_patterns
@@ -43,6 +44,7 @@ from foretell.terraform.local.schedule import StackSchedule, UpstreamUnavailable
 from foretell.terraform.local.settings import TerraformSettings
 from foretell.terraform.local.side import (
     PreparedSide,
+    check_out_tree,
     prepare_side,
     reject_forge_tokens,
     reject_readable_plan_key,
@@ -238,13 +240,15 @@ class TerraformAgent(Agent):
         with mask_errors(prepared.config_secrets):
             stack = await self.runner.check_out(context, prepared)
             plan_result = await self._make_result(context, prepared, stack, outcome.run)
+            files = await check_out_tree(context, context.side, prepared.config, self._tools)
+        compared = ComparedRevisions(proposed_commit=files.commit, merged_into=files.merged_into)
         has_key = prepared.config.plan_key is not None and not omitted_keys
         warnings = [NOT_ISOLATED] if has_key and not await self.runner.can_isolate() else []
         result, message = plan_result.result, (*warnings, *outcome.notes, *plan_result.notes)
         if outcome.is_complete:
-            return Done((result,), join_notes(message))
+            return Done((result,), join_notes(message), compared=compared)
         result = replace(result, has_changes=result.has_changes or None)
-        return Done((result,), join_notes(message), is_input_complete=False)
+        return Done((result,), join_notes(message), is_input_complete=False, compared=compared)
 
     async def _save(self, context: DispatchContext, transfer: "PlanTransfer") -> Unsupported:
         """Run Terraform without the plan key, and save its plan or its error for another job."""

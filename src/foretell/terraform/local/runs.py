@@ -163,7 +163,7 @@ class StackRunner:
         try:
             base = await prepare_side(context, context.current, self.tools, ("planKey", "env"))
             config, repository = base.config, base.config.repository
-            tree = await check_out_tree(context, context.current, config, self.tools)
+            tree = (await check_out_tree(context, context.current, config, self.tools)).root
         except AgentRejected:  # on a server, the deployed version doesn't have to name a commit
             return BaseComparison(is_unreadable=context.revisions is not None), frozenset()
         if not safe_join(tree, repository.path).is_dir():

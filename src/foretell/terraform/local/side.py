@@ -14,6 +14,7 @@ from foretell.secrets.masking import Secrets
 from foretell.secrets.names import DEFAULT_NAMES, SecretNames, get_name_patterns
 from foretell.secrets.readable import looks_non_secret
 from foretell.system.agent_settings import AgentSettings
+from foretell.system.git.versions import VersionFiles
 from foretell.terraform.isolation import FORGE_TOKEN_VARIABLES
 from foretell.terraform.local.config import CONFIG, TerraformConfig, VariableConfig, protect_vars
 from foretell.terraform.local.settings import TerraformSettings
@@ -114,13 +115,11 @@ async def prepare_side(
 
 async def check_out_tree(
     context: DispatchContext, side: Side, config: TerraformConfig, tools: AgentTools
-) -> Path:
+) -> VersionFiles:
     """Return the checkout of one side of `context`. Raises AgentError."""
     repositories, repository = Repositories.from_tools(tools), config.repository
     location = RepositoryLocation(repository.url, repository.token or "")
-    head = context.head if side is context.proposed else None
-    commit = await repositories.find_commit(location, context.plan_id, side, head)
-    return await repositories.check_out(commit)
+    return await repositories.check_out(location, side, context)
 
 
 async def check_out_stack(
@@ -132,7 +131,7 @@ async def check_out_stack(
     is_alone: bool = False,
 ) -> Stack:
     """Return the stack of one side of `context`, as `read_stack` does. Raises AgentError."""
-    tree = await check_out_tree(context, side, config, tools)
+    tree = (await check_out_tree(context, side, config, tools)).root
     run, path = tools.isolation.run, config.repository.path
     environment = str(side.environment.get("name"))
     # A stack that runs keeps the files of all environments, like one that is applied by its hash.

@@ -2,7 +2,7 @@
 
 import asyncio
 import re
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from dataclasses import replace
 from datetime import timedelta
 from typing import Any
@@ -28,6 +28,7 @@ from tests.integration.kubernetes.argocd.harness import (
     render_config_map,
 )
 from tests.services.argocd import Directory, Plugin, RenderInputs, make_application
+from tests.waiting import TIMEOUT, skip_time
 
 
 @pytest.fixture
@@ -222,23 +223,29 @@ async def test_the_temporary_application_is_deleted_after_a_failed_render(
     assert harness.temporary_names == []
 
 
+async def wait_until(condition: Callable[[], bool]) -> None:
+    async with asyncio.timeout(TIMEOUT):
+        while not condition():
+            await asyncio.sleep(0.01)
+
+
 async def test_the_temporary_application_is_deleted_after_a_timeout(harness: ArgoCdHarness) -> None:
     names = [f"web-{number}" for number in range(20)]
     templates = [await deploy(harness, chart(), name=name) for name in names]
     harness.argocd.faults.hanging["^web-7-plan"] = asyncio.Event()
-    outcomes = await asyncio.gather(
-        *(
-            harness.plan(template, invocation=name, timeout="3s" if name == "web-7" else "1m")
-            for name, template in zip(names, templates, strict=True)
-        ),
-        return_exceptions=True,
-    )
-    (error,) = (outcome for outcome in outcomes if isinstance(outcome, BaseException))
-    assert isinstance(error, AgentRejected)
-    message = (
-        "Argo CD did not render web-7 in 3 s (lookup 0.0 s, render 0.0 s)"  # with a stopped clock
-    )
-    assert (error.reason, error.message) == ("timeout", message)
+    plans = {
+        name: asyncio.create_task(harness.plan(template, invocation=name, timeout="15m"))
+        for name, template in zip(names, templates, strict=True)
+    }
+    hanging_plan = plans.pop("web-7")
+    await asyncio.gather(*plans.values())
+    await wait_until(lambda: [name[:6] for name in harness.temporary_names] == ["web-7-"])
+    skip_time(timedelta(minutes=15))
+    with pytest.raises(AgentRejected) as caught:
+        await hanging_plan
+    # The phases are measured with a stopped clock.
+    message = "Argo CD did not render web-7 in 900 s (lookup 0.0 s, render 0.0 s)"
+    assert (caught.value.reason, caught.value.message) == ("timeout", message)
     await harness.agent.close()
     assert harness.temporary_names == []
 
@@ -246,17 +253,19 @@ async def test_the_temporary_application_is_deleted_after_a_timeout(harness: Arg
 async def test_the_timeout_does_not_include_the_wait_for_other_targets(
     harness: ArgoCdHarness,
 ) -> None:
-    templates = [await deploy(harness, chart(), name=f"web-{number}") for number in range(6)]
-    harness.argocd.faults.render_duration = timedelta(seconds=1)
-    outcomes = await asyncio.gather(
-        *(
-            harness.plan(
-                template, invocation=template["metadata"]["name"], timeout="3s", concurrency=1
-            )
-            for template in templates
-        )
-    )
-    assert len(outcomes) == 6
+    names = [f"web-{number}" for number in range(6)]
+    templates = [await deploy(harness, chart(), name=name) for name in names]
+    resume = harness.argocd.faults.hanging["plan"] = asyncio.Event()
+    plans = [
+        asyncio.create_task(harness.plan(template, invocation=name, timeout="15m", concurrency=1))
+        for name, template in zip(names, templates, strict=True)
+    ]
+    await wait_until(lambda: bool(harness.temporary_names))
+    skip_time(timedelta(minutes=15))
+    resume.set()
+    outcomes = await asyncio.gather(*plans, return_exceptions=True)
+    # Only the targets that had started time out.
+    assert {type(outcome) for outcome in outcomes} == {AgentRejected, Done}
 
 
 async def test_the_temporary_application_is_deleted_when_the_invocation_is_abandoned(

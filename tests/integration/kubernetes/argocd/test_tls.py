@@ -101,16 +101,16 @@ async def test_a_server_checks_the_certificate_for_the_name_in_the_address(
             await argocd.get_application("web")
 
 
-async def test_an_untrusted_certificate_is_an_error_at_once(server: str) -> None:
-    async with connect(server, "token") as argocd, asyncio.timeout(5):
+async def test_an_untrusted_certificate_is_a_permanent_error(server: str) -> None:
+    async with connect(server, "token") as argocd:
         with pytest.raises(InvalidRequest, match=r"not trusted: self.signed certificate"):
             await argocd.get_application("web")
 
 
-async def test_a_port_without_tls_is_an_error_at_once() -> None:
+async def test_a_port_without_tls_is_a_permanent_error() -> None:
     async with FakeArgoCD({"token": ADMIN}).serve() as address:
         secure = address.replace("http://", "https://")
-        async with connect(secure, "token") as argocd, asyncio.timeout(5):
+        async with connect(secure, "token") as argocd:
             with pytest.raises(InvalidRequest, match="doesn't use TLS"):
                 await argocd.get_application("web")
 

@@ -13,6 +13,7 @@ import httpx
 
 from foretell.engine.store.pull_requests import Reaction
 from foretell.forges.github.events import parse_pull_request
+from foretell.model.context import TargetBranch
 from foretell.model.pull_request import PullRequest
 
 SECRET = b"the webhook's own secret"
@@ -135,8 +136,10 @@ class FakeForge:
         self._raise_next_error()
         return self.files
 
-    async def find_merge_base(self, owner: str, repo: str, branch: str, sha: str) -> str:
-        return MERGE_BASE
+    async def compare_with_branch(
+        self, owner: str, repo: str, branch: str, sha: str
+    ) -> TargetBranch | None:
+        return TargetBranch(branch, MERGE_BASE, MERGE_BASE)
 
     async def has_write_access(self, owner: str, repo: str, login: str) -> bool:
         self._raise_next_error()

@@ -44,8 +44,8 @@ from foretell.server.worker.tasks import Tasks
 from foretell.system.clock import SystemClock
 from foretell.text.diff.unified import diff_texts
 from tests.fakes import ScriptedValidator
+from tests.waiting import TIMEOUT
 
-TIMEOUT = 20
 UNCHANGED_LINE = "port: 80\n"
 """A line that is the same on both sides of the agent's diff."""
 CANARY = "c4n4ry-s3cr3t-value"
@@ -138,12 +138,15 @@ class ApiHarness:
     workspaces: dict[str, Workspace] = field(default_factory=dict)
 
     def client(self, token_name: str = "planner") -> httpx.AsyncClient:
-        """Return a client with this token, or without one for ""."""
+        """Return a client with this token, or without one for "".
+
+        By default, it waits for a plan as long as the server allows.
+        """
         token = self.tokens.get(token_name)
         return httpx.AsyncClient(
             transport=httpx.ASGITransport(self.app),
             base_url="http://foretell.test",
-            headers={"Authorization": f"Bearer {token}"} if token else {},
+            headers={"Authorization": f"Bearer {token}", "Prefer": "wait=30"} if token else {},
             timeout=TIMEOUT,
         )
 

@@ -22,11 +22,11 @@ from foretell.system.http import HttpClient, HttpOptions, RetryPolicy
 from tests.integration.server.api.harness import (
     NO_WAIT,
     PLAN_PATH,
-    TIMEOUT,
     UNCHANGED_LINE,
     ApiHarness,
     serve_locally,
 )
+from tests.waiting import TIMEOUT
 
 WEB = DeploymentRef("shop", "web")
 

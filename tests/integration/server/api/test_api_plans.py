@@ -28,12 +28,12 @@ from foretell.system.settings import Settings
 from tests.integration.server.api.harness import (
     NO_WAIT,
     PLAN_PATH,
-    TIMEOUT,
     ApiHarness,
     make_api_harness,
     make_items,
     run_worker,
 )
+from tests.waiting import TIMEOUT
 
 RFC_BODY = """{
     "tag": "pr-456-3f9c1d2",
@@ -56,7 +56,7 @@ def round_trip(model: Any, body: bytes) -> Any:
     return json.loads(msgspec.json.encode(msgspec.json.decode(body, type=model)))
 
 
-async def test_the_example_of_rfc_0004_works(api: ApiHarness) -> None:
+async def test_the_response_has_the_fields_of_rfc_0004(api: ApiHarness) -> None:
     # `curl -d` claims to send a form.
     headers = {"Content-Type": "application/x-www-form-urlencoded"}
     async with api.client() as client:

@@ -25,11 +25,11 @@ from foretell.model.plan import (
 from foretell.server.setup import Backend, open_backend, serve_api
 from foretell.system.clock import SystemClock
 from foretell.system.ids import new_id
-from foretell.system.settings import Settings
+from foretell.system.settings.agents import make_settings_model
 from tests.integration.server.api.github_events import SECRET, Pull, make_sha, send_event
-from tests.integration.server.api.harness import TIMEOUT
 from tests.services.github import Comment, FakeGithub, app_key, serve_github
 from tests.services.github.request import Response
+from tests.waiting import TIMEOUT
 
 REPOSITORY = "acme/shop"
 
@@ -64,6 +64,8 @@ class InstallationHarness:
             self.pull.state,
             self.pull.draft,
         )
+        # GitHub has one clock for its events and its API. With two, an event can seem outdated.
+        existing.updated_at = self.pull.at
         response = await send_event(self.client, event, name)
         assert response.status_code == 202, response.text
 
@@ -133,7 +135,7 @@ async def harness(database: str, tmp_path: Path) -> AsyncIterator[InstallationHa
 async def run_installation(
     database: str, folder: Path, github: str, **more_settings: Any
 ) -> AsyncIterator[tuple[Backend, httpx.AsyncClient]]:
-    settings = Settings(
+    settings = make_settings_model()(
         database_url=SecretStr(database),
         data_dir=folder,
         port=0,
@@ -147,7 +149,9 @@ async def run_installation(
     async with open_backend(settings) as backend, serve_api(backend) as address:
         queue = backend.make_queue()
         worker = asyncio.create_task(queue.run())
-        async with httpx.AsyncClient(base_url=address, timeout=TIMEOUT) as client:
+        # On a busy machine, the server can close an idle connection just as it's reused.
+        limits = httpx.Limits(max_keepalive_connections=0)
+        async with httpx.AsyncClient(base_url=address, timeout=TIMEOUT, limits=limits) as client:
             yield backend, client
         await queue.stop()
         await worker
@@ -156,7 +160,7 @@ async def run_installation(
 async def test_a_pull_request_is_planned_from_its_first_push_until_it_is_closed(
     harness: InstallationHarness,
 ) -> None:
-    harness.pull.draft = True
+    harness.pull.update(seconds=-60, draft=True)  # as if the set-up had taken a minute
     await harness.deliver(harness.pull.event("opened"))
     await harness.wait_until(lambda: harness.is_reported(make_sha(0)))
 

@@ -19,12 +19,13 @@ from foretell.model.plan import CommitRef, DeploymentId, PlanId, PlanRequest, Re
 from foretell.model.pull_request import Forks, PullRequestFilters
 from foretell.server.store.postgres import PostgresStore
 from tests.integration.server.api.github_events import Pull, make_sha
-from tests.integration.server.api.harness import TIMEOUT, run_worker
+from tests.integration.server.api.harness import run_worker
 from tests.integration.server.api.webhook_harness import (
     WebhookHarness,
     make_deployment,
     make_webhook_harness,
 )
+from tests.waiting import TIMEOUT
 
 SECOND = timedelta(seconds=1)
 FRONT = "c0000000-0000-4000-8000-000000000001"
@@ -620,6 +621,22 @@ async def test_rate_limited_plans_are_dropped_after_an_hour(webhook: WebhookHarn
     webhook.limits = PlanLimits()
     await webhook.run_step()
     assert await webhook.plan_states() == []
+
+
+async def test_dropping_an_event_keeps_the_later_ones(
+    webhook: WebhookHarness, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def fail(*_: object) -> None:
+        raise Unavailable("GitHub is down")
+
+    await webhook.process(webhook.pull.event("opened"))
+    monkeypatch.setattr("foretell.engine.pull_request.state.has_write_access", fail)
+    await webhook.deliver(webhook.pull.comment("foretell plan"), "issue_comment")
+    webhook.api.clock.ahead = timedelta(hours=1)
+    webhook.pull.update(state="closed")
+    await webhook.process(webhook.pull.event("closed"))
+    await webhook.run_step()
+    assert await webhook.plan_states() == [("front", short_sha(0), "cancelled")]
 
 
 async def test_a_pull_request_is_processed_by_one_worker_at_a_time(webhook: WebhookHarness) -> None:

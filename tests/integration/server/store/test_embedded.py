@@ -17,6 +17,7 @@ import pytest
 
 from foretell.errors import Unavailable
 from foretell.server.store.embedded import EmbeddedPostgres, binaries
+from tests.waiting import TIMEOUT
 
 JOIN_AND_WAIT = """
 import asyncio, sys
@@ -158,7 +159,7 @@ async def test_the_server_stops_after_its_only_user_was_killed(used_folder: Path
         pid = read_server_pid(used_folder)
         child.kill()
         await child.wait()
-    async with asyncio.timeout(10):
+    async with asyncio.timeout(TIMEOUT):
         while await is_reachable(dsn):
             await asyncio.sleep(0.01)
     async with EmbeddedPostgres(used_folder, ephemeral=True) as new_dsn:
@@ -216,14 +217,14 @@ async def test_a_killed_server_is_restarted_while_it_is_used(used_folder: Path) 
         await query(dsn, "CREATE TABLE kept AS SELECT 7 AS n")
         killed_pid = read_server_pid(used_folder)
         os.kill(killed_pid, signal.SIGKILL)
-        async with asyncio.timeout(60):
+        async with asyncio.timeout(TIMEOUT):
             while Path(f"/proc/{killed_pid}").exists() or not await is_reachable(dsn):
                 await asyncio.sleep(0.05)
         assert await query(dsn, "SELECT n FROM kept") == 7
         new_pid = read_server_pid(used_folder)
     assert not await is_reachable(dsn)
     # PostgreSQL removes its PID file shortly before its process ends.
-    async with asyncio.timeout(60):
+    async with asyncio.timeout(TIMEOUT):
         while Path(f"/proc/{new_pid}").exists():
             await asyncio.sleep(0.01)
 

@@ -22,8 +22,8 @@ from foretell.server.store.migrate import migrate_async
 from foretell.server.store.postgres import PostgresStore, open_store
 from tests.contract.store.harness import DONE, NOW, UNCHANGED, StoreHarness
 from tests.contract.store.watch import watch_without_polling
+from tests.waiting import TIMEOUT
 
-TIMEOUT_SECONDS = 30.0
 texts = st.text(st.characters(codec=None), max_size=8)
 bodies = st.dictionaries(
     texts,
@@ -285,7 +285,7 @@ async def test_a_store_closes_connections_that_it_is_checking(new_database: str)
         await store.close()
         assert asyncio.all_tasks() == {asyncio.current_task()}
     async with await psycopg.AsyncConnection.connect(new_database) as connection:
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(TIMEOUT):
             while await _fetch_value(connection, count_connections) != 1:
                 await asyncio.sleep(0.01)
 

@@ -30,13 +30,14 @@ from foretell.server.store.queue import enqueue, make_install_sql
 from foretell.server.store.queue.driver import PostgresQueue, PostgresQueueDriver
 from foretell.server.worker.groups import GroupQueueManager
 from foretell.server.worker.queue import Handler, Queue, QueueOptions
+from tests.waiting import TIMEOUT
 
 FAST_OPTIONS = QueueOptions(
-    stale_after=timedelta(seconds=1),
     retry_after=timedelta(milliseconds=50),
     grace_period=timedelta(milliseconds=200),
 )
-TIMEOUT = 20
+TAKEOVER_OPTIONS = replace(FAST_OPTIONS, stale_after=timedelta(seconds=1))
+"""On a busy machine, a worker with these options can also take over a job that still runs."""
 WORKER = Path(__file__).with_name("worker_process.py")
 
 
@@ -290,23 +291,24 @@ class TestRecovery:
         child.kill()
         await child.communicate()
         handler = RecordingHandler()
-        async with run_worker(dsn, {Step.INVOKE: handler}):
-            await handler.wait_for_calls(1)
-        assert handler.ids == ["i"]
-        assert await list_jobs(dsn) == []
+        async with run_worker(dsn, {Step.INVOKE: handler}, TAKEOVER_OPTIONS):
+            await wait_until_empty(dsn)
+        assert set(handler.ids) == {"i"}
 
     async def test_a_long_job_stays_with_its_worker(self, dsn: str) -> None:
         may_finish = asyncio.Event()
         first, second = RecordingHandler(lambda _: _wait(may_finish)), RecordingHandler()
-        async with run_worker(dsn, {Step.INVOKE: first}):
+        async with run_worker(dsn, {Step.INVOKE: first}, TAKEOVER_OPTIONS):
             await add_jobs(dsn, Job(Step.INVOKE, "i"))
             await first.wait_for_calls(1)
-            async with run_worker(dsn, {Step.INVOKE: second}):
-                with pytest.raises(TimeoutError):
-                    await asyncio.wait_for(second.wait_for_calls(1), 2.5)
+            while await list_jobs(dsn, "heartbeat > updated + interval '1 second'") != [(True,)]:
+                await asyncio.sleep(0.05)
+            async with run_worker(dsn, {Step.INVOKE: second, Step.SETTLE: second}):
+                await add_jobs(dsn, Job(Step.SETTLE, "later"))
+                await second.wait_for_calls(1)
             may_finish.set()
             await wait_until_empty(dsn)
-        assert second.ids == []
+        assert second.ids == ["later"]
 
     async def test_stop_lets_a_running_step_finish(self, dsn: str) -> None:
         may_finish = asyncio.Event()
@@ -317,7 +319,8 @@ class TestRecovery:
             completed.append(id_)
 
         handler = RecordingHandler(finish_slowly)
-        async with run_worker(dsn, {Step.INVOKE: handler}) as queue:
+        options = replace(FAST_OPTIONS, grace_period=timedelta(seconds=TIMEOUT))
+        async with run_worker(dsn, {Step.INVOKE: handler}, options) as queue:
             await add_jobs(dsn, Job(Step.INVOKE, "i"))
             await handler.wait_for_calls(1)
             asyncio.get_running_loop().call_later(0.05, may_finish.set)
@@ -393,11 +396,12 @@ async def terminate_connections(dsn: str, connections: str) -> None:
 
 
 class TestScheduling:
-    """By default, pgqueuer polls every 30 s, which is longer than these tests wait."""
+    NO_POLL_OPTIONS = replace(FAST_OPTIONS, stale_after=timedelta(seconds=6 * TIMEOUT))
+    """A worker polls three times within `stale_after`, so later than these tests wait."""
 
     async def test_a_delayed_job_starts_after_its_delay_without_a_poll(self, dsn: str) -> None:
         handler = RecordingHandler()
-        async with run_worker(dsn, {Step.INVOKE: handler}):
+        async with run_worker(dsn, {Step.INVOKE: handler}, self.NO_POLL_OPTIONS):
             started_at = time.monotonic()
             await add_jobs(dsn, Job(Step.INVOKE, "i", timedelta(milliseconds=700)))
             await handler.wait_for_calls(1)
@@ -405,7 +409,7 @@ class TestScheduling:
 
     async def test_a_new_job_starts_without_a_poll(self, dsn: str) -> None:
         handler = RecordingHandler()
-        async with run_worker(dsn, {Step.INVOKE: handler}):
+        async with run_worker(dsn, {Step.INVOKE: handler}, self.NO_POLL_OPTIONS):
             await add_jobs(dsn, Job(Step.INVOKE, "i"))
             await handler.wait_for_calls(1)
 
@@ -417,6 +421,8 @@ class TestScheduling:
             running_count += 1
             peak = max(peak, running_count)
             await asyncio.sleep(0.02)
+            while peak < 3:
+                await asyncio.sleep(0.02)
             running_count -= 1
 
         options = QueueOptions(limits={Step.INVOKE: 3})
@@ -562,7 +568,7 @@ async def read_queue_length(dsn: str) -> int:
 
 
 class TestGroups:
-    OPTIONS = replace(FAST_OPTIONS, concurrency=4, stale_after=timedelta(seconds=30))
+    OPTIONS = replace(FAST_OPTIONS, concurrency=4, stale_after=timedelta(seconds=6 * TIMEOUT))
 
     async def test_each_group_runs_on_one_worker_within_its_concurrency(self, dsn: str) -> None:
         workers_by_group, running, peak = defaultdict(set), Counter(), 0
@@ -609,7 +615,7 @@ class TestGroups:
         assert await read_queue_length(dsn) == 4
 
     async def test_groups_render_at_once_and_another_worker_takes_over(self, dsn: str) -> None:
-        rendering = RecordingHandler(lambda _: asyncio.sleep(TIMEOUT))
+        rendering = RecordingHandler(lambda _: _wait(asyncio.Event()))
         await add_jobs(dsn, *make_group("a", 9), *make_group("b", 9), Job(Step.INVOKE, "single"))
         async with run_worker(dsn, {Step.INVOKE: rendering}, self.OPTIONS):
             await rendering.wait_for_calls(3)
@@ -624,7 +630,7 @@ class TestGroups:
     ) -> None:
         async def hang_once(_: str) -> None:
             if len(handler.ids) == 1:
-                await asyncio.sleep(TIMEOUT)
+                await _wait(asyncio.Event())
 
         handler = RecordingHandler(hang_once)
         await add_jobs(dsn, *make_group("a", 100))

@@ -38,6 +38,7 @@ from foretell.testing.agents import (
     make_context,
     make_side,
 )
+from tests.waiting import TIMEOUT, skip_time
 
 SECRET = "S3cr3t-Value-42"
 KEY = "k" * 32
@@ -102,7 +103,7 @@ class TerraformHarness:
 
     async def wait_until_started(self) -> None:
         """Wait until a plan that never ends runs."""
-        async with asyncio.timeout(30):
+        async with asyncio.timeout(TIMEOUT):
             while not (self.program_dir / "started").exists():
                 await asyncio.sleep(0.01)
         assert self._list_processes()
@@ -257,10 +258,18 @@ async def test_a_contradictory_plan_is_unknown(harness: TerraformHarness) -> Non
     assert result.has_changes is not False
 
 
+async def time_out(harness: TerraformHarness, fault: str) -> AgentError:
+    """Let a plan's timeout pass once its program runs, and return the error."""
+    task = asyncio.create_task(harness.get_plan_error(fault, timeout="10m"))
+    await harness.wait_until_started()
+    skip_time(timedelta(minutes=10))
+    return await task
+
+
 async def test_a_timeout_kills_the_program_and_its_children(harness: TerraformHarness) -> None:
-    error = await harness.get_plan_error("endless", timeout="4s")
+    error = await time_out(harness, "endless")
     assert error.reason == "timeout"
-    assert "4 s" in error.message
+    assert "600 s" in error.message
     assert (harness.program_dir / "interrupted").read_text() == "yes"
     assert harness.have_processes_ended()
 
@@ -269,7 +278,7 @@ async def test_a_program_that_ignores_the_interrupt_is_killed(
     harness: TerraformHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(driver, "GRACE_PERIOD", timedelta(seconds=0.2))
-    await harness.get_plan_error("stubborn", timeout="2s")
+    await time_out(harness, "stubborn")
     assert harness.have_processes_ended()
 
 
@@ -351,7 +360,7 @@ async def test_abandoning_kills_the_program_of_a_killed_worker(harness: Terrafor
         await harness.agent.abandon(
             make_context("terraform", current=None, proposed=make_side({})), None
         )
-        assert orphan.wait(10) == -signal.SIGKILL
+        assert orphan.wait(TIMEOUT) == -signal.SIGKILL
         assert unrelated.poll() is None
         assert harness.list_plan_folders() == []
     finally:

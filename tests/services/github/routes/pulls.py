@@ -44,11 +44,12 @@ def _list_for_commit(github: GithubState, request: Request) -> Response:
 
 
 def _compare(github: GithubState, request: Request) -> Response:
-    """Return only the merge base. The stand-in has no history, so that's the pull's `base_sha`."""
-    repo = request.repo(github)
+    """Return only the base and the merge base. The stand-in has no history, but pulls have both."""
+    repo, basehead = request.repo(github), request.path_params["basehead"]
     for pull in github.pulls.values():
-        if pull.repo is repo and request.path_params["basehead"] == f"{pull.base_ref}...{pull.sha}":
-            return Response(200, {"merge_base_commit": {"sha": pull.base_sha}})
+        if pull.repo is repo and f"{pull.base_ref}...{pull.sha}".startswith(basehead):
+            base, merge_base = {"sha": pull.base_tip or pull.base_sha}, {"sha": pull.base_sha}
+            return Response(200, {"base_commit": base, "merge_base_commit": merge_base})
     raise ApiError(404, "Not Found")
 
 

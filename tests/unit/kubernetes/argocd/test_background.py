@@ -9,6 +9,7 @@ from foretell.errors import AgentRejected, AgentUnavailable
 from foretell.kubernetes.argocd.server.agent import BackgroundPlans
 from foretell.model.plan import InvocationId
 from foretell.model.result import Done
+from tests.waiting import TIMEOUT
 
 INVOCATION = InvocationId("i-1")
 NO_WAIT = timedelta(0)
@@ -24,7 +25,7 @@ async def test_an_unfetched_result_is_dropped() -> None:
 
     assert await plans.wait_for_result(INVOCATION, plan, timeout=NO_WAIT) is None
     resume.set()
-    async with asyncio.timeout(5):
+    async with asyncio.timeout(TIMEOUT):
         while len(plans):
             await asyncio.sleep(0.01)
 
@@ -39,10 +40,10 @@ async def test_an_error_is_raised_once_then_the_plan_starts_again() -> None:
         return Done(())
 
     with pytest.raises(AgentRejected):
-        await plans.wait_for_result(INVOCATION, fail, timeout=timedelta(seconds=5))
-    assert await plans.wait_for_result(INVOCATION, succeed, timeout=timedelta(seconds=5)) == Done(
-        ()
-    )
+        await plans.wait_for_result(INVOCATION, fail, timeout=timedelta(seconds=TIMEOUT))
+    assert await plans.wait_for_result(
+        INVOCATION, succeed, timeout=timedelta(seconds=TIMEOUT)
+    ) == Done(())
 
 
 async def test_canceling_a_plan_raises_unavailable_in_the_waiting_caller() -> None:
@@ -53,7 +54,7 @@ async def test_canceling_a_plan_raises_unavailable_in_the_waiting_caller() -> No
         return Done(())
 
     waiting = asyncio.ensure_future(
-        plans.wait_for_result(INVOCATION, hang, timeout=timedelta(seconds=5))
+        plans.wait_for_result(INVOCATION, hang, timeout=timedelta(seconds=TIMEOUT))
     )
     await asyncio.sleep(0)
     await plans.cancel(INVOCATION)

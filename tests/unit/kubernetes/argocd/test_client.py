@@ -14,6 +14,7 @@ from foretell.kubernetes.argocd.server.client import ArgoCD, connect
 from foretell.kubernetes.argocd.server.connection import ConcurrencyLimit, Connection
 from foretell.kubernetes.argocd.spec import ApplicationSource
 from foretell.system.http import HttpClient, HttpOptions, RetryPolicy
+from tests.waiting import TIMEOUT
 
 TOKEN = "canary-token-71c4"
 LOGIN_URL = "https://argo.example.test/login"
@@ -197,7 +198,7 @@ async def test_a_canceled_wait_frees_its_slot() -> None:
         waiting.cancel()
         with pytest.raises(asyncio.CancelledError):
             await waiting
-    async with asyncio.timeout(1), limit.acquire():
+    async with asyncio.timeout(TIMEOUT), limit.acquire():
         pass
 
 

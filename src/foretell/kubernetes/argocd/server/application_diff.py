@@ -1,6 +1,7 @@
 """Compare the Application object itself, for results of the kind `cr`."""
 
 import json
+import re
 from dataclasses import replace
 
 from foretell.engine.agent.interface import AgentTools
@@ -9,12 +10,15 @@ from foretell.kubernetes.argocd.server.client import Application
 from foretell.kubernetes.argocd.server.config import API_VERSION, JsonMap
 from foretell.kubernetes.argocd.spec import ApplicationSpec
 from foretell.kubernetes.diff import SCHEME
+from foretell.model.context import Version
 from foretell.model.digest import derive_key_with_id, digest_with_key
-from foretell.model.result import Kind
+from foretell.model.result import Action, Kind, KindResult
+from foretell.model.revision import COMMIT_KEYS
 from foretell.secrets.masking import Secrets
 
 CR = Kind("cr")
 
+_TARGET_REVISION = re.compile(r"spec\.(?:source|sources\[[^\]]*\])\.targetRevision")
 _METADATA_FIELDS = ("name", "namespace", "labels", "annotations", "finalizers")
 _SERVER_ANNOTATIONS = (
     "argocd.argoproj.io/refresh",
@@ -47,6 +51,28 @@ async def diff_applications(
     key = derive_key_with_id(tools.secret_key, "content")
     content_hash = digest_with_key(SCHEME, key.secret, proposed)
     return replace(diff, result=replace(diff.result, content_hash=content_hash))
+
+
+def discount_planned_revision(result: KindResult, version: Version) -> KindResult:
+    """Return `result` without changes if the Application only gets the version as its revision.
+
+    Every plan has that difference (RFC 0004, "ArgoCD"). Call this only if the manifests are proven
+    equal. The diff and both sides stay, for people and rules to read.
+    """
+    if len(result.resources) != 1 or not result.has_changes:
+        return result
+    (change,) = result.resources
+    if change.action is not Action.MODIFY or change.is_suppressed or not change.fields:
+        return result
+    commits = [version.metadata[key] for key in COMMIT_KEYS if key in version.metadata]
+    revisions = [version.tag, f"v{version.tag}", f"refs/tags/{version.tag}", *commits]
+    for field in change.fields:
+        if not (_TARGET_REVISION.fullmatch(field.path) and field.new in revisions):
+            return result
+    unmasked = result.unmasked and replace(result.unmasked, changes=())
+    return replace(
+        result, has_changes=False, resources=(), additions=0, deletions=0, unmasked=unmasked
+    )
 
 
 def _make_document(application: Application) -> JsonMap:

@@ -17,11 +17,12 @@ from foretell.errors import AgentRejected, InvalidRequest
 from foretell.inventory.secrets import MaskedSecret
 from foretell.inventory.validation import STRICT, Duration
 from foretell.kubernetes.argocd.inventory import BASE_BRANCH
-from foretell.kubernetes.argocd.repository import is_same_repository, tracks_branch
+from foretell.kubernetes.argocd.repository import is_pinned, is_same_repository, tracks_branch
 from foretell.kubernetes.argocd.server.injection import has_same_structure, remove_yaml_syntax
 from foretell.kubernetes.argocd.spec import ApplicationSource, ApplicationSpec
 from foretell.model.context import Side
 from foretell.model.plan import CommitRef, JsonObject, WorkspaceId
+from foretell.model.revision import choose_revision
 from foretell.text.urls import parse_base_url
 from foretell.text.yaml import load_documents
 
@@ -140,6 +141,8 @@ class DesiredApplication:
 
     An empty `namespace` means the namespace that Argo CD runs in. `document` is the whole manifest.
     `commits` are the commits to preview, such as the head of a pull request.
+    `version_revisions` maps the index of a source that has the version's tag to the revision that
+    the version means, if that is another one.
     """
 
     name: str
@@ -147,11 +150,15 @@ class DesiredApplication:
     spec: ApplicationSpec
     document: JsonMap = field(repr=False)
     commits: tuple[ProposedCommit, ...] = ()
+    version_revisions: Mapping[int, str] = field(default_factory=dict)
 
     @property
     def sources(self) -> list[ApplicationSource]:
         """Return the Application's sources, pinned to the proposed commits that affect them."""
-        return [self._pin_to_proposed_commit(source) for source in self.spec.sources]
+        sources = [self._pin_to_proposed_commit(source) for source in self.spec.sources]
+        for index, revision in self.version_revisions.items():
+            sources[index] = sources[index].with_fields(targetRevision=revision)
+        return sources
 
     @property
     def needs_hydration(self) -> bool:
@@ -214,9 +221,35 @@ async def configure_side(
             await _check_protected_fields(application.document, side, tools, workspace_id)
         commits = (config.revision, _make_proposed_commit(side, head) if head else None)
         proposed_commits = tuple(commit for commit in commits if commit is not None)
-        return ApplicationSide(
-            config, replace(application, commits=proposed_commits), secrets, resolved.placeholders
-        )
+        application = replace(application, commits=proposed_commits)
+        if not lookup_only:
+            application = await _resolve_version(application, side, head, tools, workspace_id)
+        return ApplicationSide(config, application, secrets, resolved.placeholders)
+
+
+async def _resolve_version(
+    application: DesiredApplication,
+    side: Side,
+    head: CommitRef | None,
+    tools: AgentTools,
+    workspace_id: WorkspaceId,
+) -> DesiredApplication:
+    """Return the Application with the version's commit for each source that has its tag."""
+    tag, sources = side.version.tag, application.spec.sources
+    # Only Argo CD can read the repository, so the tag's form has to tell whether it's in git.
+    revision = choose_revision(side.version, head, is_deployed=False, is_tag_in_git=is_pinned(tag))
+    if side.source or revision in ("", tag) or all(source.revision != tag for source in sources):
+        return application
+    # The inventory may pin a revision that only happens to equal the tag. That one must stay, so
+    # find the sources that follow if the tag is another one.
+    other_side = replace(side, version=replace(side.version, tag=f"{tag}-0"))
+    other = await configure_side(other_side, tools, workspace_id, lookup_only=True)
+    revisions = {}
+    pairs = zip(sources, other.application.spec.sources, strict=False)
+    for index, (source, other_source) in enumerate(pairs):
+        if not source.chart and source.revision == tag and other_source.revision != tag:
+            revisions[index] = revision
+    return replace(application, version_revisions=revisions)
 
 
 async def _check_protected_fields(

@@ -11,7 +11,10 @@ from foretell.errors import InvalidRequest
 from foretell.kubernetes.agent import DiffConfig, ManifestDiff, compare_manifests
 from foretell.kubernetes.argocd.application import has_cascade_finalizer
 from foretell.kubernetes.argocd.owner import make_application_deployer
-from foretell.kubernetes.argocd.server.application_diff import diff_applications
+from foretell.kubernetes.argocd.server.application_diff import (
+    diff_applications,
+    discount_planned_revision,
+)
 from foretell.kubernetes.argocd.server.client import ArgoCdServer
 from foretell.kubernetes.argocd.server.config import ApplicationSide, JsonMap
 from foretell.kubernetes.argocd.server.connection import translate_errors
@@ -22,6 +25,7 @@ from foretell.kubernetes.argocd.server.query import (
     describe_current_side,
     describe_proposed_side,
     find_target,
+    list_compared_revisions,
     make_current_query,
     make_proposed_query,
 )
@@ -104,7 +108,8 @@ class Planner:
         revision = after.revision if after else ""
         proposed_notes = describe_proposed_side(target, proposed, revision)
         message = join_notes((describe_current_side(target), *proposed_notes, *notes))
-        return Done(results, message, phases.list_phases())
+        compared = list_compared_revisions(target, before.revision if before else "", revision)
+        return Done(results, message, phases.list_phases(), compared=compared)
 
     async def _render_current(
         self, target: ApplicationTarget, query: ManifestQuery | None
@@ -193,7 +198,10 @@ class Planner:
             and not has_cascade_finalizer(live_app.metadata.finalizers)
         ):
             notes.append("deleting this Application leaves its objects in the cluster")
-        return (result, application_diff.result), notes
+        application = application_diff.result
+        if result.has_changes is False:
+            application = discount_planned_revision(application, target.context.side.version)
+        return (result, application), notes
 
     async def _compare_manifests(
         self,

@@ -34,6 +34,7 @@ from foretell.kubernetes.argocd.spec import ApplicationSource, ApplicationSpec, 
 from foretell.model.context import DispatchContext
 from foretell.model.digest import digest
 from foretell.model.plan import JsonObject
+from foretell.model.revision import Baseline, ComparedRevisions, is_commit_id, is_same_commit
 
 _WRITE_BACK_ANNOTATION = "argocd-image-updater.argoproj.io/write-back-method"
 
@@ -349,6 +350,31 @@ def describe_current_side(target: ApplicationTarget) -> str:
     if target.is_renamed:
         state += f"; the Application is renamed from {live_app.name} to {name}"
     return state
+
+
+def list_compared_revisions(
+    target: ApplicationTarget, current_commit: str, proposed_commit: str
+) -> ComparedRevisions:
+    """Return the revisions of both sides. The commits are those that Argo CD reported, or ""."""
+    head, live_app, sources = target.context.head, target.live_app, target.desired.sources
+    # Of several sources, the one that the pull request changes matters.
+    index = 0
+    for number, source in enumerate(sources):
+        if head and is_same_commit(source.revision, head.sha):
+            index = number
+    if len(sources) > 1:
+        current_commit = proposed_commit = ""
+    if is_commit_id(sources[index].revision):
+        proposed_commit = proposed_commit or sources[index].revision
+    if live_app is None:
+        return ComparedRevisions(Baseline.LIVE, proposed_commit=proposed_commit)
+    written = [source.revision for source in live_app.spec.sources]
+    index = min(index, len(written) - 1)
+    synced = (_list_synced_revisions(live_app) or written)[index]
+    if is_commit_id(synced):
+        current_commit = synced
+    version = written[index] if is_pinned(written[index]) else current_commit or synced
+    return ComparedRevisions(Baseline.DEPLOYED, version, current_commit, proposed_commit)
 
 
 def _list_synced_revisions(application: Application) -> list[str] | None:

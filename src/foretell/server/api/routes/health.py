@@ -12,6 +12,7 @@ from foretell.server.api.responses import (
     describe_problems,
     describe_success,
     make_json_response,
+    make_problem_response,
 )
 from foretell.server.api.services import get_services
 from foretell.server.auth.dependencies import AnyViewer
@@ -36,24 +37,29 @@ async def check_health() -> Response:
 @router.get(
     "/readyz",
     operation_id="ready",
-    summary="Check that the database responds",
+    summary="Check that the database is usable",
     responses={
-        200: describe_success(HealthDocument, "The database responds."),
+        200: describe_success(HealthDocument, "The database is usable."),
         **describe_problems(503),
     },
 )
 async def check_readiness(request: Request) -> Response:
-    """Needs no token. Returns 503 if the database doesn't respond within 2 seconds."""
+    """Needs no token. Returns 503 if the database doesn't respond within 2 seconds.
+
+    Also returns 503, with the reason, if its schema isn't the one that this version needs.
+    """
     try:
         async with (
             asyncio.timeout(READINESS_TIMEOUT_SECONDS),
             get_services(request).store.begin() as tx,
         ):
-            await tx.find_workspace("")
+            problem = await tx.find_schema_problem()
     except TimeoutError as error:
         raise Unavailable(
             f"the database did not respond within {READINESS_TIMEOUT_SECONDS} s"
         ) from error
+    if problem:
+        return make_problem_response(503, "unavailable", problem)
     return make_json_response(_OK)
 
 

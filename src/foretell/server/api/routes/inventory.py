@@ -1,5 +1,6 @@
 """Routes for workspaces, inventories and single inventory items."""
 
+import json
 from typing import Annotated, Any
 
 from fastapi import APIRouter, HTTPException, Path, Query, Request, Response
@@ -248,8 +249,13 @@ def _add_item_routes(kind: InventoryKind) -> None:
         body = await read_json_object(request)
         body.pop("id", None)
         lookup = ItemLookup(kind, ref)
-        item, is_new = await save_item(get_services(request), access.workspace, lookup, body)
-        return make_json_response(encode(make_item_document(item)), 201 if is_new else 200)
+        item, is_new, warnings = await save_item(
+            get_services(request), access.workspace, lookup, body
+        )
+        response = make_json_response(encode(make_item_document(item)), 201 if is_new else 200)
+        if warnings:  # in the form that Kubernetes uses
+            response.headers["Warning"] = f"299 - {json.dumps(str(warnings[0]))}"
+        return response
 
     async def delete_item(request: Request, ref: ItemRef, access: Admin) -> Response:
         async with get_services(request).store.begin() as tx:

@@ -1,4 +1,4 @@
-"""Database migrations: a module and an SQL file per version. Never edit a released one.
+"""Database migrations: a module and an SQL file per version. Never edit one that is on main.
 
 Alembic runs them through `env.py`, when `foretell.server.store.migrate` asks it to. To learn the
 schema, start reading at `versions/0001_tables.sql`.

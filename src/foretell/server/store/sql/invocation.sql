@@ -83,7 +83,7 @@ SET status = %(status)s, completed_at = %(at)s,
     diff = %(diff)s, additions = %(additions)s, deletions = %(deletions)s,
     suppressed = %(suppressed)s, resources = %(resources)s, resource_texts = %(resource_texts)s,
     policy_sides = %(policy_sides)s, fields = %(fields)s, is_affected = %(is_affected)s,
-    changed_files = %(changed_files)s, doubts = %(doubts)s, findings = %(findings)s,
+    changed_files = %(changed_files)s, doubts = %(doubts)s, compared = %(compared)s, findings = %(findings)s,
     approval = %(approval)s
 WHERE id = %(invocation_id)s AND status = 'computing'
 RETURNING pg_notify('foretell_plan', plan_id::text)::text,
@@ -99,7 +99,7 @@ WITH anchor AS (
         diff = %(diff)s, additions = %(additions)s, deletions = %(deletions)s,
         suppressed = %(suppressed)s, resources = %(resources)s,
         resource_texts = %(resource_texts)s, policy_sides = %(policy_sides)s, fields = %(fields)s,
-        is_affected = %(is_affected)s, changed_files = %(changed_files)s, doubts = %(doubts)s, findings = %(findings)s,
+        is_affected = %(is_affected)s, changed_files = %(changed_files)s, doubts = %(doubts)s, compared = %(compared)s, findings = %(findings)s,
         approval = %(approval)s
     WHERE id = %(invocation_id)s AND status = 'computing'
     RETURNING id, target_id, plan_id, place
@@ -197,7 +197,7 @@ SELECT target.id, target.environment_id, target.environment_name, target.resourc
     part.invocation_id, part.position, part.agent_id, part.agent_name, part.agent_type,
     part.status, part.reason, part.message, part.phases, part.current IS NOT NULL,
     date_part('epoch', part.completed_at - part.started_at), part.is_affected, part.changed_files,
-    part.doubts,
+    part.doubts, part.compared,
     part.id, part.kind, part.has_changes, part.content_hash, part.plan_key_id, part.diff,
     part.additions, part.deletions, part.resources, part.suppressed, part.fields, part.findings, part.approval,
     CASE WHEN part.position = 0 THEN (

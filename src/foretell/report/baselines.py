@@ -1,0 +1,39 @@
+"""Name what the targets of a plan were compared with."""
+
+from collections import defaultdict
+from collections.abc import Sequence
+
+from foretell.model.revision import Baseline, ComparedRevisions
+from foretell.model.rollup import TargetRollup
+from foretell.report.places import Places, quote_name
+from foretell.text.wording import format_count, join_with_and
+
+_MAX_BASELINES = 4
+
+
+def describe_baselines(targets: Sequence[TargetRollup], places: Places) -> str:
+    """Return words to follow "compared with", such as `the deployed version 1.8.2`, or "".
+
+    If the targets run different versions, each has its places.
+    """
+    targets_by_name = defaultdict[tuple[Baseline, str], list[TargetRollup]](list)
+    for rollup in targets:
+        for agent in rollup.agents:
+            compared = agent.invocation.compared
+            if compared.baseline:
+                targets_by_name[compared.baseline, _name_baseline(compared)].append(rollup)
+    phrases = []
+    for (baseline, name), members in list(targets_by_name.items())[:_MAX_BASELINES]:
+        needs_place = baseline is Baseline.DEPLOYED and len(targets_by_name) > 1
+        phrases.append(f"{name} ({places.describe(members)})" if needs_place else name)
+    if count := len(targets_by_name) - len(phrases):
+        phrases.append(format_count(count, "other version"))
+    return join_with_and(phrases)
+
+
+def _name_baseline(compared: ComparedRevisions) -> str:
+    if compared.baseline is Baseline.LIVE:
+        return "the live state"
+    if compared.baseline is Baseline.DEPLOYED:
+        return f"the deployed version {quote_name(compared.version)}"
+    return quote_name(compared.version) if compared.version else "the working tree"

@@ -1,0 +1,181 @@
+"""The server guide's inventory and requests, as they're printed, and a branch that is behind."""
+
+import asyncio
+import json
+import os
+import subprocess
+import sys
+from collections.abc import AsyncIterator
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from tests.canary import assert_absent
+from tests.ci_jobs import Branches
+from tests.database_dump import dump_database
+from tests.integration.server.api.github_events import Pull, send_event
+from tests.live_server import LiveServer, read_code_block, run_server
+from tests.real.git_server import serve_git
+from tests.real.gitops import CANARY
+
+GUIDE = "guides/server.md"
+INVENTORY = read_code_block(GUIDE, "jobAgents:")
+WEB = "/v1/workspaces/shop/deployments/web"
+TARGETS = ("production/eu-1", "production/us-1", "staging/test-1")
+
+
+def make_template(name: str, color: str) -> dict[str, str]:
+    text = (
+        f"apiVersion: v1\nkind: ConfigMap\nmetadata: {{name: {name}}}\ndata: {{color: {color}}}\n"
+    )
+    return {f"charts/web/templates/{name}.yaml": text}
+
+
+@dataclass
+class Shop:
+    """The guide's server. main has gained a ConfigMap, and an older branch edits the README."""
+
+    server: LiveServer
+    branches: Branches
+
+    async def record(self, tag: str, targets: tuple[str, ...] = TARGETS, **fields: Any) -> None:
+        for target in targets:
+            path = f"{WEB}/targets/{target}/current"
+            (await self.server.client.put(path, json={"tag": tag, **fields})).raise_for_status()
+
+    def open_pull_request(self, changes: dict[str, str]) -> str:
+        """Push the changes to the older branch, and return its head."""
+        self.branches.git("checkout", "feature")
+        head = self.branches.commit(changes)
+        pull = self.server.github.add_pull("acme/shop", 456, head)
+        pull.base_sha, pull.base_tip = self.branches.merge_base, self.branches.main
+        return head
+
+    async def deliver(self, head: str) -> tuple[str, set[str | None]]:
+        await send_event(self.server.client, Pull(number=456, sha=head).event("opened"))
+        return await self.server.wait_for_report()
+
+    async def paste(self, script: str) -> str:
+        """Run commands in the repository, and return their output."""
+        env = os.environ | {
+            "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}",
+            "FORETELL_URL": str(self.server.client.base_url),
+            "FORETELL_TOKEN": self.server.token,
+        }
+        command, folder = ["bash", "-ec", script], self.branches.folder
+        output = await asyncio.to_thread(subprocess.check_output, command, cwd=folder, env=env)
+        return bytes(output).decode()
+
+
+@pytest.fixture
+async def shop(database: str, tmp_path: Path, real_program, monkeypatch) -> AsyncIterator[Shop]:
+    files = {
+        "charts/web/Chart.yaml": "{apiVersion: v2, name: web, version: 1.0.0}",
+        "inventory.yaml": INVENTORY,
+        **make_template("theme", "red"),
+    }
+    branches = Branches(
+        tmp_path / "shop", files, {"README.md": "Shop"}, make_template("flags", "blue")
+    )
+    with serve_git(tmp_path) as url:
+        monkeypatch.setenv(
+            "SHOP_REPOSITORY", url.replace("//", f"//robot:{CANARY}@") + "/shop/.git"
+        )
+        async with run_server(
+            database, tmp_path, helm=real_program("helm4"), opa=real_program("opa")
+        ) as server:
+            (await server.apply("shop", INVENTORY)).raise_for_status()
+            yield Shop(server, branches)
+    assert_absent(CANARY, dump_database(database))
+
+
+async def test_the_commands_work_as_they_are_printed(shop: Shop) -> None:
+    shop.branches.git("checkout", "main")
+    _, apply = read_code_block(GUIDE, "inventory apply").splitlines()
+    await shop.paste(apply)
+    for target in TARGETS:
+        await shop.paste(read_code_block(GUIDE, "/current").replace(TARGETS[0], target))
+    shop.branches.git("checkout", "-b", "my-branch")
+    head = shop.branches.commit(make_template("theme", "green"))
+    shop.server.github.add_pull("acme/shop", 456, head).base_sha = shop.branches.main
+    baseline = f"the deployed version {shop.branches.main[:7]}"
+
+    output = await shop.paste(read_code_block(GUIDE, "foretell plan --workspace"))
+    assert "red → green" in output
+    assert baseline in output
+
+    response = json.loads(await shop.paste(read_code_block("reference/api.md", "curl -X POST")))
+    plan = await shop.server.wait_for_plan(f"{WEB}/plan/{response['id']}")
+    assert plan["summary"]["changed"] == 3
+    assert plan["targets"][0]["agents"][0]["compared"] == {
+        "baseline": "deployed",
+        "version": shop.branches.main,
+        "currentCommit": shop.branches.main,
+        "proposedCommit": head,
+        "mergedInto": "",
+    }
+    comment, _ = await shop.server.wait_for_report()
+    assert baseline in comment
+    assert baseline in await shop.server.read_page(f"/w/shop/web/plans/{plan['id']}")
+
+
+async def test_a_branch_is_not_blamed_for_being_behind(shop: Shop) -> None:
+    await shop.record(shop.branches.main, TARGETS[:2])  # staging has no recorded version
+    head = shop.open_pull_request({})
+    comment, conclusions = await shop.deliver(head)
+    assert conclusions == {"success"}, comment
+    assert "Foretell: No changes" in comment
+    assert "behind" not in comment
+    (plan,) = (await shop.server.client.get(f"{WEB}/plans")).json()["plans"]
+    assert plan["version"]["tag"] == head
+
+
+async def test_changes_that_are_merged_but_not_deployed_are_explained(shop: Shop) -> None:
+    await shop.record(shop.branches.main)
+    await shop.record("build-7", TARGETS[:2], metadata={"commit": shop.branches.merge_base})
+    comment, _ = await shop.deliver(shop.open_pull_request({}))
+    assert "the deployed version build-7 isn't the newest" in comment
+    assert "merged but not deployed" in comment
+
+
+async def test_after_a_conflict_the_head_is_planned_and_said_to_be_behind(shop: Shop) -> None:
+    await shop.record(shop.branches.main)
+    comment, _ = await shop.deliver(shop.open_pull_request(make_template("flags", "pink")))
+    assert "blue → pink" in comment
+    assert "the branch is behind main" in comment
+
+
+async def test_a_request_gets_exactly_the_commit_that_it_names(shop: Shop) -> None:
+    async def plan(**request: Any) -> tuple[str, list[str]]:
+        agent = (await shop.server.plan(WEB, request))["targets"][0]["agents"][0]
+        return agent["compared"]["proposedCommit"], [doubt["reason"] for doubt in agent["doubts"]]
+
+    branches, head = shop.branches, shop.open_pull_request({})
+    branches.git("tag", "last-good", branches.merge_base)
+    branches.git("update-ref", "refs/pull/456/head", head)
+    await shop.record(branches.main)
+    github = {"owner": "acme", "repo": "shop", "sha": head, "prNumber": 456}
+    assert await plan(tag="pr-456", github=github) == (head, ["behind"])
+    assert await plan(tag="pr-456", metadata={"pr": 456}) == (head, [])
+    assert await plan(tag="last-good", github=github) == (branches.merge_base, [])
+
+    branches.git("branch", head[:7], branches.main)
+    shadowed = await shop.server.plan(WEB, {"tag": "pr-456", "metadata": {"commit": head[:7]}})
+    assert "send its full id" in shadowed["targets"][0]["message"]
+
+    for metadata in ({"commit": branches.main}, {"git/sha": branches.main}, {"pr": "457"}):
+        request = {"tag": "pr-456", "metadata": metadata, "github": github}
+        response = await shop.server.client.post(f"{WEB}/plan", json=request)
+        assert (response.status_code, "names different" in response.text) == (422, True)
+
+    await shop.server.apply("shop", INVENTORY.replace("{{ version.tag }}", "main"))
+    assert await plan(tag="main", metadata={"commit": head}) == (branches.main, [])
+
+
+async def test_a_single_policy_with_a_typo_gets_a_warning(shop: Shop) -> None:
+    rego = 'package guard\ndeny contains "no" if input.hasChanges'
+    policy = {"rules": [{"planValidationOpa": {"name": "frozen", "rego": rego}}]}
+    response = await shop.server.client.put("/v1/workspaces/shop/policies/guard", json=policy)
+    assert "input.manifest.has_changes" in response.headers["Warning"]
