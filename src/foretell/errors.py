@@ -11,6 +11,7 @@ ForetellError
 ├── IllegalTransition     a bug, or two processes changed the same state      HTTP 409
 └── AgentError            one target can't be planned
     ├── AgentUnavailable  timeout, 5xx, lock: retried until the deadline
+    ├── MachineFailure    a program timed out, was killed or is missing: errored at once
     └── AgentRejected     wrong config, 4xx: errored at once
         ├── VersionNotFound  errored even if a failed download would be unknown
         └── NotRenderable may be valid: unknown instead of errored
@@ -97,10 +98,6 @@ class IllegalTransition(ForetellError):
     """An impossible change of state: a bug, or two processes changed it at the same time."""
 
 
-class ProgramUnusable(InvalidRequest):
-    """A program such as helm is missing on this machine, or doesn't work."""
-
-
 class AgentError(ForetellError):
     """One target can't be planned. The others aren't affected.
 
@@ -125,6 +122,19 @@ class AgentUnavailable(AgentError):
     ) -> None:
         super().__init__(message, reason=reason)
         self.retry_after = retry_after
+
+
+class MachineFailure(AgentError):
+    """A program timed out, was killed, or can't run here. That says nothing about its input.
+
+    It's no AgentRejected, so that code which tolerates an invalid source lets it through.
+    """
+
+    reason = "machine"
+
+
+class ProgramUnusable(MachineFailure):
+    """A program such as helm is missing on this machine, or doesn't work."""
 
 
 class AgentRejected(AgentError):

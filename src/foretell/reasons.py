@@ -39,6 +39,13 @@ class Reason(StrEnum):
     `it needs GitRepository/flux-system/platform, and none of the planned files defines it`
 
     Commit that source below the target's `path`, or refer to the files by their URL."""
+    OWN_ARTIFACT = "own-artifact"
+    """A Flux Kustomization reads a path from an OCI artifact. This repository has the same path,
+    and the change touches what it reads, so CI may put the change into the next artifact.
+
+    `it reads ./overlays/prod from an OCI artifact`
+
+    To see the change, add a `kustomize` deployment for that path to the inventory."""
     UNSUPPORTED = "unsupported"
     """A manifest uses a field, an option or a tool that Foretell doesn't implement.
 
@@ -48,7 +55,7 @@ class Reason(StrEnum):
     UNKNOWN_FIELD = "unknown-field"
     """An Application has a field that Foretell doesn't know. A newer Argo CD may use it.
 
-    `spec.source.helm.valuesFile isn't a field of Argo CD 3.1`
+    `spec.source.helm.valuesFile isn't a field of Argo CD 3.5`
 
     Check the field's spelling."""
     ODD_YAML = "odd-yaml"

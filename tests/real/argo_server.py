@@ -122,8 +122,13 @@ def _prepare_environment(find: FindProgram, folder: Path) -> dict[str, str]:
     for path in folders:
         path.mkdir()
     (folder / "ssh" / "ssh_known_hosts").touch()
-    # Argo CD 3.1 takes helm and kustomize from the PATH, and helm must be of major version 3.
-    programs = [str(find(name).parent) for name in ("helm3", "kustomize", "git")]
+    # Argo CD takes helm and kustomize from the PATH. Its image has Helm 4.
+    programs = [str(find(name).parent) for name in ("helm4", "kustomize", "git")]
+    # Its image also has a script that prints a commit's signature. Ours have none.
+    verifier = folder / "git-verify-wrapper.sh"
+    verifier.write_text("#!/bin/sh\n")
+    verifier.chmod(0o755)
+    programs.append(str(folder))
     home, temporary, tls, ssh = map(str, folders)
     return {
         **GO_ENVIRONMENT,
@@ -161,6 +166,7 @@ def _start_repository_server(
             "--metrics-address=127.0.0.1",
             f"--metrics-port={ports['repo-metrics']}",
             "--disable-tls",
+            "--client-ca-path=",
         ],
         {**env, "ARGOCD_BINARY_NAME": "argocd-repo-server"},
     )

@@ -43,7 +43,7 @@ def test_it_plans_a_chart_and_evaluates_rules_without_downloads(image: Image) ->
     assert "FORETELL_DOWNLOAD_PROGRAMS=false" in image.config["Env"]
     report = run(image, *image.config["Entrypoint"], "demo")
     assert "Denied on production by `two-replicas`" in report
-    assert "only the built-in checks ran" not in report
+    assert "no API server validated this change" not in report
 
 
 def test_it_has_kustomize_and_ssh(image: Image) -> None:

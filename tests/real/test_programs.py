@@ -29,7 +29,9 @@ def test_program_versions_match_their_go_modules(name: str) -> None:
     recipe = PROGRAMS[name].recipe
     assert isinstance(recipe, FromGo)
     required = re.findall(
-        r"^\t(\S+) v(\S+)", (PROGRAMS_FOLDER / recipe.folder / "go.mod").read_text(), re.MULTILINE
+        r"^(?:\t|require )(\S+) v(\S+)",
+        (PROGRAMS_FOLDER / recipe.folder / "go.mod").read_text(),
+        re.MULTILINE,
     )
     versions = [
         version for module, version in required if f"{recipe.package}/".startswith(f"{module}/")

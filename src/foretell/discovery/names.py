@@ -4,16 +4,10 @@ import re
 from dataclasses import dataclass
 from hashlib import sha256
 
+from foretell.text.stages import STAGES
+
 _ENVIRONMENTS_FOLDER = re.compile(r"overlays?|envs?|environments?|clusters|stages|sites|values")
-_STAGES = (
-    "dev|develop|development|sandbox",
-    "test|testing|qa|integration",
-    "uat|stage|staging|stg",
-    "preprod|preproduction",
-    "prod|prd|production",
-)
-"""In the order in which a change reaches them."""
-_STAGE = re.compile("|".join(_STAGES))
+_STAGE = re.compile("|".join(STAGES))
 _STAGE_AND_REGION = re.compile(
     rf"({_STAGE.pattern})([-_.]([a-z]{{0,4}}|(north|south)(east|west)?|central|europe)\d*)*"
 )
@@ -117,12 +111,6 @@ def is_in_environments_folder(path: str) -> bool:
 def is_stage(name: str) -> bool:
     """Return whether a name is a usual one for a stage, such as `staging` or `prod-eu`."""
     return bool(_STAGE.fullmatch(re.split(r"[-_.]", name)[0]))
-
-
-def rank_stage(name: str) -> int | None:
-    """Return the position of the stage in a name such as `eu-staging`, or None if it has none."""
-    words = set(re.split(r"[-_.]", name.lower().replace("pre-prod", "preprod")))
-    return next((i for i, names in enumerate(_STAGES) if words & set(names.split("|"))), None)
 
 
 def is_shared(name: str) -> bool:

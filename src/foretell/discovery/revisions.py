@@ -24,7 +24,6 @@ from foretell.discovery.inventory import (
     matches_override,
     read_enabled,
 )
-from foretell.discovery.names import rank_stage
 from foretell.discovery.questions import Question
 from foretell.discovery.targets import DiscoveredTarget, Tool, discover
 from foretell.discovery.terraform.list_writer import format_stack_list
@@ -46,6 +45,7 @@ from foretell.model.inventory import Deployment, Inventory, Policy, Resource
 from foretell.system.reads import Changes
 from foretell.system.tree import safe_join_tree
 from foretell.text.nested import find_strings
+from foretell.text.stages import rank_stage
 
 DEFAULT_FILE = "inventory.yaml"
 TURN_ON_TERRAFORM = '"agent:terraform": {plan: {enabled: true}}'

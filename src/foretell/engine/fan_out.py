@@ -19,7 +19,7 @@ from foretell.engine.store.pull_requests import Forge
 from foretell.engine.store.rows import Job, PlanInputs, PlannedTarget, Step
 from foretell.engine.targets import TargetBuilder
 from foretell.engine.validate import apply_policies
-from foretell.errors import AgentRejected, InvalidRequest
+from foretell.errors import AgentRejected, InvalidRequest, MachineFailure
 from foretell.inventory.selectors import Selectors
 from foretell.model.context import (
     make_version,
@@ -76,7 +76,7 @@ async def fan_out(  # noqa: PLR0913 - a step gets each of its services
             targets = await build_targets(plan, inputs, agents, selectors)
         targets = await apply_policies(selectors, inputs.inventory.policies, targets)
         _check_request_size(plan.request, sum(len(target.invocations) for target in targets))
-    except (InvalidRequest, AgentRejected) as error:
+    except (InvalidRequest, AgentRejected, MachineFailure) as error:
         failure = str(error) if inputs.deployment.repository else error.message
     jobs = await asyncio.to_thread(make_invoke_jobs, () if failure else targets, agents)
     async with store.begin() as tx:

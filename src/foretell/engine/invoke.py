@@ -18,7 +18,7 @@ from foretell.engine.parts import list_parts
 from foretell.engine.store.interface import Store, Tx
 from foretell.engine.store.rows import FinalStatus, Job, PlannedPart, Step
 from foretell.engine.validate import PolicyGate
-from foretell.errors import AgentRejected, AgentUnavailable
+from foretell.errors import AgentRejected, AgentUnavailable, MachineFailure
 from foretell.model.context import DispatchContext
 from foretell.model.plan import InvocationId, PlanReason, PlanStatus
 from foretell.model.result import Done, Invocation, Pending, Status, Unsupported, find_kind_problem
@@ -118,7 +118,7 @@ async def run_attempt(agents: Agents, clock: Clock, invocation: Invocation) -> A
             return await _call_agent(agent, clock, invocation)
     except AgentUnavailable as error:
         return _requeue_with_backoff(invocation, clock, error)
-    except AgentRejected as error:
+    except (AgentRejected, MachineFailure) as error:
         return FinalStatus(Status.ERRORED, error.reason, error.message)
     except Exception as error:
         if timeout.expired():

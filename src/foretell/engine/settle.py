@@ -12,7 +12,7 @@ from foretell.engine.progress import make_progress_job
 from foretell.engine.repository_plan import DeploymentReader, split_by_deployment
 from foretell.engine.store.interface import Store, Tx
 from foretell.engine.store.rows import Job, Step
-from foretell.errors import AgentRejected, InvalidRequest, Unavailable
+from foretell.errors import AgentRejected, InvalidRequest, MachineFailure, Unavailable
 from foretell.model.commit import Coverage
 from foretell.model.plan import Plan, PlanId, PlanReason, PlanStatus, make_supersede_key
 from foretell.model.summary import (
@@ -77,7 +77,7 @@ async def _complete_or_report_progress(
         try:
             if reader and plan.request.webhook.pull_request_key:
                 plan = await _save_changed_files(tx, plan, reader)
-        except (InvalidRequest, AgentRejected) as error:
+        except (InvalidRequest, AgentRejected, MachineFailure) as error:
             await tx.save_failed_plan(plan.fail(PlanReason.INTERNAL, clock.now(), error.message))
         else:
             await _save_completed_plan(tx, plan.complete(clock.now()))

@@ -145,6 +145,8 @@ class DiffConfig:
     has_findings: bool = True
     related: tuple[str, ...] = field(default=(), repr=False)
     unknown_current_hint: str = _UNKNOWN_CURRENT_HINT
+    without_context: frozenset[str] = frozenset()
+    """See `CompareOptions`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -203,6 +205,7 @@ async def compare_manifests(
         [None if side is None else (side.digest(), side.namespace) for side in (current, proposed)],
         current is proposed,
         sorted(diff_config.placeholders),
+        sorted(diff_config.without_context),
         diff_config.related,
         asdict(diff_config.settings),
         (diff_config.subject, diff_config.kind, diff_config.has_findings, kube_version),
@@ -271,6 +274,7 @@ def _diff_manifests(
     has_random_values = any(side.second_render not in (None, side.text) for side in (before, after))
     options = replace(
         options,
+        without_context=diff_config.without_context,
         default_namespace=after.namespace,
         current_namespace=before.namespace,
         current_second_render=before.second_render if has_random_values else None,

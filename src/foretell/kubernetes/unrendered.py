@@ -2,7 +2,7 @@
 
 import posixpath
 import re
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -12,11 +12,13 @@ from foretell.errors import (
     AgentRejected,
     AgentUnavailable,
     InvalidRequest,
+    MachineFailure,
     VersionNotFound,
 )
 from foretell.kubernetes.diff import collect_secrets
 from foretell.model.result import UNRENDERED, KindResult
 from foretell.secrets.change_notes import annotate_changes
+from foretell.secrets.inputs import find_input_secrets
 from foretell.secrets.masking import Secrets
 from foretell.secrets.names import SecretNames
 from foretell.secrets.sensitivity import SensitiveFlags
@@ -24,6 +26,7 @@ from foretell.system.tree import safe_join
 from foretell.text.diff.fields import FieldChange, LocatedValue, find_field_changes
 from foretell.text.diff.unified import TextDiff, diff_texts
 from foretell.text.yaml import dump, load_documents
+from foretell.text.yaml.writing import Writer
 
 _MAX_FILES = 50
 _MAX_FILE_BYTES = 256 * 1024
@@ -52,9 +55,10 @@ def strip_positions(message: str) -> str:
 def describe_fetch_error(error: AgentError, name: str, *, is_local: bool) -> str:
     """Return why the source `name` is missing. A server reraises a temporary error, to retry.
 
-    A missing version is reraised too: it's an error, and not unknown.
+    A missing version and a failure of the machine are reraised too: they're errors, not unknown.
     """
-    if isinstance(error, VersionNotFound) or (isinstance(error, AgentUnavailable) and not is_local):
+    is_retried = isinstance(error, AgentUnavailable) and not is_local
+    if is_retried or isinstance(error, VersionNotFound | MachineFailure):
         raise error
     message = error.message.partition("\n")[0]
     if isinstance(error, AgentUnavailable):
@@ -72,7 +76,7 @@ class ChangedInputs:
     source `generates_secrets` with Kustomize, any file but a manifest may hold a Secret's value.
     """
 
-    roots: tuple[Path, Path]
+    roots: Sequence[Path]
     files: Collection[str]
     settings: Mapping[str, Sequence[Mapping[str, Any]]] = field(repr=False)
     names: SecretNames
@@ -96,24 +100,23 @@ class _File:
         return {"*": _GENERATED_SECRETS} if isinstance(self.content, list) else None
 
 
+def list_input_secrets(inputs: ChangedInputs) -> frozenset[str]:
+    """Return the values in the inputs that a successful render might have shown to be secret."""
+    sides = _read_inputs(inputs)
+    known = _collect_secrets(inputs, sides).list_values()
+    pairs = [(before.content, after.content) for before, after in sides.values()]
+    related = inputs.values, _parse_maps("related.yaml", inputs.related)[0]
+    return frozenset(find_input_secrets(pairs, list(related), known))
+
+
 def diff_inputs(inputs: ChangedInputs) -> KindResult:
-    """Return an unknown result with the masked diff of the inputs."""
-    paths = sorted(inputs.files)
-    sides = {
-        path: [_read_file(root, path, inputs) for root in inputs.roots]
-        for path in paths[:_MAX_FILES]
-    }
-    for title, pair in inputs.settings.items():
-        sides[title] = [_File([settings] if settings else []) for settings in pair]
-    secrets = Secrets(inputs.names, inputs.secrets)
-    secrets.add_object_names(name for path in paths for name in path.split("/"))
-    secrets.collect(inputs.values)
-    collect_secrets(inputs.related, secrets)
-    for file in (file for files in sides.values() for file in files):
-        secrets.collect(file.content, file.flags)
-    known = secrets.list_values()
-    for before, after in sides.values():
-        secrets.collect(list(_find_rotated_secrets(before.content, after.content, known)), True)
+    """Return an unknown result with the masked diff of the inputs.
+
+    It has no lines of context, because an unchanged value may be secret too.
+    """
+    paths, sides = sorted(inputs.files), _read_inputs(inputs)
+    secrets = _collect_secrets(inputs, sides)
+    secrets.collect(list(list_input_secrets(inputs)), True)
     compared = [
         _diff_file(secrets, secrets.mask_title(name), *files) for name, files in sides.items()
     ]
@@ -131,20 +134,25 @@ def diff_inputs(inputs: ChangedInputs) -> KindResult:
     )
 
 
-def _find_rotated_secrets(before: Any, after: Any, known: Collection[str]) -> Iterator[str]:
-    """Yield both values of each field that has a `known` secret on one side.
+def _read_inputs(inputs: ChangedInputs) -> dict[str, list[_File]]:
+    """Return both sides of each input, by its name."""
+    sides = {
+        path: [_read_file(root, path, inputs) for root in inputs.roots]
+        for path in sorted(inputs.files)[:_MAX_FILES]
+    }
+    for title, pair in inputs.settings.items():
+        sides[title] = [_File([settings] if settings else []) for settings in pair]
+    return sides
 
-    Only the side that renders reveals which values its chart puts into a Secret.
-    """
-    match before, after:
-        case dict(), dict():
-            for key in before.keys() & after.keys():
-                yield from _find_rotated_secrets(before[key], after[key], known)
-        case list(), list():
-            for old, new in zip(before, after, strict=False):
-                yield from _find_rotated_secrets(old, new, known)
-        case str(), str() if before in known or after in known:
-            yield from (before, after)
+
+def _collect_secrets(inputs: ChangedInputs, sides: Mapping[str, Sequence[_File]]) -> Secrets:
+    secrets = Secrets(inputs.names, inputs.secrets)
+    secrets.add_object_names(name for path in inputs.files for name in path.split("/"))
+    secrets.collect(inputs.values)
+    collect_secrets(inputs.related, secrets)
+    for file in (file for files in sides.values() for file in files):
+        secrets.collect(file.content, file.flags)
+    return secrets
 
 
 def _read_file(root: Path, path: str, inputs: ChangedInputs) -> _File:
@@ -191,7 +199,11 @@ def _diff_file(
         return _make_note(name), ()
     old, new = (secrets.mask_manifest(file.content, file.flags) for file in (before, after))
     new = annotate_changes(secrets, before.content, after.content, old, new)
-    diff = diff_texts(_to_text(old), _to_text(new), names=(name, name))
+    located: Sequence[FieldChange] = ()
+    if all(isinstance(side, list) and len(side) == 1 for side in (old, new)):
+        # Without context, only the path in a hunk's header says where a line is.
+        located = find_field_changes(Writer().locate(old[0]), Writer().locate(new[0]))
+    diff = diff_texts(_to_text(old), _to_text(new), names=(name, name), context=0, fields=located)
     if not all(side and isinstance(side, list) for side in (old, new)):
         return diff, ()
     return diff, find_field_changes(LocatedValue({name: old}), LocatedValue({name: new}))

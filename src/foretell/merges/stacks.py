@@ -257,12 +257,17 @@ class StackApplier:
                 self.lock_timeout,
                 plan_options=options if context.proposed else (*options, "-destroy"),
                 apply_options=options if cli.needs_var_files_on_apply else (),
+                early_variables=options if cli.evaluates_variables_early else (),
             ),
             partial(self._judge, context),
             private_files=prepared.secret_files,
             allows_provisioners=self.allows_provisioners,
             merged=MergedStack(
-                permit, stack.backend_config, config.workspace, target.question_if_no_state
+                permit,
+                stack.backend_config,
+                config.workspace,
+                target.question_if_no_state,
+                await runner.changes_encryption(context, stack),
             ),
             terragrunt=programs.terragrunt if programs else None,
         )

@@ -4,6 +4,9 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from enum import StrEnum
 
+NOT_VALIDATED = "no API server validated this change"
+"""The start of the message of `not-checked`, if kube-apiserver can't be downloaded or started."""
+
 
 class Severity(StrEnum):
     """How bad a finding is, the worst first."""
@@ -199,3 +202,9 @@ def sort_findings(findings: Iterable[Finding]) -> tuple[Finding, ...]:
     """Return each finding once, the worst first. Those of one severity keep their order."""
     severities = list(Severity)
     return tuple(sorted(dict.fromkeys(findings), key=lambda item: severities.index(item.severity)))
+
+
+def is_standing_limit(finding: Finding) -> bool:
+    """Return whether a finding only names something that no plan of this repository can check."""
+    is_note = finding.check == Check.NOT_CHECKED and finding.severity is Severity.NOTE
+    return is_note and not finding.message.startswith(NOT_VALIDATED)

@@ -38,7 +38,7 @@ _STATEFUL_KIND = re.compile(
     r"(?:^|_)(?:bucket|custom_resource_definition|database|db|disk|dynamodb_table|efs|file_system"
     r"|filesystem|kms_key|key_vault|namespace|persistent_volume|sql|stateful_set|storage_account"
     r"|volume|bigquery_dataset|bigquery_table|bigtable|cosmosdb|docdb|elasticache|filestore|mssql"
-    r"|mysql|opensearch_domain|postgresql|rds_cluster|redis|redshift_cluster|spanner)(?:_|$)"
+    r"|mysql|opensearch_domain|postgresql|postgres_cluster|rds_cluster|redis|redshift_cluster|spanner)(?:_|$)"
 )
 _STORAGE_SETTING_KIND = re.compile(
     r"_(?:acl|alarm|association|attachment|binding|class|group|iam_\w{1,60}|member|notification|policy"
@@ -218,7 +218,8 @@ def list_new_images(change: ResourceChange) -> Iterator[str]:
 
 def list_image_changes(change: ResourceChange) -> Iterator[tuple[str, str]]:
     """Yield each image that an update replaces, and the new one."""
-    if change.effect is not Effect.UPDATED:
+    is_changed_hook = change.hook_phases and change.action is Action.MODIFY and change.is_applied
+    if not (change.effect is Effect.UPDATED or is_changed_hook):
         return
     for field in filter(changes_image, change.fields):
         yield field.old, field.new
@@ -273,7 +274,7 @@ def split_image(image: str) -> tuple[str, str]:
 
 def determine_impact(change: ResourceChange, fields: Iterable[FieldChange] = ()) -> Impact:
     """Return the impact of a change. For an update, pass the changed fields."""
-    kind = _to_snake_case(change.kind)
+    kind = qualify_kind(change)
     if change.is_forgotten:
         return Impact.RECREATION
     if change.action is Action.NO_OP:
@@ -284,6 +285,13 @@ def determine_impact(change: ResourceChange, fields: Iterable[FieldChange] = ())
     impact = _classify_content(change, fields)
     is_minor_hook = change.hook_phases and not is_stateful and impact is not Impact.ACCESS
     return Impact.HOOK if is_minor_hook else impact
+
+
+def qualify_kind(change: ResourceChange) -> str:
+    """Return the kind in snake case. A vague one starts with its group: `postgresql_cluster`."""
+    kind = _to_snake_case(change.kind)
+    product = change.api_version.partition(".")[0]
+    return f"{product}_{kind}" if kind in ("cluster", "instance") else kind
 
 
 def _classify_content(change: ResourceChange, fields: Iterable[FieldChange]) -> Impact:

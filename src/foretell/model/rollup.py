@@ -7,6 +7,7 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 
+from foretell.errors import MachineFailure
 from foretell.model.context import AgentRef
 from foretell.model.doubt import Doubt, describe_doubts
 from foretell.model.finding import Check, Finding, Severity, sort_findings
@@ -125,8 +126,9 @@ class InvocationState:
 
     @property
     def has_crashed(self) -> bool:
-        """Whether an internal error ended it. Nothing is then known about what it reads."""
-        return self.status is Status.ERRORED and self.reason == PlanReason.INTERNAL
+        """Whether a bug or the machine ended it. Nothing is then known about what it reads."""
+        reasons = (PlanReason.INTERNAL, MachineFailure.reason, "timeout")
+        return self.status is Status.ERRORED and self.reason in reasons
 
     @property
     def deciding_results(self) -> tuple[ResultState, ...]:

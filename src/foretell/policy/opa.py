@@ -11,7 +11,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
-from foretell.errors import ForetellError, InvalidRequest, Problem
+from foretell.errors import ForetellError, InvalidRequest, Problem, ProgramUnusable
 from foretell.model.plan import JsonObject
 from foretell.model.verdict import Rule, Verdict, make_errored_verdicts
 from foretell.policy.input_paths import find_undefined_paths
@@ -56,7 +56,7 @@ class Opa:
     async def inspect(self, rego: str) -> Inspection:
         """Compile a rule and check it for mistakes, such as a misspelled field of `input`.
 
-        Raises InvalidRequest if OPA is missing.
+        Raises ProgramUnusable if OPA is missing.
         """
         try:
             return await self._inspections.get_or_create(rego, lambda: self._inspect(rego))
@@ -75,7 +75,7 @@ class Opa:
         """Compile a module that may import the modules in `dependencies`.
 
         Raises EvaluationFailed if the module has errors, ProcessError if OPA fails to run, and
-        InvalidRequest if OPA is missing.
+        ProgramUnusable if OPA is missing.
         """
         modules = {"module.rego": rego, **_assign_file_names(dependencies)}
         parse = 'rego.parse_module("module.rego", input)'
@@ -116,7 +116,7 @@ class Opa:
             results = await self._evaluate_sources({rule.rego for rule in rules}, input_json)
         except ValueError as error:
             return make_errored_verdicts(rules, f"the policy input isn't valid JSON: {error}")
-        except InvalidRequest as error:
+        except ProgramUnusable as error:
             return make_errored_verdicts(rules, error.message)
         return tuple(results[rule.rego].make_verdict(rule) for rule in rules)
 

@@ -92,7 +92,7 @@ class OpaCli:
         """Return the query's values, or an empty list if it is undefined.
 
         `modules` are Rego sources by file name. Raises EvaluationFailed, ProcessError if OPA
-        exceeds a limit, and InvalidRequest if it's missing.
+        exceeds a limit, and ProgramUnusable if it's missing.
         """
         path = await self._programs.find(OPA)
         capabilities = await self._cache.get_or_create(

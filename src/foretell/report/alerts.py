@@ -9,7 +9,7 @@ from collections.abc import Container, Iterable, Iterator, Sequence
 
 from foretell.model.commit import ChangedFile
 from foretell.model.doubt import Doubt, describe_doubts
-from foretell.model.finding import Check, Severity
+from foretell.model.finding import Check, Severity, is_standing_limit
 from foretell.model.impact import get_impact, is_destructive, rank_by_risk, scales_to_zero
 from foretell.model.result import Action, Effect, Impact, ResourceChange, Status
 from foretell.model.rollup import TargetRollup
@@ -65,7 +65,7 @@ def list_standing_facts(targets: Iterable[TargetRollup]) -> list[str]:
     unchecked = defaultdict[str, dict[str, None]](dict)
     for rollup in targets:
         doubts += (doubt for doubt in rollup.doubts if doubt.is_standing)
-        for finding in (item for item in rollup.findings if item.check == Check.NOT_CHECKED):
+        for finding in filter(is_standing_limit, rollup.findings):
             # Several objects share a sentence if their messages are "OBJECTS: REASON".
             reason = finding.message.partition(": ")[2] if finding.object else ""
             names = unchecked[reason or finding.message]

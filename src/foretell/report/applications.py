@@ -61,7 +61,9 @@ class ApplicationChange:
                 for change in rollup.resources
                 for own in (*list_chart_updates(change), *list_image_updates(change))
             )
-            if any(own.new.lstrip("v") == update.new.lstrip("v") for own in updates):
+            # An owner and a label can have different names for the same chart.
+            namesakes = (x for x in updates if x.name == update.name or update in self.charts)
+            if any(own.new.lstrip("v") == update.new.lstrip("v") for own in namesakes):
                 found.append(rollup)
         # The objects needn't show the version of a dependency.
         return found or self.targets

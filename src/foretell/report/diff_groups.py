@@ -12,17 +12,18 @@ from foretell.model.impact import (
     PAST_TENSE,
     describe_outliers,
     get_impact,
+    list_image_changes,
     rank_by_risk,
 )
 from foretell.model.result import Action, Impact, ResourceChange
 from foretell.model.summary import TargetCategory, format_target_name
 from foretell.report.edits import Edit, SharedChange, is_blocked, list_shared_changes
 from foretell.report.hunks import sort_hunks
+from foretell.report.updates import find_new_versions
 from foretell.report.versions import (
     CollapsedChange,
     collapse_version_bumps,
     describe_version_bumps,
-    find_version_bumps,
 )
 from foretell.text.diff.hunks import has_hunks
 from foretell.text.wording import format_count
@@ -32,6 +33,8 @@ _MAX_UNMERGED_DIFFS = 3
 
 If the change affects only metadata, such as labels, the objects always share one diff.
 """
+_MAX_SCHEMA_LINES = 30
+"""Of the longer diffs of CRDs, only one is shown. An operator's update can have megabytes."""
 _MAX_LISTED_NAMES = 10
 _UNKNOWN = "(known after apply)"
 _CONTAINER = re.compile(r"\bspec\.[\w.]{0,60}?containers\[[\w-]+\]")
@@ -140,7 +143,7 @@ def _rank_changes(
 ) -> Iterator[_RankedChange]:
     """Yield each distinct change with its risk rank, and repeated version bumps collapsed."""
     originals = [original for original in list_shared_changes(edits) if original.change.diff]
-    version_bumps = find_version_bumps(original.change for original in originals)
+    versions = find_new_versions(original.change for original in originals)
     unblocked_changes = {
         original
         for edit in edits
@@ -151,7 +154,7 @@ def _rank_changes(
         change = original.change
         rank = rank_by_risk(change)
         can_collapse = change.is_object_update and rank > DENIAL_RANK and not change.plan_text
-        collapsed = collapse_version_bumps(change, version_bumps if can_collapse else frozenset())
+        collapsed = collapse_version_bumps(change, versions if can_collapse else None)
         # A change that only blocked targets get is probably the reason for the denial.
         may_cause_denial = original not in unblocked_changes and is_blocked(original.targets[0])
         if may_cause_denial and unblocked_changes and rank < MINOR_RANK:
@@ -168,12 +171,12 @@ def _make_similarity_key(entry: _RankedChange) -> Hashable:
     if not change.is_object_update or not has_hunks(change.diff):
         return entry.original  # unique, so it is never grouped
     if collapsed.changes_only_versions:
-        is_minor = entry.rank >= MINOR_RANK
+        is_minor = entry.rank >= MINOR_RANK and not any(list_image_changes(change))
         return change.tags, frozenset(() if is_minor else collapsed.shown_lines)
-    if impact is Impact.SCHEMA:
+    if impact is Impact.SCHEMA and change.diff.count("\n") > _MAX_SCHEMA_LINES:
         return change.tags, impact
     if impact is Impact.METADATA:
-        return change.tags, tuple((field.path, field.action) for field in collapsed.change.fields)
+        return change.tags, entry.content_key
     return change.tags, change.kind, collapsed.change.content_key
 
 
@@ -265,8 +268,6 @@ def _describe_similarity(entries: Sequence[_RankedChange]) -> str:
     if entries[0].collapsed.changes_only_versions:
         return "Only versions change"
     keys = {_list_planned_lines(entry.change) or entry.content_key for entry in entries}
-    if len(keys) == 1:
-        return "The same"
-    if get_impact(entries[0].change) is Impact.SCHEMA:
-        return "Other schema changes"
-    return "The same fields, with different values,"
+    if len(keys) > 1 and get_impact(entries[0].change) is Impact.SCHEMA:
+        return "Other schema changes, cut for size,"
+    return "The same"

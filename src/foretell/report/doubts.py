@@ -49,6 +49,7 @@ _EXPLANATIONS: Mapping[Reason, Explanation] = {
     Reason.SEVERAL_DEFINITIONS: Explanation("an object is defined twice", "Keep one definition"),
     Reason.ONE_SIDE: Explanation("only one side can be rendered", _REVIEW),
     Reason.TIMING: Explanation("it depends on the order of deployment", _REVIEW),
+    Reason.OWN_ARTIFACT: Explanation("its artifact isn't built yet", "Review the changed files"),
     Reason.RESUMED: Explanation("it's resumed", "Check what was merged while it was suspended"),
     Reason.OUTDATED_DEPENDENCY: Explanation(
         "a chart's dependency is outdated", "Run `helm dependency update`, and commit the result"

@@ -26,7 +26,7 @@ from foretell.reasons import Reason
 from foretell.report.charts import list_new_artifacts, list_new_charts
 from foretell.report.input_diffs import list_input_changes
 from foretell.report.sentences import Fact, format_sentence, list_facts, name_objects
-from foretell.report.updates import VersionFilter, changes_own_settings
+from foretell.report.updates import changes_own_settings, find_new_versions
 from foretell.text.diff.hunks import has_hunks
 from foretell.text.wording import format_count, join_names, pluralize
 
@@ -150,7 +150,7 @@ class Edit:
     def facts(self) -> list[tuple[ResourceChange, Fact]]:
         """What happens to each object, the most dangerous first."""
         changes = self.telling_changes
-        versions = VersionFilter(entry.change for entry in self.changes)
+        versions = find_new_versions(entry.change for entry in self.changes)
         restarting = _list_restarting(self.targets[0])
         facts = []
         for change, subject in zip(changes, name_objects(changes), strict=True):

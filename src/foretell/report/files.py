@@ -51,7 +51,7 @@ def list_commit_notices(report: CommitReport) -> Iterator[FindingLine]:
     )
     yield from (line for line in lists if line.items)
     for file in report.files:
-        if file.coverage is Coverage.NO_INPUT and file.note:
+        if file.coverage in (Coverage.NO_INPUT, Coverage.PLANNED) and file.note:
             yield FindingLine(Severity.NOTE, "Note", f" on `{file.path}`: {file.note}")
     yield from (FindingLine(Severity.NOTE, "Question", f": {text}") for text in report.questions)
 

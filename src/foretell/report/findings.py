@@ -6,7 +6,7 @@ from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
 from foretell.model.commit import ChangedFile, find_causes
-from foretell.model.finding import Check, Finding, Severity
+from foretell.model.finding import Check, Finding, Severity, is_standing_limit
 from foretell.model.result import ResourceChange
 from foretell.model.rollup import TargetRollup
 from foretell.model.summary import format_denial_note
@@ -154,7 +154,7 @@ def _make_line(finding: Finding, note: str) -> FindingLine:
     elif severity is Severity.NOTE and finding.check in PRIVILEGE_CHECKS:
         severity, label, note = Severity.BREAKS, MORE_PRIVILEGES, ""
     elif finding.check == Check.NOT_CHECKED:
-        label = "Not checked"
+        label = "Not checked" if is_standing_limit(finding) else "Not validated"
     message, _, block = message.partition("\n```\n")
     text = f": {reword_titles(message)}"
     return FindingLine(severity, label, text, note, block.removesuffix("\n```"))

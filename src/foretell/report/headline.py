@@ -5,18 +5,25 @@
 
 import re
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from enum import StrEnum
 from typing import NamedTuple
 
 from foretell.model.commit import CommitReport
 from foretell.model.finding import Check, Finding, Severity
-from foretell.model.impact import scales_to_zero, shorten_value
+from foretell.model.impact import (
+    MINOR_RANK,
+    qualify_kind,
+    rank_by_risk,
+    scales_to_zero,
+    shorten_value,
+)
 from foretell.model.plan import PlanReason, PlanStatus
 from foretell.model.result import Action, Effect, ResourceChange, Status
 from foretell.model.rollup import TargetRollup
 from foretell.model.summary import Summary, TargetCategory, classify_target
 from foretell.model.verdict import VerdictStatus
+from foretell.model.versions import NewVersions, is_checksum
 from foretell.reasons import Reason
 from foretell.report.alerts import loses_data
 from foretell.report.applications import ApplicationChange
@@ -25,17 +32,19 @@ from foretell.report.edits import fails_on_assumption, is_unknown
 from foretell.report.findings import PRIVILEGE_CHECKS, list_unexplained_refusals
 from foretell.report.places import Places, format_code, is_stack, join_applications, quote_name
 from foretell.report.sentences import format_update, is_named_by, name_field
-from foretell.report.updates import Update, VersionFilter, is_checksum
+from foretell.report.updates import Update, find_new_versions, list_other_fields
 from foretell.text.diff.fields import FieldAction
+from foretell.text.stages import rank_stage
 from foretell.text.wording import format_count
 
 _DATA_NOUNS = (
-    (re.compile(r"^Namespace$"), "the namespace"),
-    (re.compile(r"^CustomResourceDefinition$"), "the CRD"),
+    (re.compile(r"^namespace$"), "the namespace"),
+    (re.compile(r"^custom_resource_definition$"), "the CRD"),
     (re.compile(r"(?i)bucket"), "the bucket"),
     (re.compile(r"(?i)volume|disk"), "the volume"),
-    (re.compile(r"(?i)database|sql|rds|db_|_db"), "the database"),
+    (re.compile(r"(?i)database|postgres|sql|rds|db_|_db"), "the database"),
 )
+_AND_MORE = ", with other changes"
 _TERRAFORM_VERBS = {
     Action.ADD: "add",
     Action.MODIFY: "change",
@@ -259,7 +268,8 @@ class _Writer:
                 y.short_title for x, y in losses if self._places.name_application(x, y) not in names
             }
         else:
-            noun = next((x for kind, x in _DATA_NOUNS if kind.search(change.kind)), "the data of")
+            kind = qualify_kind(change)
+            noun = next((x for pattern, x in _DATA_NOUNS if pattern.search(kind)), "the data of")
             own_name = change.name.rpartition(f"{change.kind}.")[2]
             targets = [x for x, other in losses if other.short_title == change.short_title]
             text = f"{quote_name(name)} loses {noun} {quote_name(own_name)}{self._locate(targets)}"
@@ -295,30 +305,36 @@ class _Writer:
     # Changes
 
     def _describe_change(self) -> Headline | None:
-        repaired = [x for x in self._targets if any(d.reason is Reason.REPAIRED for d in x.doubts)]
-        if repaired:
-            text = self._say([(x, None) for x in repaired], "renders again", "render again")
-            return Headline(text, DisplayStatus.CHANGED)
         applications = self._applications
-        if not applications:
-            return None
         if removed := [application for application in applications if application.is_removed]:
             text = self._describe_removal(removed) + self._mention_others(removed)
             return Headline(text, DisplayStatus.DELETES)
         if stopped := [(x, y) for x in self._targets for y in x.resources if scales_to_zero(y)]:
-            text = self._describe_one_field()
-            text = text or self._say(stopped, "is scaled to 0", "are scaled to 0")
-            return Headline(text, DisplayStatus.DELETES)
-        if added := [application for application in applications if application.is_added]:
+            text = self._say(stopped, "is scaled to 0", "are scaled to 0")
+            text += self._mention_others(self._list_applications(stopped))
+            return Headline(self._describe_one_field() or text, DisplayStatus.DELETES)
+        if repaired := [(rollup, None) for rollup in self._targets if _is_repaired(rollup)]:
+            text = self._say(repaired, "renders again", "render again")
+            if any(x.has_changes and not _is_repaired(x) for x in self._targets):
+                text += self._mention_privileges() or _AND_MORE
+            return Headline(text, DisplayStatus.CHANGED)
+        if not applications:
+            return None
+        changes = (change for application in applications for change in application.changes)
+        deletes = any(x.effect is Effect.DELETED and not x.is_regenerated for x in changes)
+        added = [application for application in applications if application.is_added]
+        if added and not deletes:
             subject, is_plural, targets = self._describe_subject(added)
             text = f"{subject} {'are' if is_plural else 'is'} added{self._locate(targets, 'to')}"
             return Headline(text + self._mention_others(added), DisplayStatus.CHANGED)
         text = self._describe_versions() or (
             (self._describe_one_field() or self._describe_anything()) + self._mention_privileges()
         )
-        changes = (change for application in applications for change in application.changes)
-        deletes = any(x.effect is Effect.DELETED and not x.is_regenerated for x in changes)
         return Headline(text, DisplayStatus.DELETES if deletes else DisplayStatus.CHANGED)
+
+    def _list_applications(self, hits: Sequence[_Hit]) -> list[ApplicationChange]:
+        names = {self._places.name_application(*hit) for hit in hits}
+        return [application for application in self._applications if application.name in names]
 
     def _describe_subject(
         self, applications: Sequence[ApplicationChange]
@@ -337,38 +353,67 @@ class _Writer:
         return ", with more privileges" if has_more else ""
 
     def _mention_others(self, named: Sequence[ApplicationChange]) -> str:
-        has_others = len(named) < len(self._applications)
-        return self._mention_privileges() or (", with other changes" if has_others else "")
+        has_others = len(named) < len(self._applications) or any(map(_is_repaired, self._targets))
+        return self._mention_privileges() or (_AND_MORE if has_others else "")
 
     def _describe_versions(self) -> str:
         """Return "web 1.0 → 1.1 on prod" if there is one new version, or ""."""
         updates = {item: update for item in self._applications if (update := _choose_update(item))}
         if len({update.new for update in updates.values()}) != 1:
             return ""
-        first, update = next(iter(updates.items()))
         targets = [x for item in updates for x in item.list_targets_with(updates[item])]
-        subject, is_plural = self._join((item.name for item in updates), targets)
-        name = first.name
-        if not update.name:
-            text = f"{subject}: image {format_update(update)}"
-        elif is_plural or not is_named_by(update, name):
-            text = f"{subject}: {format_update(update)}"
+        changes = [x for item in self._applications for x in item.changes if x.is_object]
+        versions = find_new_versions(changes)
+        if hits := self._find_bigger_news(targets, versions):
+            text, has_others = self._say(hits, "changes", "change"), True
+            targets = [rollup for rollup, _ in hits]
         else:
-            text = f"{subject} {format_update(update, name)}"
-        changes = [change for item in self._applications for change in item.changes]
-        versions = VersionFilter(changes)
-        has_others = not all(versions.changes_only_versions(x) for x in changes if x.is_object)
-        for application in updates:
-            has_others |= len({x.new for x in application.charts or application.images}) > 1
-        ending = ", with other changes" + self._locate_rest(targets) if has_others else ""
-        return text + self._locate(targets) + (self._mention_privileges() or ending)
+            text = self._name_versions(updates, targets) + self._locate(targets)
+            has_others = any(_has_other_news(change, versions) for change in changes)
+            has_others |= bool(self._list_rest(targets))
+            for application, update in updates.items():
+                others = application.charts or application.images
+                has_others |= any(other.new != update.new for other in others)
+        ending = _AND_MORE + self._locate(self._list_rest(targets), "also on") if has_others else ""
+        return text + (self._mention_privileges() or ending)
 
-    def _locate_rest(self, named: Sequence[TargetRollup]) -> str:
-        """Return " also on uat" for the places that change, but aren't among the named ones."""
+    def _name_versions(
+        self, updates: Mapping[ApplicationChange, Update], targets: Sequence[TargetRollup]
+    ) -> str:
+        """Return "web 1.0 → 1.1", or "web goes to 1.1" if the old versions differ."""
+        first, update = next(iter(updates.items()))
+        subject, is_plural = self._join((item.name for item in updates), targets)
+        has_one_name = all(other.name == update.name for other in updates.values())
+        if not update.name:
+            subject += ": image"
+        elif has_one_name and (is_plural or not is_named_by(update, first.name)):
+            subject += f": {quote_name(update.name)}"
+        old_versions = set[str]()
+        for application, chosen in updates.items():
+            peers = application.charts if chosen in application.charts else application.images
+            old_versions.update(peer.old.lstrip("v") for peer in peers if peer.new == update.new)
+        if len(old_versions) > 1:
+            return f"{subject} {'goes' if has_one_name else 'go'} to {quote_name(update.new)}"
+        return f"{subject} {format_update(update, update.name)}"
+
+    def _find_bigger_news(
+        self, updated: Sequence[TargetRollup], versions: NewVersions
+    ) -> list[_Hit]:
+        """Return the real changes in places that are closer to production than the new version."""
+        stage = max(map(_rank_place, updated))
+        return [
+            (rollup, change)
+            for rollup in self._list_rest(updated)
+            if _rank_place(rollup) > stage
+            for change in rollup.resources
+            if rank_by_risk(change) < MINOR_RANK and _has_other_news(change, versions)
+        ]
+
+    def _list_rest(self, named: Sequence[TargetRollup]) -> list[TargetRollup]:
+        """Return the targets that change in other places than the named ones."""
         places = set(self._places.list_names(named))
         changed = (rollup for item in self._applications for rollup in item.targets)
-        rest = [x for x in changed if places.isdisjoint(self._places.list_names([x]))]
-        return self._locate(rest, "also on")
+        return [x for x in changed if places.isdisjoint(self._places.list_names([x]))]
 
     def _describe_one_field(self) -> str:
         """Return "orders: replicas 2 → 3 on prod" if that is all, or ""."""
@@ -425,10 +470,31 @@ class _Writer:
         return _describe_no_change(report.summary)
 
 
+def _is_repaired(rollup: TargetRollup) -> bool:
+    return any(doubt.reason is Reason.REPAIRED for doubt in rollup.doubts)
+
+
+def _rank_place(rollup: TargetRollup) -> int:
+    """Return a number that is highest for production, and 0 if the names don't tell."""
+    target = rollup.target
+    return rank_stage(target.environment_name) or rank_stage(target.resource_name) or 0
+
+
+def _has_other_news(change: ResourceChange, versions: NewVersions) -> bool:
+    """Return whether more happens to an object than that it gets new charts or images."""
+    if not change.is_object_update or change.immutable_fields:
+        return True
+    others = list_other_fields(change, versions)
+    return all(map(is_checksum, change.fields)) or not all(map(is_checksum, others))
+
+
 def _choose_update(application: ApplicationChange) -> Update | None:
-    """Return the version of its chart, or else that of the image with its name."""
-    updates = application.charts or application.images
-    return min(updates, key=lambda update: not is_named_by(update, application.name), default=None)
+    """Prefer a major upgrade, then the version of a chart, and then one with its own name."""
+
+    def rank(update: Update) -> tuple[bool, ...]:
+        return update.is_major, update in application.charts, is_named_by(update, application.name)
+
+    return max((*application.charts, *application.images), key=rank, default=None)
 
 
 def _quote_value(text: str) -> str:

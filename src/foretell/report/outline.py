@@ -12,8 +12,8 @@ from typing import NamedTuple
 
 from foretell.model.commit import CommitReport, Risk
 from foretell.model.finding import Check, Severity
-from foretell.model.impact import get_impact, is_destructive, list_image_changes
-from foretell.model.result import UNRENDERED, Effect, Impact, ResourceChange, Status
+from foretell.model.impact import is_destructive, is_metadata
+from foretell.model.result import UNRENDERED, Effect, ResourceChange, Status
 from foretell.model.rollup import TargetRollup, select_affected
 from foretell.model.summary import TargetCategory, describe_changes
 from foretell.report.alerts import list_alerts, list_standing_facts, loses_data
@@ -34,7 +34,11 @@ from foretell.report.sentences import (
     name_object,
     name_objects,
 )
-from foretell.report.updates import OWNER_KINDS, VersionFilter
+from foretell.report.updates import (
+    OWNER_KINDS,
+    changes_only_versions,
+    find_new_versions,
+)
 from foretell.text.wording import abbreviate_hashes, format_count, join_with_and
 
 MAX_ITEMS = 20
@@ -66,7 +70,9 @@ class Outline:
         self.edits = group_edits(self.targets)
         self._applications = list_applications(self.edits, self.places, report.files)
         self._removed = {item.name for item in self._applications if item.is_removed}
-        self._versions = VersionFilter(entry.change for entry in list_shared_changes(self.edits))
+        self._versions = find_new_versions(
+            entry.change for entry in list_shared_changes(self.edits)
+        )
         self.headline = write_headline(report, self.places, self._applications)
 
     # Alerts
@@ -103,6 +109,10 @@ class Outline:
                 lines.append(
                     FindingLine(severity, describe_changes(first), text, describe_inputs(first))
                 )
+        if " removed" not in self.headline.text:  # a more urgent problem has the headline
+            for item in (item for item in self._applications if item.is_removed):
+                text = f"{self.places.locate(item.targets, preposition='from')}: "
+                lines.append(FindingLine(Severity.BREAKS, "Removed", text + quote_name(item.name)))
         for line in list_commit_notices(self.report):
             more = (f"and {count} more",) if (count := len(line.items[MAX_ITEMS:])) else ()
             lines.append(line._replace(items=line.items[:MAX_ITEMS] + more))
@@ -232,9 +242,9 @@ class Outline:
         return {
             entry
             for entry in list_shared_changes(self.edits)
-            if self._versions.changes_only_versions(entry.change)
+            if changes_only_versions(entry.change, self._versions)
             and entry.change.kind not in OWNER_KINDS
-            and not any(list_image_changes(entry.change))
+            and all(is_metadata(field.path) for field in entry.change.fields)
             and not entry.change.plan_text  # a comment shows all that Terraform shows
         }
 
@@ -256,10 +266,7 @@ class Outline:
 
     @property
     def diffs_show_all_values(self) -> bool:
-        """False if a change has no diff, or if one diff stands for several different labels."""
-        for entries in (group.changes for group in self.diffs):
-            if entries[1:] and get_impact(entries[0].change) is Impact.METADATA:
-                return False
+        """False if a change has no diff."""
         changes = (change for edit in self.edits for change in edit.telling_changes)
         return all(change.diff for change in changes)
 
@@ -279,7 +286,7 @@ class Outline:
         """Return whether these are owners with new versions, which their objects show too."""
         return all(
             entry.change.kind in OWNER_KINDS
-            and self._versions.changes_only_versions(entry.change)
+            and changes_only_versions(entry.change, self._versions)
             and any(other.kind not in OWNER_KINDS for other in entry.targets[0].resources)
             for entry in entries
         )

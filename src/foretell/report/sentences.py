@@ -22,8 +22,9 @@ from foretell.model.result import (
     Effect,
     ResourceChange,
 )
+from foretell.model.versions import NewVersions, is_checksum
 from foretell.report.places import format_code, quote_name
-from foretell.report.updates import Update, VersionFilter, is_checksum, list_image_updates
+from foretell.report.updates import Update, list_image_updates, list_other_fields
 from foretell.text.diff.fields import FieldAction, FieldChange, split_path
 from foretell.text.wording import format_count, join_with_and
 
@@ -122,7 +123,7 @@ def is_named_by(update: Update, name: str) -> bool:
 
 
 def list_facts(
-    change: ResourceChange, subject: str, versions: VersionFilter, *, restarts: bool = False
+    change: ResourceChange, subject: str, versions: NewVersions, *, restarts: bool = False
 ) -> Iterator[Fact]:
     """Yield what happens to an object. Yield nothing if only labels follow a new version."""
     rank = rank_by_risk(change)
@@ -133,10 +134,10 @@ def list_facts(
     for update in updates:
         image = f"the image {format_update(update, change.name)}"
         yield Fact(subject, ((_RESTARTS, f"with {image}") if restarts else (_GETS, image),), rank)
-    others = versions.list_other_fields(change)
-    fields = [field for field in others if not is_checksum(field)]
+    fields = [field for field in list_other_fields(change, versions) if not is_checksum(field)]
     predicate = tuple(_describe_fields(fields)) if fields or not change.fields else ()
-    if not updates and (restarts or (others and not predicate)):
+    has_checksum = any(map(is_checksum, change.fields))
+    if not updates and (restarts or (has_checksum and not predicate)):
         predicate += ((_RESTARTS, ""),) if restarts else ((_CHANGES, "a checksum"),)
     if predicate:
         yield Fact(subject, predicate, rank)

@@ -1,19 +1,19 @@
-"""Find version bumps in changed fields, and collapse the hunks that only bump a version."""
+"""Collapse the hunks that only follow a new version, and count their lines."""
 
 import re
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping, Set
+from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
 from foretell.model.impact import changes_image
 from foretell.model.result import ResourceChange
+from foretell.model.versions import NewVersions, is_checksum
 from foretell.report.hunks import keep_hunks, list_hunks
 from foretell.text.diff.fields import FieldChange
 from foretell.text.diff.hunks import Hunk
 
 _VERSION = re.compile(r"(?<![\d.])(\d{1,9}(?:\.\d{1,9}){2}(?!\.?\d)|\b[0-9a-f]{7,40}\b)")
 """Matches `1.2.3` or a commit hash, but not `2` or `1.5`, which could be quantities."""
-_VERSION_LABEL = re.compile(r'(?:^|\.)chart$|\["(?:helm\.sh/chart|app\.kubernetes\.io/version)"\]$')
 
 
 class VersionBump(NamedTuple):
@@ -37,21 +37,10 @@ class CollapsedChange(NamedTuple):
     changes_only_versions: bool
 
 
-def find_version_bumps(changes: Iterable[ResourceChange]) -> frozenset[VersionBump]:
-    """Return the old and new versions in images, chart labels and version labels."""
-    bumps = (
-        _find_bump(str(field.old), str(field.new))
-        for change in changes
-        for field in change.fields
-        if changes_image(field) or _VERSION_LABEL.search(field.path)
-    )
-    return frozenset(filter(None, bumps))
-
-
-def collapse_version_bumps(change: ResourceChange, bumps: Set[VersionBump]) -> CollapsedChange:
-    """Remove and count the hunks that only bump versions. Keep image and selector changes."""
-    hunks = list_hunks(change) if bumps else []
-    counts = [_count_bumped_lines(hunk, bumps) for hunk in hunks]
+def collapse_version_bumps(change: ResourceChange, versions: NewVersions | None) -> CollapsedChange:
+    """Remove and count the hunks that only follow these versions. Keep those with images."""
+    hunks = list_hunks(change) if versions else []
+    counts = [_count_bumped_lines(change, hunk, versions) for hunk in hunks] if versions else []
     visible = [
         index
         for index, hunk in enumerate(hunks)
@@ -75,15 +64,14 @@ def describe_version_bumps(line_counts: Mapping[VersionBump, int]) -> Iterator[s
         yield f"{count:,} other {verb} {', '.join(f'{old} for {new}' for old, new in line_counts)}."
 
 
-def _count_bumped_lines(hunk: Hunk, bumps: Set[VersionBump]) -> Counter[VersionBump]:
-    """Count the hunk's changed lines, by version bump.
-
-    The result is empty if the hunk has any change besides `bumps`, or changes a selector field.
-    """
+def _count_bumped_lines(
+    change: ResourceChange, hunk: Hunk, versions: NewVersions
+) -> Counter[VersionBump]:
+    """Count the hunk's changed lines, by version bump. With any other change, count none."""
     counts = Counter[VersionBump]()
     for field in hunk.fields:
         for bump in _list_bumps(field):
-            if bump is None or bump not in bumps or "selector" in field.path.lower():
+            if bump is None or is_checksum(field) or not versions.explain(change, field):
                 return Counter()
             counts[bump] += 1
     # Never hide a line that no field accounts for.

@@ -9,6 +9,7 @@ macOS has neither, so memory isn't limited there.
 import asyncio
 import itertools
 import os
+import re
 import shutil
 import signal
 import subprocess
@@ -24,7 +25,7 @@ from time import monotonic
 from types import MappingProxyType
 from typing import Any, Final
 
-from foretell.errors import ForetellError
+from foretell.errors import ForetellError, MachineFailure
 from foretell.system import process_tree
 from foretell.system.child_process import ChildProcess
 from foretell.system.confinement import Confinement
@@ -41,6 +42,18 @@ _DRAIN_SECONDS: Final = 2.0
 """How long to wait for the end of the output after the program has ended."""
 _MIN_ADDRESS_SPACE_BYTES: Final = 2 * 1024**3
 """`helm` needs that much to start: Go reserves far more than it uses."""
+_FATAL_SIGNALS: Final = {
+    returncode: name
+    for name in ("SIGKILL", "SIGTERM", "SIGABRT", "SIGBUS", "SIGSEGV", "SIGXCPU")
+    for returncode in (-signal.Signals[name], 128 + signal.Signals[name])
+}
+"""The names of signals by return code. A wrapper script exits with 128 plus the signal."""
+_EXHAUSTED: Final = re.compile(
+    rb"(?m)^fatal error: (?:runtime: )?(?:out of memory|cannot allocate|failed to reserve)"
+    rb"|^fatal error: newosproc"
+    rb"|^runtime/cgo: pthread_create failed|: (?:no space left on device|too many open files)$"
+)
+"""A program in Go ends with such a message, and with an ordinary exit code."""
 # The system calls 444 to 446 are landlock_create_ruleset, landlock_add_rule and
 # landlock_restrict_self. Option 38 of prctl is PR_SET_NO_NEW_PRIVS.
 _SET_LIMITS_AND_EXEC: Final = """
@@ -72,11 +85,17 @@ class ProcessError(ForetellError):
     """A child was stopped, or never started. The message names the program, not its arguments."""
 
 
-class TimedOut(ProcessError):
+class TimedOut(ProcessError, MachineFailure):
     """The child ran longer than `Limits.timeout`."""
 
+    reason = "timeout"
 
-class MemoryExceeded(ProcessError):
+
+class Killed(ProcessError, MachineFailure):
+    """The child ended for lack of memory or disk space, or by a signal that we didn't send."""
+
+
+class MemoryExceeded(ProcessError, MachineFailure):
     """The child and its children used more than `Limits.memory_bytes`."""
 
 
@@ -84,7 +103,7 @@ class OutputTooLarge(ProcessError):
     """stdout or stderr is longer than `Limits.output_bytes`. All output is discarded."""
 
 
-class ExecutableNotFound(ProcessError):
+class ExecutableNotFound(ProcessError, MachineFailure):
     """The program isn't on PATH, or can't be executed."""
 
 
@@ -113,6 +132,8 @@ class Limits:
     allowed_port: int | None = None
     confinement: Confinement | None = None
     umask: int | None = None
+    may_be_killed: bool = False
+    """Whether to return the output of a child that a signal has ended, and not to raise Killed."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -154,15 +175,15 @@ async def run(  # noqa: PLR0913 - all but two have defaults
     working directory can be the checkout of a pull request, and programs load code and
     configuration from theirs. If `argv` starts with a wrapper, `name` is the program for the log.
 
-    Raises ExecutableNotFound, TimedOut, MemoryExceeded and OutputTooLarge. A nonzero exit code
-    doesn't raise: check `returncode`. When it exits, the rest of its session is killed.
+    Raises ExecutableNotFound, TimedOut, Killed, MemoryExceeded and OutputTooLarge. A nonzero exit
+    code doesn't raise: check `returncode`. When it exits, the rest of its session is killed.
     """
     environment = {"PATH": os.environ.get("PATH", os.defpath), "LANG": "C.UTF-8", **env}
     environment["PATH"] = _get_absolute_search_path(environment)
     environment[OWNER_ENV_VAR] = str(get_scratch_folder())
     executable = _find_executable(argv[0], environment)
     command = _add_limits([executable, *argv[1:]], limits)
-    child = _Child(argv[0], limits, supervisor)
+    child = _Child(name.partition(" ")[0] or argv[0], limits, supervisor)
     work = limits.confinement.work if limits.confinement else None
     await _change_links(restore_links, work)
     started = monotonic()
@@ -274,9 +295,18 @@ class _Child:
                 self.process = await self._start(argv, stdin_fd, cwd, env)
             returncode = await self._wait_within_limits(self.process)
             stdout, stderr = (bytes(output.data) for output in self.outputs)
+            if returncode and not self.limits.may_be_killed:
+                self._raise_if_killed(returncode, stderr)
             return CompletedProcess(returncode, stdout, stderr, monotonic() - started)
         finally:
             await self._stop()
+
+    def _raise_if_killed(self, returncode: int, stderr: bytes) -> None:
+        advice = "check that the machine has enough memory and disk space, and try again"
+        if returncode in _FATAL_SIGNALS:
+            raise Killed(f"{self.name} was killed by {_FATAL_SIGNALS[returncode]}: {advice}")
+        if _EXHAUSTED.search(stderr):
+            raise Killed(f"{self.name} ran out of resources: {advice}")
 
     async def _start(
         self, argv: Sequence[str], stdin_fd: int, cwd: Path, env: Mapping[str, str]

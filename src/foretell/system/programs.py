@@ -147,7 +147,7 @@ class Programs:
         self._failures: dict[Program, tuple[float, str]] = {}
 
     async def find(self, program: Program, variant: str = "") -> Path:
-        """Return the executable. Raises InvalidRequest if it's missing and can't be downloaded.
+        """Return the executable. Raises ProgramUnusable if it's missing and can't be downloaded.
 
         `variant` is the version to download if it's pinned too, such as `1.32`.
         """
@@ -179,7 +179,7 @@ class Programs:
         return self._shims.get(path, path)
 
     async def find_pinned(self, program: Program, variant: str = "") -> Path:
-        """Return the pinned version from the cache, or download it. Raises InvalidRequest."""
+        """Return the pinned version from the cache, or download it. Raises ProgramUnusable."""
         pins = read_pins(self._pins_file)
         pin = pins.get(f"{program.name}-{variant}") or pins[program.name]
         path = (

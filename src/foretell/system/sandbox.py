@@ -33,6 +33,7 @@ from foretell.errors import ForetellError, InvalidRequest, Unavailable
 from foretell.system import process_tree
 from foretell.system.child_process import ChildProcess
 from foretell.system.process import (
+    Killed,
     Limits,
     MemoryExceeded,
     OutputTooLarge,
@@ -104,7 +105,7 @@ class FunctionFailed(ForetellError):
         self.error_type = error_type
 
 
-class ChildDied(ProcessError):
+class ChildDied(Killed):
     """The child ended unexpectedly during a call."""
 
 

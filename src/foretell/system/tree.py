@@ -144,6 +144,11 @@ def remove_read_only(folder: Path) -> None:
         folder.rename(trash / "tree")
 
 
+def is_empty_folder(path: Path) -> bool:
+    """Return whether a path is an empty folder, which in a checkout is a submodule."""
+    return os.path.isdir(path) and not os.listdir(path)
+
+
 def list_entries(root: Path, top: str) -> Iterator[str]:
     """Yield the files, links and empty folders below `top`. A submodule is an empty folder."""
     pending = [top] if os.path.isdir(root / top) else []

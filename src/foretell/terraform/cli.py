@@ -7,7 +7,7 @@ from datetime import timedelta
 from pathlib import Path
 from typing import Final
 
-from foretell.errors import AgentRejected, InvalidRequest
+from foretell.errors import AgentRejected, ProgramUnusable
 from foretell.system.output import tail
 from foretell.system.process import CompletedProcess, Limits, ProcessError, run, search_path
 from foretell.system.programs import TERRAGRUNT, Programs
@@ -33,13 +33,22 @@ class TerraformCli:
     version: str
 
     @property
+    def evaluates_variables_early(self) -> bool:
+        """Whether a backend, a module's source and the state's encryption can use variables."""
+        return self.name == "tofu" and self._minor_version >= (1, 8)
+
+    @property
+    def _minor_version(self) -> tuple[int, ...]:
+        return tuple(map(int, self.version.split(".")[:2]))
+
+    @property
     def needs_var_files_on_apply(self) -> bool:
         """Return whether `apply PLAN_FILE` needs the same `-var-file` options that `plan` got.
 
         The plan file omits ephemeral variables, and OpenTofu checks that the other variables still
         have their planned values. Older versions reject `-var-file` with a plan file.
         """
-        return tuple(map(int, self.version.split(".")[:2])) >= (1, 11)
+        return self._minor_version >= (1, 11)
 
 
 async def find_terraform(executable: str) -> TerraformCli:
@@ -56,10 +65,12 @@ async def find_terraform(executable: str) -> TerraformCli:
     )
 
 
-def choose_executable(unit: Unit | None) -> str:
-    """Return the executable that Terragrunt would run for a unit, or "" to search PATH."""
+def choose_executable(module: Path, unit: Unit | None) -> str:
+    """Return the executable that a root module or a unit is written for, or "" to search PATH."""
     if unit is None:
-        return ""
+        # Terraform ignores these files, and would plan to destroy their resources.
+        has_tofu_files = any(module.glob("*.tofu")) or any(module.glob("*.tofu.json"))
+        return "tofu" if has_tofu_files else ""
     name = posixpath.basename(unit.executable)
     return name if name in EXECUTABLE_NAMES else str(search_path("tofu") or "")
 
@@ -68,7 +79,7 @@ async def find_terragrunt(programs: Programs) -> TerraformCli:
     """Return `terragrunt`. Raises AgentRejected if it's missing, or older than 1.0."""
     try:
         path = await programs.find(TERRAGRUNT)
-    except InvalidRequest as error:
+    except ProgramUnusable as error:
         raise AgentRejected(error.message) from error
     match = _VERSION.search((await _run(path, "--version")).stdout.decode(errors="replace"))
     # Older versions create the state's bucket without being asked.

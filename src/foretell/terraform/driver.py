@@ -8,7 +8,7 @@ import json
 import re
 import signal
 import sys
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from datetime import timedelta
@@ -97,7 +97,8 @@ class Terraform:
     `limits.timeout` applies to all commands together. Without a `lock_timeout`, the state isn't
     locked. Once `supervisor.stopping` is set, the running step is stopped and no other starts.
     `steps` has the name, exit code and seconds of each step so far, and `warnings` what `plan` has
-    warned about.
+    warned about. `early_variables` are the options `-var` and `-var-file`, which OpenTofu needs in
+    each command that loads the configuration or the state.
     """
 
     command: tuple[str, ...]
@@ -107,6 +108,7 @@ class Terraform:
     lock_timeout: timedelta | None = None
     supervisor: Supervisor | None = None
     log: Callable[[str], None] = lambda _: None
+    early_variables: Sequence[str] = ()
     steps: list[tuple[str, int, float]] = field(default_factory=list)
     warnings: list[str] = field(default_factory=list)
     started_at: float = field(default_factory=monotonic)
@@ -121,7 +123,8 @@ class Terraform:
     async def init(self, backend_config: Iterable[str], *options: str) -> None:
         """Run `init`. Each entry of `backend_config` is a file or `key=value`."""
         backend = (f"-backend-config={entry}" for entry in backend_config)
-        await self._run_step("init", "init", *self._options, *options, *backend)
+        options = *self._options, *self.early_variables, *options, *backend
+        await self._run_step("init", "init", *options)
 
     async def render(self, file: Path) -> None:
         """Write the evaluated configuration of a Terragrunt unit to `file`."""
@@ -129,18 +132,19 @@ class Terraform:
 
     async def select_workspace(self, workspace: str, *options: str) -> None:
         """Select a workspace, which has to exist unless an option says otherwise."""
-        await self._run_step("workspace", "workspace", "select", "-no-color", *options, workspace)
+        options = *self._basic_options, *options
+        await self._run_step("workspace", "workspace", "select", *options, workspace)
 
     async def force_unlock(self, lock_id: str) -> None:
         """Release the state's lock. It isn't an error if that lock is no longer held."""
         step = "force-unlock"
-        completed = await self._try_step(step, "force-unlock", "-force", "-no-color", lock_id)
+        completed = await self._try_step(step, step, "-force", *self._basic_options, lock_id)
         if completed.returncode != 0 and not _LOCK_NOT_HELD.search(completed.stderr):
             raise CommandFailed(step, "force-unlock", _read_errors(completed))
 
     async def validate(self) -> None:
         """Check the configuration."""
-        completed = await self._try_step("validate", "validate", "-json", "-no-color")
+        completed = await self._try_step("validate", "validate", "-json", *self._basic_options)
         if completed.returncode != 0:
             errors = _read_errors(completed, _format_validation_errors(completed.stdout))
             raise CommandFailed("validate", "validate", errors)
@@ -157,13 +161,13 @@ class Terraform:
         incomplete_plan = b""
         if file.exists():
             with suppress(ProcessError):
-                shown = await replace(self, supervisor=None)._run(*_make_show_arguments(file))
+                shown = await replace(self, supervisor=None)._run(*self._make_show_arguments(file))
                 incomplete_plan = shown.stdout
         raise CommandFailed("plan", "plan", _read_errors(completed), incomplete_plan)
 
     async def show(self, file: Path) -> bytes:
         """Return a plan file as JSON."""
-        return await self._run_step("show-json", *_make_show_arguments(file))
+        return await self._run_step("show-json", *self._make_show_arguments(file))
 
     async def change_state(self, step: str, subcommand: str, *arguments: str) -> bytes:
         """Run `apply` or `destroy`, and return its standard output."""
@@ -171,8 +175,15 @@ class Terraform:
 
     async def push_errored_state(self) -> None:
         """Push ERRORED_STATE to the backend, even if the run is stopping."""
-        arguments = "state", "push", "-no-color", self._lock_option, ERRORED_STATE
+        arguments = "state", "push", *self._basic_options, self._lock_option, ERRORED_STATE
         await replace(self, supervisor=None)._run_step("state-push", *arguments)
+
+    def _make_show_arguments(self, file: Path) -> tuple[str, ...]:
+        return "show", "-json", *self._basic_options, str(file)
+
+    @property
+    def _basic_options(self) -> tuple[str, ...]:
+        return "-no-color", *self.early_variables
 
     @property
     def _options(self) -> tuple[str, ...]:
@@ -205,7 +216,8 @@ class Terraform:
 
     async def _run(self, subcommand: str, *arguments: str) -> CompletedProcess:
         remaining = self.limits.timeout - timedelta(seconds=monotonic() - self.started_at)
-        limits = replace(self.limits, timeout=max(remaining, timedelta(milliseconds=1)))
+        timeout = max(remaining, timedelta(milliseconds=1))
+        limits = replace(self.limits, timeout=timeout, may_be_killed=True)
         if subcommand == "show":
             limits = replace(limits, output_bytes=_MAX_PLAN_JSON_BYTES)
         return await run(
@@ -225,10 +237,6 @@ def parse_version(output: bytes) -> str:
         return ""
     # OpenTofu uses the same key as Terraform.
     return str(document.get("terraform_version", "")) if isinstance(document, dict) else ""
-
-
-def _make_show_arguments(file: Path) -> tuple[str, ...]:
-    return "show", "-json", "-no-color", str(file)
 
 
 def _read_errors(completed: CompletedProcess, other_errors: str = "") -> str:

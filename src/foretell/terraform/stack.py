@@ -16,7 +16,7 @@ from typing import Any, Final
 
 from foretell.errors import AgentRejected
 from foretell.system.reads import Reads
-from foretell.system.tree import copy_entries, list_entries, safe_join
+from foretell.system.tree import copy_entries, is_empty_folder, list_entries, safe_join
 from foretell.terraform.graph.configuration import (
     AUTO_VAR_FILE,
     CONFIGURATION_SUFFIXES,
@@ -263,8 +263,7 @@ def _is_other_state(path: str, module: str) -> bool:
 
 
 def _is_copied(path: Path) -> bool:
-    is_empty_folder = os.path.isdir(path) and not os.listdir(path)
-    return os.path.islink(path) or os.path.isfile(path) or is_empty_folder
+    return os.path.islink(path) or os.path.isfile(path) or is_empty_folder(path)
 
 
 def digest_entry(path: Path) -> str:
@@ -336,4 +335,9 @@ class _StackSearch:
         start = pattern.partition(UNKNOWN)[0]
         files = (file for file in self.reads.list_files(folder) if file.startswith(start))
         paths = {path for file in files for path in (file, *list_parents(file))}
-        yield from (path for path in paths - {folder} if may_be_equal(pattern, path))
+        for path in paths - {folder}:
+            if may_be_equal(pattern, path) or self._may_match_in_submodule(pattern, path):
+                yield path
+
+    def _may_match_in_submodule(self, pattern: str, path: str) -> bool:
+        return pattern in self.read_paths and is_empty_folder(self.reads.root / path)

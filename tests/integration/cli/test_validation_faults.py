@@ -33,7 +33,9 @@ def diff(capsys: pytest.CaptureFixture[str], *arguments: str) -> tuple[int, str]
 def test_missing_programs_are_reported(capsys: pytest.CaptureFixture[str]) -> None:
     code, text = diff(capsys, "old", "new")
     assert code == 0
-    assert text.startswith("note only the built-in checks ran, because kube-apiserver not found")
+    assert text.startswith(
+        "note no API server validated this change, because kube-apiserver not found"
+    )
 
 
 @pytest.mark.parametrize("arguments", [("old", "old"), ("old", "new", "--no-validate")])

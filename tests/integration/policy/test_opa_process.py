@@ -33,7 +33,7 @@ async def test_a_program_that_fails_without_output_is_an_error(tmp_path: Path) -
     opa = make_opa(write_program(tmp_path / "opa", script))
     (verdict,) = await opa.evaluate([make_rule(ALWAYS_DENY)], {})
     assert verdict.blocks
-    assert "ended with status -9" in verdict.message
+    assert "killed by SIGKILL" in verdict.message
 
 
 async def test_concurrent_targets_compile_a_rule_once(tmp_path: Path, opa_program: Path) -> None:

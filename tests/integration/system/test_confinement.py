@@ -2,7 +2,6 @@
 
 import asyncio
 import os
-import signal
 import sys
 from datetime import timedelta
 from pathlib import Path
@@ -10,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from foretell.system.confinement import Confinement
-from foretell.system.process import CompletedProcess, Limits, ProcessError, Supervisor, run
+from foretell.system.process import CompletedProcess, Killed, Limits, ProcessError, Supervisor, run
 from foretell.terraform.isolation import can_isolate, confine_apply, confine_plan, list_git_folders
 
 
@@ -124,7 +123,8 @@ async def test_a_program_sees_only_its_own_processes_and_leaves_none(tmp_path: P
 
 
 async def test_signals_and_exit_codes_pass_through(tmp_path: Path) -> None:
-    assert (await run_shell("kill -KILL $$", Confinement(), tmp_path)).returncode == -signal.SIGKILL
+    with pytest.raises(Killed, match="SIGKILL"):
+        await run_shell("kill -KILL $$", Confinement(), tmp_path)
     stopping = asyncio.Event()
     script = "trap 'exit 7' TERM; echo started; sleep 600 & wait"
     supervisor = Supervisor(stopping, lambda _: stopping.set())

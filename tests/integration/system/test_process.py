@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from foretell.system import process, process_tree
-from foretell.system.process import Limits, run
+from foretell.system.process import Killed, Limits, run
 from foretell.system.scratch import OWNER_ENV_VAR
 from tests.waiting import TIMEOUT, skip_time
 
@@ -319,3 +319,12 @@ async def test_the_event_loop_can_end_while_a_child_is_starting() -> None:
     limits = replace(LIMITS, memory_bytes=1024 * MIB)
     completed = await run([sys.executable, "-W", "error", "-c", ABANDONING_SCRIPT], limits=limits)
     assert (completed.returncode, completed.stderr) == (0, b"")
+
+
+@pytest.mark.parametrize(
+    "script", ["kill -KILL $$", "exit 137", "echo fatal error: out of memory >&2; exit 2"]
+)
+async def test_a_program_that_the_machine_ends_has_no_result(script: str) -> None:
+    limits = Limits(timedelta(seconds=TIMEOUT), 1024**3, 1024, network=True)
+    with pytest.raises(Killed, match="enough memory"):
+        await run(["sh", "-c", script], limits=limits)

@@ -18,7 +18,7 @@ import msgspec
 import pytest
 from structlog.testing import capture_logs
 
-from foretell.errors import InvalidRequest, Unavailable
+from foretell.errors import ProgramUnusable, Unavailable
 from foretell.system.conda import Channel
 from foretell.system.programs import (
     ETCD,
@@ -161,7 +161,7 @@ async def test_a_failed_download_leaves_nothing_and_is_not_repeated(
     mirror.package = package
     programs = mirror.make_programs()
     for _ in range(2):
-        with pytest.raises(InvalidRequest, match=f"{reason}.*Install kustomize") as raised:
+        with pytest.raises(ProgramUnusable, match=f"{reason}.*Install kustomize") as raised:
             await programs.find(KUSTOMIZE)
         assert CANARY not in raised.value.message
     assert len(mirror.requests) == 1
@@ -178,7 +178,7 @@ async def test_without_a_checksum_the_index_provides_one(mirror: Mirror, content
     if content == b"pinned":
         assert (await programs.find(KUSTOMIZE)).read_bytes() == content
     else:
-        with pytest.raises(InvalidRequest, match="has the SHA-256"):
+        with pytest.raises(ProgramUnusable, match="has the SHA-256"):
             await programs.find(KUSTOMIZE)
 
 
@@ -212,7 +212,7 @@ async def test_only_a_valid_index_is_remembered(mirror: Mirror) -> None:
 @pytest.mark.parametrize("package", [make_package(b"pinned", "lib"), b"PK", b"text"])
 async def test_a_package_without_the_program_is_an_error(mirror: Mirror, package: bytes) -> None:
     mirror.package, pin = package, (FILE, hashlib.sha256(package).hexdigest())
-    with pytest.raises(InvalidRequest, match=r"the package (has no file|is invalid)"):
+    with pytest.raises(ProgramUnusable, match=r"the package (has no file|is invalid)"):
         await mirror.make_programs(pin=pin).find(KUSTOMIZE)
     assert mirror.list_cached_files() == []
 
@@ -224,7 +224,7 @@ async def test_the_error_for_a_wrong_mirror_has_no_token(
     mirror: Mirror, scheme: str, reason: str
 ) -> None:
     mirror.url = f"{scheme}user:{CANARY}@127.0.0.1:1/my%20feed/{CANARY}"
-    with pytest.raises(InvalidRequest, match=reason) as raised:
+    with pytest.raises(ProgramUnusable, match=reason) as raised:
         await mirror.make_programs().find(KUSTOMIZE)
     assert CANARY not in raised.value.message
 
@@ -248,7 +248,7 @@ async def test_a_shim_is_followed(
 
 
 async def test_downloads_can_be_forbidden(mirror: Mirror) -> None:
-    with pytest.raises(InvalidRequest, match=r"FORETELL_DOWNLOAD_PROGRAMS.*Install kustomize"):
+    with pytest.raises(ProgramUnusable, match=r"FORETELL_DOWNLOAD_PROGRAMS.*Install kustomize"):
         await mirror.make_programs(download_programs=False).find(KUSTOMIZE)
     assert mirror.requests == []
 
@@ -257,7 +257,7 @@ async def test_nothing_is_downloaded_for_a_platform_without_a_pin(
     mirror: Mirror, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(platform, "machine", lambda: "riscv64")
-    with pytest.raises(InvalidRequest, match=r"exists for \w+ riscv64. Install kustomize"):
+    with pytest.raises(ProgramUnusable, match=r"exists for \w+ riscv64. Install kustomize"):
         await mirror.make_programs().find(KUSTOMIZE)
     assert mirror.requests == []
 

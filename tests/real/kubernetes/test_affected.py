@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from foretell.errors import AgentRejected
+from foretell.errors import AgentRejected, MachineFailure
 from foretell.kubernetes.agent import TARGET_ADDED_NOTE
 from foretell.kubernetes.gitops import walk
 from foretell.kubernetes.gitops.helm_agent import HelmAgent
@@ -433,9 +433,10 @@ async def test_an_owner_fails_only_if_its_error_is_new(planner: Planner) -> None
 async def test_a_missing_program_fails_although_both_sides_lack_it(planner: Planner) -> None:
     (planner.folder / "helm").unlink()
     files = CHART | {ROOT: application("web", path="charts/web")}
-    assert "helm" in (await planner.commit(files, EDITED_CHART)).failure
-    done = await planner.commit(files, EDITED_CHART, HelmAgent, chart="charts/web")
-    assert "helm" in done.failure
+    with pytest.raises(MachineFailure, match="helm"):
+        await planner.commit(files, EDITED_CHART)
+    with pytest.raises(MachineFailure, match="helm"):
+        await planner.commit(files, EDITED_CHART, HelmAgent, chart="charts/web")
 
 
 @pytest.mark.parametrize(

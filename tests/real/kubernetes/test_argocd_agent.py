@@ -287,13 +287,15 @@ async def test_a_hydrated_application_is_compared_on_its_hydrated_branch(
     template["spec"]["sourceHydrator"] = {"drySource": dry, "syncSource": synced}
     argo_cd.kubernetes.create(template)
     (rendered,) = argo_cd.get_manifests("foretell", "web")
-    assert rendered["data"] == {"color": "red"}
+    assert rendered["data"] == {"color": "blue"}  # the dry source, which isn't what is deployed
     context = make_context("argo-cd", current=None, proposed=make_side(harness.config(template)))
     assert isinstance(await harness.agent.plan(context, None), Unsupported)
+    repository.switch("proposal")
     repository.write("hydrated/config.yaml", FILES["plain/config.yaml"].replace("blue", "green"))
     commit = {"repository": repository.address, "commit": repository.commit()}
     outcome = await harness.plan(template, revision={**commit, "branch": "environments/dev"})
     assert list_actions(outcome) == {("ConfigMap", "plain", Action.MODIFY)}
+    assert "color: red" in index_by_kind(outcome)["manifest"].current
 
 
 async def test_an_application_in_another_namespace_keeps_its_names(

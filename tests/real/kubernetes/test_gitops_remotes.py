@@ -335,6 +335,10 @@ async def test_a_kustomization_reads_an_oci_artifact(planner: Planner, remote: F
     assert "no such version" in (await plan(tag="1.1")).failure
     assert "Flux refuses `@`" in (await plan(tag=f"1.2.0@{digest}")).failure
 
+    own = await trust(planner).commit({**deploy(tag="1.0.0"), **OVERLAY}, SCALED)
+    assert own.results[0].has_changes is None
+    assert "built from this repository" in own.message
+
 
 async def test_a_branch_of_another_repository_needs_no_entry(planner: Planner) -> None:
     commit_files(planner.folder / "acme/charts", {**CHART, "a.yaml": DEPLOYMENT}, "v1")

@@ -468,3 +468,86 @@ def test_a_new_folder_cannot_get_the_role_of_production(
     (comment,) = github.read(1)
     assert "the credentials of prod" in comment
     assert "stolen" not in comment
+
+
+ENCRYPTION = """\
+variable "phrase" {}
+terraform {
+  encryption {
+    key_provider "pbkdf2" "main" { passphrase = var.phrase }
+    method "aes_gcm" "main" { keys = key_provider.pbkdf2.main }
+    method "unencrypted" "old" {}
+    state {
+      method = method.aes_gcm.main
+      fallback { method = method.unencrypted.old }
+    }
+  }
+}
+"""
+
+
+def propose_encryption(shop: Shop, github: GithubShop) -> Path:
+    """Apply a stack, turn on its encryption in the work tree, and return its state."""
+    use_only_dns(shop, DISCOVERY.replace("workspace: blue", "varFiles: [a.tfvars]"), OLD_FIREWALL)
+    shop.stacks.write("live/dev/dns/a.tfvars", 'phrase = "canary-long-enough-passphrase"')
+    for arguments in (["init", "-reconfigure"], ["apply", "-auto-approve"]):
+        shop.stacks.run(shop.program, "dev/dns", *arguments)
+    github.push()
+    shop.append(DNS, ENCRYPTION)
+    return shop.stacks.states / "default"
+
+
+@pytest.mark.parametrize("is_planned", [True, False])
+def test_encrypting_the_state_is_a_change_that_needs_an_approval(
+    shop: Shop, github: GithubShop, is_planned: bool
+) -> None:
+    state = propose_encryption(shop, github)
+    github.open(1, is_planned=is_planned)
+    github.merge(1)
+    shop.run("apply", 0 if is_planned else 2)
+    assert "the apply rewrites the state" in "".join(github.read(1))
+    assert ("encrypted_data" in state.read_text()) == is_planned
+
+
+def test_encryption_can_be_applied_by_its_hash(shop: Shop, github: GithubShop) -> None:
+    state = propose_encryption(shop, github)
+    approval = re.findall(r"p2:\w{64}", shop.run("plan --local --base HEAD -o json"))[0]
+    shop.setenv("KEY", KEY)
+    shop.run(f"apply live/dev/dns --key-env KEY --var-file a.tfvars --expect-plan {approval}")
+    assert "encrypted_data" in state.read_text()
+    shop.stacks.commit()
+    shop.stacks.replace(DNS, "state {", "state { # a comment")
+    assert "No changes" in shop.run("plan --local --base HEAD")
+
+
+def test_opentofu_gets_its_files_and_variables_from_the_start(
+    shop: Shop, github: GithubShop, real_program, monkeypatch
+) -> None:
+    monkeypatch.delenv("FORETELL_TERRAFORM")
+    for name in ("tofu", "terraform"):
+        monkeypatch.setenv("PATH", str(real_program(name).parent), prepend=":")
+    inventory = DISCOVERY.replace("blue", "blue, vars: {name: zone}")
+    use_only_dns(shop, inventory, 'variable "name" {}\nmodule "a" { source = "./${var.name}" }')
+    stacks = shop.stacks
+    stacks.replace(DNS, '/default"', '/${var.name}"')
+    (stacks.folder / DNS).rename(stacks.folder / "live/dev/dns/main.tofu")
+    stacks.write("live/dev/dns/zone/main.tofu", "")
+    github.push()
+    stacks.write("live/dev/dns/zone/main.tofu", OLD_FIREWALL)
+    github.open(1)
+    github.merge(1)
+    assert "Applied: 1 added" in shop.run("apply")
+
+
+def test_a_pointer_of_git_lfs_is_neither_planned_nor_applied(
+    shop: Shop, github: GithubShop
+) -> None:
+    use_only_dns(shop, DISCOVERY, 'resource "terraform_data" "a" { input = filemd5("a.zip") }')
+    github.push()
+    shop.stacks.write("live/dev/dns/a.zip", "version https://git-lfs.github.com/spec/v1\n")
+    assert "Git LFS" in shop.run("plan --local --base HEAD", 1)
+    shop.setenv("KEY", KEY)
+    assert "Git LFS" in shop.run(f"apply live/dev/dns --key-env KEY --expect-plan p2:{'0' * 64}", 1)
+    github.open(1, is_planned=False)
+    github.merge(1)
+    assert "Git LFS" in shop.run("apply", 1)

@@ -168,13 +168,13 @@ PROGRAMS: Mapping[str, Program] = {
     "kube-apiserver": _from_channel("kube-apiserver", "--version"),
     "kube-controller-manager": _from_channel("kube-controller-manager", "--version"),
     "gitea": _from_channel("gitea", "--version"),
-    # Later versions depend on a module by its local path, so a module proxy can't serve them.
+    # Version 3.6 needs Go 1.27. go.mod replaces gitops-engine, which Argo CD has at a local path.
     "argocd": Program(
-        "3.1.9",
+        "3.5.13",
         FromGo(
             "argocd",
             "github.com/argoproj/argo-cd/v3/cmd",
-            "-X github.com/argoproj/argo-cd/v3/common.version=3.1.9",
+            "-X github.com/argoproj/argo-cd/v3/common.version=3.5.13",
             data_folder="manifests/crds",
         ),
         ("version", "--client", "--short"),

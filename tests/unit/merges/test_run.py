@@ -13,7 +13,6 @@ from typing import Any
 import pytest
 from msgspec import structs
 
-from foretell.discovery.names import rank_stage
 from foretell.errors import Forbidden
 from foretell.forges.history import BranchTip
 from foretell.merges.finder import MergeFinder
@@ -34,6 +33,7 @@ from foretell.terraform.execution.operations import Operation
 from foretell.terraform.execution.result import ErrorKind, RunError, RunnerStep, make_result
 from foretell.terraform.plan.fingerprint import PlanDigests
 from foretell.terraform.terragrunt.copy import EXCLUDED
+from foretell.text.stages import rank_stage
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 APPLIED = StackProgress(StackState.APPLIED)

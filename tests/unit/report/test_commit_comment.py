@@ -72,6 +72,7 @@ def routine_update() -> CommitReport:
     message = "Deployment/web is down while it restarts: its strategy is `Recreate`"
     findings = RESTART, Finding(Severity.NOTE, Check.DOWNTIME, IMAGE.title, "", message)
     release = update("HelmRelease/shop/web", "spec:\n  values:\n    tag: %s\n", "1.8.2", "1.9.0")
+    release = replace(release, api_version="helm.toolkit.fluxcd.io/v2")
     others = (make_target(name, name, UNAFFECTED) for name in ("dev", "staging"))
     return commit(Risk.ROUTINE, deploy("prod", IMAGE, release, findings=findings), *others)
 

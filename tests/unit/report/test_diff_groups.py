@@ -150,5 +150,5 @@ def test_a_table_folds_minor_changes() -> None:
         ("Deployment/x", 0, "image web:1 → web:2"),
         ("ConfigMap/c0", 29, "only labels and annotations"),
     ]
-    *_, group = list_diffs(make_rows(*changes))
-    assert group.note.startswith("The same fields, with different values, in 29 other objects: ")
+    diffs = "".join(group.diff for group in list_diffs(make_rows(*changes)))
+    assert all(f"v1-{number}" in diffs for number in range(30))

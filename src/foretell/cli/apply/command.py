@@ -156,7 +156,7 @@ def apply(  # noqa: PLR0913 - a command's options are its parameters
             workspace = environment.get("TF_WORKSPACE") or DEFAULT_WORKSPACE
             source = files.add_inputs(StateBackend("", request.backend_values, workspace))
             unit = source.stack.unit if source.stack else None
-            runtime = await find_terraform(executable or choose_executable(unit))
+            runtime = await find_terraform(executable or choose_executable(folder, unit))
             options = tuple(f"-var-file={name}" for name in source.var_files)
             options += tuple(f"-var={name}={value}" for name, value in source.vars.items())
             approved = ApprovedApply(
@@ -170,6 +170,7 @@ def apply(  # noqa: PLR0913 - a command's options are its parameters
                     request,
                     plan_options=(*options, "-destroy") if destroy else options,
                     apply_options=options if runtime.needs_var_files_on_apply else (),
+                    early_variables=options if runtime.evaluates_variables_early else (),
                 ),
                 partial(source.rules.evaluate, source.stack),
                 private_files=(key_file,) if key_file else (),

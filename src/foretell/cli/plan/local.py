@@ -21,7 +21,7 @@ from foretell.cli.progress import ProgressCallback, sum_progress
 from foretell.engine.in_memory import FinishedPlan, PlanRunner, PreparedPlan
 from foretell.engine.local import find_installed_agents, open_runner
 from foretell.engine.store.rows import PlanInputs
-from foretell.errors import InvalidRequest
+from foretell.errors import InvalidRequest, ProgramUnusable
 from foretell.gate.assumptions import Assumer, mark_ownerless
 from foretell.gate.change import PlannedChange
 from foretell.gate.reverts import RevertFinder
@@ -222,6 +222,6 @@ def _select_deployment(all_inputs: Sequence[PlanInputs], slug: str) -> Sequence[
 async def _print_rule_warnings(validator: Validator, policies: Iterable[Policy]) -> None:
     """Warn about rules that can never deny anything. The report already shows rule errors."""
     for rule in (rule for policy in policies for rule in list_rules(policy)):
-        with suppress(InvalidRequest):
+        with suppress(InvalidRequest, ProgramUnusable):
             for warning in await validator.check([rule]):
                 typer.echo(f"warning: {warning}", err=True)

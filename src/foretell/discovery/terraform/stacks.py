@@ -10,7 +10,7 @@ from dataclasses import replace
 from functools import cached_property
 
 from foretell.discovery.layout import RepositoryLayout
-from foretell.discovery.names import PathNames, is_stage, rank_stage
+from foretell.discovery.names import PathNames, is_stage
 from foretell.discovery.questions import Question
 from foretell.discovery.terraform.atlantis import ATLANTIS_FILE, read_projects
 from foretell.discovery.terraform.folders import StackFolders
@@ -22,6 +22,7 @@ from foretell.inventory.load.schema import DiscoveryModel, StackListModel
 from foretell.kubernetes.sources.files import RepositoryFiles
 from foretell.terraform.plan.approval import DEFAULT_WORKSPACE
 from foretell.text.paths import list_parents, matches_any
+from foretell.text.stages import rank_stage
 from foretell.text.wording import join_names
 
 Revisions = dict[int, list[FoundStack]]

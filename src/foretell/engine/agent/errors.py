@@ -5,7 +5,13 @@ import re
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 
-from foretell.errors import AgentError, AgentRejected, AgentUnavailable, ForetellError
+from foretell.errors import (
+    AgentError,
+    AgentRejected,
+    AgentUnavailable,
+    ForetellError,
+    MachineFailure,
+)
 from foretell.secrets.masking import Secrets
 from foretell.secrets.names import SecretNames
 
@@ -100,7 +106,8 @@ def mask_errors(secrets: Iterable[str] = (), prefix: str = "") -> Iterator[None]
     except ForetellError as error:
         reason = error.reason if isinstance(error, AgentError) else None
         message = prefix + Secrets(values=secrets).mask_text(str(error))
-        raise AgentRejected(message, reason=reason) from None
+        error_type = MachineFailure if isinstance(error, MachineFailure) else AgentRejected
+        raise error_type(message, reason=reason) from None
     except OSError as error:
         message = f"{prefix}{error.strerror or type(error).__name__} on this machine"
         if error.errno in _TEMPORARY_ERRORS:

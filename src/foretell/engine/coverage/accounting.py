@@ -16,6 +16,7 @@ from foretell.engine.coverage.inputs import (
     changes_a_program,
     classify_file,
     classify_opaque_file,
+    describe_image_automation,
     may_have_objects,
 )
 from foretell.engine.store.rows import PlanInputs
@@ -155,8 +156,9 @@ class FileAccounting:
         if targets := _list_planned_targets(readers):
             is_only = _is_for_kubernetes(input_type) and not self._is_configuration(path)
             is_only = is_only and not changes_a_program(path, self._files)
+            note = describe_image_automation(path, self._files)
             return ChangedFile(
-                path, Coverage.PLANNED, targets, charts=charts, is_only_input=is_only
+                path, Coverage.PLANNED, targets, note, charts, is_only_input=is_only and not note
             )
         if input_type is None:
             return ChangedFile(path, Coverage.NO_INPUT)

@@ -114,6 +114,7 @@ _SOURCE_CODE = re.compile(r".*\.(?:c|cc|cpp|cs|go|h|java|jsx?|kt|php|py|rb|rs|sc
 _PROGRAM_SUFFIXES = (".gotmpl", ".jsonnet", ".libsonnet")
 _HELMFILE_KEY = re.compile(r"(?m)^(?:releases|helmDefaults|helmfiles|templates|environments):")
 _VERSION_OR_DIGEST = re.compile(rf"{VERSION.pattern}|sha256:[0-9a-f]{{64}}")
+_AUTOMATION_MARKER = "$imagepolicy"
 _ENV_FILE = re.compile(r".*\.env|\.env\..*|\.sourceignore")
 _VALUES_FILE = re.compile(r"(?=(?:.*[._-])?values[._-]).*\.(?:ya?ml|json)")
 _VALUES_PATH = re.compile(r"(?:^|[/._-])values[/._-]")
@@ -137,6 +138,25 @@ def changes_a_program(path: str, files: ComparedFiles) -> bool:
     if not (path.endswith(_PROGRAM_SUFFIXES) or is_helmfile):
         return False
     return _VERSION_OR_DIGEST.sub("", before) != _VERSION_OR_DIGEST.sub("", after)
+
+
+def describe_image_automation(path: str, files: ComparedFiles) -> str:
+    """Return a note if a comment changes that tells Flux which new images to commit, or "".
+
+    Source: the Flux docs, "Image Update Automations", "Marking images for update".
+    """
+    before, after = map(_list_marked_lines, files.read(path))
+    if before == after:
+        return ""
+    return f"an `{_AUTOMATION_MARKER}` marker changes, so Flux may commit other images here"
+
+
+def _list_marked_lines(text: str) -> list[tuple[str, str]]:
+    """Return each marked field without its tag, and its marker."""
+    lines = (line.partition("#") for line in text.splitlines() if _AUTOMATION_MARKER in line)
+    return [
+        (code.partition("@")[0].rpartition(":")[0].strip(), marker) for code, _, marker in lines
+    ]
 
 
 def classify_opaque_file(path: str, files: ComparedFiles, *, is_read: bool) -> InputType | None:

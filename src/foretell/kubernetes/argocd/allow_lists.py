@@ -10,6 +10,7 @@ _JSONNET_VARIABLE = AllowList("name value code")
 SOURCE = AllowList(
     "repoURL targetRevision path chart ref",
     irrelevant="name",
+    unsupported="tagPrefix",
     directory=AllowList(
         "recurse include exclude",
         jsonnet=AllowList("libs", extVars=_JSONNET_VARIABLE, tlas=_JSONNET_VARIABLE),
@@ -90,7 +91,7 @@ def describe_undeclared(paths: Iterable[str]) -> list[RenderGap]:
     """Return a gap for each field that isn't in a list. A newer Argo CD may have it."""
     return [
         RenderGap(
-            f"{path} isn't a field of Argo CD 3.1. Check its spelling",
+            f"{path} isn't a field of Argo CD 3.5. Check its spelling",
             Reason.UNKNOWN_FIELD,
             lacks_objects=False,
         )

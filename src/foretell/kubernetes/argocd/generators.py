@@ -93,13 +93,25 @@ class GeneratorRunner:
         first, second = generators
 
         def combine(parameters: Parameters) -> Iterable[Parameters]:
-            # The second generator can use the parameters of the first, but not in its selector.
-            rendered = self.templates.render({**second.value, "selector": None}, parameters)
-            generator = replace(second, value=rendered | second.pick("selector"))
-            others = self._generate_nested(generator)
+            others = self._generate_nested(self._render_second(second, parameters))
             return (self._combine(parameters, other, matrix) for other in others)
 
         return chain.from_iterable(map_together(combine, self._generate_nested(first)))
+
+    def _render_second(self, generator: Fields, parameters: Parameters) -> Fields:
+        """Fill the parameters of a matrix's first generator into its second, but not its selector.
+
+        An entry of `values` that needs other parameters stays, for the second generator's own.
+        """
+        rendered = generator.pick("selector")
+        for kind in list_kinds(generator):
+            fields = generator.get_map(kind)
+            values = fields.get_str_map("values")
+            rendered[kind] = self.templates.render({**fields.value, "values": None}, parameters)
+            render = partial(self.templates.render_if_defined, parameters=parameters)
+            results = map_together(render, list(values.values()))
+            rendered[kind]["values"] = dict(zip(values, results, strict=True))
+        return replace(generator, value=rendered)
 
     def _combine(self, first: Parameters, second: Parameters, matrix: Fields) -> Parameters:
         if self.templates.uses_go:

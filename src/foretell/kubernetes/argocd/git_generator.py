@@ -93,5 +93,5 @@ def _make_path_parameters(
 def _read_parameter_file(reader: RepositoryReader, name: str) -> list[Parameters]:
     documents = load_plain_values(reader.read(reader.root / name), source=name)
     content = documents[0].value if documents else {}
-    entries = (content if isinstance(content, list) else [content]) or [{}]
+    entries = content if isinstance(content, list) else [content]
     return [entry.value for entry in Fields({name: entries}).get_maps(name)]

@@ -8,12 +8,14 @@ of the chart in `go_template/`.
 import json
 import re
 from base64 import b64decode
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
+from typing import Any
 
 from foretell.errors import AgentRejected, NotRenderable
 from foretell.kubernetes.sources.fields import Fields
+from foretell.text.nested import get_map
 
 GO_TEMPLATE_CHART = Path(__file__).with_name("go_template")
 _COMMENT = re.compile(r"(?s)\{\{(?:-\s)?/\*.*?\*/(?:\s-)?\}\}")
@@ -107,6 +109,28 @@ def rewrite_template(text: str, missing_key: str) -> str:
         parts.append(f"{text[position : start.end()]} {action} {tokens[-1]}")
         position = end
     return "".join(parts) + text[position:]
+
+
+def uses_missing_key(text: str, parameters: Mapping[str, Any]) -> bool:
+    """Return whether any branch of a template names a parameter that doesn't exist."""
+    position = 0
+    blocks: list[str] = []
+    while start := _START.search(text, position):
+        if comment := _COMMENT.match(text, start.start()):
+            position = comment.end()
+            continue
+        tokens, position = _split_action(text, start.end())
+        is_dot_at_top = {"range", "with"}.isdisjoint(blocks)
+        for chain in filter(None, map(_FIELDS.fullmatch, tokens)):
+            *parents, key = chain[2].split(".")[1:]
+            starts_at_top = chain[1] == "$" or (is_dot_at_top and not chain[1])
+            if starts_at_top and key not in get_map(parameters, *parents):
+                return True
+        if tokens[0] in ("if", "range", "with"):
+            blocks.append(tokens[0])
+        elif tokens[0] == "end":
+            del blocks[-1:]
+    return False
 
 
 def _split_action(text: str, position: int) -> tuple[list[str], int]:

@@ -8,7 +8,11 @@ from decimal import Decimal
 from typing import Any
 
 from foretell.errors import AgentRejected
-from foretell.kubernetes.argocd.go_templates import GoTemplateJob, read_missing_key_option
+from foretell.kubernetes.argocd.go_templates import (
+    GoTemplateJob,
+    read_missing_key_option,
+    uses_missing_key,
+)
 from foretell.kubernetes.argocd.steps import StepContext
 from foretell.kubernetes.sources.fields import Fields
 from foretell.text.nested import map_strings
@@ -43,6 +47,12 @@ class SetTemplates:
             results = [_render_plain(template, parameters) for template in templates]
         rendered = dict(zip(templates, results, strict=True))
         return map_strings(value, lambda text: rendered.get(text, text), keys=True)
+
+    def render_if_defined(self, template: str, parameters: Parameters) -> Any:
+        """Like `render`, but return the template itself if it uses a missing parameter."""
+        if self.uses_go and uses_missing_key(template, parameters):
+            return template
+        return self.render(template, parameters)
 
     def add_values(self, generator: Fields, parameters: Parameters) -> Parameters:
         """Return the parameters with the `values` of a generator, which can refer to them."""

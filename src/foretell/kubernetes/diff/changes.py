@@ -225,6 +225,7 @@ class Differ:
                 self._writer.locate(old), self._writer.locate(new), immutable
             )
         mask = self._secrets.mask_title
+        has_context = pair.identity.title not in self._options.without_context
         diff = diff_texts(
             "" if pair.renamed_to else before,  # a rename's diff is shown under the new name
             after,
@@ -232,7 +233,7 @@ class Differ:
                 f"{mask((pair.renamed_from or pair.identity).title)} (current)",
                 f"{mask(pair.identity.title)} (proposed)",
             ),
-            context=self._options.context,
+            context=self._options.context if has_context else 0,
             fields=fields,
         )
         change = assess_change(replace(change, notes=notes, fields=fields, diff=diff.text))

@@ -8,6 +8,7 @@ import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
+from foretell.kubernetes.diff.effects import OwnerChange
 from foretell.kubernetes.diff.releases import ChartVersion, ReleaseObjects, ValuesFingerprint
 from foretell.model.doubt import Doubt
 from foretell.model.result import Action, ResourceChange
@@ -37,11 +38,13 @@ def assess_chart_updates(
     changes: Sequence[ResourceChange],
 ) -> ChartUpdates:
     """Compare the charts and values of each release that both sides have with its `changes`."""
-    old_charts = {release.owner: release.charts for release in current}
+    old_releases = {release.owner: release for release in current}
     updates = []
     for release in proposed:
-        before = old_charts.get(release.owner, release.charts)
-        if len(before) != len(release.charts):
+        old_release = old_releases.get(release.owner, release)
+        before = old_release.charts
+        has_earlier_edits = OwnerChange(old_release, release).releases_earlier_edits
+        if has_earlier_edits or len(before) != len(release.charts):
             updates.append(ChartUpdates(is_fully_shown=False))
         diff = "".join(
             change.diff or change.title

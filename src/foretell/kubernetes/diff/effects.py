@@ -89,6 +89,14 @@ class OwnerChange:
         return self.latest.deployer.delay
 
     @property
+    def releases_earlier_edits(self) -> bool:
+        """Whether its chart gets the new version that all merged edits have waited for."""
+        if not (self.current and self.proposed and self.current.deployer.needs_new_chart_version):
+            return False
+        before, after = self.current.chart.version, self.proposed.chart.version
+        return bool(before and after) and before != after
+
+    @property
     def renamed_part(self) -> str:
         """The part of the Helm release's identity that changes, such as "name", or ""."""
         before, after = (self.current or self.latest).identity, self.latest.identity

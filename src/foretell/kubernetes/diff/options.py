@@ -55,6 +55,7 @@ class CompareOptions:
     - `live`: the current side was read from a cluster, so status, defaults and the server's own
       fields are ignored.
     - `context`: the number of unchanged lines around each change.
+    - `without_context`: the titles of the objects whose unchanged lines may have unknown secrets.
     - `current_source`, `proposed_source`: names of the sides in messages.
     """
 
@@ -69,5 +70,6 @@ class CompareOptions:
     parsed: Mapping[str, Any] = field(default_factory=dict, repr=False)
     live: bool = False
     context: int = 3
+    without_context: frozenset[str] = frozenset()
     current_source: str = "the current side"
     proposed_source: str = "the proposed side"

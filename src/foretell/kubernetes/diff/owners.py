@@ -81,11 +81,11 @@ class Owners:
 
     @property
     def changes_a_release(self) -> bool:
-        """Whether a Helm release is renamed, or gets an object that another one has."""
+        """Whether a Helm release is renamed, gets earlier edits, or takes over an object."""
         current = [owner.current for owner in self.changes if owner.current]
         proposed = [owner.proposed for owner in self.changes if owner.proposed]
-        is_renamed = any(owner.renamed_part for owner in self.changes)
-        return is_renamed or any(find_release_moves(current, proposed))
+        has_changed = any(x.renamed_part or x.releases_earlier_edits for x in self.changes)
+        return has_changed or any(find_release_moves(current, proposed))
 
     def list_doubts(self) -> list[Doubt]:
         """Return a doubt for each owner that applies more than this change."""
@@ -294,6 +294,11 @@ def _describe_owner(owner: OwnerChange) -> Iterator[str]:
         yield _describe_new_identity(before, after, owner.renamed_part)
     if after.is_recreated and not before.deployer.no_cascade:
         yield f"{title} is {owner.deletion}, which also deletes the objects that it deploys"
+    if owner.releases_earlier_edits:
+        yield (
+            f"{title} gets a new version of its chart, which also releases all earlier edits of "
+            f"the chart since {before.chart.version}. This plan doesn't show those"
+        )
     if owner.is_resumed:
         yield _describe_resumption(title)
     elif after.deployer.suspension and not owner.suspension:

@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
-from foretell.kubernetes.diff.identity import NAMESPACE, GroupKind
+from foretell.kubernetes.diff.identity import NAMESPACE, GroupKind, KubeObject
 from foretell.kubernetes.findings.cluster import (
     ClusterObject,
     ClusterState,
@@ -21,12 +21,13 @@ from foretell.kubernetes.findings.pods import (
     list_containers,
     list_images,
     list_ports,
+    matches_selector,
     mentions_port,
     read_protocol,
 )
 from foretell.kubernetes.findings.references import is_typo
 from foretell.model.finding import Check, Severity
-from foretell.text.nested import find_by_pointer, find_strings, get_at, get_map, get_maps
+from foretell.text.nested import FieldPath, find_by_pointer, find_strings, get_at, get_map, get_maps
 
 SERVICE = ("", "Service")
 
@@ -143,6 +144,49 @@ def _check_selector(
         yield item.report(
             severity, Check.EMPTY_SELECTOR, path, message, item if is_edited else lost[0]
         )
+
+
+def check_selected_versions(cluster: Transition) -> Iterator[RawFinding]:
+    """Find objects of any kind that still select pods by a version label that changes."""
+    findings = []
+    for old, workload, _ in cluster.updates:
+        before, after = old.selectable_labels, workload.selectable_labels
+        versions = {
+            key: value
+            for key, value in after.items()
+            if key.lower().endswith(("version", "chart")) and before.get(key, value) != value
+        }
+        if not (workload.pod and versions):
+            continue
+        for item in cluster.after.objects.values():
+            if item.pod or item.identity.namespace not in ("", workload.identity.namespace):
+                continue
+            for path, selector in _find_selectors(item.value.get("spec"), ("spec",)):
+                still_matches = matches_selector(selector, before | versions)
+                if matches_selector(selector, before) and not still_matches:
+                    message = f"{item} still selects the old version label of {workload}"
+                    check = Check.EMPTY_SELECTOR
+                    findings.append(item.report(Severity.NOTE, check, path, message, workload))
+    if findings:
+        others = (*check_service_selectors(cluster), *check_other_selectors(cluster))
+        reported = {finding.subject for finding in others}
+        yield from (finding for finding in findings if finding.subject not in reported)
+
+
+def _find_selectors(value: object, path: FieldPath) -> Iterator[tuple[FieldPath, KubeObject]]:
+    """Yield the maps whose key says that they select by labels, such as a subset's of Istio."""
+    key = str(path[-1]).lower()
+    if isinstance(value, list):
+        for index, element in enumerate(value):
+            yield from _find_selectors(element, (*path, index))
+    elif isinstance(value, dict) and not key.endswith(("metadata", "values", "schema")):
+        if value.keys() & {"matchLabels", "matchExpressions"}:
+            yield path, value
+            return
+        if key.endswith(("selector", "labels")):
+            yield path, {"matchLabels": value}
+        for name, child in value.items():
+            yield from _find_selectors(child, (*path, name))
 
 
 def find_successor(cluster: Transition, old: ClusterObject) -> ClusterObject | None:

@@ -87,6 +87,7 @@ CHECKS: Sequence[CheckFunction] = (
     _needs_all_neighbors(selectors.check_new_target_ports),
     selectors.check_protocols,
     selectors.check_other_selectors,
+    selectors.check_selected_versions,
     selectors.check_added_backends,
     selectors.check_monitored_ports,
     _only_new(containers.find_probes_without_port),

@@ -1,6 +1,7 @@
 """Compare the pairs of a target row by row, and only the rows that can change."""
 
 import posixpath
+from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
@@ -15,6 +16,7 @@ from foretell.kubernetes.diff.comparison import SCHEME
 from foretell.kubernetes.diff.effects import find_scope
 from foretell.kubernetes.diff.identity import KubeObject
 from foretell.kubernetes.diff.releases import ReleaseObjects
+from foretell.kubernetes.flux.references import list_references
 from foretell.kubernetes.gitops.applications import (
     CLUSTER_ROW,
     Row,
@@ -26,14 +28,14 @@ from foretell.kubernetes.gitops.applications import (
 )
 from foretell.kubernetes.gitops.cascade import Cascade
 from foretell.kubernetes.gitops.findings import ComparedClusters
-from foretell.kubernetes.gitops.incomparable import LeftOut, find_overwritten_objects
-from foretell.kubernetes.gitops.pairs import SourcePairs, list_objects
+from foretell.kubernetes.gitops.incomparable import LeftOut, find_overwritten_objects, list_own_gaps
+from foretell.kubernetes.gitops.pairs import SourcePair, SourcePairs, list_objects
 from foretell.kubernetes.gitops.shared_secrets import find_shared_secrets
 from foretell.kubernetes.gitops.uses import lacks_only_owners, list_idle_uses, list_uses
 from foretell.kubernetes.helm.rule_input import changes_an_owner
 from foretell.kubernetes.sources.config import FolderConfig
 from foretell.kubernetes.sources.objects import RenderedObject, join_documents
-from foretell.kubernetes.unrendered import ChangedInputs, diff_inputs
+from foretell.kubernetes.unrendered import ChangedInputs, diff_inputs, list_input_secrets
 from foretell.model.context import DispatchContext
 from foretell.model.digest import digest
 from foretell.model.doubt import Doubt, is_unknown
@@ -102,9 +104,10 @@ class RowComparer:
         rows = self._make_rows(mask)
         affected = [row for row in rows.values() if self._is_affected(row)]
         shared_secrets = await self._find_shared_secrets(affected)
+        input_secrets = await self._find_input_secrets()
         diffs = dict.fromkeys(rows, UNAFFECTED)
         for row in affected:
-            secrets = placeholders.union(shared_secrets.get(row.name, ()))
+            secrets = placeholders.union(input_secrets, shared_secrets.get(row.name, ()))
             try:
                 with mask_errors(secrets):
                     diff = await self._compare_row(row, secrets)
@@ -200,6 +203,41 @@ class RowComparer:
         )
         return dict.fromkeys(row_names, secrets)
 
+    @cached_property
+    def _failed_pairs(self) -> list[SourcePair]:
+        """The affected sources that fail on a side, whose Secrets therefore prove nothing."""
+        failed = []
+        for pair in (pair for pair in self.pairs.pairs if pair.is_affected):
+            # After a failed `required`, the objects have a placeholder in place of the value.
+            gaps = *list_own_gaps(pair.after, pair.before), *list_own_gaps(pair.before, pair.after)
+            if any(gap.is_error for gap in gaps) or any(x.lacks_objects for x in pair.renders):
+                failed.append(pair)
+        return failed
+
+    @cached_property
+    def _input_titles(self) -> frozenset[str]:
+        """The objects that pass values to the failed sources: owners, and their ConfigMaps."""
+        failed = (render.source for pair in self._failed_pairs for render in pair.renders)
+        titles = {title for source in failed for title in source.owners}
+        for render in (*self.pairs.current, *self.pairs.proposed):
+            owner = render.source.owner
+            for item in list_references(owner, ()) if owner and owner.title in titles else ():
+                if item.kind == "ConfigMap":
+                    titles.add(f"ConfigMap/{item.namespace}/{item.name}")
+        return frozenset(titles)
+
+    async def _find_input_secrets(self) -> frozenset[str]:
+        """Return the values to mask in the files and objects that the failed sources read."""
+        if not self._failed_pairs:
+            return frozenset()
+        inputs = self._make_changed_inputs(self._failed_pairs, self.target.placeholders)
+        objects = defaultdict[str, list[KubeObject]](lambda: [{}, {}])
+        for side, renders in enumerate((self.pairs.current, self.pairs.proposed)):
+            for item in (x for x in list_objects(renders) if x.title in self._input_titles):
+                objects[str(item.key)][side] = item.value
+        inputs = replace(inputs, settings={**inputs.settings, **objects})
+        return await self.tools.isolation.run(list_input_secrets, inputs)
+
     async def _compare_row(self, row: Row, secrets: frozenset[str]) -> TargetDiff:
         """Compare a row's objects, separately for each cluster that they're deployed to."""
         objects = (item for side in row.sides for item in (*side.objects, *side.variants))
@@ -256,6 +294,7 @@ class RowComparer:
             secrets,
             target.subject,
             has_findings=False,
+            without_context=self._input_titles,
             unknown_current_hint=target.unknown_current_hint,
         )
         diff = await compare_target(self.tools, before, after, diff_config, target.context)
@@ -323,9 +362,18 @@ class RowComparer:
 
         The spec of a Flux or Argo CD object isn't among them, because it's compared as an object.
         """
-        changes, files, settings = self.target.changes, set[str](), {}
         subjects = {doubt.subject for doubt in row.doubts if is_unknown([doubt])}
         pairs = [pair for pair in row.pairs if pair.source.title in subjects]
+        secrets = secrets.union(result.unmasked.secrets if result.unmasked else ())
+        inputs = self._make_changed_inputs(pairs, secrets)
+        if not (inputs.roots and (inputs.files or inputs.settings)):
+            return _NOTHING_UNRENDERED
+        return await self.tools.isolation.run(diff_inputs, inputs)
+
+    def _make_changed_inputs(
+        self, pairs: Sequence[SourcePair], secrets: frozenset[str]
+    ) -> ChangedInputs:
+        changes, files, settings = self.target.changes, set[str](), {}
         for pair in pairs:
             gaps = [gap for render in pair.renders for gap in render.gaps]
             unreadable = {gap.file for gap in gaps if gap.lacks_objects or gap.has_placeholder}
@@ -336,20 +384,17 @@ class RowComparer:
             sides = [x.source.settings if x else {} for x in (pair.before, pair.after)]
             if unreadable and sides[0] != sides[1]:
                 settings[pair.source.title or "the agent's config"] = sides
-        if changes is None or not (files or settings):
-            return _NOTHING_UNRENDERED
         renders = (*self.pairs.current, *self.pairs.proposed)
-        inputs = ChangedInputs(
-            roots=(changes.base, changes.head),
-            files=files,
+        return ChangedInputs(
+            roots=(changes.base, changes.head) if changes else (),
+            files=files if changes else (),
             settings=settings,
             names=get_name_patterns(self.target.context.compare),
-            secrets=secrets.union(result.unmasked.secrets if result.unmasked else ()),
+            secrets=secrets,
             values=[values for render in renders for values in render.values],
             related=_join_unique(item for item in list_objects(renders) if item.kind == "Secret"),
             generates_secrets=any(pair.generates_secrets for pair in pairs),
         )
-        return await self.tools.isolation.run(diff_inputs, inputs)
 
     def _add_sources(self, diff: TargetDiff, row: Row, mask: Callable[[str], str]) -> TargetDiff:
         """Add what a row's sources read and fetch, and mask its doubts."""

@@ -24,6 +24,7 @@ from foretell.kubernetes.sources.folders import KUSTOMIZATION_FILES
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.specs import (
     DeploySpec,
+    Folder,
     GapScope,
     Placeholder,
     RenderGap,
@@ -110,8 +111,8 @@ def _doubt_old_gaps(pair: SourcePair, change: TargetChange) -> Iterator[Doubt]:
                 detail = f"Flux would refuse {title} with or without this change: {gap.message}"
                 yield Doubt(Reason.REMARK, detail, title, is_standing=True)
             refusals.add(gap.check)
-        elif gap.is_error and not is_refused_by_flux and not _may_be_old(gap, change):
-            # Both sides have this error, but the base can't be blamed for it.
+        elif gap.is_error and not is_refused_by_flux and not change.compares_revisions:
+            # Both sides have this error, but a recorded version was deployed, so it worked.
             yield Doubt(Reason.NEW_ERROR, gap.message, title)
         elif gap.has_placeholder and gap.file not in pair.changed_files:
             yield replace(_assume_placeholder(gap, title), is_standing=True)
@@ -135,14 +136,6 @@ def _doubt_lost_gaps(pair: SourcePair, change: TargetChange) -> Iterator[Doubt]:
         elif gap.lacks_objects or not gap.check:
             prefix = CURRENT_SIDE if gap.is_error else ""
             yield Doubt(_get_reason(gap), prefix + gap.message, title)
-
-
-def _may_be_old(gap: RenderGap, change: TargetChange) -> bool:
-    """Return whether an error of both sides can be blamed on the base.
-
-    A missing program is a fault of this machine. And a recorded version was deployed, so it worked.
-    """
-    return change.compares_revisions and not gap.lacks_program
 
 
 def _get_reason(gap: RenderGap) -> Reason:
@@ -213,6 +206,20 @@ def _doubt_namespaces(pair: SourcePair, change: TargetChange) -> Iterator[Doubt]
             "cluster-scoped, Flux refuses it without one: namespace not specified"
         )
         yield Doubt(Reason.CLUSTER_DATA, detail, pair.source.title)
+
+
+def _doubt_own_artifacts(pair: SourcePair, change: TargetChange) -> Iterator[Doubt]:
+    """CI may build an artifact from the changed files, but the registry has only the old one."""
+    spec = pair.source.spec
+    if not (pair.after and pair.changed_files and isinstance(spec, DeploySpec)):
+        return
+    for part in spec.sources:
+        if isinstance(part, Folder) and part.location.archive:
+            detail = (
+                f"it reads {part.location.path} from an OCI artifact. If that is built from this "
+                "repository, it gets this change"
+            )
+            yield Doubt(Reason.OWN_ARTIFACT, detail, pair.source.title)
 
 
 def _doubt_new_sync(pair: SourcePair, change: TargetChange) -> Iterator[Doubt]:
@@ -326,6 +333,7 @@ DOUBTS: Sequence[Callable[[SourcePair, TargetChange], Iterable[Doubt]]] = (
     _doubt_old_gaps,
     _doubt_lost_gaps,
     _doubt_namespaces,
+    _doubt_own_artifacts,
     _doubt_new_sync,
     _doubt_hidden_values_of_objects,
     _doubt_hidden_values_of_charts,

@@ -7,7 +7,6 @@ from foretell.errors import (
     AgentRejected,
     ForetellError,
     NotRenderable,
-    ProgramUnusable,
     VersionNotFound,
 )
 from foretell.kubernetes.argocd import owner as argo_rules
@@ -31,7 +30,6 @@ from foretell.kubernetes.sources.specs import (
     find_placeholders,
 )
 from foretell.reasons import Reason
-from foretell.system.process import ExecutableNotFound
 
 _MAX_REFERENCED_BYTES = 100 * 1024**2
 """Each owner gets its own copy of the variables and values that it refers to."""
@@ -136,7 +134,6 @@ def make_gap(owner: RenderedObject | None, error: ForetellError, *, may_fail: bo
         str(error),
         Reason.OLD_ERROR,
         is_error=isinstance(error, VersionNotFound) or not (may_fail or may_have_variables),
-        lacks_program=isinstance(error, ProgramUnusable | ExecutableNotFound),
         lacks_apis=isinstance(error, ChartError) and error.lacks_apis,
         error=error,
     )

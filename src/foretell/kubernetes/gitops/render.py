@@ -5,7 +5,13 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from dataclasses import replace
 from typing import TypeVar
 
-from foretell.errors import AgentRejected, AgentUnavailable, ForetellError, NotRenderable
+from foretell.errors import (
+    AgentRejected,
+    AgentUnavailable,
+    ForetellError,
+    MachineFailure,
+    NotRenderable,
+)
 from foretell.kubernetes.gitops.pairs import ObjectSource, Render
 from foretell.kubernetes.gitops.readers import make_gap
 from foretell.kubernetes.sources.objects import RenderedObject, RenderResult, YamlDocument
@@ -32,13 +38,16 @@ async def run_batches(
 
 
 async def render_source(context: RenderContext, source: ObjectSource) -> Render:
-    """Return the objects of a source, and a gap for each error. Raises AgentUnavailable."""
+    """Return the objects of a source, and a gap for each of its errors.
+
+    Raises AgentUnavailable and MachineFailure, which aren't about the source.
+    """
     spec = source.spec
     if isinstance(spec, RenderGap):
         return Render(source, gaps=(spec,))
     try:
         return await _render_spec(context, source, spec)
-    except AgentUnavailable:
+    except (AgentUnavailable, MachineFailure):
         raise
     except ForetellError as error:
         return Render(source, gaps=(make_gap(source.owner, error, may_fail=spec.may_fail),))

@@ -52,11 +52,13 @@ _MAX_BYTES_SEARCHED_FOR_SECRETS = 100_000
 def may_deploy_files(chart_names: Iterable[str], source: Vocabulary) -> bool:
     """Return whether a source may have a Flux or Argo CD object that reads this repository.
 
-    Such an object needs one of four words. And a HelmRelease reads only the repository that has its
+    Such an object needs one of five words. And a HelmRelease reads only the repository that has its
     chart, so it must name one of these charts.
     """
     if source.mentions("repoURL") or source.mentions("ExternalArtifact"):
         return True
+    if source.mentions("OCIRepository") and source.has_match(_DEPLOYS_FOLDERS):
+        return True  # CI may build the artifact from this repository
     return (source.mentions("GitRepository") or source.mentions("HelmChart")) and (
         source.inputs.has_remote_charts
         or source.inputs.has_remote_files

@@ -20,10 +20,9 @@ from foretell.system.network import Network
 from foretell.system.output import tail
 from foretell.system.process import (
     CompletedProcess,
-    ExecutableNotFound,
     Limits,
+    OutputTooLarge,
     ProcessError,
-    TimedOut,
     run,
 )
 from foretell.system.programs import HELM
@@ -57,13 +56,13 @@ class HelmBinary:
 
 
 async def get_helm(tools: AgentTools) -> HelmBinary:
-    """Return helm. Raises InvalidRequest if it's missing, and AgentRejected if it's too old."""
+    """Return helm. Raises ProgramUnusable if it's missing or too old."""
     path = await tools.programs.find(HELM)
     return await tools.cache.get_or_create(f"helm:{path}", lambda: inspect_helm(path))
 
 
 async def inspect_helm(path: Path) -> HelmBinary:
-    """Return helm with its version. Raises AgentRejected if it doesn't run or is too old."""
+    """Return helm with its version. Raises ProgramUnusable if it doesn't run or is too old."""
     limits = Limits(timedelta(seconds=20), MAX_MEMORY_BYTES, 65_536, network=False)
     try:
         completed = await run([str(path), "version", "--template", "{{.Version}}"], limits=limits)
@@ -94,7 +93,7 @@ class HelmClient:
     async def run(self, *arguments: str, stdin: bytes | None = None) -> CompletedProcess:
         """Run helm and return the result, whatever its exit status.
 
-        Raises AgentRejected if helm exceeds a limit, such as the timeout. The error doesn't include
+        Raises MachineFailure, or AgentRejected if helm prints too much. The error doesn't include
         helm's output, which may contain secrets.
         """
         has_network = self.network is not None
@@ -111,13 +110,11 @@ class HelmClient:
         stdin = stdin or self.credentials
         try:
             return await run_process(argv, limits=limits, cwd=self.folder, env=env, stdin=stdin)
-        except TimedOut as error:
-            raise AgentRejected(error.message, reason="timeout") from error
         except Unavailable as error:
             raise AgentUnavailable(error.message) from error
-        except (ExecutableNotFound, InvalidRequest) as error:
+        except InvalidRequest as error:
             raise AgentRejected(error.message) from error
-        except ProcessError as error:
+        except OutputTooLarge as error:
             raise AgentRejected(f"{error.message} (helm {arguments[0]})") from error
 
     def with_credentials(self, file: Path, text: str) -> "HelmClient":

@@ -74,6 +74,8 @@ def fingerprint_chart(
         if is_code or reads_files or name == "values.yaml":
             queries += (digest("query", location, x) for x in _find_queries(content, helpers))
     for definition in definitions.values():
+        if constraint := definition.get("kubeVersion"):  # helm refuses a cluster outside of it
+            parts.append((str(definition.get("name")), digest("kubeVersion", str(constraint))))
         for entry in get_maps(definition, "dependencies"):
             settings = {key: value for key, value in entry.items() if key != "version"}
             parts.append((str(definition.get("name")), digest("dependency", settings)))

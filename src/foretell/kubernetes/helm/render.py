@@ -311,10 +311,10 @@ class HelmRenderer:
         revision, other_revision = _UPGRADE_REVISIONS if has_revision else (1, 1)
         try:
             text = await self._run_template(binary, inputs, revision)
-        except AgentRejected as error:
+        except AgentRejected:
             # Many charts refuse an upgrade unless they can look up their generated passwords.
             may_need_cluster = inputs.is_upgrade and info.uses_lookup and info.reads_is_upgrade
-            if not may_need_cluster or error.reason == "timeout":
+            if not may_need_cluster:
                 raise
             output = await self.render(tools, binary, replace(inputs, is_upgrade=False))
             return replace(output, notes=(_RENDERED_AS_INSTALL_NOTE,))

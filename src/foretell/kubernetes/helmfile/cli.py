@@ -17,7 +17,13 @@ from datetime import timedelta
 from pathlib import Path
 
 from foretell.engine.agent.interface import AgentTools
-from foretell.errors import AgentRejected, InvalidRequest, NotRenderable, Unavailable
+from foretell.errors import (
+    AgentRejected,
+    InvalidRequest,
+    MachineFailure,
+    NotRenderable,
+    Unavailable,
+)
 from foretell.kubernetes.diff import collect_secrets
 from foretell.kubernetes.helm.client import GO_MEMORY_ENV, MAX_MEMORY_BYTES, MAX_OUTPUT_BYTES
 from foretell.kubernetes.helmfile.inputs import add_possible_inputs
@@ -32,7 +38,7 @@ from foretell.kubernetes.inputs import encode, read_input
 from foretell.kubernetes.sources.fields import Fields
 from foretell.secrets.masking import Secrets
 from foretell.system.landlock import ELF_MAGIC, OpenedFiles, can_confine, confine
-from foretell.system.process import CompletedProcess, Limits, ProcessError, TimedOut, run
+from foretell.system.process import CompletedProcess, Limits, run
 from foretell.system.programs import HELM, HELMFILE, Program
 from foretell.system.reads import Reads
 from foretell.system.scratch import get_scratch_folder
@@ -127,11 +133,7 @@ class _Command:
         argv = [*self.argv, f"--file={file}", "build", *arguments]
         if can_confine():
             argv = confine(argv, read=[self.copy], scratch=[self.folder], execute=[self.helm])
-        try:
-            return await run(argv, limits=limits, cwd=self.copy, env=env, name="helmfile build")
-        except ProcessError as error:
-            reason = "timeout" if isinstance(error, TimedOut) else "rejected"
-            raise AgentRejected(f"helmfile was stopped: {error.message}", reason=reason) from error
+        return await run(argv, limits=limits, cwd=self.copy, env=env, name="helmfile build")
 
     async def run_with_any_helm(self) -> CompletedProcess:
         """Run it, and let our helm stand in for each `helmBinary` such as `helm3`.
@@ -172,16 +174,13 @@ async def build_helmfile(
     """Evaluate the file or folder `path` of the checkout `root`.
 
     With `tries_variables`, it runs once more to find out `has_hidden_variable`.
-    Raises AgentRejected if the path doesn't exist, or helmfile exceeds a limit.
+    Raises AgentRejected if the path doesn't exist, and MachineFailure.
     """
     if not safe_join(root, path).exists():
         raise AgentRejected(f"{path} doesn't exist: check the path")
     if not (can_confine() or tools.settings.runs_unconfined_helmfile):
         return Build(failure=_CANNOT_CONFINE)
-    try:
-        helmfile, helm = [await _find_binary(tools, name) for name in (HELMFILE, HELM)]
-    except InvalidRequest as error:  # an error would also fail plans that don't need helmfile
-        return Build(failure=error.message)
+    helmfile, helm = [await _find_binary(tools, name) for name in (HELMFILE, HELM)]
     with tempfile.TemporaryDirectory(dir=get_scratch_folder()) as name:
         parent = Path(name).resolve()
         copy, folder, programs = parent / "repository", parent / "temporary", parent / "programs"
@@ -201,7 +200,7 @@ async def build_helmfile(
                 opened = await tools.isolation.run(_estimate_opened_files, root, path)
                 outputs = await _run_twice(tools, command)
         except Unavailable as error:
-            return Build(failure=error.message)
+            raise MachineFailure(error.message) from error
         build = Build((), opened, {file: edited[file] for file in opened & edited.keys()})
         build = replace(build, is_version_0=command.has_template_link)
         build = await tools.isolation.run(_read_outputs, copy, build, outputs)

@@ -11,7 +11,7 @@ from typing import Any
 
 from foretell.engine.agent.errors import RendererError, mask_quoted_secrets
 from foretell.engine.agent.interface import AgentTools
-from foretell.errors import AgentRejected, NotRenderable
+from foretell.errors import AgentRejected, NotRenderable, ProgramUnusable
 from foretell.kubernetes.helm.client import GO_MEMORY_ENV, MAX_MEMORY_BYTES, MAX_OUTPUT_BYTES
 from foretell.kubernetes.inputs import read_input
 from foretell.kubernetes.jsonnet import child, tanka
@@ -21,7 +21,7 @@ from foretell.kubernetes.sources.objects import RenderResult, YamlDocument
 from foretell.model.digest import digest
 from foretell.reasons import Reason
 from foretell.secrets.names import SecretNames
-from foretell.system.process import CompletedProcess, Limits, ProcessError, TimedOut, run
+from foretell.system.process import CompletedProcess, Limits, ProcessError, run
 
 _MISSING_VARIABLE = re.compile(
     r"RUNTIME ERROR: (?:Undefined external variable: (.*)|Missing argument: (.*)\n\tTop-level)"
@@ -74,8 +74,7 @@ async def _evaluate(request: bytes, file: str, timeout: timedelta) -> CompletedP
     try:
         return await run(argv, limits=limits, env=GO_MEMORY_ENV, stdin=request, name="jsonnet")
     except ProcessError as error:
-        reason = "timeout" if isinstance(error, TimedOut) else None
-        raise AgentRejected(f"cannot evaluate {file}: {error.message}", reason=reason) from error
+        raise type(error)(f"cannot evaluate {file}: {error.message}") from error
 
 
 def _raise_error(
@@ -85,9 +84,8 @@ def _raise_error(
     status, file = completed.returncode, program.file
     reason = completed.stderr.rpartition(b"\0")[2].decode(errors="replace")
     if status == child.MISSING_LIBRARY:
-        raise NotRenderable(
-            f"{file} needs the Python package gojsonnet. Install it, which needs Go",
-            Reason.MISSING_SETTING,
+        raise ProgramUnusable(
+            f"{file} needs the Python package gojsonnet. Install it, which needs Go"
         )
     if status == child.MISSING_IMPORT:
         message = f"cannot find the import {reason} of {file}"

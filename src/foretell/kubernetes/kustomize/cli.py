@@ -12,7 +12,7 @@ from pathlib import Path
 
 from foretell.engine.agent.errors import RendererError
 from foretell.engine.agent.interface import AgentTools
-from foretell.errors import AgentRejected, AmbiguousYaml
+from foretell.errors import AmbiguousYaml, ProgramUnusable
 from foretell.kubernetes.diff import collect_secrets
 from foretell.kubernetes.helm.client import GO_MEMORY_ENV, MAX_MEMORY_BYTES, MAX_OUTPUT_BYTES
 from foretell.kubernetes.kustomize.kustomization import ROOT_FOLDER, KustomizeBuild
@@ -21,7 +21,7 @@ from foretell.kubernetes.sources.objects import RenderResult, YamlDocument, pars
 from foretell.kubernetes.sources.odd_documents import split_off_odd_documents
 from foretell.secrets.masking import Secrets
 from foretell.system.output import tail
-from foretell.system.process import Limits, TimedOut, run
+from foretell.system.process import Limits, run
 from foretell.system.programs import KUSTOMIZE
 from foretell.system.scratch import get_scratch_folder
 
@@ -59,10 +59,7 @@ async def run_kustomize(
         folder = Path(temp_dir).resolve()
         await asyncio.to_thread(_write_files, folder, build)
         env = {"HOME": temp_dir, "TMPDIR": temp_dir, **GO_MEMORY_ENV}
-        try:
-            completed = await run([*argv, ROOT_FOLDER], limits=limits, cwd=folder, env=env)
-        except TimedOut as error:
-            raise AgentRejected(error.message, reason="timeout") from error
+        completed = await run([*argv, ROOT_FOLDER], limits=limits, cwd=folder, env=env)
     if completed.returncode != 0:
         reason = await tools.isolation.run(_format_error, completed.stderr, folder, build)
         raise RendererError(f"kustomize could not build {build.folders[0]}: {reason}")
@@ -71,7 +68,7 @@ async def run_kustomize(
 
 
 async def get_kustomize_version(tools: AgentTools) -> tuple[int, ...]:
-    """Return the version of kustomize, or of the one in kubectl. Raises AgentRejected."""
+    """Return the version of kustomize, or of the one in kubectl. Raises MachineFailure."""
     path = await tools.programs.find(KUSTOMIZE)
 
     async def read_version() -> tuple[int, ...]:
@@ -79,7 +76,7 @@ async def get_kustomize_version(tools: AgentTools) -> tuple[int, ...]:
         limits = Limits(timedelta(seconds=20), MAX_MEMORY_BYTES, 65_536, network=False)
         completed = await run([str(path), "version", *options], limits=limits)
         if not (version := _VERSION.search(completed.stdout.decode("utf-8", "replace"))):
-            raise AgentRejected(f"{path} doesn't print its version. {KUSTOMIZE.advice}")
+            raise ProgramUnusable(f"{path} doesn't print its version. {KUSTOMIZE.advice}")
         return tuple(map(int, version.groups()))
 
     return await tools.cache.get_or_create(f"kustomize:{path}", read_version)

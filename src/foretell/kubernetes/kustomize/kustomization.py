@@ -118,6 +118,7 @@ def prepare_folder(
         kustomization = Fields({"resources": [f"./{file.relative_to(path)}" for file in resources]})
     build = KustomizeBuild(gaps=reader.gaps)
     kustomization = apply_overrides(kustomization, folder, reader, path)
+    _reject_empty(kustomization, reader, path)
     try:
         _copy_with_origins(
             _KustomizationCopier(build, reader, folder.location, (path,), fetched),
@@ -140,6 +141,20 @@ def _read_without_kustomize(
     if has_overrides or reader.needs_kustomize or not all(map(Path.is_file, resources)):
         return None
     return tuple(map(reader.read_document, resources))
+
+
+def _reject_empty(kustomization: Fields, reader: RepositoryReader, folder: Path) -> None:
+    """Raise kustomize's error for a kustomization without fields, unless Flux builds it.
+
+    Kustomize can't see that, because our copy gets `buildMetadata`. So does Flux's copy.
+    """
+    fields = kustomization.value.items()
+    is_empty = all(value in (None, "") or key in ("apiVersion", "kind") for key, value in fields)
+    if is_empty and not reader.artifact:
+        raise AgentRejected(
+            f"kustomize could not build {reader.relative_path(folder)}: kustomization.yaml is "
+            "empty. To deploy nothing, write `resources: []`"
+        )
 
 
 def _copy_with_origins(

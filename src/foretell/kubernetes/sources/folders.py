@@ -8,7 +8,7 @@ from dataclasses import dataclass, field, replace
 from fnmatch import fnmatchcase
 from pathlib import Path
 
-from foretell.errors import AgentRejected, AmbiguousYaml, InvalidRequest
+from foretell.errors import AgentRejected, AmbiguousYaml, InvalidRequest, NotRenderable
 from foretell.kubernetes.helm.chart import MAX_CHART_BYTES
 from foretell.kubernetes.sources.artifacts import ArtifactFiles
 from foretell.kubernetes.sources.objects import YamlDocument
@@ -16,7 +16,7 @@ from foretell.kubernetes.sources.odd_documents import add_hidden_owners
 from foretell.kubernetes.sources.specs import FluxCheck, Folder, GapScope, RenderGap
 from foretell.reasons import Reason
 from foretell.system.reads import Reads
-from foretell.system.tree import join_without_links, safe_join
+from foretell.system.tree import is_empty_folder, join_without_links, safe_join
 from foretell.text.nested import get_map
 from foretell.text.yaml import LoadedDocument, load_plain_documents
 
@@ -88,6 +88,7 @@ class RepositoryReader:
         if name in self._resolved:
             return path
         if not path.exists():
+            self._reject_submodule(path)
             raise AgentRejected(f"{self.relative_path(path)} doesn't exist: check the path")
         if not self._is_in_artifact(name, path):
             raise AgentRejected(
@@ -96,6 +97,14 @@ class RepositoryReader:
             )
         self._resolved.update((name, self.relative_path(path)))
         return path
+
+    def _reject_submodule(self, missing: Path) -> None:
+        """Raise NotRenderable if a path is in a submodule that the deployer checks out."""
+        folder = next(parent for parent in missing.parents if parent.exists())
+        has_submodules = self.artifact is None or self.artifact.settings.has_submodules
+        if has_submodules and folder != self.root and is_empty_folder(folder):
+            message = f"{self.relative_path(missing)} is in a submodule: submodules aren't read"
+            raise NotRenderable(message, Reason.MISSING_SOURCE)
 
     def exists(self, folder: Path, relative: str) -> bool:
         """Return whether `resolve` finds a path. Raises AgentRejected if it's outside."""

@@ -161,6 +161,15 @@ def is_sibling_repository(location: Remote, config: FolderConfig) -> bool:
     return posixpath.basename(url.repository) not in names
 
 
+def is_named_after_repository(location: GitPath, config: FolderConfig) -> bool:
+    """Return whether a path is in an artifact whose URL has the planned repository's name."""
+    if location.archive is None:
+        return False
+    address = f"{location.archive.url}/{location.archive.name}".lower()
+    planned = filter(None, map(parse_source_url, _list_planned_urls(config)))
+    return any(f"/{posixpath.basename(url.repository).lower()}" in address for url in planned)
+
+
 def _list_planned_urls(config: FolderConfig) -> list[str]:
     return list(filter(None, (config.repo_url, *config.repo_aliases)))
 

@@ -32,6 +32,7 @@ from foretell.kubernetes.sources.remotes import (
     authorize_file,
     choose_repository,
     describe_remote,
+    is_named_after_repository,
     is_other_revision,
     to_chart_reference,
 )
@@ -57,6 +58,7 @@ from foretell.system.network import Network
 from foretell.system.reads import Reads
 from foretell.system.scratch import get_scratch_folder
 from foretell.system.sources import Sources
+from foretell.system.tree import list_entries
 from foretell.text.urls import parse_url_or_path
 
 MAX_REMOTES = 50
@@ -397,6 +399,8 @@ class SourceInspector:
         for location in locations:
             if isinstance(location, GitPath) and self.may_be_local(location):
                 inputs |= (await self.record(Reads.add_possible_inputs, location.path))[0]
+                if is_named_after_repository(location, self.context.config):
+                    inputs |= (await self.record(_add_folders_ending_with, location.path))[0]
         return inputs
 
     async def _find_included_inputs(self, source: Folder | Release, location: GitPath) -> Inputs:
@@ -420,11 +424,25 @@ class SourceInspector:
             return False
 
     def may_be_local(self, location: GitPath) -> bool:
-        """Return whether a path is in the planned revision, or may be under an unknown URL."""
+        """Return whether a path is in the planned revision, or may get its files from there.
+
+        An unknown URL may be a mirror, and CI may build an artifact from this repository.
+        """
+        is_distinctive = posixpath.normpath(location.path) != "."  # every repository has that path
+        if location.archive:
+            return is_distinctive and "sha256:" not in location.archive.version
         try:
             return self.context.is_in_planned_revision(location)
         except NotRenderable:
-            return posixpath.normpath(location.path) != "."  # every repository has that path
+            return is_distinctive
+
+
+def _add_folders_ending_with(reads: Reads, path: str) -> None:
+    """Record what a path in an artifact may read, if that is built from some subfolder."""
+    infix = f"/{posixpath.normpath(path)}/"
+    tops = {file.partition(infix)[0] for file in list_entries(reads.root, "") if infix in file}
+    for top in tops:
+        reads.add_possible_inputs(f"{top}/{path}")
 
 
 def add_ignore_files(inputs: Inputs) -> Inputs:

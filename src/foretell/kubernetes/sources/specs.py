@@ -1,5 +1,6 @@
 """Describe what to render, with the same classes for Flux, Argo CD and Kustomize."""
 
+import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
@@ -27,6 +28,10 @@ class FluxCheck(StrEnum):
     NAMESPACE = "namespace"
     SCHEMA = "schema"
     VARIABLES = "variables"
+
+
+_CHART_REFUSAL = re.compile(r"execution error at \([^()]*+\): ")
+"""What helm prints before the message of `fail` or `required`."""
 
 
 class GapScope(StrEnum):
@@ -65,8 +70,6 @@ class RenderGap:
     """A digest of the text that can't be read."""
     plugin_digest: str = field(default="", compare=False, repr=False)
     """For a generator plug-in of Kustomize: a digest of its config."""
-    lacks_program: bool = False
-    """Whether a program such as helm isn't installed. That is an error even if it isn't new."""
     lacks_apis: bool = False
     """Whether a chart has failed that asks which APIs the cluster has."""
     error: ForetellError | None = field(default=None, compare=False, repr=False)
@@ -86,6 +89,8 @@ class RenderGap:
     def identity(self) -> tuple[object, ...]:
         """What is equal if both sides have the same gap, even on another line."""
         subject = self.missing_input or strip_positions(self.message)
+        if self.lacks_apis:  # the chart's own words count, in whichever version and template
+            subject = _CHART_REFUSAL.split(subject, maxsplit=1)[-1]
         return self.reason, self.is_error, subject, self.fingerprint
 
 

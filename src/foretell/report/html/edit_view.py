@@ -1,6 +1,5 @@
 """Build the view model of the dialog that shows one target's diffs on a plan's page."""
 
-from collections.abc import Set
 from dataclasses import dataclass
 from functools import cached_property
 from typing import NamedTuple
@@ -9,11 +8,12 @@ from foretell.model.impact import DENIAL_RANK, MINOR_RANK, rank_by_risk
 from foretell.model.result import ResourceChange
 from foretell.model.rollup import aggregate_has_changes
 from foretell.model.summary import LineCounts
+from foretell.model.versions import NewVersions
 from foretell.report.edits import SharedChange
 from foretell.report.html.plan_view import Query, TargetRow, TargetsView, get_kind_label, sum_lines
 from foretell.report.hunks import list_hunks, sort_hunks
 from foretell.report.sentences import format_predicate, list_facts, name_object
-from foretell.report.updates import VersionFilter
+from foretell.report.updates import find_new_versions
 from foretell.report.versions import VersionBump, collapse_version_bumps, describe_version_bumps
 from foretell.text.diff.hunks import has_hunks
 from foretell.text.invisible import escape_invisible
@@ -58,7 +58,7 @@ class ObjectView:
     shared_change: SharedChange
     change: ResourceChange
     kind: str
-    version_bumps: Set[VersionBump]
+    versions: NewVersions
     is_selected: bool = False
     is_preloaded: bool = True
 
@@ -70,8 +70,7 @@ class ObjectView:
         if not hunks or not change.is_object_update:
             return Hunks(change.diff, {}, [])
         is_dangerous = rank_by_risk(change) <= DENIAL_RANK
-        collapsible_bumps = frozenset() if is_dangerous else self.version_bumps
-        result = collapse_version_bumps(change, collapsible_bumps)
+        result = collapse_version_bumps(change, None if is_dangerous else self.versions)
         visible = {hunk.text for hunk in list_hunks(result.change)}
         collapsed = {}
         if bump_hunks := [hunk.text for hunk in hunks if hunk.text not in visible]:
@@ -88,7 +87,7 @@ class ObjectView:
     @cached_property
     def description(self) -> str:
         """What happens to the object, as the table says it."""
-        facts = list_facts(self.change, name_object(self.change), VersionFilter([self.change]))
+        facts = list_facts(self.change, name_object(self.change), find_new_versions([self.change]))
         return ", and ".join(format_predicate(fact.predicate) for fact in facts)
 
     @property
@@ -143,5 +142,5 @@ def list_objects(plan: TargetsView, target: TargetRow) -> list[ObjectView]:
         variants = zip(shared_change.targets, shared_change.variants, strict=True)
         change = next(variant for other_rollup, variant in variants if other_rollup is rollup)
         kind = get_kind_label(kinds.get(id(change), change.result_kind))
-        objects.append(ObjectView(shared_change, change, kind, plan.version_bumps))
+        objects.append(ObjectView(shared_change, change, kind, plan.versions))
     return sorted(objects, key=lambda diff: diff.is_minor)

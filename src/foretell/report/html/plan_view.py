@@ -19,6 +19,7 @@ from foretell.model.summary import (
     build_selector,
     format_target_names,
 )
+from foretell.model.versions import NewVersions
 from foretell.report.alerts import list_alerts, list_standing_facts
 from foretell.report.edits import (
     MANY_TARGETS,
@@ -36,7 +37,7 @@ from foretell.report.rows import (
     ChangeRow,
     describe_action,
 )
-from foretell.report.versions import VersionBump, find_version_bumps
+from foretell.report.updates import find_new_versions
 from foretell.text.invisible import escape_invisible
 
 NEW = "new"
@@ -228,9 +229,9 @@ class TargetsView:
         self.count_by_environment = Counter(row.environment for row in rows)
 
     @cached_property
-    def version_bumps(self) -> frozenset[VersionBump]:
+    def versions(self) -> NewVersions:
         """The old and new versions of the images and charts that this plan updates."""
-        return find_version_bumps(shared_change.change for shared_change in self._changes)
+        return find_new_versions(shared_change.change for shared_change in self._changes)
 
     @cached_property
     def object_count(self) -> int:

@@ -12,7 +12,7 @@ from typing import Final
 from foretell.errors import AgentRejected, AgentUnavailable, InvalidRequest, Unavailable
 from foretell.system.network import UNRESTRICTED, Network
 from foretell.system.output import tail
-from foretell.system.process import CompletedProcess, Limits, ProcessError, TimedOut, run
+from foretell.system.process import CompletedProcess, Killed, Limits, ProcessError, TimedOut, run
 from foretell.system.program_log import explain_programs
 from foretell.text.urls import HTTP_SCHEMES, Url
 
@@ -142,6 +142,8 @@ async def run_git(
             )
     except TimedOut as error:
         raise AgentUnavailable(error.message, reason="timeout") from error
+    except Killed:
+        raise
     except Unavailable as error:
         raise AgentUnavailable(error.message) from error
     except (ProcessError, InvalidRequest) as error:

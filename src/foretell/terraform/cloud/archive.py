@@ -21,6 +21,8 @@ from foretell.system.memory_cache import MemoryCache
 from foretell.system.sandbox import Isolation
 from foretell.system.tree import safe_join
 from foretell.terraform.graph.configuration import CONFIGURATION_SUFFIXES
+from foretell.terraform.missing_content import require_content
+from foretell.terraform.stack import read_stack
 
 DEFAULT_RULES: Final = (".git/", ".terraform/", "!.terraform/modules/")
 """Rules that apply by default (HCP Terraform, "Excluding files from upload")."""
@@ -177,7 +179,13 @@ class ArchiveCache:
             key, lambda: self._isolation.run(pack, tree, root)
         )
         archive.check_module(working_directory)
+        module = os.path.join(root, working_directory.strip("/"))
+        await self._isolation.run(_require_module_content, tree, module)
         return archive
+
+
+def _require_module_content(tree: Path, module: str) -> None:
+    require_content(read_stack(tree, module))
 
 
 def choose_archive_root(tree: Path, path: str, working_directory: str) -> str:

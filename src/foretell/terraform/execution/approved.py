@@ -43,6 +43,7 @@ from foretell.terraform.isolation import (
     create_state_folder,
     list_git_folders,
 )
+from foretell.terraform.missing_content import require_content
 from foretell.terraform.plan.approval import (
     DEFAULT_WORKSPACE,
     LOCAL_BACKEND,
@@ -68,6 +69,7 @@ from foretell.terraform.plan.fingerprint import (
 from foretell.terraform.plan.hash import EMPTY_HASH, hash_plan, select_hashed_changes
 from foretell.terraform.plan.plan import ParsedPlan
 from foretell.terraform.plan.result import make_plan_result
+from foretell.terraform.plan.stack_result import add_encryption_change
 from foretell.terraform.stack import DATA_DIR, Stack
 from foretell.terraform.terragrunt.copy import EXCLUDED, UnitCopy, UnitPrograms, prepare_unit
 
@@ -106,6 +108,7 @@ class MergedStack:
     backend_config: Mapping[str, Any]
     workspace: str | None
     question_if_no_state: str = ""
+    changes_encryption: bool = False
 
 
 @dataclass(frozen=True, slots=True, repr=False)
@@ -156,7 +159,12 @@ class ApplyOutcome:
 async def apply_approved(
     apply: ApprovedApply, settings: AgentSettings, masker: Masker, control: RunControl
 ) -> ApplyOutcome:
-    """Plan, check the plan, and apply it. A refusal doesn't reveal the new plan's hash."""
+    """Plan, check the plan, and apply it. A refusal doesn't reveal the new plan's hash.
+
+    Raises AgentRejected if the clean copy would lack content that the stack reads.
+    """
+    if apply.stack:
+        require_content(apply.stack)
     reviewer = _ApprovalReviewer(apply, masker, control.log, settings.cache_dir)
     if differences := reviewer.compare_files():
         # Don't even plan: that would run the changed code with the credentials of an apply.
@@ -328,6 +336,19 @@ class _ApprovalReviewer:
             return self.apply.folder / posixpath.dirname(str(backend.settings.get("path", "")))
         workspaces = str(backend.settings.get("workspace_dir", _WORKSPACES))
         return self.apply.folder / workspaces / backend.workspace
+
+    def complete(self, plan: ParsedPlan, plan_file: Path) -> ParsedPlan:
+        apply = self.apply
+        if apply.merged:
+            return add_encryption_change(plan) if apply.merged.changes_encryption else plan
+        if apply.stack is None:
+            return plan
+        # There is no base to compare with, so only the approval knows about a new encryption.
+        completed = add_encryption_change(plan)
+        scope = make_scope(plan, apply.stack.scope, self.installation, read_lineage(plan_file))
+        approval = compute_approval(completed, apply.plan_key, scope)
+        hashes = approval, hash_plan(completed, apply.plan_key)
+        return completed if any(hmac.compare_digest(apply.plan_hash, x) for x in hashes) else plan
 
     async def check(self, plan: ParsedPlan, plan_file: Path) -> None:
         if self.apply.merged is None:

@@ -92,6 +92,9 @@ class Reviewer(Protocol):
     async def prepare(self, terraform: Terraform) -> Terraform:
         """Finish the setup after `init`, and return the driver that plans."""
 
+    def complete(self, plan: ParsedPlan, plan_file: Path) -> ParsedPlan:
+        """Return the plan with the changes that Terraform makes without listing them."""
+
     async def check(self, plan: ParsedPlan, plan_file: Path) -> None:
         """Raise RunFailed unless the plan may be applied."""
 
@@ -114,7 +117,7 @@ class RunRequest:
     """An operation and its approval; see the flags in `docs/reference/runner.md`.
 
     `plan_options`, such as `-var-file=…`, are passed to every command that computes a plan.
-    `apply_options` are passed only to `apply PLAN_FILE`.
+    `apply_options` are passed only to `apply PLAN_FILE`. For `early_variables`, see `Terraform`.
     """
 
     operation: Operation
@@ -122,6 +125,7 @@ class RunRequest:
     backend_config: tuple[str, ...] = field(default=(), repr=False)
     plan_options: tuple[str, ...] = ()
     apply_options: tuple[str, ...] = ()
+    early_variables: tuple[str, ...] = ()
     force_unlock: str = ""
     expect_plan: str = ""
     guard_deletes: bool = False
@@ -179,6 +183,7 @@ class Runner:
             request.lock_timeout,
             Supervisor(control.stopping, self._log_progress),
             control.log,
+            request.early_variables,
         )
         self._plan_file = plan_folder / f"{request.operation}.tfplan"
         self._result = make_result(request.operation)
@@ -231,6 +236,8 @@ class Runner:
     async def _check_plan_and_apply(self) -> None:
         """Plan, check the plan, and apply that plan file. Terraform refuses a stale plan file."""
         plan = await self._make_plan()
+        if self._request.reviewer:
+            plan = self._request.reviewer.complete(plan, self._plan_file)
         actual_hash = self._record_plan(plan)
         if self._request.expect_plan or self._request.reviewer:
             await self._check_approval(plan, actual_hash)

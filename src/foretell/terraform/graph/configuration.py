@@ -194,6 +194,33 @@ def have_same_backend(base: Mapping[str, str], head: Mapping[str, str]) -> bool:
     return is_known(sides) and sides[0] == sides[1]
 
 
+def list_encryption_settings(
+    inputs: StackInputs, read_folder: Callable[[str], Mapping[str, str]]
+) -> list[str]:
+    """Return each setting of the root module's `encryption` block. They may have secrets.
+
+    Source: OpenTofu's docs, "State and Plan Encryption".
+    """
+    reader = _StackReader(inputs, read_folder)
+    root = reader.load(inputs.module)
+    if "encryption" not in root.text or ("terraform",) not in root.blocks:
+        return []
+    scope = reader.make_scope(inputs.module, reader.read_variables(root))
+    settings = _list_settings(root.blocks["terraform",], scope, "")
+    unrelated = "encryption.plan.", "encryption.remote_state_data_sources."
+    return sorted(x for x in settings if x.startswith("encryption") and not x.startswith(unrelated))
+
+
+def _list_settings(block: HclBlock, scope: Evaluator, prefix: str) -> Iterator[str]:
+    """Yield `path=value` for each attribute, at any depth. An unknown value is its expression."""
+    for name, node in block.attributes.items():
+        value = scope.evaluate(node)
+        expression = "" if is_known(value) else "".join(get_text(node).split())
+        yield f"{prefix}{name}={value!r}{expression}"
+    for child in block.blocks:
+        yield from _list_settings(child, scope, prefix + ".".join((child.type, *child.labels, "")))
+
+
 def _evaluate_body(block: HclBlock, scope: Evaluator) -> dict[str, Any]:
     values = {name: scope.evaluate(node) for name, node in block.attributes.items()}
     return values | {child.type: _evaluate_body(child, scope) for child in block.blocks}

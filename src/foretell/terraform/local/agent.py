@@ -11,7 +11,7 @@ import structlog
 
 from foretell.engine.agent.errors import limit_local_attempts, mask_errors
 from foretell.engine.agent.interface import Agent, AgentTools
-from foretell.errors import AgentRejected, InvalidRequest
+from foretell.errors import AgentRejected, InvalidRequest, MachineFailure
 from foretell.inventory.validation import FieldError
 from foretell.model.context import DispatchContext
 from foretell.model.digest import MIN_KEY_BYTES, Key
@@ -56,7 +56,12 @@ from foretell.terraform.plan.hash import EMPTY_HASH, choose_plan_key
 from foretell.terraform.plan.parse import parse
 from foretell.terraform.plan.redaction import MaskingRules
 from foretell.terraform.plan.result import PlanResult, make_plan_result
-from foretell.terraform.plan.stack_result import StackOutcome, StackRun, add_stack_facts
+from foretell.terraform.plan.stack_result import (
+    StackOutcome,
+    StackRun,
+    add_encryption_change,
+    add_stack_facts,
+)
 from foretell.terraform.stack import Stack
 from foretell.terraform.terragrunt.copy import EXCLUDED
 from foretell.text.nested import find_maps, get_map
@@ -256,7 +261,7 @@ class TerraformAgent(Agent):
             outcome, _ = await self._find_outcome(context)
             stack = await self._check_out_without_secrets(context)
             await asyncio.to_thread(transfer.save, context, stack, outcome)
-        except AgentRejected as error:
+        except (AgentRejected, MachineFailure) as error:
             transfer.save_error(context, error.message)
             raise
         return Unsupported("the plan is saved for the job that comments")
@@ -336,6 +341,8 @@ def _read_run(
     """
     try:
         plan = parse(run.document)
+        if run.base.changes_encryption:
+            plan = add_encryption_change(plan)
         plan_result = make_plan_result(
             plan, key=key, rules=rules, exit_code=run.exit_code, unguarded=run.base.unguarded
         )

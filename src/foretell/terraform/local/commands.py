@@ -119,7 +119,13 @@ class PlanCommands:
     Each command raises AgentRejected or AgentUnavailable with Terraform's error.
     """
 
-    def __init__(self, folder: WorkingDirectory, environment: PlanEnvironment) -> None:
+    def __init__(
+        self,
+        folder: WorkingDirectory,
+        environment: PlanEnvironment,
+        variable_options: Sequence[str],
+    ) -> None:
+        self._variable_options = variable_options
         self.cli, self.folder = environment.cli, folder
         self._mask, self._secret_names = environment.mask, environment.secret_names
         variables = {
@@ -138,7 +144,10 @@ class PlanCommands:
             executable, variables = unit.executable, unit.adapt_environment(variables)
             confinement = confinement and unit.adapt_confinement(confinement)
         limits = replace(limits, confinement=confinement)
-        self._terraform = Terraform((str(executable),), folder.module, variables, limits)
+        early = variable_options if self.cli.evaluates_variables_early else ()
+        self._terraform = Terraform(
+            (str(executable),), folder.module, variables, limits, early_variables=early
+        )
 
     async def init(self, backend: Mapping[str, Any], providers: Path | None) -> None:
         """Run `init`. `providers` is a shared plugin cache, or None for a private one.
@@ -200,11 +209,9 @@ class PlanCommands:
         except CommandFailed as failure:
             raise self._explain(failure) from failure
 
-    async def plan(
-        self, variables: Sequence[str], installation: StackSetup, *, destroy: bool = False
-    ) -> StackRun:
+    async def plan(self, installation: StackSetup, *, destroy: bool = False) -> StackRun:
         """Run `plan` and `show`. A failed plan is an error even if it wrote a plan file."""
-        options = [*variables, "-destroy"] if destroy else variables
+        options = [*self._variable_options, "-destroy"] if destroy else self._variable_options
         file = self.folder.plan_file
         try:
             exit_code = await self._terraform.plan(file, *options)

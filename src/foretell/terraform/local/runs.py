@@ -15,6 +15,7 @@ from typing import Final
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentError, AgentRejected, InvalidRequest
 from foretell.model.context import DispatchContext
+from foretell.model.digest import digest
 from foretell.secrets.names import get_name_patterns
 from foretell.system.confinement import Confinement
 from foretell.system.programs import TOFU
@@ -26,7 +27,12 @@ from foretell.terraform.cli import (
     find_terraform,
     find_terragrunt,
 )
-from foretell.terraform.graph.configuration import have_same_backend, list_guarded
+from foretell.terraform.graph.configuration import (
+    StackInputs,
+    have_same_backend,
+    list_encryption_settings,
+    list_guarded,
+)
 from foretell.terraform.graph.expressions import is_known
 from foretell.terraform.graph.outputs import PlannedOutputs
 from foretell.terraform.installation import read_installation
@@ -42,6 +48,7 @@ from foretell.terraform.local.side import (
     check_out_tree,
     prepare_side,
 )
+from foretell.terraform.missing_content import require_content
 from foretell.terraform.plan.approval import StateBackend
 from foretell.terraform.plan.stack_result import (
     BaseComparison,
@@ -89,7 +96,20 @@ class StackRunner:
         if context.revisions and context.current and context.proposed:
             pending = await self._find_pending(context, stack, environment, run, bool(upstreams))
             base = replace(base, pending=pending)
+        base = replace(base, changes_encryption=await self.changes_encryption(context, stack))
         return replace(run, base=base, secrets=run.secrets | prepared.secrets | secrets)
+
+    async def changes_encryption(self, context: DispatchContext, stack: Stack) -> bool:
+        """Return whether OpenTofu is to encrypt the stack's state in another way than before."""
+        side, isolated = context.current, self.tools.isolation.run
+        if not (side and context.proposed and (new := await isolated(_digest_encryption, stack))):
+            return False
+        try:
+            config = (await prepare_side(context, side, self.tools, ("planKey", "env"))).config
+            old = await check_out_stack(context, side, config, self.tools)
+        except AgentRejected:  # the base doesn't have this stack
+            return False
+        return new != await isolated(_digest_encryption, old)
 
     async def _find_pending(
         self,
@@ -110,6 +130,7 @@ class StackRunner:
                 envs = [item.agent_config.get("env") for item in (side, context.side)]
                 is_comparable = envs[0] == envs[1] and bool(old.unit) == bool(stack.unit)
                 if is_comparable and (has_new_outputs or old.scope != stack.scope):
+                    await isolated(require_content, old)
                     base = await self._plan(context, config, old, environment, ())
                     if base.installation.backend == run.installation.backend:
                         return await isolated(list_common_changes, base.document, run.document)
@@ -125,7 +146,10 @@ class StackRunner:
     ) -> StackRun:
         programs = environment.unit_programs
         async with self.plans.create_folder(context.invocation_id, stack, programs) as folder:
-            terraform, unit = PlanCommands(folder, environment), folder.unit
+            terraform, unit = (
+                PlanCommands(folder, environment, config.variable_options),
+                folder.unit,
+            )
             if unit:
                 unit.use_planned_outputs(upstreams)
             async with self.providers.use_cache(environment.cli, folder) as providers:
@@ -140,9 +164,7 @@ class StackRunner:
                 await terraform.select_workspace(config.workspace)
             if upstreams:
                 await self.tools.isolation.run(write_planned_states, folder, upstreams)
-            run = await terraform.plan(
-                config.variable_options, installation, destroy=not context.proposed
-            )
+            run = await terraform.plan(installation, destroy=not context.proposed)
             run = replace(run, notes=tuple(_check_version(stack, run.document, environment.cli)))
             if unit:
                 await self.tools.isolation.run(unit.check_paths, run.document)
@@ -168,7 +190,8 @@ class StackRunner:
             return BaseComparison(is_unreadable=context.revisions is not None), frozenset()
         if not safe_join(tree, repository.path).is_dir():
             return BaseComparison(), frozenset()
-        base_stack = await self.tools.isolation.run(read_stack, tree, repository.path)
+        var_files = [name for name in config.var_files if (tree / repository.path / name).is_file()]
+        base_stack = await self.tools.isolation.run(read_stack, tree, repository.path, var_files)
         try:
             backend_config = config.backend_files, config.backend_config
             base_stack = await self.tools.isolation.run(base_stack.with_backend, *backend_config)
@@ -180,8 +203,9 @@ class StackRunner:
         unguarded = await self.tools.isolation.run(_list_unguarded, base_stack, stack)
         comparison = BaseComparison(is_state_edited=is_edited, unguarded=unguarded)
         settings = base_stack.backend_config, config.workspace
+        has_same_variables = config.variable_options == head.config.variable_options
         is_same = settings == (stack.backend_config, head.config.workspace) and (
-            await self.tools.isolation.run(_has_same_backend, base_stack, stack)
+            await self.tools.isolation.run(_has_same_backend, base_stack, stack, has_same_variables)
         )
         # The state may have sensitive outputs of an upstream that only the base still reads.
         if is_same and _list_read_units(base_stack) <= _list_read_units(stack):
@@ -190,7 +214,7 @@ class StackRunner:
             environment = await self.make_environment(context, head, base_stack)
         programs = environment.unit_programs
         async with self.plans.create_folder(context.invocation_id, base_stack, programs) as folder:
-            terraform = PlanCommands(folder, environment)
+            terraform = PlanCommands(folder, environment, config.variable_options)
             base_backend = await terraform.find_backend(base_stack.backend_config, config.workspace)
             secrets = base.secrets | (folder.unit.read_secrets() if folder.unit else frozenset())
         if is_same:
@@ -202,6 +226,7 @@ class StackRunner:
     ) -> PlanEnvironment:
         """Check the stack's files, find the executables, and decide what they can see."""
         await self.tools.isolation.run(stack.check_nesting)
+        await self.tools.isolation.run(require_content, stack)
         cli, variables = await self._find_cli(prepared.config.bin, stack), prepared.variables
         programs = None
         if stack.unit:
@@ -244,7 +269,7 @@ class StackRunner:
                 f"bin: {executable} is not allowed in a CI job, because a pull request can replace "
                 "a file of the checkout: use a name or an absolute path"
             )
-        executable = executable or choose_executable(stack.unit)
+        executable = executable or choose_executable(stack.tree / stack.module, stack.unit)
         if executable == TOFU.name:  # download OpenTofu only if it was asked for by name
             executable = str(await self.tools.programs.find(TOFU))
         return await self.tools.cache.get_or_create(
@@ -277,6 +302,18 @@ def find_checkout(context: DispatchContext, url: str) -> Path:
         return Path(folder.name)
 
 
+def _digest_encryption(stack: Stack) -> str:
+    """Return a digest of the settings for the state's encryption, or "" if there are none."""
+    inputs = StackInputs(stack.module, var_files=stack.var_files, variables=stack.inputs)
+    settings = list_encryption_settings(inputs, stack.read_folder)
+    key_files = [
+        content
+        for path, content in stack.files.items()
+        if any(f'{posixpath.basename(path)}")' in setting for setting in settings)
+    ]
+    return digest("encryption", settings, key_files) if settings else ""
+
+
 def _list_read_units(stack: Stack) -> set[str]:
     dependencies = stack.unit.dependencies if stack.unit else {}
     return {folder for folder, outputs in dependencies.items() if outputs != frozenset()}
@@ -291,11 +328,11 @@ def _list_unguarded(base: Stack, head: Stack) -> frozenset[str]:
     return frozenset(guarded and guarded - list_addresses(head))
 
 
-def _has_same_backend(base: Stack, head: Stack) -> bool:
+def _has_same_backend(base: Stack, head: Stack, has_same_variables: bool) -> bool:
     if base.unit or head.unit:
         old, new = (stack.unit.remote_state if stack.unit else {} for stack in (base, head))
         return base.files == head.files or bool(old and old == new and is_known(old))
-    return base.files == head.files or have_same_backend(
+    return (base.files == head.files and has_same_variables) or have_same_backend(
         base.read_folder(base.module), head.read_folder(head.module)
     )
 

@@ -9,7 +9,7 @@ from collections.abc import Awaitable, Callable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 
 from foretell.engine.agent.interface import AgentTools
-from foretell.errors import AgentRejected, AgentUnavailable, InvalidRequest
+from foretell.errors import AgentRejected, AgentUnavailable, InvalidRequest, MachineFailure
 from foretell.model.context import DispatchContext
 from foretell.secrets.names import get_name_patterns
 from foretell.terraform.graph.order import StackLink
@@ -101,7 +101,7 @@ class StackSchedule:
             return _UNKNOWN_OUTPUTS
         try:
             run = await self._run(stack.context, effect)
-        except AgentRejected as error:
+        except (AgentRejected, MachineFailure) as error:
             if error.reason == EXCLUDED:
                 self._outcomes[name] = StackOutcome(None, (error.message,))
                 return PlannedOutputs()
@@ -167,7 +167,7 @@ class StackSchedule:
             return link, PlannedOutputs()
         try:
             return link, await self._wait_for(link.upstream)
-        except AgentRejected:
+        except (AgentRejected, MachineFailure):
             return link, PlannedOutputs(problem="failed to plan")
         except AgentUnavailable as error:
             message = f"depends on {link.upstream}, which failed to plan"

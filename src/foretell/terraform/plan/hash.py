@@ -179,9 +179,11 @@ def hash_plan(plan: ParsedPlan, key: bytes) -> str:
 
 
 def select_hashed_changes(plan: ParsedPlan) -> Iterator[Change]:
-    """Yield the changes that the hash covers."""
-    yield from (change for change in plan.changes if change.has_effect)
-    yield from (output for output in plan.outputs if not output.is_no_op)
+    """Yield the changes that the hash covers. A plan with only ephemeral resources is empty."""
+    changes = [change for change in plan.changes if change.has_effect]
+    changes += (output for output in plan.outputs if not output.is_no_op)
+    if not all(change.is_ephemeral for change in changes):
+        yield from changes
 
 
 def _list_lines_to_hash(plan: ParsedPlan, key: bytes) -> Iterator[str]:

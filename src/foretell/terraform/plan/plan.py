@@ -87,8 +87,12 @@ class Change:
 
     @property
     def is_shown(self) -> bool:
-        """Return whether reports list the change. They omit no-ops and removed data sources."""
-        return self.has_effect and not (self.mode == "data" and "delete" in self.actions)
+        """Return whether reports list the change.
+
+        They omit no-ops, removed data sources, and ephemeral resources, which each run opens.
+        """
+        is_removed_data_source = self.mode == "data" and "delete" in self.actions
+        return self.has_effect and not (is_removed_data_source or self.is_ephemeral)
 
 
 @dataclass(frozen=True, slots=True, repr=False)

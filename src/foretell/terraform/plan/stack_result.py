@@ -24,6 +24,7 @@ from foretell.text.exact_json import dump_canonical
 from foretell.text.wording import join_names
 
 _MAX_NAMES: Final = 5
+_ENCRYPTION: Final = "terraform.encryption"
 _PENDING: Final = "also planned on the base"
 _NO_BACKEND_NOTE: Final = (
     "the configuration has no backend, and the repository has no state, so everything looks "
@@ -44,6 +45,7 @@ class BaseComparison:
     backend: StateBackend | None = None
     is_unreadable: bool = False
     is_state_edited: bool = False
+    changes_encryption: bool = False
     unguarded: frozenset[str] = frozenset()
     pending: frozenset[str] = field(default=frozenset(), repr=False)
 
@@ -118,6 +120,18 @@ def add_stack_facts(
     return replace(plan_result, result=result, notes=(*map(mask, notes), *plan_result.notes))
 
 
+def add_encryption_change(plan: ParsedPlan) -> ParsedPlan:
+    """Return the plan with a change that stands for new settings of the state's encryption.
+
+    OpenTofu plans nothing for those, although its apply rewrites the state. As a change like any
+    other, that is shown, judged, hashed and approved.
+    """
+    change = {"actions": ["update"], "before": {"settings": "old"}, "after": {"settings": "new"}}
+    entry = {"mode": "managed", "type": "terraform", "name": "encryption", "change": change}
+    entries = [{"address": _ENCRYPTION, **entry}, *(plan.document.get("resource_changes") or ())]
+    return parse({**plan.document, "resource_changes": entries})
+
+
 def destroys_objects(document: bytes) -> bool:
     """Return whether a plan deletes or replaces an object, other than as a routine."""
     return b'"delete"' in document and any(
@@ -144,6 +158,11 @@ def _describe_state(plan: ParsedPlan, run: StackRun) -> Iterator[str]:
         yield "cannot tell whether the backend changes, because `init` fails for the base's backend"
     if run.base.is_state_edited:
         yield f"the commit changes the state {backend.relative_state_path}, which this plan uses"
+    if any(change.address == _ENCRYPTION for change in plan.changes):
+        yield (
+            "the state's encryption changes, so the apply rewrites the state. Everything that "
+            "reads the state then needs the new settings"
+        )
     if is_state_empty(plan) and any("create" in change.actions for change in plan.changes):
         empty_state_note = (
             f"the state of workspace {backend.workspace} is empty, so everything looks new. If "

@@ -92,10 +92,10 @@ def _choose_count_field(change: Change) -> str | None:
     """Return the field of `Counts` for the change's main action, or None if it isn't counted."""
     if not change.has_known_actions:
         return "unknown"
-    if change.actions == ("read",) or change.is_ephemeral:
+    if change.actions == ("read",):
         return "read"
-    if change.mode == "data":
-        return None  # a data source doesn't create, change or destroy anything
+    if change.mode == "data" or change.is_ephemeral:
+        return None  # these don't create, change or destroy anything
     if change.is_replace:
         return "replace"
     if change.actions in FORGET_AND_CREATE_ACTIONS:

@@ -30,6 +30,11 @@ def name_outputs(unit: str) -> str:
     return sha256(os.fsencode(unit)).hexdigest()
 
 
+def _locate_var_file(argument: str, folder: str) -> str:
+    option, _, path = argument.partition("=")
+    return f"{option}={os.path.join(folder, path)}" if option == "-var-file" else argument
+
+
 class _Wrapper:
     def __init__(self, home: str) -> None:
         self._home = home
@@ -41,6 +46,7 @@ class _Wrapper:
         folder = os.path.join(self._config["root"], self._config["unit"])
         os.chdir(folder)
         os.environ["PWD"] = folder
+        arguments = tuple(_locate_var_file(argument, folder) for argument in arguments)
         if command == "render":
             os.execv(terragrunt, [terragrunt, command, *arguments])
         if command == "version":
@@ -50,10 +56,7 @@ class _Wrapper:
         argv = [terragrunt, "run", "--no-auto-init", "--", command]
         if command == "init":
             argv.remove("--no-auto-init")  # it may need `init` to read an upstream's outputs
-        for argument in arguments:
-            option, _, path = argument.partition("=")
-            is_file = option == "-var-file"
-            argv.append(f"{option}={os.path.join(folder, path)}" if is_file else argument)
+        argv += arguments
         if command != "apply" or self._config["has_apply_hooks"]:
             os.execv(terragrunt, argv)
         # Terragrunt delays a stop signal by 15 seconds, and a CI runner doesn't wait that long.

@@ -246,8 +246,8 @@ def test_the_dry_source_of_the_hydrator_is_rendered() -> None:
 
 
 def test_a_field_of_a_newer_version_is_named() -> None:
-    (gap,) = read_spec(source={"repoURL": URL, "path": "app", "tagPrefix": "a/"}).gaps
-    assert gap.message.startswith("spec.source.tagPrefix isn't")
+    (gap,) = read_spec(source={"repoURL": URL, "path": "app", "tagSuffix": "a/"}).gaps
+    assert gap.message.startswith("spec.source.tagSuffix isn't")
 
 
 def test_a_plugin_is_rendered_by_its_equivalent(tmp_path: Path) -> None:

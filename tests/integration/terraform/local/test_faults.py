@@ -17,7 +17,7 @@ from typing import Any
 import pytest
 
 from foretell.engine.agent.interface import AgentTools
-from foretell.errors import AgentError, AgentRejected, AgentUnavailable
+from foretell.errors import AgentError, AgentRejected, AgentUnavailable, MachineFailure
 from foretell.model.context import Source
 from foretell.model.inventory import CompareSettings
 from foretell.model.plan import CommitRef, InvocationId
@@ -472,7 +472,7 @@ async def test_opentofu_is_downloaded_only_if_the_config_asks_for_it(
     side = make_side(config, source=Source(str(tmp_path / "tree"), ""))
     settings = make_settings(cache_dir=tmp_path, download_programs=False)
     async with agent_tools(settings, trusted=True) as tools:
-        with pytest.raises(AgentRejected, match=message):
+        with pytest.raises((AgentRejected, MachineFailure), match=message):
             await TerraformAgent(tools).plan(
                 make_context("terraform", current=None, proposed=side), None
             )

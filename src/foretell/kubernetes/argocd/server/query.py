@@ -199,10 +199,10 @@ def _make_live_ref(target: ApplicationTarget, revision: str = "") -> Application
     """Return a reference to the live Application, or None if it can't be rendered at `revision`.
 
     An Application that contains secrets is never rendered directly, because a chart could print
-    them.
+    them. Nor is a hydrated one: Argo CD 3.5 would render its dry source, and not what it syncs.
     """
     live_app = target.live_app
-    if live_app is None or target.has_placeholders:
+    if live_app is None or target.has_placeholders or live_app.spec.is_hydrated:
         return None
     if revision and not can_render_revision(live_app.spec):
         return None

@@ -47,7 +47,7 @@ from foretell.kubernetes.findings.validation.trial import (
     TrialResult,
     Validation,
 )
-from foretell.model.finding import Check, Severity
+from foretell.model.finding import NOT_VALIDATED, Check, Severity
 from foretell.secrets.masking import MASK
 from foretell.text.nested import FieldPath, find_differences, find_maps, get_at, get_map, get_maps
 from foretell.text.versions import read_minor_version
@@ -93,7 +93,7 @@ def list_verdicts(
         message = f"kube-apiserver failed twice while it checked this change: {validation.problem}"
         yield RawFinding(Severity.FAILS, Check.NOT_CHECKED, None, "", message)
     elif validation.problem:
-        yield report_unchecked(f"only the built-in checks ran, because {validation.problem}")
+        yield report_unchecked(f"{NOT_VALIDATED}, because {validation.problem}")
     elif validation.result:
         yield from _Judge(cluster, validation.result, validation.baseline).run(built_in)
     if validation.catalog_problem:

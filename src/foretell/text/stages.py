@@ -1,0 +1,18 @@
+"""Recognize the usual stages of a rollout in the name of an environment or a cluster."""
+
+import re
+
+STAGES = (
+    "dev|develop|development|sandbox",
+    "test|testing|qa|integration",
+    "uat|stage|staging|stg",
+    "preprod|preproduction",
+    "prod|prd|production",
+)
+"""In the order in which a change reaches them."""
+
+
+def rank_stage(name: str) -> int | None:
+    """Return the position of the stage in a name such as `eu-staging`, or None if it has none."""
+    words = set(re.split(r"[-_.]", name.lower().replace("pre-prod", "preprod")))
+    return next((i for i, names in enumerate(STAGES) if words & set(names.split("|"))), None)
