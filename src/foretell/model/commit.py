@@ -49,8 +49,8 @@ class Risk(StrEnum):
 class ChangedFile:
     """A file that differs between the revisions. `path` is relative to the repository's root.
 
-    `targets` are the targets that read a planned file. `note` says why a file isn't planned, or
-    what no plan shows of it.
+    `targets` are the targets that read a planned file. `note` says why a file isn't planned.
+    For a planned file, it describes a change that no object shows.
     `charts` are the new versions of the charts that a planned file depends on. `blocks` means that
     a mandatory rule may apply to a file that isn't covered, so the check fails.
     """

@@ -34,7 +34,7 @@ _MAX_UNMERGED_DIFFS = 3
 If the change affects only metadata, such as labels, the objects always share one diff.
 """
 _MAX_SCHEMA_LINES = 30
-"""Of the longer diffs of CRDs, only one is shown. An operator's update can have megabytes."""
+"""If several CRDs have a diff with more lines, only the first is shown. They can be megabytes."""
 _MAX_LISTED_NAMES = 10
 _UNKNOWN = "(known after apply)"
 _CONTAINER = re.compile(r"\bspec\.[\w.]{0,60}?containers\[[\w-]+\]")
