@@ -55,7 +55,7 @@ nav:
           - guides/diff.md
           - guides/render.md
           - guides/image.md
-          - guides/write-an-agent.md
+          - guides/python.md
       - Server:
           - guides/server.md
           - guides/kubernetes.md

@@ -4,19 +4,25 @@
 or done twice. The same seed kills in the same order.
 """
 
+import asyncio
+import json
 import sys
+import tempfile
+import threading
 import time
 from collections import Counter
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass, field
+from pathlib import Path
 from random import Random
 from typing import Any
 
 import httpx
 import psycopg
 
+from tests.ci_jobs import GITHUB_TOKEN, Branches, make_github
 from tests.e2e.program import (
     PLAN,
     Installation,
@@ -25,6 +31,11 @@ from tests.e2e.program import (
     open_installation,
     put_inventory,
 )
+from tests.everyday.server import FLEET
+from tests.integration.server.api.github_events import SECRET, Pull, send_event
+from tests.real.cli.test_everyday_cases import claim
+from tests.real.git_server import serve_git
+from tests.services.github import serve_github
 
 ROUNDS = 30
 TARGETS = 6
@@ -200,10 +211,56 @@ def find_problems(installation: Installation, client: Client) -> list[str]:
     ]
 
 
+async def kill_while_concluding(folder: Path) -> list[str]:
+    """Kill the only worker while `conclude` fetches the history for a revert. Return problems."""
+    branches = Branches(folder / "shop", claim("a"), {}, claim("b"))
+    branches.git("checkout", "-B", "feature", "main")
+    head = branches.commit(claim("a"))
+    github = make_github(head)
+    github.add_pull("acme/shop", 7, head).base_sha = branches.main
+    killed = threading.Event()
+
+    def read(statement: str) -> list[Any]:
+        with psycopg.connect(installation.dsn()) as connection:
+            return connection.execute(statement.encode()).fetchall()
+
+    def kill_once() -> None:
+        if not killed.is_set() and read("SELECT FROM pgqueuer WHERE entrypoint = 'conclude'"):
+            server.kill()
+            killed.set()
+
+    with open_installation() as installation, serve_git(folder, kill_once) as git_url:
+        async with serve_github(github) as address, asyncio.timeout(TIMEOUT_SECONDS):
+            installation.env |= SETTINGS | {
+                "FORETELL_GITHUB_API_URL": address,
+                "FORETELL_GITHUB_TOKEN": GITHUB_TOKEN,
+                "FORETELL_GITHUB_WEBHOOK_SECRET": SECRET.decode(),
+                "FORETELL_PRIVATE_HOSTS": "127.0.0.1",
+                "SHOP_REPOSITORY": f"{git_url}/shop/.git",
+            }
+            server = await asyncio.to_thread(installation.serve)
+            put_inventory(server, {"workspace": "shop", "deployments": [FLEET]})
+            async with httpx.AsyncClient(base_url=server.address) as client:
+                (await send_event(client, Pull(sha=head).event("opened"))).raise_for_status()
+            if not await asyncio.to_thread(killed.wait, TIMEOUT_SECONDS / 2):
+                return ["no worker has fetched anything in the step conclude"]
+            print("killed a worker in the step conclude", flush=True)
+            await asyncio.to_thread(_retry, installation.serve)
+            while not (
+                rows := read("SELECT document FROM deployment_plan WHERE completed_at IS NOT NULL")
+            ):
+                await asyncio.sleep(1)
+    plan = json.loads(rows[0][0] or "{}")
+    answer = plan.get("risk"), len(plan.get("targets", ()))
+    return [] if answer == ("review", 1) else [f"the revert's risk and targets are {answer}"]
+
+
 def main() -> int:
     seed = int(sys.argv[1]) if len(sys.argv) > 1 else int(time.time())
     print(f"seed {seed}", flush=True)
     problems = run(seed, int(sys.argv[2]) if len(sys.argv) > 2 else ROUNDS)
+    with tempfile.TemporaryDirectory() as folder:
+        problems += asyncio.run(kill_while_concluding(Path(folder)))
     for problem in problems:
         print(problem)
     print(f"{len(problems)} problems" if problems else "nothing was lost or done twice")

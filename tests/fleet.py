@@ -183,7 +183,7 @@ class Fleet:
         agents = SingleAgentRegistry(ScriptedAgent(self._plan_target))
         await fan_out(store, agents, selectors, clock, plan.id)
         async with store.begin() as tx:
-            ids = [row.invocations[0].id for row in await tx.get_targets(plan.id)][:count]
+            ids = [row.invocations[0].id for row in await tx.get_first_round(plan.id)][:count]
         gate = PolicyGate(_MemoryLimitValidator(), selectors)
         for id in ids:
             await invoke(store, agents, gate, clock, id)

@@ -64,11 +64,23 @@ class LiveServer:
                 await github.responded.wait()
 
     async def read_page(self, path: str) -> str:
-        """Sign in as a browser does, and return the HTML of a page."""
-        async with httpx.AsyncClient(base_url=self.client.base_url, timeout=TIMEOUT) as browser:
-            headers = {"Sec-Fetch-Site": "same-origin"}
-            await browser.post("/login", data={"token": self.token}, headers=headers)
+        """Return the HTML of a page."""
+        async with self._sign_in() as browser:
             return (await browser.get(path)).raise_for_status().text
+
+    async def submit_form(self, path: str) -> None:
+        async with self._sign_in() as browser:
+            response = await browser.post(path)
+            assert response.is_redirect, response.text
+
+    @asynccontextmanager
+    async def _sign_in(self) -> AsyncIterator[httpx.AsyncClient]:
+        headers = {"Sec-Fetch-Site": "same-origin"}
+        async with httpx.AsyncClient(
+            base_url=self.client.base_url, timeout=TIMEOUT, headers=headers
+        ) as browser:
+            await browser.post("/login", data={"token": self.token})
+            yield browser
 
 
 @asynccontextmanager

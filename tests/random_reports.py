@@ -24,7 +24,7 @@ from foretell.model.plan import (
     ResultId,
     TargetId,
 )
-from foretell.model.result import Action, Kind, Phase, ResourceChange, Status
+from foretell.model.result import Action, Evidence, Kind, Phase, ResourceChange, Status
 from foretell.model.rollup import InvocationState, ResultState, TargetState, aggregate_targets
 from foretell.model.summary import PlanReport, PushChanges, summarize
 from foretell.model.verdict import Denial, Verdict, VerdictStatus
@@ -158,13 +158,17 @@ class RandomValues:
         )
 
     def invocation(self) -> InvocationState:
+        message = self.text()
         return InvocationState(
             id=InvocationId(self.uuid()),
             agent=AgentRef(AgentId(self.word()), self.name(), self.word()),
             status=self.choose((Status.COMPLETED, Status.COMPLETED, *Status)),
             reason=self.choose(("", "timeout", "rejected")),
-            message=self.text(),
-            phases=self.repeat(lambda: Phase(self.word(), self._random.random() * 1e4), 2),
+            message=message,
+            evidence=Evidence(
+                phases=self.repeat(lambda: Phase(self.word(), self._random.random() * 1e4), 2),
+                notes=(message,),
+            ),
             results=self.repeat(self.result, 3),
             verdicts=self.repeat(self.verdict, 2),
         )

@@ -1,4 +1,4 @@
-"""The reasons why Foretell can be in doubt about a change of Kubernetes objects.
+"""The reasons why Foretell can be in doubt about a change.
 
 `model/doubt.py` says what each kind of reason does to a plan. The reasons are here, below the
 errors, because an error can carry one. docs/reference/unknown.md is generated from their
@@ -91,7 +91,7 @@ class Reason(StrEnum):
 
     Define the value in git, or [let Argo CD render](../guides/argo-cd-server.md)."""
     MISSING_SETTING = "missing-setting"
-    """The render needs a setting, a library or a program that Foretell wasn't given.
+    """The plan needs a setting, a library or a program that Foretell wasn't given.
 
     `it uses $KUBE_VERSION`
 
@@ -161,6 +161,21 @@ class Reason(StrEnum):
     `a chart has an outdated dependency`
 
     Run `helm dependency update`, and commit `charts/`."""
+    OTHER_STACK = "other-stack"
+    """A Terraform stack reads or shares the state of another stack, and the plan can't know what
+    that state will be.
+
+    `this plan lacks the new outputs of network`
+
+    Apply the other stack first, and plan again."""
+
+    INCOMPLETE_PLAN = "incomplete-plan"
+    """Terraform's plan leaves something out, or has something that Foretell doesn't recognize.
+
+    `the plan has unknown actions, or does not prove that nothing changes`
+
+    Read Terraform's own plan."""
+
     LIMIT = "limit"
     """A source is too large or too complex for a plan.
 

@@ -8,6 +8,7 @@ from typing import Any
 from tests.canary import assert_absent
 from tests.everyday.plans import Run, Shop
 from tests.everyday.routes import ROUTES, TEMPLATE, App, Apps
+from tests.everyday.server import plan_in_both
 
 CANARY = "canary-83f1-Secret"
 _OWNER_KINDS = ("Application", "HelmRelease", "Kustomization")
@@ -171,8 +172,8 @@ def summarize(run: Run) -> Answer:
     return Answer(run.risk, ", ".join(sorted(changes)), ", ".join(sorted(findings)), has_doubt)
 
 
-async def check_cell(shop: Shop, edit_name: str, route: str) -> None:
-    """Plan an edit on a laptop and as a pull request. Both must give the table's answer."""
+async def check_cell(shop: Shop, database: str, edit_name: str, route: str) -> None:
+    """Plan an edit on a laptop, in a pipeline and on a server. All must give the table's answer."""
     edit, write = EDITS[edit_name], ROUTES[route]
     apps = {"web": App(), "api": App(), "db": App(), **edit.before}
     proposed = {name: app for name, app in {**apps, **edit.after}.items() if app}
@@ -180,7 +181,7 @@ async def check_cell(shop: Shop, edit_name: str, route: str) -> None:
     branches = shop.propose(before, dict.fromkeys(before.keys() - after.keys()) | after)
     _, differences = edit.differences.get(route, ("", {}))
     expected = replace(edit.answer, **differences)
-    laptop, pipeline = await shop.plan_on_laptop(), await shop.plan_pull_request(branches)
+    laptop, pipeline = await shop.plan_on_laptop(), await plan_in_both(shop, database, branches)
     assert summarize(pipeline) == expected, pipeline.comment
     assert summarize(laptop) == expected
     assert (laptop.code, laptop.messages) == (pipeline.code, pipeline.messages)

@@ -81,11 +81,11 @@ async def _check_drift(
     if needs_forge:
         async with open_repository(settings, os.environ):
             pass  # a missing token fails the job before the plans start
-    change, sources = await read_change(options, settings)
+    change = await read_change(options, settings)
     agents = find_installed_agents(settings)
     all_inputs = [_keep_drift_agents(inputs, agents) for inputs in change.all_inputs]
     change = replace(change, all_inputs=all_inputs, policies=())
-    result = DriftReport.from_plans(await plan_change(change, sources, options, progress, settings))
+    result = DriftReport.from_plans(await plan_change(change, options, progress, settings))
     if not result.report.plans:
         raise InvalidRequest(
             "there is nothing to check: Foretell detects drift only for Terraform deployments. To "

@@ -38,22 +38,6 @@ def show_progress() -> Iterator[ProgressCallback]:
         yield _TerminalProgress(progress).update
 
 
-def sum_progress(progress: ProgressCallback, deployment_count: int) -> ProgressCallback:
-    """Return a callback that shows the progress of several deployments as one."""
-    if deployment_count < 2:
-        return progress
-    counts: dict[str, tuple[int, int]] = {}
-
-    def update(deployment_name: str, done: int, total: int, wait_reason: str) -> None:
-        counts[deployment_name] = done, total
-        done = total = 0  # the total is unknown until every deployment has its targets
-        if len(counts) == deployment_count:
-            done, total = map(sum, zip(*counts.values(), strict=True))
-        progress("The plan", done, total, wait_reason and f"{deployment_name}: {wait_reason}")
-
-    return update
-
-
 class _TerminalProgress:
     def __init__(self, progress: "Progress") -> None:
         self._progress = progress

@@ -94,8 +94,8 @@ async def _render_targets(
     options: LocalPlanOptions, name: str, _progress: ProgressCallback
 ) -> list[_Render]:
     settings = read_settings().model_copy(update={"validate_objects": False})
-    change, (base, head) = await read_change(options, settings)
-    request = PlanRequest(head.revision or base.revision, plans_all=True)
+    change = await read_change(options, settings)
+    request = PlanRequest(change.tag, plans_all=True)
     async with open_runner(settings, has_rules=False) as runner:
         plans = [await runner.prepare(change.workspace, request, x) for x in change.all_inputs]
         if failure := next(filter(None, (plan.plan.message for plan in plans)), ""):

@@ -12,10 +12,11 @@ from foretell.discovery.inventory import describe_targets
 from foretell.discovery.names import shorten
 from foretell.discovery.references import simplify
 from foretell.discovery.targets import DiscoveredTarget, Tool, build_graph, build_targets_at
+from foretell.engine.assumptions import describe_revisions
 from foretell.inventory.load.schema import DiscoveryModel
 from foretell.kubernetes.helm.fingerprint import is_data_file
 from foretell.kubernetes.sources.files import RepositoryFiles
-from foretell.kubernetes.sources.remotes import is_pinned
+from foretell.model.doubt import Assumption, AssumptionKind
 from foretell.model.result import SourceUse
 from foretell.model.rollup import ASSUMED
 from foretell.text.paths import matches_any
@@ -38,13 +39,13 @@ class LoneSource:
 class LoneSources:
     """What to render on its own.
 
-    `inventories` has the content of an inventory file for each revision, and `assumptions` the
-    line for each of their resources, by identifier. `unlisted` are the files in a kustomization's
+    `inventories` has the content of an inventory file for each revision, and `assumptions` an
+    entry for each of their resources, by identifier. `unlisted` are the files in a kustomization's
     folder that no kustomization lists.
     """
 
     inventories: Sequence[Mapping[str, Any]]
-    assumptions: Mapping[str, str]
+    assumptions: Mapping[str, Assumption]
     unlisted: frozenset[str]
 
 
@@ -77,7 +78,10 @@ def find_lone_sources(
             _describe(chosen, revision, settings, has_rows=starts_at_owners)
             for revision in range(len(files.revisions))
         ],
-        {source.target.identifier: source.assumption for source in chosen},
+        {
+            source.target.identifier: Assumption(AssumptionKind.UNRENDERED_FILE, source.assumption)
+            for source in chosen
+        },
         frozenset(filter(graph.is_unlisted, uses)),
     )
 
@@ -177,41 +181,11 @@ def describe_assumption(path: str, owners: Sequence[SourceUse]) -> str:
     return f"{path or '.'} was rendered on its own{_explain(owners)}"
 
 
-def describe_sources(owners: Sequence[SourceUse]) -> str:
-    """Say that owners were followed into the planned revision, and what would confirm that."""
-    if names := sorted({f"`{use.missing_source}`" for use in owners if use.missing_source}):
-        return (
-            f"it is planned as if the GitRepository {join_names(names)} were this repository. To "
-            "confirm that, commit the GitRepository beside the object that uses it"
-        )
-    if not any(use.files or not use.owner for use in owners):
-        revisions = join_names(sorted({f"`{use.revision}`" for use in owners}))
-        return (
-            f"it is planned with the files of this revision, but deploys those of {revisions}. "
-            "If you merge into that branch, set `discovery.branch`"
-        )
-    return f"it {_describe_revisions(owners)}"
-
-
-def _describe_revisions(owners: Sequence[SourceUse]) -> str:
-    revisions = sorted({use.revision.removeprefix("refs/heads/") for use in owners})
-    names = join_names([f"`{revision.removeprefix('refs/tags/')}`" for revision in revisions])
-    if all(map(is_pinned, revisions)):
-        return (
-            f"is pinned to {names}, and is deployed when this reaches a revision that it tracks. "
-            "To leave it out, add its files to `discovery.exclude`"
-        )
-    return (
-        f"is deployed when this reaches {names}. If you merge into that branch, set "
-        "`discovery.branch`"
-    )
-
-
 def _explain(owners: Sequence[SourceUse]) -> str:
     if not owners:
         return ", because nothing is known to deploy it. If you do, add it to `discovery.include`"
     if all(use.revision and "*" not in simplify(use.revision) for use in owners):
-        return f", and {_describe_revisions(owners)}"
+        return f", and {describe_revisions(owners)}"
     titles = sorted({use.owner for use in owners})
     obstacle = next(
         use.obstacle.detail for use in owners if use.obstacle and use.owner == titles[0]

@@ -41,6 +41,7 @@ from foretell.inventory.load.schema import DiscoveryModel, InventoryModel, Stack
 from foretell.inventory.validation import suggest
 from foretell.kubernetes.sources.files import RepositoryFiles, open_checkouts
 from foretell.model.context import Source, merge_config
+from foretell.model.doubt import Assumption, AssumptionKind
 from foretell.model.inventory import Deployment, Inventory, Policy, Resource
 from foretell.system.reads import Changes
 from foretell.system.tree import safe_join_tree
@@ -110,7 +111,7 @@ class RevisionInventories:
     """The inventories to compare.
 
     `questions` are the guesses that matter to this change. `notes` say which inventory was used,
-    and what seems wrong with it. `assumptions` has a line for each resource that lacks an owner,
+    and what seems wrong with it. `assumptions` has an entry for each resource that lacks an owner,
     by identifier. `newcomers` are the identifiers of the stacks that get no credentials of their
     environment, because the base doesn't have their folders in it.
     """
@@ -119,7 +120,7 @@ class RevisionInventories:
     head: LoadedInventory
     questions: tuple[Question, ...] = ()
     notes: tuple[str, ...] = ()
-    assumptions: Mapping[str, str] = field(default_factory=dict)
+    assumptions: Mapping[str, Assumption] = field(default_factory=dict)
     newcomers: frozenset[str] = frozenset()
 
     def merge_policies(self) -> list[Policy]:
@@ -155,6 +156,7 @@ class RevisionInventories:
                 base=base.get(slug, without_deployments),
                 base_source=base_source,
                 changes=changes,
+                assumptions=self.assumptions,
             )
             for slug, deployment in sorted(deployments.items())
         ]
@@ -263,7 +265,7 @@ def add_discovered(
     questions = (item for item in repository.list_questions() if any(map(has_changed, item.paths)))
     notes = (*inventories.notes, *warnings, *repository.list_warnings())
     assumptions = {
-        target.identifier: describe_assumption(target.path, ())
+        target.identifier: Assumption(AssumptionKind.NO_OWNER, describe_assumption(target.path, ()))
         for target in repository.targets
         if target.lacks_owner
     }

@@ -1,7 +1,9 @@
-"""The steps of a plan: submit, fan_out, invoke, settle and report.
+"""The steps of a plan.
 
-Each step is one module. Steps don't import each other: a step saves its result and enqueues the
-next one. Every step can run twice, even in parallel. `in_memory` runs a whole plan with the same
-functions, but without a store and a queue. Start reading at `in_memory.py`, or follow the steps
-from `submit.py`.
+    [pull_request →] submit → fan_out → invoke → settle [→ conclude] → report
+
+Only the webhook's plans start at `pull_request`. Only the plan of a whole repository has
+`conclude`, for which `gate/server.py` does the work. Each step saves its result and enqueues the
+next one. Every step can run twice, even in parallel. `in_memory.py` runs a plan with the same
+functions, but without a store and a queue, so start reading there.
 """

@@ -14,7 +14,7 @@ from foretell.errors import ForetellError
 from foretell.model.context import DispatchContext, TargetBranch
 from foretell.model.doubt import Doubt
 from foretell.model.plan import CommitRef, PlanRequest
-from foretell.model.result import VALUES, Done, join_notes
+from foretell.model.result import VALUES, Done
 from foretell.model.revision import Baseline, ComparedRevisions, is_same_commit
 from foretell.reasons import Reason
 from foretell.text.wording import abbreviate_hashes
@@ -102,5 +102,4 @@ def _add_to_outcome(done: Done, compared: ComparedRevisions, notes: list[Doubt])
         notes = [note for note in notes if note.reason is not Reason.NOT_DEPLOYED]
     if not (notes and done.is_affected):
         return replace(done, compared=compared)
-    message = join_notes([*(note.detail for note in notes), *done.message.splitlines()])
-    return replace(done, compared=compared, doubts=(*done.doubts, *notes), message=message)
+    return replace(done, compared=compared, doubts=(*notes, *done.doubts))

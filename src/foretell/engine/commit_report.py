@@ -4,11 +4,12 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from itertools import starmap
 
-from foretell.engine.repository_plan import split_by_deployment
+from foretell.engine.repository_plan import load_commit_report
 from foretell.engine.store.interface import Tx
 from foretell.model.commit import CommitReport
-from foretell.model.plan import Plan, PlanStatus
+from foretell.model.plan import Plan
 from foretell.model.summary import PlanReport, needs_comment
+from foretell.report.risk import assess_risk
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,27 +37,25 @@ async def load_head_report(
     if not plans:
         return None
     members: list[tuple[Plan, PlanReport]] = []
-    all_findings = []
+    commits: list[CommitReport] = []
     for member in plans:
-        stored = await tx.get_report(member.id)
-        if stored is None:
-            continue
-        reports = [replace(stored, url=make_url(stored), github=None, push=None)]
-        # Without its changed files, the report of a whole repository stays one unfinished plan.
-        findings = await tx.get_repository_findings(member.id)
-        if findings and stored.status is PlanStatus.COMPLETED:
-            reports = split_by_deployment(reports[0], findings)
-            all_findings.append(findings)
-        members += ((member, report) for report in reports)
+        if stored := await tx.get_report(member.id):
+            stored = replace(stored, url=make_url(stored), github=None, push=None)
+            commits.append(await load_commit_report(tx, member, stored))
+            members += ((member, report) for report in commits[-1].plans)
     report = CommitReport(
         plan.request.tag,
         tuple(sorted((item for _, item in members), key=lambda item: item.deployment_slug)),
-        tuple(file for findings in all_findings for file in findings.files),
-        tuple(text for findings in all_findings for text in findings.questions),
+        tuple(file for commit in commits for file in commit.files),
+        tuple(text for commit in commits for text in commit.questions),
         plan.request.github,
-        tuple(text for findings in all_findings for text in findings.inventory_changes),
+        tuple(text for commit in commits for text in commit.inventory_changes),
+        files_url=f"{plan.request.webhook.repository_url}/blob/{plan.request.tag}/",
     )
     is_complete = await _has_all_plans(tx, plan, plans)
+    knows_files = any(commit.risk for commit in commits)
+    if knows_files and not report.is_computing:
+        report = replace(report, risk=assess_risk(report, is_whole=is_complete))
     is_only_deployment = is_complete and len(members) == 1 and not report.is_computing
     has_news = report.has_unplanned_changes or any(starmap(_needs_comment, members))
     return HeadReport(report, is_complete, is_only_deployment or has_news)

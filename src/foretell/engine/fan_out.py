@@ -12,7 +12,7 @@ from foretell.engine.base_config import add_base_config_targets
 from foretell.engine.baseline import find_target_branch
 from foretell.engine.progress import make_progress_job
 from foretell.engine.render_groups import make_invoke_jobs
-from foretell.engine.repository_plan import DeploymentReader
+from foretell.engine.repository_plan import RepositorySteps
 from foretell.engine.retry import reuse_results
 from foretell.engine.store.interface import Store
 from foretell.engine.store.pull_requests import Forge
@@ -51,7 +51,7 @@ async def fan_out(  # noqa: PLR0913 - a step gets each of its services
     selectors: Selectors,
     clock: Clock,
     plan_id: PlanId,
-    reader: DeploymentReader | None = None,
+    repository: RepositorySteps | None = None,
     forge: Forge | None = None,
 ) -> None:
     """Save the plan's targets and enqueue the next jobs. Does nothing if it already has targets.
@@ -65,11 +65,11 @@ async def fan_out(  # noqa: PLR0913 - a step gets each of its services
         inputs = await tx.get_plan_inputs(plan)
     # Hold no lock or connection here: the sandbox may be busy, and selectors may be slow.
     targets: Sequence[PlannedTarget] = ()
-    findings = None
+    record = None
     failure = ""
     try:
-        if inputs.deployment.repository and reader:
-            all_inputs, findings = await reader.read_deployments(plan, inputs)
+        if inputs.deployment.repository and repository:
+            all_inputs, record = await repository.read_deployments(plan, inputs)
             targets = await _build_repository_targets(plan, all_inputs, agents, selectors)
         else:
             inputs = replace(inputs, target_branch=await find_target_branch(forge, plan.request))
@@ -88,8 +88,8 @@ async def fan_out(  # noqa: PLR0913 - a step gets each of its services
             await tx.save_failed_plan(plan.fail(PlanReason.INTERNAL, clock.now(), failure))
             return
         await tx.insert_targets(plan, targets, clock.now())
-        if findings:
-            await tx.save_repository_findings(plan.id, findings)
+        if record:
+            await tx.save_repository_record(plan.id, record)
         reused_ids = await reuse_results(tx, selectors, plan, targets, clock.now())
         jobs = [job for job in jobs if job.id not in reused_ids]
         if jobs:
@@ -121,7 +121,7 @@ async def build_targets(
     variable has no value. Raises InvalidRequest for a selector that can't be evaluated.
     """
     agent_checks = check_agents(plan, inputs, agents)
-    if inputs.authority is None:
+    if inputs.authority is None and inputs.owner is None:
         return await selectors.run(_build_targets, plan, inputs, agent_checks)
     targets = await selectors.run_untrusted(_build_targets, plan, inputs, agent_checks)
     _check_target_count(len(targets))

@@ -13,7 +13,7 @@ from functools import partial
 from foretell.engine.agent.interface import Agents
 from foretell.engine.fan_out import build_targets
 from foretell.engine.invoke import Requeue, abandon_invocation, run_attempt
-from foretell.engine.parts import list_parts
+from foretell.engine.judge import judge_response
 from foretell.engine.store.rows import (
     FinalStatus,
     PlanInputs,
@@ -44,7 +44,7 @@ from foretell.model.plan import (
 from foretell.model.result import Done, Invocation, KindResult
 from foretell.model.rollup import InvocationState, ResultState, TargetState, aggregate_targets
 from foretell.model.summary import PlanReport, make_report
-from foretell.model.verdict import Verdict, judge_findings
+from foretell.model.verdict import Verdict
 from foretell.policy.validator import Validator
 from foretell.system.clock import Clock
 from foretell.system.ids import new_id
@@ -114,7 +114,7 @@ class PlanRunner:
         """
         prepared = await self.prepare(workspace, request, inputs)
         await self.introduce_peers([prepared])
-        return await self.finish(prepared, policies, on_progress)
+        return await self.run_prepared(prepared, policies, on_progress)
 
     async def prepare(
         self, workspace: str, request: PlanRequest, inputs: PlanInputs
@@ -122,6 +122,10 @@ class PlanRunner:
         """Find a deployment's targets. If a selector is invalid, the plan has failed."""
         submission = Submission(make_workspace_id(workspace), inputs.deployment.id, request)
         plan = make_plan(submission, PlanId(new_id()), self.clock.now(), self.limits)
+        return await self.prepare_within(plan, workspace, inputs)
+
+    async def prepare_within(self, plan: Plan, workspace: str, inputs: PlanInputs) -> PreparedPlan:
+        """Like `prepare`, for a plan that has its request and its deadline already."""
         try:
             targets = await build_targets(plan, inputs, self.agents, self.selectors)
         except InvalidRequest as error:
@@ -142,7 +146,7 @@ class PlanRunner:
             for agent in interested:
                 agent.set_peers([item for item in contexts if item.agent.type == agent.type])
 
-    async def finish(
+    async def run_prepared(
         self,
         prepared: PreparedPlan,
         policies: Sequence[Policy] = (),
@@ -262,46 +266,34 @@ class _PlanRun:
             raise
 
     async def _finish(
-        self, invocation: Invocation, done: Done | FinalStatus
+        self, invocation: Invocation, response: Done | FinalStatus
     ) -> _FinishedInvocation:
-        """Evaluate the rules on the outcome and its parts, and keep their results."""
-        verdicts: tuple[Verdict, ...] = ()
-        parts = list_parts(invocation.context, done) if isinstance(done, Done) else []
-        if self._policies:
-            runner = self._runner
-            assert runner.validator is not None, "plans with policies need a rule engine"
+        """Judge the response and its parts, and keep their results."""
+        runner = self._runner
+        gate = None
+        if runner.validator:
             gate = PolicyGate(runner.validator, runner.selectors, runner.isolation)
-            async with self._rule_slots:
-                verdicts, parts = await gate.evaluate_outcome(
-                    self._policies, invocation.context, done, parts
-                )
-        if isinstance(done, FinalStatus):
-            state = _make_state(invocation.id, invocation.context.agent, done)
-            return _FinishedInvocation(replace(state, verdicts=verdicts))
+        async with self._rule_slots:
+            judgment = await judge_response(gate, self._policies, invocation.context, response)
+        if isinstance(judgment.response, FinalStatus):
+            state = _make_state(invocation.id, invocation.context.agent, judgment.response)
+            return _FinishedInvocation(replace(state, verdicts=judgment.verdicts))
         part_states = []
-        for part in parts:
+        for part in judgment.parts:
             target_id = part.make_target_id(invocation.target_id)
             own = replace(invocation, id=InvocationId(new_id()), target_id=target_id)
-            state = self._record_outcome(own, part.done, part.with_finding_verdicts().verdicts)
+            state = self._record_outcome(own, part.done, part.verdicts)
             # Drop the part's results, because they have real values.
             part_states.append((replace(part, done=Done(())), state))
-        verdicts = (*judge_findings(done.results, done.doubts), *verdicts)
-        return _FinishedInvocation(self._record_outcome(invocation, done, verdicts), part_states)
+        state = self._record_outcome(invocation, judgment.response, judgment.verdicts)
+        return _FinishedInvocation(state, part_states)
 
     def _record_outcome(
         self, invocation: Invocation, done: Done, verdicts: tuple[Verdict, ...]
     ) -> InvocationState:
         return replace(
             _make_state(invocation.id, invocation.context.agent, FinalStatus.from_outcome(done)),
-            phases=done.phases,
-            is_affected=done.is_affected,
-            changed_files=done.changed_files,
-            uses=done.uses,
-            lacks_only_owners=done.lacks_only_owners,
-            remotes=done.remotes,
-            is_fully_shown=done.is_fully_shown,
-            doubts=done.doubts,
-            compared=done.compared,
+            evidence=done.evidence,
             verdicts=verdicts,
             results=self._record_results(invocation, done),
         )

@@ -9,22 +9,22 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 
-import structlog
-
 from foretell.bugs import BUG_NOTICE, format_stack, name_type
 from foretell.engine.agent.interface import Agent, Agents, describe_missing_agent
 from foretell.engine.baseline import add_baseline
-from foretell.engine.parts import list_parts
+from foretell.engine.judge import Judgment, judge_response
 from foretell.engine.store.interface import Store, Tx
-from foretell.engine.store.rows import FinalStatus, Job, PlannedPart, Step
+from foretell.engine.store.rows import FinalStatus, Job, Step
 from foretell.engine.validate import PolicyGate
 from foretell.errors import AgentRejected, AgentUnavailable, MachineFailure
 from foretell.model.context import DispatchContext
+from foretell.model.inventory import Policy
 from foretell.model.plan import InvocationId, PlanReason, PlanStatus
 from foretell.model.result import Done, Invocation, Pending, Status, Unsupported, find_kind_problem
-from foretell.model.verdict import RESERVED_INPUT_KEYS, Verdict, judge_findings
+from foretell.model.verdict import RESERVED_INPUT_KEYS
 from foretell.system.clock import Clock
 from foretell.system.program_log import explain_programs
+from foretell.system.quiet import get_log
 from foretell.text.wording import pluralize
 
 _MAX_RETRY_DELAY = timedelta(seconds=60)
@@ -54,49 +54,45 @@ async def invoke(
     if invocation is None:
         return
     response = await run_attempt(agents, clock, invocation)
-    verdicts: Sequence[Verdict] = ()
-    parts = list_parts(invocation.context, response) if isinstance(response, Done) else []
-    if invocation.has_policies and not isinstance(response, Requeue):
+    if isinstance(response, Requeue):
         async with store.begin() as tx:
-            policies = await tx.list_policies(invocation.context.workspace_id)
-        verdicts, parts = await gate.evaluate_outcome(policies, invocation.context, response, parts)
-    async with store.begin() as tx:
-        is_saved = await _save_response(tx, invocation, response, verdicts, parts, clock.now())
+            is_saved = await _save_requeue(tx, invocation, response)
+    else:
+        policies: Sequence[Policy] = ()
+        if invocation.has_policies:
+            async with store.begin() as tx:
+                policies = await tx.list_policies(invocation.context.workspace_id)
+        judgment = await judge_response(gate, policies, invocation.context, response)
+        async with store.begin() as tx:
+            is_saved = await _save_judgment(tx, invocation, judgment, clock.now())
     if not is_saved:
         # The plan was stopped during the call, so clean up what the agent just created.
         await abandon_invocation(agents, invocation)
 
 
-async def _save_response(
-    tx: Tx,
-    invocation: Invocation,
-    response: AgentResponse,
-    verdicts: Sequence[Verdict],
-    parts: Sequence[PlannedPart],
-    now: datetime,
-) -> bool:
-    """Save the response and enqueue the next job. Return False if the invocation has ended."""
-    next_job = Job(Step.SETTLE, invocation.plan_id)
-    match response:
-        case Requeue(pending=Pending() as pending):
-            is_saved = await tx.save_pending(invocation.id, pending)
-            next_job = Job(Step.INVOKE, invocation.id, response.delay)
-        case Requeue():
-            is_saved = await tx.save_message(invocation.id, response.message)
-            next_job = Job(Step.INVOKE, invocation.id, response.delay)
-        case Done():
-            verdicts = (*judge_findings(response.results, response.doubts), *verdicts)
-            parts = [part.with_finding_verdicts() for part in parts]
-            is_saved = await tx.save_done(invocation.id, response, verdicts, now)
-            if is_saved:
-                await tx.insert_parts(invocation.target_id, invocation.id, parts, now)
-        case FinalStatus():
-            is_saved = await tx.save_final_status(invocation.id, response, now)
-            if is_saved and verdicts:
-                await tx.insert_verdicts(invocation.id, verdicts, now)
+async def _save_requeue(tx: Tx, invocation: Invocation, requeue: Requeue) -> bool:
+    """Save the agent's state, and enqueue its next call. Return False if it has ended."""
+    if requeue.pending:
+        is_saved = await tx.save_pending(invocation.id, requeue.pending)
+    else:
+        is_saved = await tx.save_message(invocation.id, requeue.message)
     if is_saved:
-        await tx.enqueue([next_job])
+        await tx.enqueue([Job(Step.INVOKE, invocation.id, requeue.delay)])
     return is_saved
+
+
+async def _save_judgment(tx: Tx, invocation: Invocation, judgment: Judgment, now: datetime) -> bool:
+    """Save the response with its verdicts, and enqueue `settle`. Return False if it has ended."""
+    if isinstance(judgment.response, Done):
+        if not await tx.save_done(invocation.id, judgment.response, judgment.verdicts, now):
+            return False
+        await tx.insert_parts(invocation.target_id, invocation.id, judgment.parts, now)
+    else:
+        if not await tx.save_final_status(invocation.id, judgment.response, now):
+            return False
+        await tx.insert_verdicts(invocation.id, judgment.verdicts, now)
+    await tx.enqueue([Job(Step.SETTLE, invocation.plan_id)])
+    return True
 
 
 async def run_attempt(agents: Agents, clock: Clock, invocation: Invocation) -> AgentResponse:
@@ -129,7 +125,7 @@ async def run_attempt(agents: Agents, clock: Clock, invocation: Invocation) -> A
 
 def _report_bug(agent: Agent, error: Exception) -> FinalStatus:
     """Log the stack, and return an error status. Neither has the message, which may be secret."""
-    structlog.get_logger().error("plan.crashed", stack_trace=format_stack(error))
+    get_log().error("plan.crashed", stack_trace=format_stack(error))
     notice = BUG_NOTICE
     if not type(agent).__module__.startswith("foretell."):
         notice = f"This is a bug in the agent {agent.type}. The log has the stack trace"

@@ -13,6 +13,7 @@ from foretell.inventory.secrets import SecretResolver
 from foretell.inventory.selectors import Selectors
 from foretell.inventory.template import Templates
 from foretell.model.digest import MIN_KEY_BYTES
+from foretell.policy.validator import Validator
 from foretell.system.api_server import ApiServers
 from foretell.system.clock import Clock, SystemClock
 from foretell.system.memory_cache import MemoryCache
@@ -96,14 +97,22 @@ async def open_runner(
 
             validator = Opa(tools.programs)
         installed = [point for point in find_entry_points(GROUP) if only_agent in ("", point.name)]
-        yield PlanRunner(
-            agents=await stack.enter_async_context(Registry(tools, installed)),
-            validator=validator,
-            selectors=Selectors(tools.isolation),
-            clock=tools.clock,
-            secrets=tools.secrets,
-            concurrency=asyncio.Semaphore(settings.worker_concurrency),
-            limits=settings.make_plan_limits(),
-            plan_ttl=settings.plan_ttl,
-            isolation=tools.isolation,
-        )
+        agents = await stack.enter_async_context(Registry(tools, installed))
+        yield make_runner(settings, tools, agents, validator)
+
+
+def make_runner(
+    settings: Settings, tools: AgentTools, agents: Agents, validator: Validator | None
+) -> PlanRunner:
+    """Return a runner that plans in this process, with the trust and the sandbox of `tools`."""
+    return PlanRunner(
+        agents=agents,
+        validator=validator,
+        selectors=Selectors(tools.isolation),
+        clock=tools.clock,
+        secrets=tools.secrets,
+        concurrency=asyncio.Semaphore(settings.worker_concurrency),
+        limits=settings.make_plan_limits(),
+        plan_ttl=settings.plan_ttl,
+        isolation=tools.isolation,
+    )

@@ -3,6 +3,7 @@
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
+from foretell.engine.repository_plan import load_commit_report
 from foretell.engine.store.interface import Store, Tx
 from foretell.engine.store.rows import Job, OverrideRecord, Step
 from foretell.errors import Conflict, Forbidden, InvalidRequest, NotFound, Problem
@@ -94,7 +95,8 @@ async def override(
         await tx.insert_override(record)
         new_report = await tx.get_report(plan.id)
         assert new_report is not None, "the plan was locked in this transaction"
-        await tx.save_overridden_plan(plan, encode_report(new_report))
+        commit = await load_commit_report(tx, plan, new_report)
+        await tx.save_overridden_plan(plan, encode_report(new_report, commit=commit))
         await tx.enqueue([Job(Step.REPORT, plan.id)])
     return _summarize_override(record, new_report, {denial.rollup.target.id for denial in denials})
 

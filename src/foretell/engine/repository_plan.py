@@ -1,43 +1,84 @@
 """The plan of a whole repository: one plan, with the targets of all deployments in it (ADR 26)."""
 
 from collections import defaultdict
-from collections.abc import Sequence
-from dataclasses import replace
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
 from typing import Protocol
 
-from foretell.engine.store.rows import PlanInputs, RepositoryFindings
-from foretell.model.commit import ChangedFile
-from foretell.model.inventory import Policy
-from foretell.model.plan import Plan
+from foretell.engine.store.interface import Tx
+from foretell.engine.store.rows import PlanInputs, RepositoryRecord
+from foretell.model.commit import CommitReport
+from foretell.model.plan import InvocationId, Plan, PlanStatus
+from foretell.model.result import Invocation
 from foretell.model.summary import PlanReport, summarize
+from foretell.report.risk import assess_risk
 
 
-class DeploymentReader(Protocol):
-    """Reads the target branch and the result of merging a plan's pull request.
+@dataclass(frozen=True, slots=True)
+class FirstRound:
+    """A plan whose invocations have settled, with a report for each of its deployments.
+
+    `workspace` has the workspace's deployment for the repository, and its policies.
+    """
+
+    plan: Plan
+    workspace: PlanInputs
+    record: RepositoryRecord
+    reports: Sequence[PlanReport]
+
+
+@dataclass(frozen=True, slots=True)
+class ConcludedCommit:
+    """The report of a commit, and those invocations of its later rounds that have results."""
+
+    report: CommitReport
+    invocations: Mapping[InvocationId, Invocation]
+
+
+class RepositorySteps(Protocol):
+    """Plans a pull request with its repository's own inventory. `gate/server.py` implements it.
 
     The methods raise InvalidRequest or AgentRejected if trying again doesn't help.
     """
 
     async def read_deployments(
         self, plan: Plan, workspace: PlanInputs
-    ) -> tuple[Sequence[PlanInputs], RepositoryFindings]:
+    ) -> tuple[Sequence[PlanInputs], RepositoryRecord]:
         """Return the inputs of each deployment that the repository lists or that is discovered."""
 
-    async def account_for_files(
-        self,
-        plan: Plan,
-        findings: RepositoryFindings,
-        reports: Sequence[PlanReport],
-        policies: Sequence[Policy],
-    ) -> tuple[ChangedFile, ...]:
-        """Return an entry for each changed file, given the finished report of each deployment."""
+    async def conclude(self, first_round: FirstRound) -> ConcludedCommit:
+        """Finish the plan as a pipeline does after its first round. It saves nothing."""
 
 
-def split_by_deployment(report: PlanReport, findings: RepositoryFindings) -> list[PlanReport]:
+async def load_commit_report(tx: Tx, plan: Plan, report: PlanReport) -> CommitReport:
+    """Return a stored report in the form that a pipeline has.
+
+    Only the completed plan of a whole repository has changed files and a risk. The risk isn't
+    stored with them, because an override changes it.
+    """
+    webhook = plan.request.webhook
+    record = None
+    if webhook.pull_request_key and report.status is PlanStatus.COMPLETED:
+        record = await tx.get_repository_record(plan.id)
+    if record is None:
+        return CommitReport.from_plan(report)
+    commit = CommitReport(
+        report.tag,
+        tuple(split_by_deployment(report, record)),
+        record.files,
+        record.questions,
+        report.github,
+        record.inventory_changes,
+    )
+    return replace(commit, risk=assess_risk(commit, is_whole=not webhook.other_deployment_count))
+
+
+def split_by_deployment(report: PlanReport, record: RepositoryRecord) -> list[PlanReport]:
     """Return a report for each deployment of the repository, as a pipeline has them."""
     targets = defaultdict(list)
     for rollup in report.targets:
-        targets[rollup.target.deployment].append(replace(rollup, deployment=""))
+        target = replace(rollup.target, deployment="")
+        targets[rollup.target.deployment].append(replace(rollup, target=target, deployment=""))
     return [
         replace(
             report,
@@ -47,5 +88,5 @@ def split_by_deployment(report: PlanReport, findings: RepositoryFindings) -> lis
             targets=tuple(targets[slug]),
             summary=summarize(targets[slug]),
         )
-        for slug, name in findings.deployments.items()
+        for slug, name in record.deployments.items()
     ]

@@ -58,7 +58,7 @@ async def reuse_results(
         for planned in targets
         for invocation in planned.invocations
     }
-    previous_targets = await tx.get_targets(previous_plan_id)
+    previous_targets = await tx.get_first_round(previous_plan_id)
     candidates = []
     for previous in _find_reusable_invocations(previous_targets, plan.request.retry_target):
         target_id, context = planned_by_key.get(previous.key, (None, None))
@@ -101,7 +101,7 @@ class _PreviousInvocation:
 
 def _has_valid_verdicts(previous: InvocationState, rules: Sequence[Rule]) -> bool:
     """Return whether the invocation needs no rules, or was checked against exactly these."""
-    if previous.status is Status.ERRORED or not previous.is_affected:
+    if previous.status is Status.ERRORED or not previous.evidence.is_affected:
         return True
     if previous.status is Status.UNSUPPORTED:
         return not rules
@@ -169,17 +169,7 @@ async def _copy_outcome(
 
 
 async def _read_outcome(tx: Tx, state: InvocationState) -> Done:
-    is_errored = state.status is Status.ERRORED
-    return Done(
-        await tx.list_results(state.id),
-        message="" if is_errored else state.message,
-        phases=state.phases,
-        failure=state.message if is_errored else "",
-        is_affected=state.is_affected,
-        changed_files=state.changed_files,
-        doubts=state.doubts,
-        compared=state.compared,
-    )
+    return Done.from_evidence(await tx.list_results(state.id), state.evidence)
 
 
 def _copy_verdicts(state: InvocationState) -> tuple[Verdict, ...]:

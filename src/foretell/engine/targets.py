@@ -244,6 +244,8 @@ class TargetBuilder:
             )
             # An invocation that is completed but has no result is reported as unknown.
             return PlannedInvocation(id, ref, timeout, None, Status.COMPLETED, "", message)
+        target = head or base
+        assert target is not None, "the target must exist in the head or the base revision"
         base_source, source = self._inputs.base_source, self._inputs.source
         try:
             context = DispatchContext(
@@ -258,7 +260,8 @@ class TargetBuilder:
                 compare=(self._base or self._head).side_builder.deployment.plan.compare,
                 revisions=(base_source, source) if base_source and source else None,
                 plans_all=self._plan.request.plans_all,
-                assumes_sources=self._plan.request.assumes_sources,
+                assumption=self._inputs.assumptions.get(target.resource.identifier),
+                amendments=self._inputs.amendments.get(target.key, ()),
                 target_branch=self._inputs.target_branch,
             )
         except ForetellError as error:

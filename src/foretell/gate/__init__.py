@@ -1,7 +1,7 @@
-"""Decide what is planned for a change, by whose rules, and which files block it (ADR 30).
+"""Plan a commit: what is planned for it, by whose rules, and what blocks it.
 
-A pull request isn't trusted, so it must not choose the rules that judge it. Start reading at
-`pull_request.py`, which takes them from the target branch. After the plan, `change.py` accounts for
-every changed file, `blocking.py` finds those that no rule has seen, and `risk.py` sums up the
-result in one word.
+Start reading at `commit.py`, which has the whole procedure. It needs a `PlannedChange`, and there
+are two ways to get one. `local.py` reads two revisions that the user trusts. `pull_request.py`
+reads a pull request, which must not choose the rules that judge it (ADR 30). `server.py` connects
+the procedure to a server's steps.
 """

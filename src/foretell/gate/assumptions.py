@@ -1,92 +1,96 @@
 """Render the changed files that no target has rendered, on assumptions.
 
 An assumed render can show a change, but proves nothing: see docs/adr/0041-render-on-assumption.md.
-`Assumer.run` has three rounds. Each assumes more than the one before, and gets only the files that
-are still left. What it assumes becomes a doubt of the target, like any other.
+There are three attempts. Each assumes more than the one before, and gets only the files that are
+still left. This module chooses what to plan and which targets to show. `engine/assumptions.py` has
+what an assumption does to a target's verdicts.
+
+An *owner* is the Flux or Argo CD object that deploys a folder or a chart.
 """
 
-from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence, Set
+from collections.abc import Mapping, Sequence, Set
 from dataclasses import dataclass, replace
 
-from foretell.discovery.alone import LoneSources, describe_sources, find_lone_sources
+from foretell.discovery.alone import find_lone_sources
 from foretell.discovery.layout import is_skipped
 from foretell.discovery.revisions import RevisionInventories
+from foretell.engine.assumptions import describe_sources
 from foretell.engine.store.rows import PlanInputs
 from foretell.gate.change import PlannedChange
-from foretell.inventory.load import LoadedInventory, add_items
+from foretell.gate.planner import Planner
+from foretell.inventory.load.read import LoadedInventory, add_items
 from foretell.inventory.load.schema import DiscoveryModel
 from foretell.kubernetes.sources.files import open_checkouts
 from foretell.model.commit import ChangedFile, Coverage
-from foretell.model.context import Source
-from foretell.model.doubt import Doubt, describe_doubts, is_unknown
-from foretell.model.inventory import Policy
-from foretell.model.result import SourceUse, Status, join_notes
-from foretell.model.rollup import ASSUMED, InvocationState, TargetRollup, aggregate_target
+from foretell.model.doubt import Assumption, AssumptionKind
+from foretell.model.plan import TargetId
+from foretell.model.result import SourceUse
+from foretell.model.rollup import (
+    ASSUMED,
+    TargetRollup,
+    arrange_targets,
+    detach_part,
+    select_affected,
+)
 from foretell.model.summary import PlanReport, summarize
-from foretell.model.verdict import list_rules, require_complete_input
-from foretell.reasons import Reason
-from foretell.system.sandbox import Isolation
+from foretell.report.edits import is_blocked
 from foretell.text.paths import matches_any
 
 _UNLISTED = "no kustomization lists it: add it to one, if it should be deployed"
-
-RunPlans = Callable[[Sequence[PlanInputs], bool], Awaitable[list[PlanReport]]]
-"""Plans what a change affects in these deployments. The flag is `assumes_sources`."""
 Uses = Mapping[str, Sequence[SourceUse]]
 """What the owners of each file, if any, do with it."""
 
 
+def remove_unproven_targets(
+    change: PlannedChange, reports: Sequence[PlanReport]
+) -> list[PlanReport]:
+    """Remove the targets without an owner that would say "No changes" about a changed file."""
+    unproven = set()
+    for rollup in _list_targets(reports):
+        is_ownerless = rollup.target.resource_identifier in change.assumptions
+        is_quiet = rollup.has_changes is False and not is_blocked(rollup)
+        if is_ownerless and is_quiet and rollup.changed_files:
+            unproven.add(rollup.target.id)
+    return _remove_targets(reports, unproven)
+
+
 @dataclass(slots=True)
 class Assumer:
-    """Adds assumed targets to the `reports` of all deployments."""
+    """Adds assumed targets to the `reports` of all deployments, and updates the `files`."""
 
     change: PlannedChange
-    sources: tuple[Source, Source]
-    policies: Sequence[Policy]
-    isolation: Isolation
-    run_plans: RunPlans
-    reports: Sequence[PlanReport]
-    files: Sequence[ChangedFile] = ()
+    planner: Planner
+    reports: list[PlanReport]
+    files: tuple[ChangedFile, ...]
 
-    async def run(self) -> tuple[list[PlanReport], tuple[ChangedFile, ...]]:
+    async def render_remaining_files(self) -> tuple[list[PlanReport], tuple[ChangedFile, ...]]:
         """Return the reports and the changed files."""
-        empty = {report.deployment_slug for report in self.reports if not report.targets}
-        self.reports = list(map(self._remove_unproven, self.reports))
-        self.files = await self.isolation.run(self.change.account_for_files, self.reports)
         await self._assume_this_revision()
         await self._assume_owners_are_deployed()
         await self._render_without_owners()
-        reports = [item for item in self.reports if item.targets or item.deployment_slug in empty]
-        return reports, tuple(self.files)
-
-    def _remove_unproven(self, report: PlanReport) -> PlanReport:
-        """Remove the targets without an owner that would say "No changes" about a changed file."""
-        targets = []
-        for rollup in report.targets:
-            is_ownerless = rollup.target.resource_identifier in self.change.assumptions
-            is_quiet = rollup.has_changes is False and not _is_blocked(rollup)
-            if not (is_ownerless and is_quiet and _list_files(rollup)):
-                targets.append(rollup)
-        return _with_targets(report, targets)
+        return self.reports, self.files
 
     def _find_unrendered_files(self) -> Uses:
         """Return the files that no target reads, or whose owner can't be followed."""
-        uses = list(_list_uses(x for report in self.reports for x in report.targets))
-        undeployed = [glob for policy in self.change.policies for glob in policy.undeployed_paths]
+        ignored = list(self.change.excluded)
+        for policy in self.change.policies:
+            ignored += policy.undeployed_paths
         unrendered: dict[str, list[SourceUse]] = {}
         for file in self.files:
-            if file.is_unread and not matches_any(file.path, [*self.change.excluded, *undeployed]):
+            if file.is_unread and not matches_any(file.path, ignored):
                 unrendered[file.path] = []
+        uses = _list_uses(self.reports)
         for use in uses:
-            for path in use.files if use.obstacle else ():
-                unrendered[path] = []
+            if use.obstacle:
+                for path in use.files:
+                    unrendered[path] = []
         for use in uses:
             for path in unrendered.keys() & use.files:
                 unrendered[path].append(use)
         return unrendered
 
     async def _assume_this_revision(self) -> None:
-        """Round 1: plan the same targets again, as if each owner deployed this revision.
+        """First, plan the same targets again, as if each owner deployed this revision.
 
         That helps if an owner tracks another branch or a tag, or names a GitRepository that no file
         defines. Everything else about the owner is known, so the render is the most exact one.
@@ -94,119 +98,102 @@ class Assumer:
         uses = self._find_unrendered_files()
         has_unread_files = not all(uses.values())
         for report in self.reports:
-            others = [use for use in _list_uses(report.targets) if use.has_other_source]
+            others = [use for use in _list_uses([report]) if use.has_other_source]
             if not any(use.obstacle or has_unread_files for use in others):
                 continue
-            slug = report.deployment_slug
-            inputs = [item for item in self.change.all_inputs if item.deployment.slug == slug]
-            (second,) = await self.run_plans(inputs, True)
-            first_plans = {rollup.target.ref: rollup for rollup in report.targets}
+            assumption = Assumption(AssumptionKind.THIS_REVISION, describe_sources(others))
+            inputs = _assume_for_all(self.change.get_inputs(report.deployment_slug), assumption)
+            (second,) = await self.planner.only_affected().plan([inputs])
+            first_targets = {_identify(rollup): rollup for rollup in report.targets}
             shown = []
             for rollup in second.targets:
-                if _shows_more(rollup, first_plans.get(rollup.target.ref), uses):
-                    own = [
-                        use for use in _list_uses([rollup]) if use.has_other_source and use.owner
-                    ]
-                    doubt = Doubt(Reason.ASSUMED_SOURCE, describe_sources(own or others))
-                    shown.append(_add_assumption(rollup, doubt, self.policies))
+                if _shows_more(rollup, first_targets.get(_identify(rollup)), uses):
+                    shown.append(rollup)
             self._add_targets(report, shown)
 
     async def _assume_owners_are_deployed(self) -> None:
-        """Round 2: follow the Flux and Argo CD objects that name a file, but that nothing deploys.
+        """Second, follow the Flux and Argo CD objects that name a file, but that nothing deploys.
 
         Such an object may be applied by hand, or be switched on in another repository.
         """
         unread = {path: uses for path, uses in self._find_unrendered_files().items() if not uses}
         if not unread:
             return
-        _, rollups, template = await self._plan_alone(unread, starts_at_owners=True)
+        reports, _ = await self._plan_alone(unread, starts_at_owners=True)
         shown = []
-        for rollup in rollups:
+        for rollup in select_affected(_list_targets(reports)):
             has_result = bool(rollup.resources) or _lacks_only_owners(rollup)
-            if _has_crashed(rollup) or (has_result and not _list_files(rollup).isdisjoint(unread)):
+            if rollup.has_crashed or (has_result and not rollup.changed_files.isdisjoint(unread)):
                 shown.append(rollup)
-        self._add_lone_targets(template, shown)
+        self._add_lone_targets(reports, shown)
 
     async def _render_without_owners(self) -> None:
-        """Round 3: render the outermost overlays, charts and manifests that read a file.
+        """Third, render the outermost overlays, charts and manifests that read a file.
 
         They get the namespace and the values files of an owner that names them, and nothing else.
-        A render isn't shown if nothing changes in it, or if it only runs into its owner's obstacle.
         """
-        if not (uses := self._find_unrendered_files()):
+        uses = self._find_unrendered_files()
+        if not uses:
             return
-        lone, rollups, template = await self._plan_alone(uses, starts_at_owners=False)
-        shown = []
-        for rollup in rollups:
-            owners = [use for path in _list_files(rollup) for use in uses.get(path, ())]
-            known = {use.obstacle.reason for use in owners if use.obstacle}
-            is_known = any(doubt.reason in known for doubt in rollup.doubts)
-            if rollup.resources or not (rollup.has_changes is False or is_known):
-                shown.append(rollup)
-        self._add_lone_targets(template, shown)
-        self.files = [_explain_unread(file, rollups, lone.unlisted) for file in self.files]
+        reports, unlisted = await self._plan_alone(uses, starts_at_owners=False)
+        tried = select_affected(_list_targets(reports))
+        self._add_lone_targets(reports, [rollup for rollup in tried if _has_news(rollup, uses)])
+        self.files = tuple(_explain_unread(file, tried, unlisted) for file in self.files)
 
     async def _plan_alone(
         self, uses: Uses, *, starts_at_owners: bool
-    ) -> tuple[LoneSources, list[TargetRollup], PlanReport | None]:
-        """Return the sources for these files, their affected targets, and one of their reports."""
-        lone, all_inputs = await self.isolation.run(
-            _find_lone_sources, self.change, self.sources, uses, starts_at_owners
+    ) -> tuple[list[PlanReport], frozenset[str]]:
+        """Return the reports for these files, and the files that no kustomization lists."""
+        all_inputs, unlisted = await self.planner.isolation.run(
+            _find_lone_sources, self.change, uses, starts_at_owners
         )
-        reports = await self.run_plans(all_inputs, False)
-        rollups = []
-        for rollup in (rollup for report in reports for rollup in report.targets):
-            if rollup.is_affected:
-                root = rollup.target.cluster or rollup.target.resource_identifier
-                doubt = _make_lone_doubt(rollup, lone.assumptions[root])
-                rollups.append(_add_assumption(rollup, doubt, self.policies))
-        return lone, rollups, next(iter(reports), None)
+        return await self.planner.only_affected().plan(all_inputs), unlisted
 
-    def _add_lone_targets(self, template: PlanReport | None, shown: Sequence[TargetRollup]) -> None:
-        if not (template and shown):
+    def _add_lone_targets(
+        self, lone_reports: Sequence[PlanReport], shown: Sequence[TargetRollup]
+    ) -> None:
+        if not shown:
             return
-        own = replace(template, deployment_slug=ASSUMED, deployment_name=ASSUMED, targets=())
-        # Scripts expect one plan for one deployment.
-        self._add_targets(self.reports[0] if len(self.reports) == 1 else own, shown)
+        if len(self.reports) == 1:  # scripts expect one plan for one deployment
+            report = self.reports[0]
+        else:
+            report = replace(
+                lone_reports[0], deployment_slug=ASSUMED, deployment_name=ASSUMED, targets=()
+            )
+        self._add_targets(report, shown)
 
     def _add_targets(self, report: PlanReport, shown: Sequence[TargetRollup]) -> None:
         """Add targets to a deployment, in place of those that were only unknown for their files."""
-        paths = {path for rollup in shown for path in _list_files(rollup)}
-        refs = {rollup.target.ref for rollup in shown}
+        paths = {path for rollup in shown for path in rollup.changed_files}
+        twins = set(map(_identify, shown))
         reports = {item.deployment_slug: item for item in self.reports}
-        reports.setdefault(report.deployment_slug, report)
-        for slug, item in reports.items():
-            is_own = slug == report.deployment_slug
-            targets = _remove_replaced(item.targets, paths, refs if is_own else set())
-            reports[slug] = _with_targets(item, [*targets, *(shown if is_own else ())])
-        self.reports = list(reports.values())
-        self.files = [_add_readers(x, shown) if x.path in paths else x for x in self.files]
+        own = reports.get(report.deployment_slug, report)
+
+        replaced = set()
+        for rollup in own.targets:
+            if _identify(rollup) in twins and not is_blocked(rollup):
+                replaced.add(rollup.target.id)
+        for rollup in _list_targets(self.reports):
+            if _is_only_unknown_for(rollup, paths):
+                replaced.add(rollup.target.id)
+        reports[own.deployment_slug] = _with_targets(own, [*own.targets, *map(detach_part, shown)])
+        self.reports = _remove_targets(list(reports.values()), replaced)
+        self.files = tuple(_add_readers(file, shown) for file in self.files)
 
 
-def mark_ownerless(
-    report: PlanReport, assumptions: Mapping[str, str], policies: Sequence[Policy]
-) -> PlanReport:
-    """Add its assumption to each target that discovery found no owner for, if it changes or fails.
-
-    Under a mandatory rule, an error stays an error.
-    """
-    if not assumptions:
-        return report
-    has_mandatory_rules = any(rule.mandatory for x in policies for rule in list_rules(x))
-    targets = []
-    for rollup in report.targets:
-        detail = assumptions.get(rollup.target.resource_identifier)
-        is_errored = rollup.status is Status.ERRORED
-        if detail and (not has_mandatory_rules if is_errored else rollup.resources):
-            targets.append(_add_assumption(rollup, _make_lone_doubt(rollup, detail), policies))
-        else:
-            targets.append(rollup)
-    return _with_targets(report, targets)
+def _assume_for_all(inputs: PlanInputs, assumption: Assumption) -> PlanInputs:
+    """Return a deployment's inputs with the assumption for each target, under each config."""
+    assumptions = {}
+    for inventory in filter(None, (inputs.inventory, inputs.base)):
+        for resource in inventory.resources:
+            assumptions[resource.identifier] = assumption
+    base_configs = tuple(_assume_for_all(config, assumption) for config in inputs.base_configs)
+    return replace(inputs, assumptions=assumptions, base_configs=base_configs)
 
 
 def _find_lone_sources(
-    change: PlannedChange, sources: tuple[Source, Source], uses: Uses, starts_at_owners: bool
-) -> tuple[LoneSources, Sequence[PlanInputs]]:
+    change: PlannedChange, uses: Uses, starts_at_owners: bool
+) -> tuple[Sequence[PlanInputs], frozenset[str]]:
     """Return what to plan for these files. It reads the head's files, so it runs in the sandbox."""
     files = open_checkouts(change.changes.base, change.changes.head)
     settings, origin = DiscoveryModel.model_validate(change.discovery), change.origin
@@ -215,99 +202,63 @@ def _find_lone_sources(
         files, (origin.name, origin.url), settings, uses, starts_at_owners=starts_at_owners
     )
     empty = LoadedInventory(workspace=change.workspace, compare=change.compare)
-    base, head = (add_items(empty, item) for item in lone.inventories)
-    return lone, RevisionInventories(base, head).make_plan_inputs(*sources, change.changes)
-
-
-def _make_lone_doubt(rollup: TargetRollup, detail: str) -> Doubt:
-    return Doubt(Reason.RENDERED_ALONE, detail, is_standing=not rollup.target.change)
-
-
-def _add_assumption(rollup: TargetRollup, doubt: Doubt, policies: Sequence[Policy]) -> TargetRollup:
-    """Its errors and findings don't block, and it's incomplete input for a mandatory rule."""
-    if _has_crashed(rollup):
-        return rollup
-    rules = {(rule.policy, rule.name): rule for policy in policies for rule in list_rules(policy)}
-    invocations = []
-    for invocation in map(_excuse_error, rollup.target.invocations):
-        verdicts = tuple(
-            require_complete_input(verdict, rules[verdict.policy, verdict.rule])
-            for verdict in invocation.verdicts
-            if not verdict.is_finding
-        )
-        doubts = (*invocation.doubts, doubt)
-        invocations.append(replace(invocation, verdicts=verdicts, doubts=doubts))
-    return aggregate_target(replace(rollup.target, invocations=tuple(invocations), parent_id=None))
-
-
-def _excuse_error(invocation: InvocationState) -> InvocationState:
-    """Make an error unknown, because the source's owner may provide what it lacks."""
-    if invocation.status is Status.COMPLETED:
-        return invocation
-    doubts = invocation.doubts
-    if not is_unknown(doubts):
-        doubts += (Doubt(Reason.OLD_ERROR, f"it fails on its own: {invocation.message}"),)
-    return replace(
-        invocation,
-        status=Status.COMPLETED,
-        reason="",
-        message=join_notes(describe_doubts(doubt for doubt in doubts if is_unknown([doubt]))),
-        doubts=doubts,
-        results=tuple(replace(x, has_changes=x.has_changes or None) for x in invocation.results),
-    )
+    base, head = (add_items(empty, content) for content in lone.inventories)
+    inventories = RevisionInventories(base, head, assumptions=lone.assumptions)
+    return inventories.make_plan_inputs(change.base, change.head, change.changes), lone.unlisted
 
 
 def _shows_more(second: TargetRollup, first: TargetRollup | None, uses: Uses) -> bool:
     """Return whether the second plan, which assumed other sources, shows more than the first."""
-    if second.has_changes is False or (first and (_is_blocked(first) or _has_crashed(first))):
+    if second.has_changes is False:
         return False
-    if _has_crashed(second):
+    if first and (is_blocked(first) or first.has_crashed):
+        return False  # an assumption must not lift that
+    if second.has_crashed:
         return True
     if first and _lacks_only_owners(first):
-        is_helped = any(use.obstacle and use.has_other_source for use in _list_uses([first]))
+        is_helped = any(use.obstacle and use.has_other_source for use in first.uses)
         return is_helped and bool(second.resources or not first.resources)
     is_quiet = first is None or first.has_changes is False
-    return is_quiet and not _list_files(second).isdisjoint(uses)
+    return is_quiet and not second.changed_files.isdisjoint(uses)
 
 
-def _has_crashed(rollup: TargetRollup) -> bool:
-    return any(invocation.has_crashed for invocation in rollup.target.invocations)
+def _has_news(rollup: TargetRollup, uses: Uses) -> bool:
+    """Return False if nothing changes in a render, or if it only runs into its owner's obstacle."""
+    if rollup.resources:
+        return True
+    if rollup.has_changes is False:
+        return False
+    reasons = {doubt.reason for doubt in rollup.doubts}
+    for path in rollup.changed_files:
+        for use in uses.get(path, ()):
+            if use.obstacle and use.obstacle.reason in reasons:
+                return False
+    return True
 
 
-def _is_blocked(rollup: TargetRollup) -> bool:
-    return any(verdict.blocks for verdict in rollup.verdicts)
+def _is_only_unknown_for(rollup: TargetRollup, paths: Set[str]) -> bool:
+    """Return whether a target says nothing but that it can't follow the owners of these files."""
+    if rollup.resources or is_blocked(rollup) or not _lacks_only_owners(rollup):
+        return False
+    return bool(rollup.changed_files) and rollup.changed_files <= paths
+
+
+def _identify(rollup: TargetRollup) -> tuple[str, bool]:
+    """Return a key that a target has in each round. It can be planned under two configs."""
+    return rollup.target.ref, rollup.target.is_base_config
 
 
 def _lacks_only_owners(rollup: TargetRollup) -> bool:
-    return bool(rollup.agents) and all(x.lacks_only_owners for x in rollup.target.invocations)
-
-
-def _remove_replaced(
-    targets: Sequence[TargetRollup], paths: Set[str], refs: Set[str]
-) -> list[TargetRollup]:
-    """Remove the targets in `refs`, and each whose only doubt is about these files."""
-    removed = set()
-    for rollup in targets:
-        files = _list_files(rollup)
-        is_shown_elsewhere = _lacks_only_owners(rollup) and bool(files) and paths >= files
-        has_own_news = bool(rollup.resources) or _is_blocked(rollup)
-        if rollup.target.ref in refs or (is_shown_elsewhere and not has_own_news):
-            removed.add(rollup.target.id)
-    kept = []
-    for rollup in targets:
-        if rollup.target.id in removed:
-            continue
-        if rollup.target.parent_id in removed:
-            kept.append(replace(rollup, target=replace(rollup.target, parent_id=None)))
-        else:
-            kept.append(rollup)
-    return kept
+    invocations = rollup.target.invocations
+    return bool(invocations) and all(item.evidence.lacks_only_owners for item in invocations)
 
 
 def _add_readers(file: ChangedFile, shown: Sequence[TargetRollup]) -> ChangedFile:
-    if file.blocks:
+    readers = [rollup.target.id for rollup in shown if file.path in rollup.changed_files]
+    if not readers:
+        return file
+    if file.blocks:  # an assumption doesn't satisfy a mandatory rule
         return replace(file, is_unread=False)
-    readers = (item.target.id for item in shown if file.path in _list_files(item))
     targets = (*file.targets, *readers)
     return replace(file, coverage=Coverage.PLANNED, note="", is_unread=False, targets=targets)
 
@@ -320,10 +271,11 @@ def _explain_unread(
         return file
     if file.path in unlisted and is_skipped(file.path) and not file.blocks:
         return ChangedFile(file.path, Coverage.NO_INPUT)
-    if name := next((x.target.resource_name for x in tried if file.path in _list_files(x)), ""):
+    readers = [rollup.target for rollup in tried if file.path in rollup.changed_files]
+    if readers:
         advice = (
-            f"nothing is known to deploy {name}. On its own, no object changes. "
-            "If it's deployed, add it to `discovery.include`"
+            f"nothing is known to deploy {readers[0].resource_name}. On its own, no object "
+            "changes. If it's deployed, add it to `discovery.include`"
         )
     elif file.path in unlisted:
         advice = _UNLISTED
@@ -332,13 +284,23 @@ def _explain_unread(
     return replace(file, coverage=Coverage.NOT_COVERED, note=f"{file.input_type}; {advice}")
 
 
+def _remove_targets(reports: Sequence[PlanReport], ids: Set[TargetId]) -> list[PlanReport]:
+    remaining = []
+    for report in reports:
+        targets = [rollup for rollup in report.targets if rollup.target.id not in ids]
+        is_same = len(targets) == len(report.targets)
+        remaining.append(report if is_same else _with_targets(report, targets))
+    return remaining
+
+
 def _with_targets(report: PlanReport, targets: Sequence[TargetRollup]) -> PlanReport:
-    return replace(report, targets=tuple(targets), summary=report.summary and summarize(targets))
+    arranged = arrange_targets(targets)
+    return replace(report, targets=arranged, summary=report.summary and summarize(arranged))
 
 
-def _list_files(rollup: TargetRollup) -> set[str]:
-    return {path for item in rollup.target.invocations for path in item.changed_files or ()}
+def _list_targets(reports: Sequence[PlanReport]) -> list[TargetRollup]:
+    return [rollup for report in reports for rollup in report.targets]
 
 
-def _list_uses(targets: Iterable[TargetRollup]) -> Iterator[SourceUse]:
-    return (use for rollup in targets for item in rollup.target.invocations for use in item.uses)
+def _list_uses(reports: Sequence[PlanReport]) -> list[SourceUse]:
+    return [use for rollup in _list_targets(reports) for use in rollup.uses]

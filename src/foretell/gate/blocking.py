@@ -18,17 +18,13 @@ def mark_blocking_files(
     Such a file has no target to evaluate a selector on, so each policy applies. Files that match
     one of the globs `excluded`, or that the checkout `head` doesn't have, never block.
     """
-    exemptions = [
-        (*excluded, *policy.undeployed_paths)
-        for policy in policies
-        if not policy.warns_if_incomplete and any(rule.mandatory for rule in policy.rules)
-    ]
-
-    def blocks(file: ChangedFile) -> bool:
-        return (
-            file.may_have_objects
-            and os.path.lexists(head / file.path)
-            and not all(matches_any(file.path, globs) for globs in exemptions)
-        )
-
-    return tuple(replace(file, blocks=blocks(file)) for file in files)
+    exemptions = []
+    for policy in policies:
+        if not policy.warns_if_incomplete and any(rule.mandatory for rule in policy.rules):
+            exemptions.append((*excluded, *policy.undeployed_paths))
+    marked = []
+    for file in files:
+        may_deploy = file.may_have_objects and os.path.lexists(head / file.path)
+        is_exempt = all(matches_any(file.path, globs) for globs in exemptions)
+        marked.append(replace(file, blocks=may_deploy and not is_exempt))
+    return tuple(marked)

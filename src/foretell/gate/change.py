@@ -10,10 +10,13 @@ from foretell.engine.coverage.accounting import FileAccounting
 from foretell.engine.coverage.checkouts import ComparedCheckouts
 from foretell.engine.coverage.lines import locate_findings
 from foretell.engine.store.rows import PlanInputs
+from foretell.errors import InvalidRequest
 from foretell.gate.blocking import mark_blocking_files
 from foretell.gate.other_files import excuse_other_files
 from foretell.kubernetes.renderers import find_file_renderer
 from foretell.model.commit import ChangedFile
+from foretell.model.context import Source
+from foretell.model.doubt import Assumption
 from foretell.model.inventory import CompareSettings, Policy
 from foretell.model.summary import PlanReport
 from foretell.system.reads import Changes
@@ -21,13 +24,15 @@ from foretell.system.reads import Changes
 
 @dataclass(frozen=True, slots=True)
 class PlannedChange:
-    """What to plan for the `changes` between two revisions, and how to judge it.
+    """What to plan for the `changes` between the revisions `base` and `head`, and how to judge it.
 
     `inventory_path` is relative to the repository, and may not exist. `discovery` and `compare` are
     the base's settings. `inventory_changes` are those of `CommitReport`. `questions` and
     `assumptions` are those of `RevisionInventories`.
     """
 
+    base: Source
+    head: Source
     changes: Changes
     inventory_path: str
     workspace: str
@@ -37,7 +42,7 @@ class PlannedChange:
     origin: RepositoryOrigin
     discovery: Mapping[str, Any]
     compare: CompareSettings
-    assumptions: Mapping[str, str]
+    assumptions: Mapping[str, Assumption]
     inventory_changes: tuple[str, ...] = ()
 
     @property
@@ -45,13 +50,44 @@ class PlannedChange:
         """The globs that discovery leaves out."""
         return list(self.discovery.get("exclude", ()))
 
+    @property
+    def tag(self) -> str:
+        """The version to plan. Uncommitted files get the base's, so that it isn't a change."""
+        return self.head.revision or self.base.revision
+
+    def select_deployments(self, slug: str) -> tuple[list[PlanInputs], list[PlanInputs]]:
+        """Return the inputs of the deployment `slug`, or of all if it's "", and the others.
+
+        Raises InvalidRequest if there is no such deployment.
+        """
+        selected, others = [], []
+        for inputs in self.all_inputs:
+            if slug in ("", inputs.deployment.slug):
+                selected.append(inputs)
+            else:
+                others.append(inputs)
+        if slug and not selected:
+            available = ", ".join(inputs.deployment.slug for inputs in others) or "none"
+            raise InvalidRequest(f"the inventory has no deployment {slug!r} (it has: {available})")
+        return selected, others
+
+    def get_inputs(self, slug: str) -> PlanInputs:
+        """Return the inputs of one of its deployments."""
+        return next(inputs for inputs in self.all_inputs if inputs.deployment.slug == slug)
+
     def list_open_questions(self, reports: Sequence[PlanReport]) -> tuple[str, ...]:
         """Return the questions, except those that the result of a target asks too."""
-        targets = [rollup for report in reports for rollup in report.targets]
-        assumed = {(rollup.target.resource_name,) for rollup in targets if rollup.assumptions}
-        asked = {item.message for rollup in targets for item in rollup.target.invocations}
-        questions = (item for item in self.questions if item.paths not in assumed)
-        return tuple(item.text for item in questions if item.text not in asked)
+        assumed_paths, asked = set[tuple[str, ...]](), set[str]()
+        for report in reports:
+            for rollup in report.targets:
+                asked.update(doubt.detail for doubt in rollup.doubts)
+                if rollup.assumptions:
+                    assumed_paths.add((rollup.target.resource_name,))
+        texts = []
+        for question in self.questions:
+            if question.paths not in assumed_paths and question.text not in asked:
+                texts.append(question.text)
+        return tuple(texts)
 
     def account_for_files(self, reports: Sequence[PlanReport]) -> tuple[ChangedFile, ...]:
         """Return an entry for each changed file, given the finished report of each deployment."""

@@ -19,8 +19,8 @@ def excuse_other_files(
     A file that blocks stays as it is.
     """
     excluded_by: dict[str, str] = {}
-    for invocation in (item for rollup in targets for item in rollup.target.invocations):
-        for use in invocation.uses:
+    for rollup in targets:
+        for use in rollup.uses:
             excluded_by |= dict.fromkeys(use.excluded_files, use.owner or "its target")
 
     def excuse(file: ChangedFile) -> ChangedFile:

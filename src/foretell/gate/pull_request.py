@@ -5,7 +5,7 @@ are hostile, so call these functions only in the sandbox.
 """
 
 import posixpath
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence, Set
 from dataclasses import dataclass, replace
 from pathlib import Path
 
@@ -31,7 +31,7 @@ from foretell.inventory.load.schema import DiscoveryModel
 from foretell.kubernetes.sources.files import RepositoryFiles, open_checkouts
 from foretell.kubernetes.sources.folders import KUSTOMIZATION_FILES
 from foretell.model.context import Source
-from foretell.model.inventory import Deployment, Inventory, InventoryKind
+from foretell.model.inventory import CompareSettings, Inventory, InventoryKind
 from foretell.system.reads import Changes
 from foretell.text.wording import join_names
 
@@ -84,17 +84,20 @@ def read_pull_request(files: PullRequestFiles) -> PlannedChange:
     """Return what to plan. Raises ForetellError if an inventory is invalid."""
     folders = files.changes.base, files.changes.head
     path = choose_inventory_path(files.inventory_paths, *folders)
-    base, head = (
-        RepositoryRevision(name, folder, find_inventory(folder, path))
-        for name, folder in zip(("the target branch", "the pull request"), folders, strict=True)
-    )
+    base = RepositoryRevision("the target branch", folders[0], find_inventory(folders[0], path))
+    head = RepositoryRevision("the pull request", folders[1], find_inventory(folders[1], path))
     current, proposed = load_revision(base), load_revision(head)
+
     inventory_changes = list(_describe_changes(current, proposed))
     if path.as_posix() in files.changes.files:
-        is_modified = base.inventory and head.inventory
-        action = "changed" if is_modified else "added" if head.inventory else "deleted"
-        if not (is_modified and inventory_changes):
-            inventory_changes.insert(0, f"{path.as_posix()} {action}")
+        if not head.inventory:
+            inventory_changes.insert(0, f"{path.as_posix()} deleted")
+        elif not base.inventory:
+            inventory_changes.insert(0, f"{path.as_posix()} added")
+        elif not inventory_changes:
+            inventory_changes.append(f"{path.as_posix()} changed")
+
+    # The head's config says what to plan. If the base has another, that is planned too.
     configs = _pair_inventories(files, current, proposed)
     all_inputs = configs.planned.make_plan_inputs(files.base, files.head, files.changes)
     if configs.differ:
@@ -103,17 +106,19 @@ def read_pull_request(files: PullRequestFiles) -> PlannedChange:
             all_inputs, configs.approved, files, current, has_other_changes
         )
     return PlannedChange(
-        files.changes,
-        path.as_posix(),
-        current.workspace,
-        all_inputs,
-        current.inventory.policies,
-        configs.planned.questions,
-        files.origin,
-        current.discovery.model_dump(mode="json", by_alias=True, exclude={"overrides"}),
-        current.compare,
-        configs.planned.assumptions,
-        tuple(inventory_changes),
+        base=files.base,
+        head=files.head,
+        changes=files.changes,
+        inventory_path=path.as_posix(),
+        workspace=current.workspace,
+        all_inputs=all_inputs,
+        policies=current.inventory.policies,
+        questions=configs.planned.questions,
+        origin=files.origin,
+        discovery=current.discovery.model_dump(mode="json", by_alias=True, exclude={"overrides"}),
+        compare=current.compare,
+        assumptions=configs.planned.assumptions,
+        inventory_changes=tuple(inventory_changes),
     )
 
 
@@ -127,10 +132,9 @@ def _pair_inventories(
         if not proposed.lists_deployments:
             return discovered
         approved = discovered.approved
-    if proposed.lists_deployments == current.lists_deployments and not any(
-        change.kind is not InventoryKind.POLICY
-        for change in compare_inventories(current.inventory, proposed.inventory)
-    ):
+    changes = compare_inventories(current.inventory, proposed.inventory)
+    changes_only_policies = all(change.kind is InventoryKind.POLICY for change in changes)
+    if proposed.lists_deployments == current.lists_deployments and changes_only_policies:
         return _Configs(approved[0], approved)
     return _Configs(pair_listed_inventories(current, proposed, *folders), approved)
 
@@ -203,40 +207,60 @@ def _apply_base_config(
     for inventories in approved:
         for inputs in inventories.make_plan_inputs(files.base, files.head, files.changes):
             configs.setdefault(inputs.deployment.slug, []).append(inputs)
-    inputs_by_slug = {
-        slug: replace(first, inventory=Inventory(), base=Inventory())
-        for slug, (first, *_) in configs.items()
-        if has_other_changes
-    }
-    inputs_by_slug |= {inputs.deployment.slug: inputs for inputs in all_inputs}
+    inputs_by_slug = {}
+    if has_other_changes:
+        # A deployment that the head has dropped still gets the targets of the base's config.
+        for slug, own in configs.items():
+            inputs_by_slug[slug] = replace(own[0], inventory=Inventory(), base=Inventory())
+    for inputs in all_inputs:
+        inputs_by_slug[inputs.deployment.slug] = inputs
 
-    def omit_newcomers(inventory: Inventory) -> Inventory:
-        """The head's files have put these stacks into their environments, so they allow nothing."""
-        resources = (x for x in inventory.resources if x.identifier not in newcomers)
-        return replace(inventory, resources=tuple(resources))
+    restricted = []
+    for slug, inputs in sorted(inputs_by_slug.items()):
+        own = configs.get(slug, [])
+        inputs = _keep_plan_settings(inputs, own, current.compare)
+        authority = [current.inventory]
+        if not current.lists_deployments:
+            authority = _list_discovered_authority(own, newcomers)
+        base_configs = tuple(own) if has_other_changes else ()
+        restricted.append(replace(inputs, base_configs=base_configs, authority=tuple(authority)))
+    return restricted
 
-    def restrict(inputs: PlanInputs) -> PlanInputs:
-        own = configs.get(inputs.deployment.slug, [])
-        settings = inputs.deployment.plan
-        settings = replace(settings, enabled=settings.enabled or None, compare=current.compare)
-        settings = own[0].deployment.plan if own else settings
 
-        def keep_settings(deployment: Deployment) -> Deployment:
-            is_own = deployment.slug == inputs.deployment.slug
-            return replace(deployment, plan=settings) if is_own else deployment
+def _keep_plan_settings(
+    inputs: PlanInputs, base_configs: Sequence[PlanInputs], compare: CompareSettings
+) -> PlanInputs:
+    """Give both sides the base's `plan` settings. A new deployment can't turn its plans off."""
+    if base_configs:
+        settings = base_configs[0].deployment.plan
+    else:
+        proposed = inputs.deployment.plan
+        settings = replace(proposed, enabled=proposed.enabled or None, compare=compare)
+    base = inputs.base or Inventory()
+    deployments = []
+    for deployment in base.deployments:
+        is_own = deployment.slug == inputs.deployment.slug
+        deployments.append(replace(deployment, plan=settings) if is_own else deployment)
+    return replace(
+        inputs,
+        deployment=replace(inputs.deployment, plan=settings),
+        base=replace(base, deployments=tuple(deployments)),
+    )
 
-        base = inputs.base or Inventory()
-        sides = (side for item in own for side in (item.inventory, item.base) if side)
-        authority = map(omit_newcomers, sides)
-        return replace(
-            inputs,
-            deployment=keep_settings(inputs.deployment),
-            base=replace(base, deployments=tuple(map(keep_settings, base.deployments))),
-            base_configs=tuple(own) if has_other_changes else (),
-            authority=(current.inventory,) if current.lists_deployments else tuple(authority),
-        )
 
-    return [restrict(inputs) for _, inputs in sorted(inputs_by_slug.items())]
+def _list_discovered_authority(
+    base_configs: Sequence[PlanInputs], newcomers: Set[str]
+) -> list[Inventory]:
+    """Return the inventories whose secrets, URLs and programs a discovered deployment may use.
+
+    The head's files have put the `newcomers` into their environments, so those allow nothing.
+    """
+    inventories = []
+    for config in base_configs:
+        for inventory in filter(None, (config.inventory, config.base)):
+            resources = [item for item in inventory.resources if item.identifier not in newcomers]
+            inventories.append(replace(inventory, resources=tuple(resources)))
+    return inventories
 
 
 def _describe_changes(current: LoadedInventory, proposed: LoadedInventory) -> Iterator[str]:

@@ -5,20 +5,21 @@ looks like another change of that field, but it only makes git agree with the cl
 can't tell whether somebody has recreated the object in between, so the finding becomes a note.
 """
 
-from collections.abc import Awaitable, Callable, Sequence
-from dataclasses import dataclass, replace
-from pathlib import Path
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
 
-from foretell.engine.in_memory import FinishedPlan
 from foretell.engine.store.rows import PlanInputs
+from foretell.errors import AgentRejected
 from foretell.gate.change import PlannedChange
+from foretell.gate.planner import Planner
 from foretell.model.context import Source
 from foretell.model.doubt import is_unknown
-from foretell.model.finding import Check, Finding, Severity, sort_findings
+from foretell.model.finding import Amendment, Check, Finding, Severity
+from foretell.model.plan import PlanStatus
 from foretell.model.result import Action, Status
-from foretell.model.rollup import InvocationState, TargetRollup, aggregate_target
-from foretell.model.summary import PlanReport, summarize
-from foretell.model.verdict import judge_findings
+from foretell.model.rollup import TargetRollup
+from foretell.model.summary import PlanReport
 from foretell.system.git.changes import is_shallow, list_states_before_changes
 
 _RECENT_COMMITS = 20
@@ -29,74 +30,97 @@ _SHALLOW_HINT = (
     "branch, for example with `fetch-depth: 0`"
 )
 
-PlanWithoutRules = Callable[[PlanInputs], Awaitable[FinishedPlan]]
 _Key = tuple[str, Finding]
 """A target's `ref`, and one of its findings."""
 
 
-@dataclass(frozen=True, slots=True)
-class RevertFinder:
-    """Plans the head against earlier commits of the target branch, whose tip is `base`."""
+async def excuse_reverts(change: PlannedChange, planner: Planner, report: PlanReport) -> PlanReport:
+    """Return a deployment's report, with a note for each immutable field that gets a value back.
 
-    change: PlannedChange
-    base: Source
-    plan: PlanWithoutRules
+    If there is one, the deployment is planned again with that knowledge.
+    """
+    refusals = set[_Key]()
+    for rollup in report.targets:
+        refusals.update((rollup.target.ref, finding) for finding in _list_refusals(rollup))
+    base = change.base
+    if not (refusals and base.revision):
+        return report
 
-    async def excuse_reverts(self, report: PlanReport) -> PlanReport:
-        """Return the report, with a note for each immutable field that gets a recent value back.
+    try:
+        repository = await planner.fetch_history(base, _RECENT_COMMITS + 1)
+    except AgentRejected:
+        return report  # the findings still block
+    commits = await list_states_before_changes(
+        repository, base.revision, change.changes.files, _RECENT_COMMITS
+    )
+    inputs = change.get_inputs(report.deployment_slug)
+    replacements = await _find_reverts(change, planner.without_rules(), inputs, refusals, commits)
+    is_users_clone = base.url is None
+    if is_users_clone and await is_shallow(repository):
+        for ref, finding in refusals - replacements.keys():
+            message = f"{finding.message}. {_SHALLOW_HINT}"
+            replacements[ref, finding] = replace(finding, message=message)
+    if not replacements:
+        return report
 
-        The verdicts of the user's rules stay as they are.
-        """
-        refusals = {
-            (rollup.target.ref, item)
-            for rollup in report.targets
-            for item in _list_refusals(rollup)
-        }
-        if not (refusals and self.base.revision):
-            return report
-        repository = Path(self.base.repository)
-        commits = await list_states_before_changes(
-            repository, self.base.revision, self.change.changes.files, _RECENT_COMMITS
-        )
-        replacements = await self._find_reverts(report.deployment_slug, refusals, commits)
-        if await is_shallow(repository):
-            for ref, finding in refusals - replacements.keys():
-                message = f"{finding.message}. {_SHALLOW_HINT}"
-                replacements[ref, finding] = replace(finding, message=message)
-        targets = tuple(_replace_findings(rollup, replacements) for rollup in report.targets)
-        return replace(report, targets=targets, summary=summarize(targets))
+    amendments = _list_amendments(report.targets, replacements)
+    (amended,) = await planner.plan([replace(inputs, amendments=amendments)])
+    has_crashed = any(rollup.has_crashed for rollup in amended.targets)
+    return report if has_crashed or amended.status is PlanStatus.FAILED else amended
 
-    async def _find_reverts(
-        self, slug: str, refusals: set[_Key], commits: Sequence[str]
-    ) -> dict[_Key, Finding]:
-        """Return a note for each finding whose field had the proposed value in such a commit."""
-        inputs = next(x for x in self.change.all_inputs if x.deployment.slug == slug)
-        replacements: dict[_Key, Finding] = {}
-        remaining = set(refusals)
-        for commit in commits[:_MAX_PLANS]:
-            if not remaining:
-                break
-            earlier = replace(self.base, revision=commit)
-            to_head = await self._plan_between(inputs, earlier, inputs.source)
-            to_base = await self._plan_between(inputs, earlier, self.base)
-            for ref, finding in set(remaining):
-                if _may_add_object(to_base.get(ref), finding):
-                    remaining.remove((ref, finding))  # it was created with its current value
-                elif _is_refused(to_base[ref], finding) and _keeps_field(to_head.get(ref), finding):
-                    replacements[ref, finding] = _make_note(finding, commit)
-                    remaining.remove((ref, finding))
-        return replacements
 
-    async def _plan_between(
-        self, inputs: PlanInputs, current: Source, proposed: Source | None
-    ) -> dict[str, TargetRollup]:
-        inputs = replace(
-            inputs, base_source=current, source=proposed, changes=None, base_configs=()
-        )
-        return {rollup.target.ref: rollup for rollup in (await self.plan(inputs)).report.targets}
+async def _find_reverts(
+    change: PlannedChange,
+    planner: Planner,
+    inputs: PlanInputs,
+    refusals: set[_Key],
+    commits: Sequence[str],
+) -> dict[_Key, Finding]:
+    """Return a note for each finding whose field had the proposed value in one of the commits."""
+    replacements: dict[_Key, Finding] = {}
+    remaining = set(refusals)
+    for commit in commits[:_MAX_PLANS]:
+        if not remaining:
+            break
+        earlier = replace(change.base, revision=commit)
+        to_head = await _plan_between(planner, inputs, earlier, change.head)
+        to_base = await _plan_between(planner, inputs, earlier, change.base)
+        for ref, finding in set(remaining):
+            if _may_add_object(to_base.get(ref), finding):
+                remaining.remove((ref, finding))  # it was created with its current value
+            elif _is_refused(to_base[ref], finding) and _keeps_field(to_head.get(ref), finding):
+                replacements[ref, finding] = _make_note(finding, commit)
+                remaining.remove((ref, finding))
+    return replacements
+
+
+async def _plan_between(
+    planner: Planner, inputs: PlanInputs, current: Source, proposed: Source
+) -> dict[str, TargetRollup]:
+    inputs = replace(inputs, base_source=current, source=proposed, changes=None, base_configs=())
+    (report,) = await planner.plan([inputs])
+    return {rollup.target.ref: rollup for rollup in report.targets}
+
+
+def _list_amendments(
+    targets: Sequence[TargetRollup], replacements: Mapping[_Key, Finding]
+) -> dict[tuple[str, str], tuple[Amendment, ...]]:
+    """Return `PlanInputs.amendments`. Those of a part go to its cluster, whose agent plans it."""
+    targets_by_id = {rollup.target.id: rollup.target for rollup in targets}
+    amendments = defaultdict[tuple[str, str], tuple[Amendment, ...]](tuple)
+    for rollup in targets:
+        target = rollup.target
+        cluster = targets_by_id[target.parent_id or target.id]
+        for finding in _list_refusals(rollup):
+            if replacement := replacements.get((target.ref, finding)):
+                amendment = Amendment(target.resource_identifier, finding, replacement)
+                amendments[cluster.environment_name, cluster.resource_identifier] += (amendment,)
+    return dict(amendments)
 
 
 def _list_refusals(rollup: TargetRollup) -> Sequence[Finding]:
+    if rollup.target.is_base_config:
+        return []  # history is planned with the head's config, which proves nothing about this one
     return [
         finding
         for finding in rollup.findings
@@ -107,14 +131,14 @@ def _list_refusals(rollup: TargetRollup) -> Sequence[Finding]:
 def _may_add_object(rollup: TargetRollup | None, finding: Finding) -> bool:
     if rollup is None or is_unknown(rollup.doubts):
         return True
-    return any(x.title == finding.object and x.action is Action.ADD for x in rollup.resources)
+    added = [change.title for change in rollup.resources if change.action is Action.ADD]
+    return finding.object in added
 
 
 def _is_refused(rollup: TargetRollup, finding: Finding) -> bool:
     """Return whether the cluster refuses the field's change, as it doesn't if a claim grows."""
-    return any(
-        (x.object, x.field) == (finding.object, finding.field) for x in _list_refusals(rollup)
-    )
+    refused = [(refusal.object, refusal.field) for refusal in _list_refusals(rollup)]
+    return (finding.object, finding.field) in refused
 
 
 def _keeps_field(earlier: TargetRollup | None, finding: Finding) -> bool:
@@ -133,24 +157,3 @@ def _make_note(finding: Finding, commit: str) -> Finding:
         "the cluster has refused the change since then, and fails if the object was recreated"
     )
     return replace(finding, severity=Severity.NOTE, message=message)
-
-
-def _replace_findings(rollup: TargetRollup, replacements: dict[_Key, Finding]) -> TargetRollup:
-    ref = rollup.target.ref
-
-    def update(invocation: InvocationState) -> InvocationState:
-        results = []
-        for result in invocation.results:
-            findings = (replacements.get((ref, item), item) for item in result.findings)
-            results.append(replace(result, findings=sort_findings(findings)))
-        rules = (verdict for verdict in invocation.verdicts if not verdict.is_finding)
-        return replace(
-            invocation,
-            results=tuple(results),
-            verdicts=(*judge_findings(results, invocation.doubts), *rules),
-        )
-
-    if not _list_refusals(rollup):
-        return rollup
-    invocations = tuple(map(update, rollup.target.invocations))
-    return aggregate_target(replace(rollup.target, invocations=invocations))

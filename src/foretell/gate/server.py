@@ -1,62 +1,93 @@
-"""On a server: fetch a pull request's repository, and read it as a pipeline does (ADR 26)."""
+"""On a server: fetch a pull request's repository, and plan it as a pipeline does (ADR 51)."""
 
 from collections.abc import Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from pathlib import Path
 
+from foretell.discovery.questions import Question
 from foretell.discovery.revisions import RepositoryOrigin
 from foretell.engine.agent.errors import mask_errors
 from foretell.engine.agent.interface import AgentTools
 from foretell.engine.agent.repository import fetch_source
-from foretell.engine.store.rows import PlanInputs, RepositoryFindings
+from foretell.engine.in_memory import PlanRunner, PreparedPlan
+from foretell.engine.repository_plan import ConcludedCommit, FirstRound
+from foretell.engine.store.rows import PlanInputs, RepositoryRecord
 from foretell.errors import InvalidRequest
+from foretell.gate.change import PlannedChange
+from foretell.gate.commit import conclude_commit
+from foretell.gate.planner import Planner
 from foretell.gate.pull_request import PullRequestFiles, read_pull_request
-from foretell.model.commit import ChangedFile
 from foretell.model.context import Source
-from foretell.model.inventory import Policy, RepositorySettings
-from foretell.model.plan import Plan
-from foretell.model.summary import PlanReport
+from foretell.model.inventory import Deployment, RepositorySettings
+from foretell.model.plan import Plan, PlanId
+from foretell.system.ids import new_id
 from foretell.system.sandbox import reject_expensive_input
 from foretell.system.sources import Sources
 
 
-class PullRequestReader:
-    """Implements `DeploymentReader`."""
+@dataclass(frozen=True, kw_only=True)
+class _LaterRounds(Planner):
+    """Plans within a stored plan. `owner` is the workspace's deployment for the repository."""
 
-    def __init__(self, tools: AgentTools) -> None:
+    stored_plan: Plan
+    owner: Deployment
+    sources: Sources
+
+    async def prepare(self, inputs: PlanInputs) -> PreparedPlan:
+        # All inputs come from the repository, also the assumed ones. With an owner, they get only
+        # the URLs and settings that the workspace allows.
+        restricted = replace(inputs, owner=self.owner)
+        # Agents cache renders by the id of the plan, so each round needs its own.
+        plan = replace(self.stored_plan, id=PlanId(new_id()))
+        return await self.runner.prepare_within(plan, self.workspace, restricted)
+
+    async def fetch_history(self, source: Source, depth: int) -> Path:
+        url = self.runner.secrets.resolve(source.url)
+        with mask_errors(url.secrets):
+            return await self.sources.fetch_history(url.value, source.revision, depth)
+
+
+class PullRequestSteps:
+    """Implements `RepositorySteps`, for the steps `fan_out` and `conclude`."""
+
+    def __init__(self, tools: AgentTools, runner: PlanRunner) -> None:
         self._tools = tools
+        self._runner = runner
         self._sources = Sources(tools.settings)
 
     async def read_deployments(
         self, plan: Plan, workspace: PlanInputs
-    ) -> tuple[Sequence[PlanInputs], RepositoryFindings]:
+    ) -> tuple[Sequence[PlanInputs], RepositoryRecord]:
         settings = workspace.deployment.repository
         assert settings is not None, "the deployment stands for a repository"
         revisions = await self._find_revisions(plan, settings)
-        files = await self._check_out(plan, settings, revisions)
-        with reject_expensive_input("finding the deployments of the repository"):
-            change = await self._tools.isolation.run(read_pull_request, files)
-        evaluated = {policy.name for policy in workspace.inventory.policies}
-        unused_policies = sorted({policy.name for policy in change.policies} - evaluated)
-        findings = RepositoryFindings(
-            settings,
-            revisions,
-            {inputs.deployment.slug: inputs.deployment.name for inputs in change.all_inputs},
-            (*change.list_open_questions(()), *map(_ask_about_policy, unused_policies)),
-            change.inventory_changes,
-        )
-        return [replace(item, owner=workspace.deployment) for item in change.all_inputs], findings
+        change = await self._read_change(plan, settings, revisions)
+        names = {inputs.deployment.slug: inputs.deployment.name for inputs in change.all_inputs}
+        all_inputs = [replace(inputs, owner=workspace.deployment) for inputs in change.all_inputs]
+        return all_inputs, RepositoryRecord(settings, revisions, names)
 
-    async def account_for_files(
-        self,
-        plan: Plan,
-        findings: RepositoryFindings,
-        reports: Sequence[PlanReport],
-        policies: Sequence[Policy],
-    ) -> tuple[ChangedFile, ...]:
-        files = await self._check_out(plan, findings.settings, findings.revisions)
+    async def conclude(self, first_round: FirstRound) -> ConcludedCommit:
+        plan, record, workspace = first_round.plan, first_round.record, first_round.workspace
+        change = await self._read_change(plan, record.settings, record.revisions)
+
+        # A server evaluates the workspace's rules, and never those of a repository.
+        policies = workspace.inventory.policies
+        unused = {policy.name for policy in change.policies} - {policy.name for policy in policies}
+        questions = [*change.questions, *map(_ask_about_policy, sorted(unused))]
+        change = replace(change, policies=policies, questions=questions)
+
+        planner = _LaterRounds(
+            self._runner,
+            change.workspace,
+            plan.request,
+            policies,
+            stored_plan=plan,
+            owner=workspace.deployment,
+            sources=self._sources,
+        )
         with reject_expensive_input("reading the changed files"):
-            return await self._tools.isolation.run(_account_for_files, files, reports, policies)
+            report = await conclude_commit(change, planner, first_round.reports, is_whole=True)
+        return ConcludedCommit(report, planner.invocations)
 
     async def _find_revisions(
         self, plan: Plan, settings: RepositorySettings
@@ -79,9 +110,9 @@ class PullRequestReader:
         merges_into = None if tip == webhook.merge_base else (webhook.merge_base, tip)
         return Source("", tip, settings.url), Source("", ref.sha, settings.url, merges_into)
 
-    async def _check_out(
+    async def _read_change(
         self, plan: Plan, settings: RepositorySettings, revisions: tuple[Source, Source]
-    ) -> PullRequestFiles:
+    ) -> PlannedChange:
         with mask_errors():
             fetched = [
                 await fetch_source(source, self._sources, self._tools, plan.id)
@@ -89,19 +120,15 @@ class PullRequestReader:
             ]
             changes = await self._sources.compare(*fetched)
         webhook = plan.request.webhook
-        url = f"https://{webhook.pull_request_key.partition('#')[0]}"
-        origin = RepositoryOrigin(url, webhook.default_branch)
-        return PullRequestFiles(*revisions, changes, origin, [Path(settings.inventory)])
+        origin = RepositoryOrigin(webhook.repository_url, webhook.default_branch)
+        files = PullRequestFiles(*revisions, changes, origin, [Path(settings.inventory)])
+        with reject_expensive_input("finding the deployments of the repository"):
+            return await self._tools.isolation.run(read_pull_request, files)
 
 
-def _account_for_files(
-    files: PullRequestFiles, reports: Sequence[PlanReport], policies: Sequence[Policy]
-) -> tuple[ChangedFile, ...]:
-    return replace(read_pull_request(files), policies=policies).account_for_files(reports)
-
-
-def _ask_about_policy(name: str) -> str:
-    return (
+def _ask_about_policy(name: str) -> Question:
+    text = (
         f"Do you want this server to evaluate the policy {name}? It doesn't read rules from the "
         "repository. To answer, add the policy to the workspace's inventory."
     )
+    return Question(text, (), {})

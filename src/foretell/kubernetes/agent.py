@@ -1,6 +1,6 @@
 """The base class and the comparison for agents that render Kubernetes manifests.
 
-`ManifestAgent` does everything except rendering: see docs/guides/write-an-agent.md. The built-in
+`ManifestAgent` does everything except rendering: see docs/guides/python.md. The built-in
 agents that render from files extend `gitops.agent.SourceAgent` instead. An agent that needs its
 own order of steps calls `compare_manifests` alone, as the agent `argo-cd` does.
 """
@@ -48,11 +48,7 @@ from foretell.model.result import (
     Kind,
     KindResult,
     Outcome,
-    RemoteChange,
-    SourceUse,
-    join_notes,
 )
-from foretell.model.revision import NOT_COMPARED, ComparedRevisions
 from foretell.reasons import Reason
 from foretell.secrets.masking import Secrets
 from foretell.secrets.names import get_name_patterns
@@ -151,10 +147,7 @@ class DiffConfig:
 
 @dataclass(frozen=True, slots=True)
 class ManifestDiff:
-    """The result of comparing two renders, and notes for the report.
-
-    The `warnings` have a sentence for each of the `doubts`.
-    """
+    """The result of comparing two renders, and notes for the report."""
 
     result: KindResult
     warnings: tuple[str, ...] = ()
@@ -379,55 +372,28 @@ def _digest_inputs(context: DispatchContext, *sides: ConfiguredSide[C] | None) -
     return digest("inputs", encode([shared, inputs, secrets, deployments, revisions]))
 
 
-@dataclass(frozen=True, slots=True)
-class TargetDiff:
-    """One target's results, one per diff kind. With a `failure` message, the target is errored.
+def apply_doubts(done: Done) -> Done:
+    """Return an outcome and its parts with what their doubts mean.
 
-    The other fields are those of `Done`. The `doubts` decide whether the first result is unknown.
+    A doubt can make the first result unknown, and an error that the change causes is a failure.
     """
-
-    results: tuple[KindResult, ...]
-    warnings: tuple[str, ...] = ()
-    failure: str = ""
-    is_affected: bool = True
-    changed_files: tuple[str, ...] | None = None
-    parts: Mapping[str, "TargetDiff"] = field(default_factory=dict)
-    is_input_complete: bool | None = None
-    uses: tuple[SourceUse, ...] = ()
-    lacks_only_owners: bool = False
-    remotes: tuple[RemoteChange, ...] = ()
-    is_fully_shown: bool = False
-    doubts: tuple[Doubt, ...] = ()
-    compared: ComparedRevisions = NOT_COMPARED
-
-    def to_outcome(self) -> Done:
-        """Return the diff as the outcome of an agent, with what its doubts mean for it."""
-        first, *others = self.results
-        doubts = list(dict.fromkeys(self.doubts))
-        if first.has_changes is False and not is_unknown(doubts):
-            doubts += doubt_no_changes(doubts)
-        if is_unknown(doubts):
-            first = replace(first, has_changes=first.has_changes or None)
-        errors = [doubt for doubt in doubts if doubt.reason is Reason.NEW_ERROR]
-        notes = [x for x in doubts if not (x in errors or x.is_standing or x.is_assumption)]
-        return Done(
-            (first, *others),
-            join_notes(dict.fromkeys((*describe_doubts(notes), *self.warnings))),
-            failure=self.failure or "; ".join(describe_doubts(errors)),
-            is_affected=self.is_affected,
-            changed_files=self.changed_files,
-            parts={name: part.to_outcome() for name, part in self.parts.items()},
-            is_input_complete=self.is_input_complete,
-            doubts=tuple(doubts),
-            uses=self.uses,
-            lacks_only_owners=self.lacks_only_owners,
-            remotes=self.remotes,
-            is_fully_shown=self.is_fully_shown,
-            compared=self.compared,
-        )
+    first, *others = done.results
+    doubts = list(dict.fromkeys(done.doubts))
+    if first.has_changes is False and not is_unknown(doubts):
+        doubts += doubt_no_changes(doubts)
+    if is_unknown(doubts):
+        first = replace(first, has_changes=first.has_changes or None)
+    errors = [doubt for doubt in doubts if doubt.reason is Reason.NEW_ERROR]
+    return replace(
+        done,
+        results=(first, *others),
+        doubts=tuple(doubts),
+        failure=done.failure or "; ".join(describe_doubts(errors)),
+        parts={name: apply_doubts(part) for name, part in done.parts.items()},
+    )
 
 
-UNAFFECTED = TargetDiff(
+UNAFFECTED = Done(
     (KindResult(MANIFEST, "", "", has_changes=False),), is_affected=False, changed_files=()
 )
 
@@ -438,7 +404,7 @@ async def compare_target(
     proposed: Manifests | None,
     diff_config: DiffConfig,
     context: DispatchContext,
-) -> TargetDiff:
+) -> Done:
     """Like `compare_manifests`, and say why a side is missing."""
     diff = await compare_manifests(tools, current, proposed, diff_config)
     warnings = diff.warnings
@@ -448,7 +414,7 @@ async def compare_target(
         warnings = (*warnings, TARGET_ADDED_NOTE)
     elif current is None:
         warnings = (*warnings, f"{UNKNOWN_CURRENT_NOTE}: {diff_config.unknown_current_hint}")
-    return TargetDiff((diff.result,), warnings, doubts=diff.doubts)
+    return Done((diff.result,), notes=warnings, doubts=diff.doubts)
 
 
 class KubernetesAgent(Agent, Generic[C]):
@@ -477,7 +443,7 @@ class KubernetesAgent(Agent, Generic[C]):
         self._diffs = MemoryCache(max_bytes=_MAX_SHARED_DIFF_BYTES, cancels_unused=True)
 
     @abstractmethod
-    async def diff_sides(self, sides: ConfiguredSides[C]) -> TargetDiff:
+    async def diff_sides(self, sides: ConfiguredSides[C]) -> Done:
         """Render and compare both sides. Raises AgentRejected or AgentUnavailable."""
 
     def find_config_errors(self, config: JsonObject, *, partial: bool) -> Sequence[FieldError]:
@@ -502,7 +468,7 @@ class KubernetesAgent(Agent, Generic[C]):
         current = await self._resolve_config(context.current, context, CURRENT_ERROR_PREFIX)
         sides = ConfiguredSides(current, proposed, context, phases)
 
-        async def render_and_compare() -> TargetDiff:
+        async def render_and_compare() -> Done:
             try:
                 with mask_errors(sides.placeholders):
                     return await self.diff_sides(sides)
@@ -510,7 +476,7 @@ class KubernetesAgent(Agent, Generic[C]):
                 if error.reason != AmbiguousYaml.reason:
                     raise
                 unknown = KindResult(MANIFEST, "", "", has_changes=None)
-                return TargetDiff((unknown,), doubts=(Doubt(Reason.ODD_YAML, error.message),))
+                return Done((unknown,), doubts=(Doubt(Reason.ODD_YAML, error.message),))
 
         phases.begin("render")
         configs = (side.config.model_dump(exclude_none=True) for side in sides.existing)
@@ -519,7 +485,7 @@ class KubernetesAgent(Agent, Generic[C]):
             diff = await self._diffs.get_or_create(key, render_and_compare)
         else:
             diff = await render_and_compare()
-        return replace(diff.to_outcome(), phases=phases.list_phases())
+        return replace(apply_doubts(diff), phases=phases.list_phases())
 
     async def _resolve_config(
         self, side: Side | None, context: DispatchContext, error_prefix: str
@@ -549,7 +515,7 @@ class ManifestAgent(KubernetesAgent[C]):
         """
         return None
 
-    async def diff_sides(self, sides: ConfiguredSides[C]) -> TargetDiff:
+    async def diff_sides(self, sides: ConfiguredSides[C]) -> Done:
         """Render both sides, and compare them."""
         with mask_errors(sides.connection_secrets):
             current, proposed = await await_both_sides(
@@ -565,7 +531,7 @@ class ManifestAgent(KubernetesAgent[C]):
         proposed: Manifests | None,
         context: DispatchContext,
         placeholders: frozenset[str],
-    ) -> TargetDiff:
+    ) -> Done:
         """Compare both sides. Override it to add other kinds of results.
 
         `placeholders` are the strings that the renderer got in place of secrets.

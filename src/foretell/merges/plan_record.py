@@ -60,7 +60,9 @@ def _digest_stacks(
     names = name_stacks([(*target, invocation.agent.name) for target, invocation in pairs])
     stacks = zip(names, (invocation for _, invocation in pairs), strict=True)
     return {
-        name: digest_invocation(invocation) for name, invocation in stacks if invocation.is_affected
+        name: digest_invocation(invocation)
+        for name, invocation in stacks
+        if invocation.evidence.is_affected
     }
 
 

@@ -9,6 +9,8 @@ from dataclasses import asdict, dataclass, field
 from typing import Any
 
 from foretell.errors import InvalidRequest
+from foretell.model.doubt import Assumption, AssumptionKind
+from foretell.model.finding import Amendment
 from foretell.model.inventory import (
     CLUSTER_LABEL,
     COMPARE_ALL,
@@ -190,7 +192,7 @@ class DispatchContext:
     agent may then skip the sources that are the same in both, unless `plans_all` is set. With
     `needs_all_objects`, an affected target or part has to include their objects, for the rules.
     If it `has_mandatory_rules`, an agent reports each new value that they can't see as unknown.
-    `assumes_sources` is that of `PlanRequest`.
+    The engine adds the `assumption` and the `amendments` to the outcome before it's judged.
 
     `parts` are the Argo CD Applications and Flux Kustomizations of a cluster that the inventory
     lists as resources. The agent returns their outcomes in `Done.parts`. If the request selects
@@ -213,13 +215,19 @@ class DispatchContext:
     compare: CompareSettings = COMPARE_ALL
     revisions: tuple[Source, Source] | None = None
     plans_all: bool = False
-    assumes_sources: bool = False
+    assumption: Assumption | None = None
+    amendments: tuple[Amendment, ...] = ()
     needs_all_objects: bool = False
     has_mandatory_rules: bool = False
     part: str = ""
     parts: tuple[PartRef, ...] = ()
     base_identities: tuple[TargetIdentity, ...] = ()
     target_branch: TargetBranch | None = None
+
+    @property
+    def assumes_sources(self) -> bool:
+        """Whether the planned revision stands in for other revisions, and for undefined sources."""
+        return bool(self.assumption and self.assumption.kind is AssumptionKind.THIS_REVISION)
 
     @property
     def base(self) -> Source | None:

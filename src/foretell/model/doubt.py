@@ -7,6 +7,7 @@ reads a doubt's reason. Its detail is only shown.
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
+from enum import StrEnum
 
 from foretell.reasons import Reason
 from foretell.text.wording import join_names
@@ -54,6 +55,25 @@ class Doubt:
     def hides_objects(self) -> bool:
         """Whether a part of the deployment is missing from the plan, or can't be compared."""
         return self.reason not in ASSUMPTIONS and self.reason not in REMARKS
+
+
+class AssumptionKind(StrEnum):
+    """Why a whole target is planned on an assumption (ADR 41)."""
+
+    NO_OWNER = "no-owner"
+    """Discovery has found the target, but no Flux or Argo CD object that deploys it."""
+    THIS_REVISION = "this-revision"
+    """Its Flux and Argo CD objects read the planned revision in place of their real source."""
+    UNRENDERED_FILE = "unrendered-file"
+    """The target exists only to show a changed file that no other target has rendered."""
+
+
+@dataclass(frozen=True, slots=True)
+class Assumption:
+    """What is assumed about a target before it's planned. `detail` becomes that of a doubt."""
+
+    kind: AssumptionKind
+    detail: str
 
 
 def is_unknown(doubts: Iterable[Doubt]) -> bool:

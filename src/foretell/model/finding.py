@@ -187,8 +187,11 @@ class Finding:
     """One problem that a change introduces. All its texts are masked.
 
     `object` is a title such as `Deployment/shop/web`, and `field` a path in that object. Both may
-    be empty. `message` can be read without them, and has code in backticks. It may end with a
-    fenced block to paste.
+    be empty. `message` can be read without them, and has code in backticks.
+
+    The other fields repeat those parts of the message that reports lay out themselves. `reason`
+    says why a workload is down, or why no plan of this repository can check something. `judge` is
+    the API server that has refused the object, and `snippet` is code to paste.
     """
 
     severity: Severity
@@ -196,6 +199,28 @@ class Finding:
     object: str
     field: str
     message: str
+    reason: str = ""
+    judge: str = ""
+    snippet: str = ""
+
+    @property
+    def statement(self) -> str:
+        """The message without the judge and the snippet."""
+        return self.message.removesuffix(format_message_ending(self.judge, self.snippet))
+
+
+def format_message_ending(judge: str = "", snippet: str = "") -> str:
+    """Return the end of a finding's message that has this judge and this snippet."""
+    return (f" ({judge})" if judge else "") + (f"\n```\n{snippet}\n```" if snippet else "")
+
+
+@dataclass(frozen=True, slots=True)
+class Amendment:
+    """What the history of the target branch makes of a finding of the resource `identifier`."""
+
+    identifier: str
+    finding: Finding
+    replacement: Finding
 
 
 def sort_findings(findings: Iterable[Finding]) -> tuple[Finding, ...]:
@@ -207,4 +232,4 @@ def sort_findings(findings: Iterable[Finding]) -> tuple[Finding, ...]:
 def is_standing_limit(finding: Finding) -> bool:
     """Return whether a finding only names something that no plan of this repository can check."""
     is_note = finding.check == Check.NOT_CHECKED and finding.severity is Severity.NOTE
-    return is_note and not finding.message.startswith(NOT_VALIDATED)
+    return is_note and bool(finding.reason)

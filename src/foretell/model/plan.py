@@ -75,6 +75,11 @@ class WebhookContext:
     is_requested: bool = False
     is_untouched: bool = False
 
+    @property
+    def repository_url(self) -> str:
+        """The web address of the pull request's repository."""
+        return f"https://{self.pull_request_key.partition('#')[0]}"
+
 
 @dataclass(frozen=True, slots=True)
 class PlanRequest:
@@ -83,9 +88,7 @@ class PlanRequest:
     For a retry, `retry_of` is the earlier plan, whose errored targets are planned again. If
     `retry_target` is set too, only the targets with the same error as that target are retried.
 
-    With `plans_all`, a plan of two revisions also renders what the change can't affect. With
-    `assumes_sources`, an owner reads the planned revision if its source is another revision of
-    this repository, or if no file defines its source.
+    With `plans_all`, a plan of two revisions also renders what the change can't affect.
     """
 
     tag: str
@@ -100,7 +103,6 @@ class PlanRequest:
     retry_of: PlanId | None = None
     retry_target: TargetId | None = None
     plans_all: bool = False
-    assumes_sources: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -4,14 +4,14 @@
 """
 
 import re
-from collections.abc import Iterable, Mapping, Sequence, Set
+from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from enum import StrEnum
 from typing import Any, NewType
 
 from foretell.model.context import DispatchContext
-from foretell.model.doubt import Doubt
+from foretell.model.doubt import Doubt, describe_doubts
 from foretell.model.finding import Finding
 from foretell.model.plan import InvocationId, JsonObject, PlanId, PlanReason, PlanStatus, TargetId
 from foretell.model.revision import NOT_COMPARED, ComparedRevisions
@@ -23,6 +23,11 @@ Kind = NewType("Kind", str)
 """The type of a diff, such as `manifest` or `values`. It's empty in old database rows."""
 _CHECKSUM_PATH = re.compile(r'\.template\.metadata\.annotations\["checksum/[\w.-]+"\]\Z')
 _CHECKSUMS = re.compile(r"[0-9a-f]{32,64} [0-9a-f]{32,64}")
+_CONTENTS = {
+    "CustomResourceDefinition": "all its custom resources",
+    "Namespace": "all objects in that namespace",
+}
+"""What is deleted with an object of each kind, even if no file defines it."""
 _PLAN_HASH = re.compile(r"(?i)(p2:\u200b?+[0-9a-f]{8})[0-9a-f]{8,}+")
 
 
@@ -361,18 +366,25 @@ class RemoteVersion:
 
 @dataclass(frozen=True, slots=True)
 class RemoteChange:
-    """A version that only the proposed side fetches. `before` has the same URL."""
+    """A version that only the proposed side fetches. It has no URL, so that it can be stored.
 
-    before: RemoteVersion | None
-    after: RemoteVersion
+    `before` is the version that the current side fetches from the same URL, or None. `can_move`
+    means that `after` comes from a range, a tag or a branch.
+    """
+
+    before: str | None
+    after: str
+    can_move: bool = False
 
 
 def compare_remotes(
     current: Set[RemoteVersion], proposed: Set[RemoteVersion]
 ) -> tuple[list[RemoteChange], list[Doubt]]:
     """Return what changes in the versions that one owner fetches, and notes on those that move."""
-    replaced = {item.url: item for item in sorted(current - proposed)}
-    changes = [RemoteChange(replaced.get(item.url), item) for item in sorted(proposed - current)]
+    replaced = {item.url: item.version for item in sorted(current - proposed)}
+    changes = []
+    for item in sorted(proposed - current):
+        changes.append(RemoteChange(replaced.get(item.url), item.version, bool(item.follows)))
     notes = []
     for item in sorted(item for item in proposed if item.follows):
         detail = f"{item.url.rpartition('/')[2]} {item.follows} resolves to {item.version}"
@@ -382,61 +394,94 @@ def compare_remotes(
     return changes, notes
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Evidence:
+    """What an invocation has found out, besides its results.
+
+    A server stores it as one JSON value, so mask each text. A new field needs no migration.
+    """
+
+    failure: str = ""
+    """Why the plan can't be applied. The results are still shown, and the target is errored."""
+    doubts: tuple[Doubt, ...] = ()
+    """Why a result is unknown, in whole or in part, and what was assumed."""
+    notes: tuple[str, ...] = ()
+    """Other sentences for the report. They don't repeat a doubt."""
+    is_affected: bool = True
+    """False if it's proven that both sides have the same inputs, so that nothing was rendered."""
+    changed_files: tuple[str, ...] | None = None
+    """The changed files that the target reads, or None if the agent doesn't track what it reads."""
+    uses: tuple[SourceUse, ...] = ()
+    """What the target's Flux and Argo CD objects do with the changed files."""
+    lacks_only_owners: bool = False
+    """Whether the result is unknown only because of the `uses` that have an obstacle."""
+    remotes: tuple[RemoteChange, ...] = ()
+    """The charts and repositories that get another version."""
+    is_input_complete: bool | None = None
+    """Whether rules get the whole change. By default, they do unless a result is unknown."""
+    is_fully_shown: bool = False
+    """Whether it's proven that the results show all that changes in the templates and values,
+    apart from minor versions. Otherwise, the change needs review."""
+    compared: ComparedRevisions = NOT_COMPARED
+    """The commits that were rendered. The engine adds the baseline, unless the agent has."""
+    phases: tuple[Phase, ...] = ()
+
+
+NO_EVIDENCE = Evidence()
+
+
 @dataclass(frozen=True, slots=True)
-class Done:
-    """A finished agent's results, one for each kind.
-
-    If set, `failure` says why this plan can't be applied. The results are still shown, and the
-    target is errored with this message.
-
-    `is_affected` is False if the agent has proven that both sides have the same inputs. It then has
-    one result without changes, and no message. `changed_files` are the files of the planned
-    repository that differ between the sides and that this target reads. It's None if the agent
-    doesn't track what it reads.
+class Done(Evidence):
+    """A finished agent's results, one for each kind, with the fields of `Evidence`.
 
     `parts` has the outcomes of a cluster's applications, by name. Each becomes a target of the
     plan, and the other fields then cover only what belongs to no part. A part has no parts.
-
-    Rules get the whole change unless a result is unknown. Set `is_input_complete` for an exception.
-
-    `uses` say what the owners do with the changed files. `lacks_only_owners` means that the result
-    is unknown only because of those with an obstacle.
-
-    `remotes` are the charts and repositories that get another version.
-
-    `is_fully_shown` means that the agent has proven that its results show all that changes in the
-    templates and values, apart from minor versions. Otherwise, the change needs review.
-
-    `doubts` say why a result is unknown, in whole or in part, and what was assumed. `message` has a
-    sentence for each, except for the assumptions and for those that are standing.
-
-    `compared` has the commits that the agent has rendered. The engine adds the baseline, unless
-    the agent knows better.
     """
 
     results: tuple[KindResult, ...]
-    message: str = ""
-    phases: tuple[Phase, ...] = ()
-    failure: str = ""
-    is_affected: bool = True
-    changed_files: tuple[str, ...] | None = None
-    parts: Mapping[str, "Done"] = field(default_factory=dict)
-    is_input_complete: bool | None = None
-    uses: tuple[SourceUse, ...] = ()
-    lacks_only_owners: bool = False
-    remotes: tuple[RemoteChange, ...] = ()
-    is_fully_shown: bool = False
-    doubts: tuple[Doubt, ...] = ()
-    compared: ComparedRevisions = NOT_COMPARED
+    parts: Mapping[str, "Done"] = field(default_factory=dict, kw_only=True)
+
+    @classmethod
+    def from_evidence(cls, results: tuple[KindResult, ...], evidence: Evidence) -> "Done":
+        """Return the outcome that has these results and this evidence."""
+        return cls(results, **_get_evidence_fields(evidence))
+
+    @property
+    def evidence(self) -> Evidence:
+        """The outcome without its results and parts."""
+        return Evidence(**_get_evidence_fields(self))
+
+    @property
+    def message(self) -> str:
+        """The doubts that the change causes and the notes, one on each line, for the JSON."""
+        doubts = []
+        for doubt in self.doubts:
+            is_in_failure = doubt.reason is Reason.NEW_ERROR and bool(self.failure)
+            if not (doubt.is_standing or doubt.is_assumption or is_in_failure):
+                doubts.append(doubt)
+        lines = (*describe_doubts(doubts), *self.notes, *_describe_lost_contents(self.results))
+        return join_notes(dict.fromkeys(lines))
 
     @property
     def is_complete(self) -> bool:
         """Whether rules get all changes, apart from those of the parts."""
-        if any(change.after.follows for change in self.remotes):
+        if any(change.can_move for change in self.remotes):
             return False  # the author may publish something else later
         if self.is_input_complete is not None:
             return self.is_input_complete
         return all(result.has_changes is not None for result in self.results)
+
+
+def _get_evidence_fields(evidence: Evidence) -> dict[str, Any]:
+    return {name: getattr(evidence, name) for name in Evidence.__dataclass_fields__}
+
+
+def _describe_lost_contents(results: Iterable[KindResult]) -> Iterator[str]:
+    verbs = {Effect.DELETED: "deleting", Effect.RECREATED: "replacing"}
+    for result in results:
+        for change in result.resources:
+            if change.kind in _CONTENTS and change.effect in verbs:
+                yield f"{verbs[change.effect]} {change.name} also deletes {_CONTENTS[change.kind]}"
 
 
 @dataclass(frozen=True, slots=True)

@@ -18,6 +18,9 @@ COMMIT_KEYS: Final = ("commit", "git/sha")
 _PULL_REQUEST_KEYS: Final = ("pr", "github/pull-request")
 _COMMIT: Final = re.compile(r"[0-9a-f]{4,64}")
 _NUMBER: Final = re.compile(r"[1-9][0-9]{0,8}")
+_PINNED = re.compile(
+    r"[0-9a-f]{7,64}|(?:[\w./-]{1,100}[-/]v|v)?\d+\.\d+\.\d[\w.+-]*|refs/tags/[\w./+-]+"
+)
 
 
 def choose_revision(
@@ -116,3 +119,8 @@ class ComparedRevisions:
 
 
 NOT_COMPARED: Final = ComparedRevisions()
+
+
+def is_pinned(revision: str) -> bool:
+    """Guess from its name whether a revision is a commit or a tag."""
+    return bool(_PINNED.fullmatch(revision))

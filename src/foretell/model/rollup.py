@@ -21,21 +21,22 @@ from foretell.model.plan import (
     TargetId,
 )
 from foretell.model.result import (
+    NO_EVIDENCE,
     VALUES,
+    Evidence,
     Kind,
     KindChanges,
     KindResult,
-    Phase,
-    RemoteChange,
     ResourceChange,
     SourceUse,
     Status,
 )
-from foretell.model.revision import NOT_COMPARED, ComparedRevisions
 from foretell.model.verdict import Verdict
 
 ASSUMED = "assumed"
 """The deployment or environment of a source that is rendered on its own, and has none."""
+CRASH_REASONS = (PlanReason.INTERNAL, MachineFailure.reason, "timeout")
+"""The reasons of errors that a bug or the machine has caused, and not the planned files."""
 _STATUSES_BY_SEVERITY = (Status.COMPLETED, Status.UNSUPPORTED, Status.COMPUTING, Status.ERRORED)
 
 
@@ -102,8 +103,7 @@ class InvocationState:
     """One invocation. `results` is empty until the agent has finished.
 
     `seconds` is the time from its first attempt until the agent finished. It's set only if the
-    invocation was loaded from the database. The fields after it are those of `Done`. A server
-    doesn't store the last four.
+    invocation was loaded from the database.
     """
 
     id: InvocationId
@@ -111,24 +111,15 @@ class InvocationState:
     status: Status
     reason: str = ""
     message: str = ""
-    phases: tuple[Phase, ...] = ()
+    evidence: Evidence = NO_EVIDENCE
     results: tuple[ResultState, ...] = ()
     verdicts: tuple[Verdict, ...] = ()
     seconds: float | None = field(default=None, compare=False)
-    is_affected: bool = True
-    changed_files: tuple[str, ...] | None = None
-    doubts: tuple[Doubt, ...] = ()
-    compared: ComparedRevisions = NOT_COMPARED
-    uses: tuple[SourceUse, ...] = field(default=(), compare=False)
-    lacks_only_owners: bool = field(default=False, compare=False)
-    remotes: tuple[RemoteChange, ...] = field(default=(), compare=False)
-    is_fully_shown: bool = field(default=False, compare=False)
 
     @property
     def has_crashed(self) -> bool:
         """Whether a bug or the machine ended it. Nothing is then known about what it reads."""
-        reasons = (PlanReason.INTERNAL, MachineFailure.reason, "timeout")
-        return self.status is Status.ERRORED and self.reason in reasons
+        return self.status is Status.ERRORED and self.reason in CRASH_REASONS
 
     @property
     def deciding_results(self) -> tuple[ResultState, ...]:
@@ -144,7 +135,7 @@ class TargetState:
     For a part, `parent_id` is the target whose agent planned it. If the inventory doesn't list the
     part, `cluster` is the identifier of that target's resource. In the plan of a whole repository,
     `deployment` is the slug of the target's deployment. `is_base_config` marks the second plan of a
-    target, with the config that the change replaces. A server doesn't store it.
+    target, with the config that the change replaces.
     """
 
     id: TargetId
@@ -201,7 +192,9 @@ class TargetRollup:
     @property
     def is_affected(self) -> bool:
         """Return False if every agent has proven that the commit can't change this target."""
-        return not self.agents or any(agent.invocation.is_affected for agent in self.agents)
+        return not self.agents or any(
+            agent.invocation.evidence.is_affected for agent in self.agents
+        )
 
     @property
     def results(self) -> tuple[ResultState, ...]:
@@ -226,7 +219,25 @@ class TargetRollup:
     @property
     def doubts(self) -> tuple[Doubt, ...]:
         """Return the doubts of all agents."""
-        return tuple(doubt for agent in self.agents for doubt in agent.invocation.doubts)
+        return tuple(doubt for agent in self.agents for doubt in agent.invocation.evidence.doubts)
+
+    @property
+    def has_crashed(self) -> bool:
+        """Return whether a bug or the machine has ended one of its invocations."""
+        return any(invocation.has_crashed for invocation in self.target.invocations)
+
+    @property
+    def changed_files(self) -> frozenset[str]:
+        """Return the changed files that its agents are known to read."""
+        paths = set[str]()
+        for invocation in self.target.invocations:
+            paths.update(invocation.evidence.changed_files or ())
+        return frozenset(paths)
+
+    @property
+    def uses(self) -> tuple[SourceUse, ...]:
+        """Return what its Flux and Argo CD objects do with the changed files."""
+        return tuple(use for agent in self.agents for use in agent.invocation.evidence.uses)
 
     @property
     def assumptions(self) -> tuple[str, ...]:
@@ -342,6 +353,22 @@ def aggregate_targets(targets: Sequence[TargetState]) -> tuple[TargetRollup, ...
 
     named_targets = map(add_cluster_name, targets)
     return tuple(map(aggregate_target, sorted(named_targets, key=_get_sort_key)))
+
+
+def arrange_targets(targets: Iterable[TargetRollup]) -> tuple[TargetRollup, ...]:
+    """Sort the targets of several rounds. A part whose cluster is missing stands on its own."""
+    rollups = sorted(targets, key=lambda rollup: _get_sort_key(rollup.target))
+    ids = {rollup.target.id for rollup in rollups}
+    return tuple(
+        rollup if rollup.target.parent_id in ids else detach_part(rollup) for rollup in rollups
+    )
+
+
+def detach_part(rollup: TargetRollup) -> TargetRollup:
+    """Return the target without a parent."""
+    if rollup.target.parent_id is None:
+        return rollup
+    return replace(rollup, target=replace(rollup.target, parent_id=None))
 
 
 def group_parts(

@@ -203,9 +203,10 @@ def judge_findings(
 ) -> tuple[Verdict, ...]:
     """Return a mandatory denial for each check with a finding that fails. An admin can override.
 
-    What was rendered with a placeholder proves nothing, so its findings deny nothing.
+    What was rendered with a placeholder or without its real owner proves nothing, so its findings
+    deny nothing.
     """
-    if any(doubt.reason is Reason.PLACEHOLDER for doubt in doubts):
+    if any(doubt.is_assumption and doubt.reason is not Reason.REPAIRED for doubt in doubts):
         return ()
     messages = defaultdict[str, list[str]](list)
     for finding in (finding for result in results for finding in result.findings):

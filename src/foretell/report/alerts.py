@@ -8,11 +8,11 @@ from collections import Counter, defaultdict
 from collections.abc import Container, Iterable, Iterator, Sequence
 
 from foretell.model.commit import ChangedFile
-from foretell.model.doubt import Doubt, describe_doubts
+from foretell.model.doubt import REMARKS, Doubt, describe_doubts
 from foretell.model.finding import Check, Severity, is_standing_limit
 from foretell.model.impact import get_impact, is_destructive, rank_by_risk, scales_to_zero
-from foretell.model.result import Action, Effect, Impact, ResourceChange, Status
-from foretell.model.rollup import TargetRollup
+from foretell.model.result import Action, Effect, Impact, ResourceChange, Status, join_notes
+from foretell.model.rollup import InvocationState, TargetRollup
 from foretell.reasons import Reason
 from foretell.report.doubts import explain_doubt, list_open_doubts
 from foretell.report.findings import (
@@ -66,10 +66,9 @@ def list_standing_facts(targets: Iterable[TargetRollup]) -> list[str]:
     for rollup in targets:
         doubts += (doubt for doubt in rollup.doubts if doubt.is_standing)
         for finding in filter(is_standing_limit, rollup.findings):
-            # Several objects share a sentence if their messages are "OBJECTS: REASON".
-            reason = finding.message.partition(": ")[2] if finding.object else ""
-            names = unchecked[reason or finding.message]
-            names.update(dict.fromkeys([name_finding_object(finding)] if reason else ()))
+            names = unchecked[finding.reason]  # objects with the same reason share a sentence
+            if finding.reason != finding.message:
+                names[name_finding_object(finding)] = None
     sentences = list(describe_doubts(doubts))
     for reason, names in unchecked.items():
         sentences.append(": ".join(filter(None, (NOT_CHECKED, join_objects([*names]), reason))))
@@ -215,16 +214,13 @@ def _list_doubts(targets: Sequence[TargetRollup], places: Places) -> Iterator[Fi
 
 
 def _list_notes(targets: Sequence[TargetRollup], places: Places) -> Iterator[FindingLine]:
-    """Yield the lines of the agents' messages, unless a doubt or a deletion says the same."""
+    """Yield the agents' notes. If no doubt explains an unknown result, its notes have to."""
     targets_by_note = defaultdict[tuple[bool, str], list[TargetRollup]](list)
     for rollup in targets:
-        doubts = list_open_doubts(rollup)
-        said = [doubt.detail[:200] for doubt in doubts]
-        said += (f" {x.name} also deletes all" for x in rollup.resources if loses_data(rollup, x))
-        for agent in (agent for agent in rollup.agents if agent.status is Status.COMPLETED):
-            is_unexplained = agent.has_changes is None and not doubts
-            for line in filter(None, agent.invocation.message.split("\n")):
-                if not any(text in line for text in said):
+        for agent in rollup.agents:
+            if agent.status is Status.COMPLETED:
+                is_unexplained = agent.has_changes is None and not list_open_doubts(rollup)
+                for line in _list_agent_notes(agent.invocation):
                     targets_by_note[is_unexplained, line].append(rollup)
     for (is_unexplained, line), found in targets_by_note.items():
         text = f"{places.locate_applications(found)}: {reword_titles(line)}"
@@ -232,3 +228,14 @@ def _list_notes(targets: Sequence[TargetRollup], places: Places) -> Iterator[Fin
             yield FindingLine(Severity.BREAKS, "Unknown", text)
         else:
             yield FindingLine(Severity.NOTE, "Note", text)
+
+
+def _list_agent_notes(invocation: InvocationState) -> list[str]:
+    evidence = invocation.evidence
+    remarks = [
+        doubt for doubt in evidence.doubts if doubt.reason in REMARKS and not doubt.is_standing
+    ]
+    notes = [*describe_doubts(remarks), *evidence.notes]
+    if not invocation.results:  # no agent has run, and the message says why
+        notes.append(invocation.message)
+    return [join_notes([note]) for note in dict.fromkeys(notes) if note]

@@ -19,7 +19,7 @@ def describe_baselines(targets: Sequence[TargetRollup], places: Places) -> str:
     targets_by_name = defaultdict[tuple[Baseline, str], list[TargetRollup]](list)
     for rollup in targets:
         for agent in rollup.agents:
-            compared = agent.invocation.compared
+            compared = agent.invocation.evidence.compared
             if compared.baseline:
                 targets_by_name[compared.baseline, _name_baseline(compared)].append(rollup)
     phrases = []

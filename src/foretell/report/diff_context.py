@@ -8,7 +8,7 @@ from dataclasses import replace
 
 from foretell.model.plan import ResultId
 from foretell.model.result import ResourceChange
-from foretell.model.rollup import ResultState, TargetState, aggregate_targets
+from foretell.model.rollup import ResultState, TargetState, aggregate_target
 from foretell.model.summary import PlanReport
 from foretell.text.diff.unified import diff_texts
 
@@ -46,7 +46,7 @@ def with_context_lines(
         if result.id in full_changes
     }
     targets = [_replace_diffs(target.target, new_diffs) for target in report.targets]
-    return replace(report, targets=aggregate_targets(targets))
+    return replace(report, targets=tuple(map(aggregate_target, targets)))
 
 
 def _list_diffs(result: ResultState) -> tuple[str, ...]:

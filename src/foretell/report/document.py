@@ -34,6 +34,7 @@ from foretell.model.plan import (
 from foretell.model.result import (
     Action,
     Effect,
+    Evidence,
     Impact,
     Kind,
     KindResult,
@@ -51,6 +52,7 @@ from foretell.model.rollup import (
     aggregate_targets,
 )
 from foretell.model.summary import (
+    Conclusion,
     LineCounts,
     PlanReport,
     PushChanges,
@@ -61,6 +63,7 @@ from foretell.model.summary import (
 from foretell.model.verdict import Denial, Verdict, VerdictStatus
 from foretell.reasons import Reason
 from foretell.report.edits import Edit, SharedChange, count_images, group_edits
+from foretell.report.outline import Outline
 from foretell.text.diff.fields import FieldChange
 from foretell.text.exact_json import replace_surrogates
 
@@ -235,7 +238,8 @@ class ComparedDocument(Document, kw_only=True):
 class AgentDocument(Document, kw_only=True):
     """The results of one agent for one target.
 
-    `changedFiles` are the changed files that it reads, or null if it doesn't track them.
+    `changedFiles` are the changed files that it reads, or null if it doesn't track them. `notes`
+    are the lines of `message` that are neither a doubt nor an error.
     """
 
     id: Id
@@ -247,6 +251,7 @@ class AgentDocument(Document, kw_only=True):
     affected: bool = True
     changed_files: tuple[str, ...] | None = None
     doubts: tuple[DoubtDocument, ...] = ()
+    notes: tuple[str, ...] = ()
     compared: ComparedDocument = msgspec.field(default_factory=ComparedDocument)
     phases: tuple[Phase, ...] = ()
     results: tuple[ResultDocument, ...]
@@ -367,8 +372,9 @@ class PlanDocument(Document, kw_only=True):
     `terraformPlans` lists the unfinished TerraformPlans whose hash matches a result. It's null if
     the server can't read the cluster.
 
-    Only `foretell plan --local` sets `changedFiles`, `questions`, and the `risk` of the whole
-    commit. With `--comment`, it sets `inventoryChanges` if there are any.
+    `foretell plan --local` and a server's completed plan of a whole repository describe the whole
+    commit too. They set `changedFiles`, `questions`, the report's first line as `headline`, the
+    check's `conclusion` and the `risk`. For a pull request, they set any `inventoryChanges`.
     """
 
     id: Id
@@ -393,6 +399,8 @@ class PlanDocument(Document, kw_only=True):
     changed_files: tuple[ChangedFileDocument, ...] | msgspec.UnsetType = msgspec.UNSET
     questions: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET
     inventory_changes: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET
+    headline: str | msgspec.UnsetType = msgspec.UNSET
+    conclusion: Conclusion | msgspec.UnsetType = msgspec.UNSET
     risk: Risk | msgspec.UnsetType = msgspec.UNSET
 
 
@@ -456,9 +464,17 @@ def encode(document: Any) -> bytes:
         return msgspec.json.encode(replace_surrogates(msgspec.to_builtins(document)))
 
 
-def encode_report(report: PlanReport, mode: DiffMode = DiffMode.FULL) -> bytes:
-    """Return the plan's document as UTF-8 JSON, byte for byte the same for the same report."""
-    return encode(make_report_document(report, mode))
+def encode_report(
+    report: PlanReport, mode: DiffMode = DiffMode.FULL, commit: CommitReport | None = None
+) -> bytes:
+    """Return the plan's document as UTF-8 JSON, byte for byte the same for the same report.
+
+    For the plan of a whole repository, `commit` adds the changed files and the risk.
+    """
+    document = make_report_document(report, mode)
+    if commit and commit.risk:
+        document = _add_commit(document, commit, Outline(commit).headline.text)
+    return encode(document)
 
 
 def make_report_document(report: PlanReport, mode: DiffMode = DiffMode.FULL) -> PlanDocument:
@@ -494,31 +510,34 @@ def make_report_document(report: PlanReport, mode: DiffMode = DiffMode.FULL) -> 
 
 def make_commit_documents(report: CommitReport) -> list[PlanDocument]:
     """Return a document for each plan, with the changed files that aren't only other plans'."""
-    documents = []
-    for plan in report.plans:
-        target_ids = {rollup.target.id for rollup in plan.targets}
-        files = tuple(
-            ChangedFileDocument(
-                path=file.path,
-                coverage=file.coverage,
-                targets=ids,
-                note=file.note,
-                blocks=file.blocks or msgspec.UNSET,
+    headline = Outline(report).headline.text
+    return [_add_commit(make_report_document(plan), report, headline) for plan in report.plans]
+
+
+def _add_commit(document: PlanDocument, commit: CommitReport, headline: str) -> PlanDocument:
+    target_ids = {target.id for target in document.targets}
+    files = []
+    for file in commit.files:
+        readers = tuple(id for id in file.targets if id in target_ids)
+        if readers or not file.targets:
+            files.append(
+                ChangedFileDocument(
+                    path=file.path,
+                    coverage=file.coverage,
+                    targets=readers,
+                    note=file.note,
+                    blocks=file.blocks or msgspec.UNSET,
+                )
             )
-            for file in report.files
-            if (ids := tuple(filter(target_ids.__contains__, file.targets))) or not file.targets
-        )
-        document = make_report_document(plan)
-        documents.append(
-            msgspec.structs.replace(
-                document,
-                changed_files=files,
-                questions=report.questions,
-                inventory_changes=report.inventory_changes or msgspec.UNSET,
-                risk=report.risk or msgspec.UNSET,
-            )
-        )
-    return documents
+    return msgspec.structs.replace(
+        document,
+        changed_files=tuple(files),
+        questions=commit.questions,
+        inventory_changes=commit.inventory_changes or msgspec.UNSET,
+        headline=headline,
+        conclusion=commit.conclusion or msgspec.UNSET,
+        risk=commit.risk or msgspec.UNSET,
+    )
 
 
 def _make_edit_document(edit: Edit, *, is_largest: bool) -> EditDocument:
@@ -649,16 +668,19 @@ def _make_agent_document(rollup: AgentRollup, mode: DiffMode) -> AgentDocument:
         reason=invocation.reason or None,
         message=invocation.message or None,
         has_changes=rollup.has_changes,
-        affected=invocation.is_affected,
-        changed_files=invocation.changed_files,
+        affected=invocation.evidence.is_affected,
+        changed_files=invocation.evidence.changed_files,
         doubts=tuple(
             DoubtDocument(
                 reason=x.reason, detail=x.detail, subject=x.subject, standing=x.is_standing
             )
-            for x in invocation.doubts
+            for x in invocation.evidence.doubts
         ),
-        compared=msgspec.convert(invocation.compared, ComparedDocument, from_attributes=True),
-        phases=invocation.phases,
+        compared=msgspec.convert(
+            invocation.evidence.compared, ComparedDocument, from_attributes=True
+        ),
+        notes=invocation.evidence.notes,
+        phases=invocation.evidence.phases,
         results=tuple(_make_result_document(result, mode) for result in invocation.results),
         validations=tuple(map(_make_verdict_document, invocation.verdicts)),
     )
@@ -814,11 +836,14 @@ def _read_agent(
         status=document.status,
         reason=document.reason or "",
         message=document.message or "",
-        is_affected=document.affected,
-        changed_files=document.changed_files,
-        doubts=tuple(Doubt(x.reason, x.detail, x.subject, x.standing) for x in document.doubts),
-        compared=msgspec.convert(document.compared, ComparedRevisions, from_attributes=True),
-        phases=document.phases,
+        evidence=Evidence(
+            is_affected=document.affected,
+            changed_files=document.changed_files,
+            doubts=tuple(Doubt(x.reason, x.detail, x.subject, x.standing) for x in document.doubts),
+            compared=msgspec.convert(document.compared, ComparedRevisions, from_attributes=True),
+            notes=document.notes,
+            phases=document.phases,
+        ),
         results=tuple(
             _read_result(result, tuple(changes_by_result.get(result.id, ())))
             for result in document.results

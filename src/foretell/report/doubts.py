@@ -54,6 +54,8 @@ _EXPLANATIONS: Mapping[Reason, Explanation] = {
     Reason.OUTDATED_DEPENDENCY: Explanation(
         "a chart's dependency is outdated", "Run `helm dependency update`, and commit the result"
     ),
+    Reason.OTHER_STACK: Explanation("it depends on another stack", ""),
+    Reason.INCOMPLETE_PLAN: Explanation("Terraform's plan is incomplete", _REVIEW),
     Reason.LIMIT: Explanation("it's too large", "Split the source"),
     Reason.OLD_ERROR: Explanation(
         "it fails to render with or without this change", "Fix that error first"
@@ -76,7 +78,8 @@ def name_cause(rollup: TargetRollup) -> str:
 def explain_doubt(doubt: Doubt) -> str:
     """Return the details of a doubt, and what to do unless they say that already."""
     detail = reword_titles(doubt.detail).rstrip(".")
+    explanation = _EXPLANATIONS.get(doubt.reason)
     has_advice = ". " in detail
-    if has_advice or doubt.reason not in _EXPLANATIONS:
+    if has_advice or not (explanation and explanation.advice):
         return f"{detail}."
-    return f"{detail}. {_EXPLANATIONS[doubt.reason].advice}."
+    return f"{detail}. {explanation.advice}."

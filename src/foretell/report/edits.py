@@ -253,7 +253,7 @@ def describe_inputs(rollup: TargetRollup) -> str:
     """Name the changed files that make a target's result unknown: `changed: values.yaml`, or ""."""
     if classify_target(rollup) is not TargetCategory.UNKNOWN:
         return ""
-    paths = {path for agent in rollup.agents for path in agent.invocation.changed_files or ()}
+    paths = rollup.changed_files
     return f"changed: {join_names(sorted(paths), limit=1)}" if paths else ""
 
 

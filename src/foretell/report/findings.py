@@ -1,6 +1,5 @@
 """Group the findings of all targets into the lines that every report starts with."""
 
-import re
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple
@@ -21,7 +20,6 @@ _MAX_LINES = {"Note": 8, MORE_PRIVILEGES: 1_000}
 _DEFAULT_MAX_LINES = 20
 """How many findings with one label a report lists. JSON has all of them."""
 _MAX_CAUSES = 2
-_JUDGE = re.compile(r" \((kube-apiserver [^()]++)\)$")
 _TONES = {Severity.FAILS: "denied", Severity.BREAKS: "warning", Severity.NOTE: "note"}
 
 
@@ -41,6 +39,7 @@ class FindingLine(NamedTuple):
     """A list that follows the line."""
     causes: tuple[tuple[str, int], ...] = ()
     """The files and lines that have caused it."""
+    is_downtime: bool = False
 
     @property
     def tone(self) -> str:
@@ -146,18 +145,24 @@ def _get_note(finding: Finding, rollup: TargetRollup) -> str:
 
 
 def _make_line(finding: Finding, note: str) -> FindingLine:
-    message, severity, label = finding.message, finding.severity, LABELS[finding.severity]
-    if judge := _JUDGE.search(message):  # one pair of brackets is enough
-        message, note = message[: judge.start()], f"{note}, {judge[1]}".removeprefix(", ")
+    severity, label = finding.severity, LABELS[finding.severity]
+    note = ", ".join(filter(None, (note, finding.judge)))  # one pair of brackets is enough
     if severity is not Severity.FAILS and finding.check == Check.LOST_DATA:
         severity, label, note = Severity.FAILS, LOSES_DATA, ""
     elif severity is Severity.NOTE and finding.check in PRIVILEGE_CHECKS:
         severity, label, note = Severity.BREAKS, MORE_PRIVILEGES, ""
     elif finding.check == Check.NOT_CHECKED:
         label = "Not checked" if is_standing_limit(finding) else "Not validated"
-    message, _, block = message.partition("\n```\n")
-    text = f": {reword_titles(message)}"
-    return FindingLine(severity, label, text, note, block.removesuffix("\n```"))
+    text = f": {reword_titles(finding.statement)}"
+    return FindingLine(
+        severity, label, text, note, finding.snippet, is_downtime=is_downtime(finding)
+    )
+
+
+def is_downtime(finding: Finding) -> bool:
+    """Return whether a finding notes that a workload is down while it restarts."""
+    is_note = finding.severity is Severity.NOTE
+    return is_note and finding.check == Check.DOWNTIME and bool(finding.reason)
 
 
 def describe_findings(findings: Sequence[Finding]) -> list[FindingLine]:

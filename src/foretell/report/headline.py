@@ -73,10 +73,25 @@ class DisplayStatus(StrEnum):
 
 
 class Headline(NamedTuple):
-    """A clause without a period. Names that aren't plain words are in backticks."""
+    """A clause without a period. Names that aren't plain words are in backticks.
+
+    The last three fields say what the text mentions, so that the report needn't repeat it. `place`
+    is a phrase from `Places.locate`, and `new_value` is what follows an arrow.
+    """
 
     text: str
-    status: DisplayStatus
+    status: DisplayStatus = DisplayStatus.CHANGED
+    place: str = ""
+    new_value: str = ""
+    names_removal: bool = False
+
+    def append(self, text: str) -> "Headline":
+        """Return the headline with more text at its end."""
+        return self._replace(text=self.text + text)
+
+    def with_status(self, status: DisplayStatus) -> "Headline":
+        """Return the headline with another icon."""
+        return self._replace(status=status)
 
 
 _FAILURES: dict[PlanReason | None, Headline] = {
@@ -172,7 +187,7 @@ class _Writer:
             suffix = f" (and {format_count(problem_count - 1, 'other problem')})"
         else:
             suffix = " (partly unknown)" if doubt else ""
-        return headline._replace(text=headline.text + suffix)
+        return headline.append(suffix)
 
     # Subjects and places
 
@@ -191,14 +206,17 @@ class _Writer:
                 names += self._places.name_applications([rollup])
         return self._join(names, [rollup for rollup, _ in hits])
 
-    def _locate(self, targets: Sequence[TargetRollup], preposition: str = "on") -> str:
-        return self._places.locate(targets, preposition=preposition)
+    def _locate(
+        self, headline: Headline, targets: Sequence[TargetRollup], preposition: str = "on"
+    ) -> Headline:
+        place = self._places.locate(targets, preposition=preposition)
+        return headline.append(place)._replace(place=place)
 
-    def _say(self, hits: Sequence[_Hit], singular: str, plural: str = "") -> str:
+    def _say(self, hits: Sequence[_Hit], singular: str, plural: str = "") -> Headline:
         """Return "web VERB on staging"."""
         subject, is_plural = self._name(hits)
         verb = plural if is_plural and plural else singular
-        return f"{subject} {verb}{self._locate([rollup for rollup, _ in hits])}"
+        return self._locate(Headline(f"{subject} {verb}"), [rollup for rollup, _ in hits])
 
     def _find(self, findings: Iterable[tuple[TargetRollup, Finding]]) -> tuple[list[_Hit], int]:
         """Return where the findings are, and how many distinct ones there are."""
@@ -223,12 +241,12 @@ class _Writer:
             if finding.severity is Severity.FAILS
         )
         if hits:
-            yield _Problem(Headline(self._say(hits, "will fail"), blocked), count)
+            yield _Problem(self._say(hits, "will fail").with_status(blocked), count)
         yield from self._list_rule_problems()
         if errored := [x for x in self._targets if x.status is Status.ERRORED]:
             verb = "can't be planned" if any(map(is_stack, errored)) else "can't be rendered"
-            text = self._say([(rollup, None) for rollup in errored], verb)
-            yield _Problem(Headline(text, DisplayStatus.ERRORED))
+            headline = self._say([(rollup, None) for rollup in errored], verb)
+            yield _Problem(headline.with_status(DisplayStatus.ERRORED))
         if names := [plan.deployment_name for plan in self._report.failed_plans]:
             text = f"{join_applications(names)} can't be planned"
             yield _Problem(Headline(text, DisplayStatus.ERRORED))
@@ -246,9 +264,9 @@ class _Writer:
                     hits_by_rule.setdefault(key, []).append((rollup, None))
         for (rule, status), hits in hits_by_rule.items():
             verb = "can't judge" if status is VerdictStatus.ERRORED else "denies"
-            place = self._locate([rollup for rollup, _ in hits])
-            text = f"The rule {quote_name(rule)} {verb} {self._name(hits)[0]}{place}"
-            yield _Problem(Headline(text, DisplayStatus.BLOCKED))
+            text = f"The rule {quote_name(rule)} {verb} {self._name(hits)[0]}"
+            targets = [rollup for rollup, _ in hits]
+            yield _Problem(self._locate(Headline(text, DisplayStatus.BLOCKED), targets))
 
     def _list_losses(self) -> Iterator[_Problem]:
         losses = [
@@ -260,9 +278,9 @@ class _Writer:
         rollup, change = losses[0]
         name = self._places.name_application(rollup, change)
         if removed := self._list_removed_with(name):
-            text = self._describe_removal(removed)
+            headline = self._describe_removal(removed)
             if change.kind != "Namespace":
-                text += f", with {'their' if removed[1:] else 'its'} data"
+                headline = headline.append(f", with {'their' if removed[1:] else 'its'} data")
             names = {application.name for application in removed}
             others = {
                 y.short_title for x, y in losses if self._places.name_application(x, y) not in names
@@ -272,9 +290,10 @@ class _Writer:
             noun = next((x for pattern, x in _DATA_NOUNS if pattern.search(kind)), "the data of")
             own_name = change.name.rpartition(f"{change.kind}.")[2]
             targets = [x for x, other in losses if other.short_title == change.short_title]
-            text = f"{quote_name(name)} loses {noun} {quote_name(own_name)}{self._locate(targets)}"
+            text = f"{quote_name(name)} loses {noun} {quote_name(own_name)}"
+            headline = self._locate(Headline(text, DisplayStatus.DELETES), targets)
             others = {other.short_title for _, other in losses} - {change.short_title}
-        yield _Problem(Headline(text, DisplayStatus.DELETES), 1 + len(others))
+        yield _Problem(headline, 1 + len(others))
 
     def _list_removed_with(self, name: str) -> list[ApplicationChange]:
         """Return all removed applications, if this is one of them."""
@@ -291,33 +310,32 @@ class _Writer:
         )
         if hits:
             yield _Problem(
-                Headline(self._say(hits, "breaks", "break"), DisplayStatus.DELETES), count
+                self._say(hits, "breaks", "break").with_status(DisplayStatus.DELETES), count
             )
         # Such a source may not be deployed at all, so its error doesn't block.
         if failing := list(filter(fails_on_assumption, self._targets)):
-            text = self._say([(rollup, None) for rollup in failing], "can't be rendered")
-            yield _Problem(Headline(text, DisplayStatus.ERRORED))
+            headline = self._say([(rollup, None) for rollup in failing], "can't be rendered")
+            yield _Problem(headline.with_status(DisplayStatus.ERRORED))
         refused = [(x, change) for x in self._targets for change in list_unexplained_refusals(x)]
         if refused:
-            text = self._say(refused, "can't be updated in place")
-            yield _Problem(Headline(text, DisplayStatus.IMMUTABLE))
+            headline = self._say(refused, "can't be updated in place")
+            yield _Problem(headline.with_status(DisplayStatus.IMMUTABLE))
 
     # Changes
 
     def _describe_change(self) -> Headline | None:
         applications = self._applications
         if removed := [application for application in applications if application.is_removed]:
-            text = self._describe_removal(removed) + self._mention_others(removed)
-            return Headline(text, DisplayStatus.DELETES)
+            return self._describe_removal(removed).append(self._mention_others(removed))
         if stopped := [(x, y) for x in self._targets for y in x.resources if scales_to_zero(y)]:
-            text = self._say(stopped, "is scaled to 0", "are scaled to 0")
-            text += self._mention_others(self._list_applications(stopped))
-            return Headline(self._describe_one_field() or text, DisplayStatus.DELETES)
+            headline = self._say(stopped, "is scaled to 0", "are scaled to 0")
+            headline = headline.append(self._mention_others(self._list_applications(stopped)))
+            return (self._describe_one_field() or headline).with_status(DisplayStatus.DELETES)
         if repaired := [(rollup, None) for rollup in self._targets if _is_repaired(rollup)]:
-            text = self._say(repaired, "renders again", "render again")
+            headline = self._say(repaired, "renders again", "render again")
             if any(x.has_changes and not _is_repaired(x) for x in self._targets):
-                text += self._mention_privileges() or _AND_MORE
-            return Headline(text, DisplayStatus.CHANGED)
+                headline = headline.append(self._mention_privileges() or _AND_MORE)
+            return headline
         if not applications:
             return None
         changes = (change for application in applications for change in application.changes)
@@ -325,12 +343,13 @@ class _Writer:
         added = [application for application in applications if application.is_added]
         if added and not deletes:
             subject, is_plural, targets = self._describe_subject(added)
-            text = f"{subject} {'are' if is_plural else 'is'} added{self._locate(targets, 'to')}"
-            return Headline(text + self._mention_others(added), DisplayStatus.CHANGED)
-        text = self._describe_versions() or (
-            (self._describe_one_field() or self._describe_anything()) + self._mention_privileges()
-        )
-        return Headline(text, DisplayStatus.DELETES if deletes else DisplayStatus.CHANGED)
+            headline = Headline(f"{subject} {'are' if is_plural else 'is'} added")
+            return self._locate(headline, targets, "to").append(self._mention_others(added))
+        status = DisplayStatus.DELETES if deletes else DisplayStatus.CHANGED
+        if versions := self._describe_versions():
+            return versions.with_status(status)
+        headline = self._describe_one_field() or self._describe_anything()
+        return headline.append(self._mention_privileges()).with_status(status)
 
     def _list_applications(self, hits: Sequence[_Hit]) -> list[ApplicationChange]:
         names = {self._places.name_application(*hit) for hit in hits}
@@ -342,11 +361,12 @@ class _Writer:
         targets = [rollup for application in applications for rollup in application.targets]
         return (*self._join((application.name for application in applications), targets), targets)
 
-    def _describe_removal(self, removed: Sequence[ApplicationChange]) -> str:
+    def _describe_removal(self, removed: Sequence[ApplicationChange]) -> Headline:
         subject, is_plural, targets = self._describe_subject(removed)
         # The alerts below name the places, so three are already counted.
         place = self._places.locate(targets, limit=2, preposition="from")
-        return f"{subject} {'are' if is_plural else 'is'} removed{place}"
+        text = f"{subject} {'are' if is_plural else 'is'} removed{place}"
+        return Headline(text, DisplayStatus.DELETES, place, names_removal=True)
 
     def _mention_privileges(self) -> str:
         has_more = any(finding.check in PRIVILEGE_CHECKS for _, finding in self._list_findings())
@@ -356,30 +376,31 @@ class _Writer:
         has_others = len(named) < len(self._applications) or any(map(_is_repaired, self._targets))
         return self._mention_privileges() or (_AND_MORE if has_others else "")
 
-    def _describe_versions(self) -> str:
-        """Return "web 1.0 → 1.1 on prod" if there is one new version, or ""."""
+    def _describe_versions(self) -> Headline | None:
+        """Return "web 1.0 → 1.1 on prod" if there is one new version, or None."""
         updates = {item: update for item in self._applications if (update := _choose_update(item))}
         if len({update.new for update in updates.values()}) != 1:
-            return ""
+            return None
         targets = [x for item in updates for x in item.list_targets_with(updates[item])]
         changes = [x for item in self._applications for x in item.changes if x.is_object]
         versions = find_new_versions(changes)
         if hits := self._find_bigger_news(targets, versions):
-            text, has_others = self._say(hits, "changes", "change"), True
+            headline, has_others = self._say(hits, "changes", "change"), True
             targets = [rollup for rollup, _ in hits]
         else:
-            text = self._name_versions(updates, targets) + self._locate(targets)
+            headline = self._locate(self._name_versions(updates, targets), targets)
             has_others = any(_has_other_news(change, versions) for change in changes)
             has_others |= bool(self._list_rest(targets))
             for application, update in updates.items():
                 others = application.charts or application.images
                 has_others |= any(other.new != update.new for other in others)
-        ending = _AND_MORE + self._locate(self._list_rest(targets), "also on") if has_others else ""
-        return text + (self._mention_privileges() or ending)
+        elsewhere = self._places.locate(self._list_rest(targets), preposition="also on")
+        ending = _AND_MORE + elsewhere if has_others else ""
+        return headline.append(self._mention_privileges() or ending)
 
     def _name_versions(
         self, updates: Mapping[ApplicationChange, Update], targets: Sequence[TargetRollup]
-    ) -> str:
+    ) -> Headline:
         """Return "web 1.0 → 1.1", or "web goes to 1.1" if the old versions differ."""
         first, update = next(iter(updates.items()))
         subject, is_plural = self._join((item.name for item in updates), targets)
@@ -393,8 +414,9 @@ class _Writer:
             peers = application.charts if chosen in application.charts else application.images
             old_versions.update(peer.old.lstrip("v") for peer in peers if peer.new == update.new)
         if len(old_versions) > 1:
-            return f"{subject} {'goes' if has_one_name else 'go'} to {quote_name(update.new)}"
-        return f"{subject} {format_update(update, update.name)}"
+            verb = "goes" if has_one_name else "go"
+            return Headline(f"{subject} {verb} to {quote_name(update.new)}")
+        return Headline(f"{subject} {format_update(update, update.name)}", new_value=update.new)
 
     def _find_bigger_news(
         self, updated: Sequence[TargetRollup], versions: NewVersions
@@ -415,33 +437,34 @@ class _Writer:
         changed = (rollup for item in self._applications for rollup in item.targets)
         return [x for x in changed if places.isdisjoint(self._places.list_names([x]))]
 
-    def _describe_one_field(self) -> str:
-        """Return "orders: replicas 2 → 3 on prod" if that is all, or ""."""
+    def _describe_one_field(self) -> Headline | None:
+        """Return "orders: replicas 2 → 3 on prod" if that is all, or None."""
         edits = set()
         for change in (x for item in self._applications for x in item.telling_changes):
             if change.effect is not Effect.UPDATED or not change.fields:
-                return ""
+                return None
             for field in (field for field in change.fields if not is_checksum(field)):
                 old, new = shorten_value(field.old), shorten_value(field.new)
                 if field.action is not FieldAction.MODIFY or field.text_line or old == new:
-                    return ""
+                    return None
                 edits.add((name_field(field.path), old, new))
         if len(edits) != 1:
-            return ""
+            return None
         name, old, new = edits.pop()
         if old is None or new is None:
-            return ""
+            return None
         subject, _, targets = self._describe_subject(self._applications)
         values = f"{_quote_value(old)} → {_quote_value(new)}"
-        return f"{subject}: {quote_name(name)} {values}{self._locate(targets)}"
+        headline = Headline(f"{subject}: {quote_name(name)} {values}", new_value=new)
+        return self._locate(headline, targets)
 
-    def _describe_anything(self) -> str:
+    def _describe_anything(self) -> Headline:
         subject, is_plural, targets = self._describe_subject(self._applications)
         if not is_plural and all(map(is_stack, targets)):
             summaries = set(map(_summarize_terraform, targets))
             if len(summaries) == 1 and (summary := summaries.pop()):
-                return f"{subject}{self._locate(targets)}: {summary}"
-        return f"{subject} {'change' if is_plural else 'changes'}{self._locate(targets)}"
+                return self._locate(Headline(subject), targets).append(f": {summary}")
+        return self._locate(Headline(f"{subject} {'change' if is_plural else 'changes'}"), targets)
 
     # No answer, or no change
 
@@ -450,8 +473,8 @@ class _Writer:
         if unknown:
             subject, _ = self._name([(rollup, None) for rollup in unknown])
             cause = next(filter(None, map(name_cause, unknown)), "")
-            text = f"Can't tell what changes in {subject}{self._locate(unknown)}"
-            return Headline(f"{text}: {cause}" if cause else text, DisplayStatus.UNKNOWN)
+            headline = Headline(f"Can't tell what changes in {subject}", DisplayStatus.UNKNOWN)
+            return self._locate(headline, unknown).append(f": {cause}" if cause else "")
         if paths := [file.path for file in self._report.uncovered_files if not file.blocks]:
             text = f"Can't tell what changes: no plan covers {_join_files(paths)}"
             return Headline(text, DisplayStatus.UNKNOWN)
@@ -465,8 +488,8 @@ class _Writer:
             return Headline("There is no deployment to plan", DisplayStatus.UNKNOWN)
         unsupported = [x for x in self._targets if classify_target(x) is TargetCategory.UNSUPPORTED]
         if unsupported:
-            text = self._say([(rollup, None) for rollup in unsupported], "can't be planned")
-            return Headline(text, DisplayStatus.UNSUPPORTED)
+            headline = self._say([(rollup, None) for rollup in unsupported], "can't be planned")
+            return headline.with_status(DisplayStatus.UNSUPPORTED)
         return _describe_no_change(report.summary)
 
 

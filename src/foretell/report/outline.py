@@ -4,7 +4,7 @@ Each fact has one home. The headline says what matters most, and the alerts what
 not miss, including each deletion. The rows say what else happens where, and the diffs show it.
 """
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from functools import cached_property
@@ -22,7 +22,13 @@ from foretell.report.baselines import describe_baselines
 from foretell.report.diff_groups import DiffGroup, group_diffs
 from foretell.report.edits import SharedChange, describe_inputs, group_edits, list_shared_changes
 from foretell.report.files import describe_files, list_commit_notices
-from foretell.report.findings import RESTARTS, FindingLine, name_finding_object, sort_lines
+from foretell.report.findings import (
+    RESTARTS,
+    FindingLine,
+    is_downtime,
+    name_finding_object,
+    sort_lines,
+)
 from foretell.report.headline import write_headline
 from foretell.report.places import Places, Scopes, is_stack, quote_name
 from foretell.report.rows import Cell, CellPart, Column, Style
@@ -43,7 +49,6 @@ from foretell.text.wording import abbreviate_hashes, format_count, join_with_and
 
 MAX_ITEMS = 20
 """The maximum length of a list, such as that of the files that aren't covered."""
-_DOWNTIME = " is down while it restarts: "
 
 
 class ChangeAndPlace(NamedTuple):
@@ -82,7 +87,7 @@ class Outline:
         """The findings, denials, errors, deletions, doubts and notes, the most urgent first."""
         lines = list_alerts(self.targets, self.places, self.report.files, self._removed)
         # Sentences of their own, or the rows, say what restarts.
-        lines = [line for line in lines if line.label != RESTARTS and not _is_downtime(line)]
+        lines = [line for line in lines if line.label != RESTARTS and not line.is_downtime]
         return self._name_places_once(sort_lines([*lines, *self._list_notices()]))
 
     def _name_places_once(self, lines: list[FindingLine]) -> list[FindingLine]:
@@ -92,7 +97,7 @@ class Outline:
         is_list = len(self.places.list_names(self._changed)) > 1
         if not (is_list and place and all(line.text.startswith(f"{place}:") for line in located)):
             return lines
-        repeating = located if place in self.headline.text else located[1:]
+        repeating = located if place == self.headline.place else located[1:]
         return [
             line._replace(text=line.text.removeprefix(place)) if line in repeating else line
             for line in lines
@@ -102,26 +107,33 @@ class Outline:
         lines = []
         for edit in self.edits:
             first = edit.targets[0]
-            is_explained = any(x.invocation.message or x.invocation.doubts for x in first.agents)
-            if not first.settled or (first.has_changes is None and not is_explained):
+            has_message = any(agent.invocation.message for agent in first.agents)
+            is_unexplained = first.has_changes is None and not (has_message or first.doubts)
+            if is_unexplained or not first.settled:
                 severity = Severity.FAILS if first.status is Status.ERRORED else Severity.NOTE
                 text = f" on {self.places.describe(edit.targets)}"
                 lines.append(
                     FindingLine(severity, describe_changes(first), text, describe_inputs(first))
                 )
-        if " removed" not in self.headline.text:  # a more urgent problem has the headline
-            for item in (item for item in self._applications if item.is_removed):
-                text = f"{self.places.locate(item.targets, preposition='from')}: "
-                lines.append(FindingLine(Severity.BREAKS, "Removed", text + quote_name(item.name)))
+        for application in self._applications:
+            # The headline has the removal, unless a more urgent problem took its place.
+            if application.is_removed and not self.headline.names_removal:
+                place = self.places.locate(application.targets, preposition="from")
+                text = f"{place}: {quote_name(application.name)}"
+                lines.append(FindingLine(Severity.BREAKS, "Removed", text))
         for line in list_commit_notices(self.report):
-            more = (f"and {count} more",) if (count := len(line.items[MAX_ITEMS:])) else ()
-            lines.append(line._replace(items=line.items[:MAX_ITEMS] + more))
+            items = line.items
+            if len(items) > MAX_ITEMS:
+                items = (*items[:MAX_ITEMS], f"and {len(items) - MAX_ITEMS} more")
+            lines.append(line._replace(items=items))
         return lines
 
     def list_deleted_with_application(self) -> list[str]:
         """Return the objects of the removed applications that no alert names."""
+        if not self._removed:
+            return []
         names: dict[str, None] = {}
-        for rollup in self.targets if self._removed else ():
+        for rollup in self.targets:
             for change, name in zip(rollup.resources, name_objects(rollup.resources), strict=True):
                 is_removed = self.places.name_application(rollup, change) in self._removed
                 if is_removed and is_destructive(change) and not loses_data(rollup, change):
@@ -135,11 +147,15 @@ class Outline:
         """A row for each distinct change that no alert has, the most dangerous first."""
         targets_by_fact = defaultdict[tuple[str, Predicate], list[TargetRollup]](list)
         ranks: dict[Predicate, float] = {}
-        for edit in (edit for edit in self.edits if edit.category is TargetCategory.CHANGED):
+        for edit in self.edits:
+            if edit.category is not TargetCategory.CHANGED:
+                continue
             for change, fact in edit.facts:
                 if not (_is_only_a_name(change) or is_destructive(change)):
                     targets_by_fact[fact.subject, fact.predicate] += edit.targets
                     ranks[fact.predicate] = min(fact.rank, ranks.get(fact.predicate, fact.rank))
+
+        # Objects share a row if the same happens to them in the same places.
         groups: dict[tuple[Predicate, Scopes], tuple[list[str], list[TargetRollup]]] = {}
         for (subject, predicate), targets in targets_by_fact.items():
             key = predicate, self.places.list_scopes(targets)
@@ -170,34 +186,46 @@ class Outline:
         if all(rollup.has_changes is False for rollup in self.targets):
             return self._explain_no_changes()
         sentences = self._list_restarts(names_all=not lists_changes)
-        charts = (update for item in self._applications for update in item.charts)
-        others = [x for x in charts if f"→ {quote_name(x.new)}" not in self.headline.text]
-        if names := list(dict.fromkeys(map(format_update, others)))[:MAX_ITEMS]:
-            sentences.append(
-                f"The new {'charts are' if names[1:] else 'chart is'} {join_with_and(names)}."
-            )
+        if names := self._list_other_charts():
+            subject = "charts are" if len(names) > 1 else "chart is"
+            sentences.append(f"The new {subject} {join_with_and(names)}.")
         if count := len({entry.change.short_title for entry in self._followers}):
             other = "other " if self.changes else ""
             sentences.append(
                 f"In {format_count(count, f'{other}object')}, only version labels change."
             )
         place = self.places.locate(self._changed)
-        is_located = self.has_table or place.removeprefix(" on") in self.headline.text
-        if self.changes and not is_located:
+        if self.changes and place and not (self.has_table or self._headline_has_all_places()):
             sentences.insert(0, f"The changes below are{place}.")
         return sentences
+
+    def _headline_has_all_places(self) -> bool:
+        for preposition in ("on", "to", "from"):
+            if self.headline.place == self.places.locate(self._changed, preposition=preposition):
+                return True
+        return False
+
+    def _list_other_charts(self) -> list[str]:
+        """Return the updates of charts, except those to the version that the headline has."""
+        names: dict[str, None] = {}
+        for application in self._applications:
+            for update in application.charts:
+                if update.new != self.headline.new_value:
+                    names[format_update(update)] = None
+        return list(names)[:MAX_ITEMS]
 
     def _list_restarts(self, *, names_all: bool) -> list[str]:
         restarting: dict[str, None] = {}
         down = defaultdict[tuple[str, str], list[TargetRollup]](list)
         for rollup in self.targets:
             changed = {change.title for change in rollup.resources}
-            for finding in (x for x in rollup.findings if x.severity is Severity.NOTE):
+            for finding in rollup.findings:
+                if finding.severity is not Severity.NOTE:
+                    continue
                 if finding.check == Check.RESTART and (names_all or finding.object not in changed):
                     restarting[name_finding_object(finding)] = None
-                elif finding.check == Check.DOWNTIME and _DOWNTIME in finding.message:
-                    reason = finding.message.partition(_DOWNTIME)[2]
-                    down[name_finding_object(finding), reason].append(rollup)
+                elif is_downtime(finding):
+                    down[name_finding_object(finding), finding.reason].append(rollup)
         sentences = []
         for (name, reason), targets in list(down.items())[:MAX_ITEMS]:
             restarting.pop(name, None)
@@ -239,26 +267,28 @@ class Outline:
     @cached_property
     def _followers(self) -> set[SharedChange]:
         """The changes that only follow a version. One counted line stands for them."""
-        return {
-            entry
-            for entry in list_shared_changes(self.edits)
-            if changes_only_versions(entry.change, self._versions)
-            and entry.change.kind not in OWNER_KINDS
-            and all(is_metadata(field.path) for field in entry.change.fields)
-            and not entry.change.plan_text  # a comment shows all that Terraform shows
-        }
+        followers = set()
+        for entry in list_shared_changes(self.edits):
+            change = entry.change
+            if change.kind in OWNER_KINDS or change.plan_text:
+                continue  # a comment shows where a version is set, and all that Terraform shows
+            is_only_metadata = all(is_metadata(field.path) for field in change.fields)
+            if is_only_metadata and changes_only_versions(change, self._versions):
+                followers.add(entry)
+        return followers
 
     @cached_property
     def diffs(self) -> list[DiffGroup]:
         """The diffs, the most dangerous first. An object that is deleted or kept has none."""
         changes = list_shared_changes(self.edits)
-        omitted = self._followers.union(x for x in changes if _is_only_a_name(x.change))
+        omitted = self._followers.union(entry for entry in changes if _is_only_a_name(entry.change))
         groups = group_diffs(self.edits, is_brief=True, omitted=omitted)
         titles = [self._name_diff(group) for group in groups]
+        title_counts = Counter(titles)
         diffs = []
         for group, title in zip(groups, titles, strict=True):
             targets = [rollup for entry in group.changes for rollup in entry.targets]
-            if titles.count(title) > 1 or (self.has_table and len(groups) > MAX_ITEMS):
+            if title_counts[title] > 1 or (self.has_table and len(groups) > MAX_ITEMS):
                 title += self.places.locate_object(targets).replace("`", "")
             is_collapsed = group.is_collapsed or self._only_repeats_versions(group.changes)
             diffs.append(replace(group, title=title, target_names=(), is_collapsed=is_collapsed))
@@ -284,12 +314,13 @@ class Outline:
 
     def _only_repeats_versions(self, entries: Sequence[SharedChange]) -> bool:
         """Return whether these are owners with new versions, which their objects show too."""
-        return all(
-            entry.change.kind in OWNER_KINDS
-            and changes_only_versions(entry.change, self._versions)
-            and any(other.kind not in OWNER_KINDS for other in entry.targets[0].resources)
-            for entry in entries
-        )
+        for entry in entries:
+            is_owner = entry.change.kind in OWNER_KINDS
+            if not (is_owner and changes_only_versions(entry.change, self._versions)):
+                return False
+            if all(other.kind in OWNER_KINDS for other in entry.targets[0].resources):
+                return False
+        return True
 
     # The end
 
@@ -310,15 +341,19 @@ class Outline:
             for rollup in report.targets
             if rollup.has_changes is False and (summary.changed or not rollup.is_affected)
         ]
-        revisions = abbreviate_hashes(report.tag), report.github.sha[:7] if report.github else ""
-        parts = (
-            "No risk" if report.risk is Risk.NONE else (report.risk or "").capitalize(),
-            self._count_unaffected(unaffected),
-            f"{summary.suppressed:,} suppressed" if summary.suppressed else "",
-            describe_files(report.files).removesuffix("."),
-            *dict.fromkeys(revisions),
-            self.baselines and f"compared with {self.baselines}",
-        )
+        parts = []
+        if report.risk:
+            parts.append("No risk" if report.risk is Risk.NONE else report.risk.capitalize())
+        parts.append(self._count_unaffected(unaffected))
+        if summary.suppressed:
+            parts.append(f"{summary.suppressed:,} suppressed")
+        parts.append(describe_files(report.files).removesuffix("."))
+        version = abbreviate_hashes(report.tag)
+        parts.append(version)
+        if report.github and report.github.sha[:7] != version:
+            parts.append(report.github.sha[:7])
+        if self.baselines:
+            parts.append(f"compared with {self.baselines}")
         return " · ".join(filter(None, parts))
 
     def _count_unaffected(self, targets: Sequence[TargetRollup]) -> str:
@@ -341,7 +376,3 @@ class Outline:
 def _is_only_a_name(change: ResourceChange) -> bool:
     """Return whether an object is deleted or kept. An alert names it, and JSON has its text."""
     return change.effect in (Effect.DELETED, Effect.KEPT)
-
-
-def _is_downtime(line: FindingLine) -> bool:
-    return line.severity is Severity.NOTE and _DOWNTIME in line.text and line.note == Check.DOWNTIME

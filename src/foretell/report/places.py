@@ -268,7 +268,9 @@ class Places:
 
 
 def _list_changed_folders(rollup: TargetRollup) -> list[str]:
-    files = (file for agent in rollup.agents for file in agent.invocation.changed_files or ())
+    files = (
+        file for agent in rollup.agents for file in agent.invocation.evidence.changed_files or ()
+    )
     return list(dict.fromkeys(posixpath.dirname(file).lstrip("/") for file in files))
 
 

@@ -7,13 +7,13 @@ from dataclasses import dataclass, replace
 from foretell.engine.agent.interface import Agents
 from foretell.engine.agent.registry import Registry
 from foretell.engine.installation_key import verify_installation_key
-from foretell.engine.local import make_tools
+from foretell.engine.local import make_runner, make_tools
 from foretell.engine.store.interface import Store
 from foretell.engine.store.rows import Step
 from foretell.forges.github.connection import find_github_host, open_github
 from foretell.forges.github.forge import GithubForge
 from foretell.forges.registry import make_reporters
-from foretell.gate.server import PullRequestReader
+from foretell.gate.server import PullRequestSteps
 from foretell.inventory.selectors import Selectors
 from foretell.inventory.template import Templates
 from foretell.policy.opa import Opa
@@ -83,10 +83,12 @@ async def open_backend(settings: Settings) -> AsyncIterator[Backend]:
             Registry(tools) as agents,
             open_github(settings, store.rate_limiter, store.clock) as github,
         ):
+            validator = Opa(tools.programs)
+            runner = make_runner(settings, tools, agents, validator)
             tasks = Tasks(
                 store=store,
                 agents=agents,
-                validator=Opa(tools.programs),
+                validator=validator,
                 reporters=make_reporters(settings, store, github, key),
                 selectors=Selectors(isolation),
                 secrets=tools.secrets,
@@ -98,7 +100,7 @@ async def open_backend(settings: Settings) -> AsyncIterator[Backend]:
                 templates=templates,
                 isolation=isolation,
                 repository_owners=settings.github_repositories,
-                repository_reader=PullRequestReader(tools),
+                repository_steps=PullRequestSteps(tools, runner),
             )
             yield Backend(settings, dsn, store, agents, tasks.clock, tasks, request_isolation)
 

@@ -22,6 +22,7 @@ import msgspec
 
 from foretell.errors import ProgramUnusable, Unavailable
 from foretell.system.process import Limits, ProcessError, run, search_path
+from foretell.system.quiet import IS_QUIET, get_log
 from foretell.system.scratch import make_staging_dir
 
 if TYPE_CHECKING:
@@ -213,10 +214,8 @@ class Programs:
             raise _make_missing_error(program, error.message) from error
 
     def _announce_download(self, name: str, version: str, path: Path) -> None:
-        if self._on_server:
-            import structlog  # slow to import, and each sandbox process imports this module
-
-            structlog.get_logger().info("program.downloading", program=name, version=version)
+        if self._on_server or IS_QUIET.get():
+            get_log().info("program.downloading", program=name, version=version)
         else:
             print(f"Downloading {name} {version} to {path}", file=sys.stderr)
 

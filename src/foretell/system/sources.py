@@ -156,6 +156,10 @@ class Sources:
         """Return a repository on this machine that has the commit. Raises as `find` does."""
         return await self._checkouts.fetch(self._parse_repository(url), sha)
 
+    async def fetch_history(self, url: str, sha: str, depth: int) -> Path:
+        """Like `fetch`, for the `depth` commits that end at this one."""
+        return await self._checkouts.fetch_history(self._parse_repository(url), sha, depth)
+
     def _parse_repository(self, url: str) -> UrlOrPath:
         location = parse_url_or_path(url)
         return self._resolve_allowed_path(location) if isinstance(location, Path) else location

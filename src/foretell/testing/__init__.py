@@ -1,5 +1,5 @@
 """Test tools for authors of agent plug-ins: the contract suite, a clock and a scripted agent.
 
 Start reading at `agents.py`, which has the tests that every agent must pass.
-docs/guides/write-an-agent.md shows how to use them.
+docs/guides/python.md shows how to use them.
 """

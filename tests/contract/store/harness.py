@@ -9,6 +9,7 @@ import pytest
 from foretell.engine.store.interface import Store
 from foretell.engine.store.rows import Job, PlannedInvocation, PlannedTarget, Step, Workspace
 from foretell.model.context import AgentRef, DispatchContext, SideBuilder, Source, Version
+from foretell.model.doubt import Doubt
 from foretell.model.inventory import (
     AgentSpec,
     Deployment,
@@ -37,10 +38,13 @@ from foretell.model.result import (
     KindResult,
     Phase,
     PolicySides,
+    RemoteChange,
     ResourceChange,
+    SourceUse,
 )
 from foretell.model.target import Target
 from foretell.model.verdict import Verdict
+from foretell.reasons import Reason
 from foretell.system.ids import new_id
 from foretell.text.diff.fields import FieldAction, FieldChange
 
@@ -214,7 +218,11 @@ UNKNOWN_RESULT = KindResult(Kind("cr"), "", "", None)
 UNCHANGED_RESULT = KindResult(Kind("plan"), "same", "same", False, diff="")
 DONE = Done(
     (MANIFEST, UNKNOWN_RESULT, UNCHANGED_RESULT),
-    message=UNUSUAL_TEXT,
+    notes=(UNUSUAL_TEXT,),
+    uses=(SourceUse(("a.yaml",), "Application/a/b", obstacle=Doubt(Reason.PLUGIN, "own")),),
+    lacks_only_owners=True,
+    remotes=(RemoteChange("1.0.0", "1.1.0", can_move=True),),
+    is_fully_shown=True,
     phases=(Phase("render", 1.25), Phase("x", 0.1)),
 )
 UNCHANGED = Done((UNCHANGED_RESULT,))

@@ -133,20 +133,20 @@ class InvocationTests(StoreTests):
             assert invocation is not None
             assert await tx.save_done(invocation.id, DONE, (), NOW)
         async with harness.store.begin() as tx:
-            before = await tx.get_targets(plan.id)
+            before = await tx.get_first_round(plan.id)
             assert await tx.start_attempt(id, NOW) is None
             assert not await tx.save_done(invocation.id, UNCHANGED, (), NOW)
             assert not await tx.save_done(invocation.id, DONE, VERDICTS, NOW)
             assert not await tx.save_final_status(id, TIMED_OUT, NOW)
             assert not await tx.save_pending(id, Pending({}, MINUTE))
             assert not await tx.save_message(id, "late")
-            assert await tx.get_targets(plan.id) == before
+            assert await tx.get_first_round(plan.id) == before
 
     async def test_verdicts_are_saved_with_the_results(self, harness: StoreHarness) -> None:
         plan, (id, *_) = await harness.fan_out()
         await harness.save_results(id, DONE, VERDICTS)
         async with harness.store.begin() as tx:
-            states = [i for target in await tx.get_targets(plan.id) for i in target.invocations]
+            states = [i for target in await tx.get_first_round(plan.id) for i in target.invocations]
         state = next(state for state in states if state.id == id)
         assert (state.status, state.verdicts) == (Status.COMPLETED, VERDICTS)
 
@@ -157,7 +157,7 @@ class InvocationTests(StoreTests):
         other, _ = await harness.fan_out()
         await harness.save_results(id, DONE)
         async with harness.store.begin() as tx:
-            states = [i for target in await tx.get_targets(plan.id) for i in target.invocations]
+            states = [i for target in await tx.get_first_round(plan.id) for i in target.invocations]
             (results,) = [state.results for state in states if state.id == id]
             for invocation_id in (id, *(result.id for result in results)):
                 invocation = await tx.get_invocation_with_results(plan.id, invocation_id)

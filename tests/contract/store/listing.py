@@ -28,7 +28,7 @@ class ListingTests(StoreTests):
     ) -> None:
         plan, _ = await harness.fan_out()
         async with harness.store.begin() as tx:
-            targets = await tx.get_targets(plan.id)
+            targets = await tx.get_first_round(plan.id)
         assert [(t.environment_name, t.resource_name, t.resource_identifier) for t in targets] == [
             ("Production", "Ireland", "eu-west"),
             ("Production", "Mumbai", "ap-south"),
@@ -46,7 +46,7 @@ class ListingTests(StoreTests):
         async with harness.store.begin() as tx:
             planned = PlannedTarget(TargetId(new_id()), target, invocations, "new")
             await tx.insert_targets(plan, [planned], NOW)
-            (listed,) = await tx.get_targets(plan.id)
+            (listed,) = await tx.get_first_round(plan.id)
         assert (listed.id, listed.change, listed.environment_name) == (
             planned.id,
             "new",
@@ -79,7 +79,7 @@ class ListingTests(StoreTests):
         async with harness.store.begin() as tx:
             await tx.insert_targets(plan, [target], NOW)
             assert await tx.count_unsettled_invocations(plan.id) == 0
-            ((state,),) = [target.invocations for target in await tx.get_targets(plan.id)]
+            ((state,),) = [target.invocations for target in await tx.get_first_round(plan.id)]
         assert state.agent == unsupported.agent
         assert (state.status, state.reason, state.message) == (
             Status.UNSUPPORTED,
@@ -94,9 +94,9 @@ class ListingTests(StoreTests):
         plan, (id, *_) = await harness.fan_out()
         await harness.save_results(id, DONE)
         async with harness.store.begin() as tx:
-            states = [i for target in await tx.get_targets(plan.id) for i in target.invocations]
+            states = [i for target in await tx.get_first_round(plan.id) for i in target.invocations]
         state = next(state for state in states if state.id == id)
-        assert (state.message, state.phases) == (DONE.message, DONE.phases)
+        assert (state.message, state.evidence) == (DONE.message, DONE.evidence)
         assert [result.kind for result in state.results] == ["manifest", "cr", "plan"]
         assert [result.has_changes for result in state.results] == [True, None, False]
         assert [result.diff for result in state.results] == [MANIFEST.diff, None, ""]
@@ -114,7 +114,7 @@ class ListingTests(StoreTests):
         plan, (id, *_) = await harness.fan_out()
         await harness.save_results(id, DONE)
         async with harness.store.begin() as tx:
-            states = [i for target in await tx.get_targets(plan.id) for i in target.invocations]
+            states = [i for target in await tx.get_first_round(plan.id) for i in target.invocations]
             result_states = next(state for state in states if state.id == id).results
             results = [await tx.get_result(plan.id, state.id) for state in result_states]
             of_other_plan = await tx.get_result(PlanId(new_id()), result_states[0].id)
@@ -129,7 +129,7 @@ class ListingTests(StoreTests):
             await tx.save_final_status(second, FinalStatus(Status.ERRORED, "timeout", "slow"), NOW)
         async with harness.store.begin() as tx:
             report = await tx.get_report(plan.id)
-            targets = await tx.get_targets(plan.id)
+            targets = await tx.get_first_round(plan.id)
         assert report is not None
         assert report.targets == aggregate_targets(targets)
         assert report.summary == summarize(report.targets)

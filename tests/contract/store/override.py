@@ -50,7 +50,7 @@ class OverrideTests(StoreTests):
         plan = await _insert_denied_plan(harness)
         plan_wide_override = _make_record(plan)
         async with harness.store.begin() as tx:
-            first, *_ = await tx.get_targets(plan.id)
+            first, *_ = await tx.get_first_round(plan.id)
             target_override = replace(
                 _make_record(plan, by="lee"),
                 plan_override=replace(plan_wide_override.plan_override, target_id=first.id),

@@ -16,5 +16,7 @@ def _programs(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.mark.usefixtures("_programs")
 @pytest.mark.parametrize(("edit", "route"), SHORT_PART)
-async def test_everyday_edit(edit: str, route: str, tmp_path, monkeypatch, capsys) -> None:
-    await check_cell(make_shop(tmp_path, monkeypatch, capsys), edit, route)
+async def test_everyday_edit(
+    database: str, edit: str, route: str, tmp_path, monkeypatch, capsys
+) -> None:
+    await check_cell(make_shop(tmp_path, monkeypatch, capsys), database, edit, route)

@@ -2,16 +2,14 @@
 
 import subprocess
 import sys
-from contextlib import chdir
+from functools import partial
 from pathlib import Path
-from tempfile import mkdtemp
 
 import pytest
 
-from foretell.cli.plan.revisions import LocalRevisions, read_revisions
-from foretell.engine.local import find_installed_agents
 from foretell.errors import AgentRejected, InvalidRequest
-from foretell.system.git import Checkouts
+from foretell.gate.change import PlannedChange
+from foretell.gate.local import read_local_change
 from foretell.system.settings import Settings
 from foretell.system.tree import WORKTREE, find_work_tree
 
@@ -51,13 +49,12 @@ def commit(folder: Path) -> None:
 
 async def load_sides(
     repository: Path, *, base: str = "HEAD", head: str = WORKTREE
-) -> LocalRevisions:
-    return await read_revisions(
-        Checkouts(repository.parent / "cache"),
-        repository / "inventory.yaml",
-        (base, head),
-        find_installed_agents(Settings()),
+) -> PlannedChange:
+    settings, tell = (
+        Settings(cache_dir=repository.parent / "cache"),
+        partial(print, file=sys.stderr),
     )
+    return await read_local_change(repository, Path("inventory.yaml"), (base, head), settings, tell)
 
 
 async def test_the_first_inventory_also_describes_the_base(
@@ -65,8 +62,8 @@ async def test_the_first_inventory_also_describes_the_base(
 ) -> None:
     write(repository / "inventory.yaml", INVENTORY)
     sides = await load_sides(repository)
-    assert sides.inventories.base == sides.inventories.head
-    assert sides.base.source.revision != sides.head.source.revision
+    assert sides.all_inputs[0].base == sides.all_inputs[0].inventory
+    assert sides.base.revision != sides.head.revision
     assert "HEAD has no inventory.yaml" in capsys.readouterr().err
 
 
@@ -74,21 +71,17 @@ async def test_a_deployment_whose_files_are_only_in_the_head_is_new(repository: 
     write(repository / "charts" / "api" / "Chart.yaml", "name: api\n")
     deployments = "[{name: Web}, {name: Api, jobAgentConfig: {chart: charts/api}}]"
     write(repository / "inventory.yaml", INVENTORY.replace("[{name: Web}]", deployments))
-    inventories = (await load_sides(repository)).inventories
-    assert [deployment.slug for deployment in inventories.base.inventory.deployments] == ["web"]
-    assert [deployment.slug for deployment in inventories.head.inventory.deployments] == [
-        "api",
-        "web",
-    ]
+    assert list_slugs(await load_sides(repository)) == (["web"], ["api", "web"])
 
 
 async def test_the_base_uses_its_own_inventory(repository: Path) -> None:
     write(repository / "inventory.yaml", INVENTORY)
     commit(repository)
     write(repository / "inventory.yaml", INVENTORY.replace("production", "staging"))
-    inventories = (await load_sides(repository)).inventories
-    assert inventories.base.inventory.environments[0].name == "production"
-    assert inventories.head.inventory.environments[0].name == "staging"
+    (inputs,) = (await load_sides(repository)).all_inputs
+    assert inputs.base
+    assert inputs.base.environments[0].name == "production"
+    assert inputs.inventory.environments[0].name == "staging"
 
 
 async def test_an_invalid_config_is_an_error_with_its_line(repository: Path) -> None:
@@ -126,9 +119,9 @@ async def test_a_tag_is_shown_by_its_name(repository: Path) -> None:
     commit(repository)
     git(repository, "tag", "v1.4.0")
     sides = await load_sides(repository, base="v1.4.0")
-    assert (sides.base.source.revision, sides.head.source.revision) == ("v1.4.0", "")
+    assert (sides.base.revision, sides.head.revision) == ("v1.4.0", "")
     base = (await load_sides(repository)).base
-    assert len(base.source.revision) == 40, "a branch is resolved to its commit id"
+    assert len(base.revision) == 40, "a branch is resolved to its commit id"
 
 
 async def test_a_note_says_which_version_of_a_changed_policy_is_used(
@@ -154,7 +147,7 @@ async def test_the_head_can_add_rules_to_a_policy_but_not_weaken_it(repository: 
     write_policy("true", edited="package base", removed="package base")
     commit(repository)
     write_policy("false", edited="package head", added="package head")
-    (policy,) = (await load_sides(repository)).inventories.merge_policies()
+    (policy,) = (await load_sides(repository)).policies
     assert policy.selector == "true"
     assert {rule.name: rule.rego for rule in policy.rules} == {
         "edited": "package base",
@@ -179,18 +172,20 @@ async def test_a_warning_says_that_the_base_has_new_commits(
     assert "warning: trunk has newer commits that are not in HEAD" in capsys.readouterr().err
 
 
-async def discover_sides(folder: Path, base: str = "") -> LocalRevisions:
+async def discover_sides(folder: Path, base: str = "") -> PlannedChange:
     """Read the revisions as `foretell plan` without options does in `folder`."""
-    with chdir(folder):
-        checkouts = Checkouts(Path(mkdtemp(dir=find_work_tree(folder).parent)))
-        return await read_revisions(
-            checkouts, None, (base, WORKTREE), find_installed_agents(Settings())
-        )
+    settings = Settings(cache_dir=find_work_tree(folder).parent / "cache")
+    return await read_local_change(folder, None, (base, WORKTREE), settings, print)
 
 
-def list_slugs(sides: LocalRevisions) -> tuple[list[str], ...]:
-    inventories = (sides.inventories.base.inventory, sides.inventories.head.inventory)
-    return tuple([item.slug for item in inventory.deployments] for inventory in inventories)
+def list_slugs(sides: PlannedChange) -> tuple[list[str], ...]:
+    before, after = [], []
+    for inputs in sides.all_inputs:
+        if inputs.base and inputs.base.deployments:
+            before.append(inputs.deployment.slug)
+        if inputs.inventory.deployments:
+            after.append(inputs.deployment.slug)
+    return before, after
 
 
 def add_chart(repository: Path, name: str) -> None:
@@ -279,4 +274,4 @@ async def test_deleting_or_shadowing_the_inventory_keeps_its_policies(repository
     (repository / "inventory.yaml").unlink()
     write(repository / "charts" / "inventory.yaml", "discovery:")
     sides = await discover_sides(repository / "charts", "HEAD")
-    assert [policy.name for policy in sides.inventories.merge_policies()] == ["guard"]
+    assert [policy.name for policy in sides.policies] == ["guard"]

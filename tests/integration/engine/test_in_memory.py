@@ -97,7 +97,9 @@ class ScenarioInput:
             case Status.COMPUTING:
                 return Pending({"asked": True}, MINUTE, "queued")
             case Status.COMPLETED:
-                return Done(tuple(map(to_kind_result, invocation.results)), invocation.message)
+                return Done(
+                    tuple(map(to_kind_result, invocation.results)), notes=(invocation.message,)
+                )
 
     def make_agents(self) -> FakeAgents:
         types = {agent.type for agent in self.agents.values()} - {"github-actions"}

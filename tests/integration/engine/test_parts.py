@@ -53,7 +53,12 @@ async def test_each_part_is_a_target_and_rules_run_on_the_affected_ones(
         _, report = await harness.run_plan()
     states = {row.target.resource_identifier: row.target.invocations[0] for row in report.targets}
     assert {
-        name: (state.status, state.is_affected, state.changed_files, len(state.verdicts))
+        name: (
+            state.status,
+            state.evidence.is_affected,
+            state.evidence.changed_files,
+            len(state.verdicts),
+        )
         for name, state in states.items()
     } == {
         "r00": (Status.COMPLETED, False, (), 0),

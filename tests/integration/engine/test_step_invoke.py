@@ -52,7 +52,7 @@ async def test_all_kinds_of_an_outcome_are_saved_together(harness: EngineHarness
             make_result("values", has_changes=False),
             make_result("cr", text="ü\x00"),
         ),
-        "rendered",
+        notes=("rendered",),
     )
     install_agent(harness, outcome)
     await harness.save_inventory()

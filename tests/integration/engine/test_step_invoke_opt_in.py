@@ -73,7 +73,7 @@ async def test_an_outcome_with_a_failure_is_an_error_and_keeps_its_changes(
     harness: EngineHarness, has_policy: bool, kinds: tuple[str, ...]
 ) -> None:
     results = tuple(make_result(kind) for kind in kinds)
-    outcome = Done(results, "run-1", failure="a mandatory policy said no")
+    outcome = Done(results, notes=("run-1",), failure="a mandatory policy said no")
     harness.agents = FakeAgents(ScriptedAgent(outcome))
     harness.policies = [make_policy()] if has_policy else []
     await harness.save_inventory()

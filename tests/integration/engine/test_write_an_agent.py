@@ -1,7 +1,6 @@
-"""The agent in docs/guides/write-an-agent.md works as printed."""
+"""The agent in docs/guides/python.md works as printed."""
 
 import os
-import re
 from pathlib import Path
 from typing import Any
 
@@ -10,8 +9,9 @@ import pytest
 from foretell.errors import AgentRejected
 from foretell.model.result import Action, Done
 from foretell.testing.agents import agent_tools, make_context, make_side
+from tests.live_server import read_code_block
 
-PAGE = Path(__file__).parents[3] / "docs" / "guides" / "write-an-agent.md"
+PAGE = Path(__file__).parents[3] / "docs" / "guides" / "python.md"
 KUSTOMIZE = """\
 #!/bin/sh
 [ "$1" = build ] || exit 2
@@ -23,13 +23,13 @@ OBJECTS = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: web}\ndata: {tag: %
 
 @pytest.fixture
 def agent_class(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Any:
-    """Run the first example of the page, with a stand-in for the program `kustomize`."""
+    """Run the agent of the page, with a stand-in for the program `kustomize`."""
     program = tmp_path / "bin" / "kustomize"
     program.parent.mkdir()
     program.write_text(KUSTOMIZE)
     program.chmod(0o755)
     monkeypatch.setenv("PATH", f"{program.parent}{os.pathsep}{os.environ['PATH']}")
-    example = re.findall(r"```python\n(.*?)```", PAGE.read_text(encoding="utf-8"), re.DOTALL)[0]
+    example = read_code_block("guides/python.md", "class OverlayAgent")
     names: dict[str, Any] = {"__name__": "example"}
     exec(compile(example, str(PAGE), "exec"), names)
     return names["OverlayAgent"]

@@ -28,7 +28,7 @@ from foretell.model.plan import (
     TargetId,
     WebhookContext,
 )
-from foretell.model.result import Action, Kind, ResourceChange, Status
+from foretell.model.result import Action, Evidence, Kind, ResourceChange, Status
 from foretell.model.rollup import InvocationState, ResultState, TargetState, aggregate_targets
 from foretell.model.summary import PlanReport, summarize
 from foretell.model.verdict import Denial, Verdict, VerdictStatus
@@ -61,6 +61,7 @@ def make_target(
         agent=AgentRef(AgentId("a"), "argo", "argo-cd"),
         status=status,
         message=message,
+        evidence=Evidence(notes=tuple(message.splitlines()) if results else ()),
         results=results,
         verdicts=tuple(verdicts),
     )

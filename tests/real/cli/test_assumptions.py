@@ -1,17 +1,17 @@
 """If no owner can be followed, the sources that read a changed file are rendered on their own."""
 
+import asyncio
 import json
-from collections.abc import Callable, Iterator, Mapping
-from pathlib import Path
+from collections.abc import Callable, Mapping
 from typing import Any
 
 import pytest
-import structlog
+import yaml
 
-from foretell.cli.app import run
 from tests.canary import assert_absent
-from tests.ci_jobs import Branches
-from tests.real.gitops import CANARY, CHART, DEPLOYMENT, URL, manifest, write_files
+from tests.everyday.plans import Shop
+from tests.everyday.server import plan_in_both
+from tests.real.gitops import CANARY, CHART, DEPLOYMENT, URL, manifest
 
 OVERLAY = "apps/web/prod/kustomization.yaml"
 APP = {
@@ -77,36 +77,23 @@ SWITCHED_OFF = {
 
 
 @pytest.fixture
-def plan(
-    real_program: Callable[[str], Path],
-    tmp_path: Path,
-    monkeypatch: pytest.MonkeyPatch,
-    capsys: pytest.CaptureFixture[str],
-) -> Iterator[Plan]:
-    for name, program in (("HELM", "helm4"), ("KUSTOMIZE", "kustomize"), ("OPA", "opa")):
-        monkeypatch.setenv(f"FORETELL_{name}", str(real_program(program)))
-    monkeypatch.setenv("FORETELL_DATA_DIR", str(tmp_path / "data"))
-    monkeypatch.setenv("FORETELL_CACHE_DIR", str(tmp_path / "cache"))
-
+def plan(shop: Shop, database: str) -> Plan:
     def run_plan(
         files: Mapping[str, str], edits: Mapping[str, str]
     ) -> tuple[int, list[Any], list[Any]]:
-        """Return the exit code, the affected targets and the changed files."""
-        monkeypatch.chdir(
-            Branches(tmp_path / "shop", {**APP, **files}, {"a": ""}, {"b": ""}).folder
-        )
-        write_files(Path(), edits)
-        code = run(["plan", "--base", "HEAD", "--no-validate", "-o", "json"])
-        output = capsys.readouterr().out
-        assert_absent(CANARY, output)
-        plans = document if isinstance(document := json.loads(output), list) else [document]
-        assert not plans[0]["questions"]
-        targets = [target for item in plans for target in item["targets"] if target["affected"]]
-        changed = {file["path"]: file for item in plans for file in item["changedFiles"]}
-        return code, targets, list(changed.values())
+        """Return the exit code, the affected targets and the changed files.
 
-    yield run_plan
-    structlog.reset_defaults()
+        A pipeline and a server must agree on them.
+        """
+        files = {**APP, **files}
+        policies = yaml.safe_load(files["inventory.yaml"]).get("policies", ())
+        run = asyncio.run(plan_in_both(shop, database, shop.propose(files, edits), policies))
+        assert_absent(CANARY, run.text)
+        assert not run.plans[0]["questions"]
+        changed = {file["path"]: file for item in run.plans for file in item["changedFiles"]}
+        return run.code, run.targets, list(changed.values())
+
+    return run_plan
 
 
 @pytest.mark.parametrize(

@@ -10,6 +10,7 @@ from foretell.kubernetes.gitops import compare
 from tests.canary import assert_absent
 from tests.everyday.plans import Run, Shop
 from tests.everyday.routes import ROUTES, App, write_flux, write_helm, write_helmfile
+from tests.everyday.server import plan_in_both
 from tests.everyday.table import CANARY
 from tests.real.gitops import manifest
 
@@ -46,7 +47,7 @@ async def test_a_crash_outside_of_a_target_replaces_the_comment(shop: Shop) -> N
     def crash(*_: object, **__: object) -> None:
         raise KeyError(CANARY)
 
-    shop.monkeypatch.setattr("foretell.cli.plan.local.assess_risk", crash)
+    shop.monkeypatch.setattr("foretell.gate.commit.assess_risk", crash)
     run = await shop.plan_pull_request(shop.propose(write_helm(APPS), write_helm(SCALED)))
     assert (run.code, run.risk) == (1, "blocked")
     assert "This is a bug in Foretell" in run.comment
@@ -137,36 +138,37 @@ async def test_a_large_number_in_a_secret_is_masked_in_the_values(shop: Shop) ->
         assert digits not in run.text
 
 
-async def test_a_revert_of_a_refused_change_is_a_note(shop: Shop) -> None:
-    run = await shop.plan_pull_request(shop.propose(claim("a"), claim("a"), claim("b")))
+async def test_a_revert_of_a_refused_change_is_a_note(shop: Shop, database: str) -> None:
+    run = await plan_in_both(shop, database, shop.propose(claim("a"), claim("a"), claim("b")))
     assert (run.code, list_findings(run)) == (0, ["note immutable-field"])
     assert "gets back its value" in run.comment
 
 
-async def test_the_own_commits_of_a_pull_request_are_no_history(shop: Shop) -> None:
+async def test_the_own_commits_of_a_pull_request_are_no_history(shop: Shop, database: str) -> None:
     branches = shop.propose(claim("a"), claim("c"), claim("b"))
     branches.commit(claim("b"))
     branches.head = branches.commit(claim("c"))
-    run = await shop.plan_pull_request(branches)
+    run = await plan_in_both(shop, database, branches)
     assert (run.code, list_findings(run)) == (3, ["fails immutable-field"])
     assert "fetch-depth" not in run.comment
 
 
-async def test_a_claim_that_was_created_again_has_no_revert(shop: Shop) -> None:
+async def test_a_claim_that_was_created_again_has_no_revert(shop: Shop, database: str) -> None:
     branches = shop.propose(claim("a") | {"k8s/a.yaml": manifest("Service", "a")}, {})
     branches.commit({"k8s/claim.yaml": None})
     branches.git("branch", "-f", "main", branches.commit(claim("b")))
-    branches.commit(claim("a"))
-    assert list_findings(await shop.plan_on_laptop()) == ["fails immutable-field"]
+    branches.git("update-ref", "refs/remotes/origin/main", "main")
+    branches.head = branches.commit(claim("a"))
+    assert list_findings(await plan_in_both(shop, database, branches)) == ["fails immutable-field"]
 
 
-async def test_a_claim_that_has_grown_cannot_get_its_old_size(shop: Shop) -> None:
+async def test_a_claim_that_has_grown_cannot_get_its_old_size(shop: Shop, database: str) -> None:
     def sized(size: str) -> dict[str, str]:
         spec = {"resources": {"requests": {"storage": size}}}
         return {"k8s/claim.yaml": manifest("PersistentVolumeClaim", "data", spec=spec)}
 
-    shop.propose(sized("1Gi"), sized("1Gi"), sized("2Gi"))
-    assert list_findings(await shop.plan_on_laptop()) == ["fails immutable-field"]
+    branches = shop.propose(sized("1Gi"), sized("1Gi"), sized("2Gi"))
+    assert list_findings(await plan_in_both(shop, database, branches)) == ["fails immutable-field"]
 
 
 async def test_an_option_of_a_helmfile_needs_review(shop: Shop) -> None:

@@ -1,4 +1,4 @@
-"""Each everyday edit gets the same answer through each route, on a laptop and in a pipeline."""
+"""Each everyday edit gets the same answer through each route, wherever it is planned."""
 
 from itertools import product
 
@@ -12,5 +12,5 @@ CELLS = [cell for cell in product(EDITS, ROUTES) if cell not in SHORT_PART]
 
 
 @pytest.mark.parametrize(("edit", "route"), CELLS)
-async def test_everyday_edit(shop: Shop, edit: str, route: str) -> None:
-    await check_cell(shop, edit, route)
+async def test_everyday_edit(shop: Shop, database: str, edit: str, route: str) -> None:
+    await check_cell(shop, database, edit, route)

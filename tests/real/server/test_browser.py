@@ -328,7 +328,7 @@ async def test_hostile_text_is_escaped(fleet: Fleet, page: Page) -> None:
     hostile = f"{markup}\u202e\r\nevent: end\n\n{'w' * 300}"
     change = make_change(hostile, "a: 1\n", f"a: {hostile}\n")
     results = (KindResult(Kind(kind), "", "", True, resources=(change,)) for kind in (markup, "b"))
-    fleet.outcome = Done(tuple(results), message=hostile)
+    fleet.outcome = Done(tuple(results), notes=(hostile,))
     await fleet.put_clusters({f"edge{hostile}": "common"})
     plan = await fleet.submit(tag=hostile, resource_selector='resource.name.startsWith("edge")')
     await fleet.advance(plan, 0)

@@ -115,7 +115,6 @@ async def test_the_comment_is_that_of_a_pipeline(
         "clusters/eu/apps.yaml": "".join(application(name, f"apps/{name}") for name in names),
         **{f"apps/{name}/web.yaml": DEPLOYMENT for name in names},
         **CHART,
-        "inventory.yaml": "discovery: {include: [charts/web]}",  # a server makes no assumptions
         "tools/overlays/prod/kustomization.yaml": "resources: [web.yaml]",
         "tools/overlays/prod/web.yaml": DEPLOYMENT,
     }
@@ -154,7 +153,7 @@ async def test_the_comment_is_that_of_a_pipeline(
     revisions = ["--head", branches.head]
     assert await asyncio.to_thread(run, ["plan", "--local", "--comment", *revisions]) == 0
     _, from_pipeline = server.github.comments.values()
-    assert from_pipeline.body.partition("\n")[2].replace("<sub>Unknown · ", "<sub>") == comment
+    assert from_pipeline.body.partition("\n")[2] == comment
 
 
 async def test_it_plans_a_helmfile(server: Server, tmp_path) -> None:

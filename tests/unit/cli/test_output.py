@@ -18,7 +18,7 @@ from foretell.model.plan import (
     ResultId,
     TargetId,
 )
-from foretell.model.result import Kind, KindResult, ResourceChange, Status
+from foretell.model.result import Evidence, Kind, KindResult, ResourceChange, Status
 from foretell.model.rollup import InvocationState, ResultState, TargetState, aggregate_targets
 from foretell.model.summary import PlanReport
 from tests.random_reports import RandomValues
@@ -64,7 +64,7 @@ def make_report(name: str, message: str, *changes: ResourceChange) -> PlanReport
         InvocationId("i"),
         AgentRef(AgentId("a"), "a", "argo-cd"),
         Status.COMPLETED,
-        message=message,
+        evidence=Evidence(notes=(message,)),
         results=(ResultState.from_result(ResultId("r"), result),),
     )
     target = TargetState(

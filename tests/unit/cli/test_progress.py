@@ -2,7 +2,8 @@
 
 import pytest
 
-from foretell.cli.progress import show_progress, sum_progress
+from foretell.cli.progress import show_progress
+from foretell.gate.planner import sum_progress
 
 
 def test_each_reason_to_wait_is_printed_once(capsys: pytest.CaptureFixture[str]) -> None:

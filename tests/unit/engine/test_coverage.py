@@ -15,7 +15,7 @@ from foretell.inventory.load import parse_inventory
 from foretell.model.commit import ChangedFile, Coverage
 from foretell.model.context import AgentRef
 from foretell.model.plan import AgentId
-from foretell.model.result import Status
+from foretell.model.result import Evidence, Status
 from foretell.model.rollup import InvocationState
 from foretell.text.paths import list_parents
 from tests.unit.report.golden_plans import (
@@ -153,7 +153,7 @@ def test_the_index_of_a_helm_repository_deploys_nothing(more: str, expected: str
 )
 def test_an_agent_that_tracks_its_files_decides(path: str, coverage: Coverage) -> None:
     read = ("charts/api/values-prod.yaml", "charts/api/notes.md")
-    file = account(path, HELM, replace(UNCHANGED, changed_files=read))
+    file = account(path, HELM, replace(UNCHANGED, evidence=Evidence(changed_files=read)))
     assert file.coverage is coverage
     assert file.targets == (("prod-eu",) if coverage is Coverage.PLANNED else ())
 
@@ -188,7 +188,9 @@ def test_terraform_covers_its_modules_and_variable_files(path: str, is_covered: 
 def test_a_failed_helmfile_does_not_hide_an_unlisted_manifest() -> None:
     path, failed = "apps/web/new.yaml", make_invocation(status=Status.ERRORED)
     files = Files({path: MANIFEST, "apps/web/kustomization.yaml": ""})
-    file = account(path, ("helmfile", "{}"), replace(failed, changed_files=(path,)), files)
+    file = account(
+        path, ("helmfile", "{}"), replace(failed, evidence=Evidence(changed_files=(path,))), files
+    )
     assert file.is_unread
 
 
@@ -215,7 +217,7 @@ def test_a_guessed_path_does_not_explain_no_changes() -> None:
     ],
 )
 def test_files_of_skipped_deployments_are_not_blamed(path: str, coverage: Coverage) -> None:
-    invocation = replace(UNCHANGED, changed_files=())
+    invocation = replace(UNCHANGED, evidence=Evidence(changed_files=()))
     assert account(path, HELM, invocation, skips_network=True).coverage is coverage
 
 
@@ -225,7 +227,12 @@ def test_files_of_skipped_deployments_are_not_blamed(path: str, coverage: Covera
 def test_a_new_dependency_version_is_read_from_the_chart(version: str, charts: tuple[str]) -> None:
     path, text = "charts/api/Chart.yaml", "dependencies:\n- {name: redis, version: %s}\n"
     files = Files({path: text % version}, {path: text % "1.9.0"})
-    assert account(path, HELM, replace(CHANGED, changed_files=(path,)), files).charts == charts
+    assert (
+        account(
+            path, HELM, replace(CHANGED, evidence=Evidence(changed_files=(path,))), files
+        ).charts
+        == charts
+    )
 
 
 def test_nothing_outside_the_checkouts_is_read(tmp_path: Path) -> None:

@@ -21,7 +21,7 @@ from foretell.model.plan import (
     ResultId,
     TargetId,
 )
-from foretell.model.result import Action, Kind, ResourceChange, Status
+from foretell.model.result import Action, Evidence, Kind, ResourceChange, Status
 from foretell.model.rollup import InvocationState, ResultState, TargetState, aggregate_targets
 from foretell.model.summary import (
     PlanReport,
@@ -104,6 +104,7 @@ def make_invocation(
         agent=agent,
         status=status,
         message=message,
+        evidence=Evidence(notes=tuple(message.splitlines()) if results else ()),
         results=results,
         verdicts=tuple(verdicts),
     )

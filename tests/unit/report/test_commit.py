@@ -13,7 +13,7 @@ from foretell.kubernetes.unrendered import ChangedInputs, diff_inputs
 from foretell.model.commit import ChangedFile, CommitReport, Coverage
 from foretell.model.impact import assess_change
 from foretell.model.plan import CommitRef, PlanStatus, ResultId, TargetId
-from foretell.model.result import Action, ResourceChange, Status
+from foretell.model.result import Action, Evidence, ResourceChange, Status
 from foretell.model.rollup import InvocationState, ResultState
 from foretell.model.summary import Conclusion, PlanReport, format_target_name
 from foretell.report.document import encode_report, read_report
@@ -35,7 +35,7 @@ from tests.unit.report.golden_plans import (
 )
 from tests.unit.report.test_markdown import assert_well_formed
 
-UNAFFECTED = replace(UNCHANGED, is_affected=False, changed_files=())
+UNAFFECTED = replace(UNCHANGED, evidence=Evidence(is_affected=False, changed_files=()))
 JSONNET = ChangedFile("envs/main.jsonnet", Coverage.NOT_COVERED, note="Jsonnet")
 READABLE = [Output.TABLE, Output.MARKDOWN, Output.HTML]
 
@@ -80,12 +80,14 @@ def test_a_commit_that_is_the_version_is_named_once(tag: str, footer: str) -> No
 
 
 def test_json_tells_which_targets_are_affected() -> None:
-    plan = make_plan("web", replace(CHANGED, changed_files=("a.yaml",)), UNAFFECTED)
+    plan = make_plan(
+        "web", replace(CHANGED, evidence=Evidence(changed_files=("a.yaml",))), UNAFFECTED
+    )
     document = json.loads(encode_report(plan))
     assert [target["affected"] for target in document["targets"]] == [True, False]
     assert (document["summary"]["unchanged"], document["summary"]["unaffected"]) == (1, 1)
     changed, unaffected = read_report(document).targets
-    assert changed.agents[0].invocation.changed_files == ("a.yaml",)
+    assert changed.agents[0].invocation.evidence.changed_files == ("a.yaml",)
     assert not unaffected.is_affected
 
 
@@ -208,7 +210,16 @@ def test_an_unknown_target_shows_each_changed_input(output: Output, tmp_path: Pa
     roots, paths = (tmp_path / "base", tmp_path / "head"), ("a.yaml", "b.txt")
     result = diff_inputs(ChangedInputs(roots, paths, {}, SecretNames(), ()))
     unknown = make_invocation(ResultState.from_result(ResultId("r"), result), message="no chart")
-    report = CommitReport("1", (make_plan("web", *[replace(unknown, changed_files=paths)] * 3),))
+    report = CommitReport(
+        "1",
+        (
+            make_plan(
+                "web",
+                *[replace(unknown, evidence=Evidence(changed_files=paths, notes=("no chart",)))]
+                * 3,
+            ),
+        ),
+    )
     text = show(report, output, capsys)
     assert "+image: web:2" in text
     assert text.count("a.yaml (changed input)") == text.count("b.txt (changed input)") == 1

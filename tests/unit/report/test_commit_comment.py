@@ -15,7 +15,7 @@ from foretell.model.doubt import Doubt
 from foretell.model.finding import Check, Finding, Severity
 from foretell.model.impact import assess_change
 from foretell.model.plan import TargetId
-from foretell.model.result import Action, ResourceChange, Status
+from foretell.model.result import Action, Evidence, ResourceChange, Status
 from foretell.model.rollup import ASSUMED, TargetState
 from foretell.model.summary import PlanReport
 from foretell.model.verdict import Denial, Verdict, VerdictStatus, judge_findings
@@ -69,8 +69,9 @@ def deny(rule: str, message: str) -> Verdict:
 
 
 def routine_update() -> CommitReport:
-    message = "Deployment/web is down while it restarts: its strategy is `Recreate`"
-    findings = RESTART, Finding(Severity.NOTE, Check.DOWNTIME, IMAGE.title, "", message)
+    reason = "its strategy is `Recreate`"
+    message = f"Deployment/web is down while it restarts: {reason}"
+    findings = RESTART, Finding(Severity.NOTE, Check.DOWNTIME, IMAGE.title, "", message, reason)
     release = update("HelmRelease/shop/web", "spec:\n  values:\n    tag: %s\n", "1.8.2", "1.9.0")
     release = replace(release, api_version="helm.toolkit.fluxcd.io/v2")
     others = (make_target(name, name, UNAFFECTED) for name in ("dev", "staging"))
@@ -89,7 +90,9 @@ def failing_release() -> CommitReport:
     fails = Finding(Severity.FAILS, Check.IMMUTABLE_FIELD, headless.title, "", message)
     port = "Service/web targets the port `http`, which the pods no longer have"
     breaks = Finding(Severity.BREAKS, "missing-port", headless.title, "", port)
-    unchecked = Finding(Severity.NOTE, Check.NOT_CHECKED, "", "", "Cage/web: no CRD")
+    unchecked = Finding(
+        Severity.NOTE, Check.NOT_CHECKED, "Cage/web", "", "Cage/web: no CRD", "no CRD"
+    )
     autoscaler = add("HorizontalPodAutoscaler/shop/web")
     denial = deny("two-replicas", "it may be scaled down to 1, and production needs 2")
     targets = [make_target("lab", "lab", UNAFFECTED)]
@@ -123,7 +126,7 @@ def removal() -> CommitReport:
 def assumption() -> CommitReport:
     target = deploy(f"{ASSUMED}/apps/web", IMAGE, findings=[RESTART])
     doubt = Doubt(Reason.RENDERED_ALONE, "it was rendered on its own")
-    invocation = replace(target.invocations[0], doubts=(doubt,))
+    invocation = replace(target.invocations[0], evidence=Evidence(doubts=(doubt,)))
     return commit(Risk.REVIEW, replace(target, invocations=(invocation,)))
 
 
@@ -165,7 +168,9 @@ def find(severity: Severity, check: str, message: str = "it does") -> list[Findi
 def doubt_chart() -> TargetState:
     result = replace(make_result("manifest"), has_changes=None)
     doubt = Doubt(Reason.NOT_FETCHED, "the registry doesn't answer")
-    return make_target("dev", "dev", replace(make_invocation(result), doubts=(doubt,)))
+    return make_target(
+        "dev", "dev", replace(make_invocation(result), evidence=Evidence(doubts=(doubt,)))
+    )
 
 
 SCALE = update(IMAGE.title, REPLICAS, 2, 3)
@@ -337,7 +342,9 @@ def test_a_target_with_many_applications_is_not_the_subject(
     result = replace(make_result("manifest"), has_changes=None)
     if change:
         result = make_result("manifest", assess_change(change))
-    invocation = replace(make_invocation(result), changed_files=("tools/watcher/all.yaml",))
+    invocation = replace(
+        make_invocation(result), evidence=Evidence(changed_files=("tools/watcher/all.yaml",))
+    )
     report = commit(Risk.REVIEW, make_target("prod", "prod", invocation), name="apps")
     assert Outline(report).headline.text == line
 

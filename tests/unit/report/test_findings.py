@@ -86,7 +86,8 @@ def test_lines_are_grouped_and_the_worst_come_first() -> None:
 
 
 def test_line_has_the_check_and_the_server_in_one_pair_of_brackets() -> None:
-    finding = replace(FAILS, check="refused", message="Job/seed: too long (kube-apiserver 1.34.3)")
+    judge = "kube-apiserver 1.34.3"
+    finding = replace(FAILS, check="refused", message=f"Job/seed: too long ({judge})", judge=judge)
     (line,) = list_lines(Scenario([target_with("eu", finding)]).report())
     assert str(line).endswith(": Job `seed`: too long (refused, kube-apiserver 1.34.3)")
 
@@ -94,7 +95,7 @@ def test_line_has_the_check_and_the_server_in_one_pair_of_brackets() -> None:
 def test_many_unchecked_objects_with_one_reason_share_a_line() -> None:
     def unchecked(name: str, reason: str) -> Finding:
         return Finding(
-            Severity.NOTE, "not-checked", f"Cage/ns/{name}", "", f"Cage/{name}: {reason}"
+            Severity.NOTE, "not-checked", f"Cage/ns/{name}", "", f"Cage/{name}: {reason}", reason
         )
 
     targets = [target_with(name, unchecked(name, "no CRD")) for name in "ab"]
@@ -165,6 +166,9 @@ def test_json_has_the_findings_of_each_target() -> None:
         "object",
         "field",
         "message",
+        "reason",
+        "judge",
+        "snippet",
     ]
     assert list_lines(read_report(document)) == list_lines(plan)
 

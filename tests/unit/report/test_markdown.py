@@ -12,7 +12,7 @@ from markdown_it.token import Token
 
 from foretell.model.commit import CommitReport
 from foretell.model.plan import PlanStatus, TargetId
-from foretell.model.result import Action, ResourceChange, Status
+from foretell.model.result import Action, Evidence, ResourceChange, Status
 from foretell.model.rollup import TargetState, aggregate_targets
 from foretell.model.summary import (
     PlanReport,
@@ -346,7 +346,9 @@ def test_equal_notes_of_agents_are_listed_once_with_their_targets() -> None:
         replace(
             state,
             change="",
-            invocations=(replace(state.invocations[0], message=f"{note}\nsecond note"),),
+            invocations=(
+                replace(state.invocations[0], evidence=Evidence(notes=(note, "second note"))),
+            ),
         )
         for state in states[:2]
     ]

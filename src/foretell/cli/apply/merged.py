@@ -9,13 +9,14 @@ from pathlib import Path
 import typer
 
 from foretell.cli.log import show_warnings
-from foretell.cli.repository import describe_scope, locate_inventory, read_origin
+from foretell.cli.repository import describe_scope
 from foretell.cli.runner import log
 from foretell.cli.signals import make_stop_event
 from foretell.engine.local import open_runner
 from foretell.errors import InvalidRequest
 from foretell.forges.pipeline import retry_request
 from foretell.forges.registry import open_repository
+from foretell.gate.local import locate_inventory, read_origin
 from foretell.merges.comments import summarize_outcomes
 from foretell.merges.finder import MergeFinder
 from foretell.merges.records import RecordSigner

@@ -6,7 +6,6 @@ from dataclasses import dataclass
 from pathlib import Path
 from posixpath import join, normpath
 
-from foretell.cli.repository import read_origin
 from foretell.discovery.revisions import (
     DEFAULT_FILE,
     RepositoryRevision,
@@ -20,6 +19,7 @@ from foretell.engine.local import open_runner
 from foretell.engine.submit import Submission, make_plan
 from foretell.engine.validate import PolicyGate
 from foretell.errors import AgentError
+from foretell.gate.local import read_origin
 from foretell.inventory.identity import make_workspace_id
 from foretell.model.context import AgentRef, DispatchContext, Side, Source, Version
 from foretell.model.inventory import Policy

@@ -9,10 +9,11 @@ from typing import Annotated
 
 import typer
 
-from foretell.cli.repository import discover_work_tree, locate_inventory
+from foretell.cli.repository import discover_work_tree
 from foretell.discovery.inventory import is_enabled
 from foretell.discovery.revisions import DiscoveredRepository, choose_inventory_path
 from foretell.discovery.targets import DiscoveredTarget
+from foretell.gate.local import locate_inventory
 from foretell.inventory.load import load_inventory
 from foretell.inventory.load.schema import DiscoveryModel
 from foretell.text.invisible import escape_invisible

@@ -13,11 +13,12 @@ import typer
 
 from foretell.cli.argocd import ArgoServer, make_argo_server, read_file_tree, select_by_source
 from foretell.cli.log import show_warnings
-from foretell.cli.plan.local import make_report_with_context_lines, run_plans
+from foretell.cli.plan.local import set_context_lines
 from foretell.cli.progress import ProgressCallback
 from foretell.engine.local import open_runner
 from foretell.engine.store.rows import PlanInputs
 from foretell.errors import ForetellError, InvalidRequest
+from foretell.gate.planner import Planner
 from foretell.inventory.load import LoadedInventory, parse_inventory
 from foretell.kubernetes.argocd.affected import AffectedApplication, CommitRange
 from foretell.kubernetes.argocd.application import ApplicationSummary
@@ -96,10 +97,9 @@ async def plan_argo_cd(options: ArgoPlanOptions, progress: ProgressCallback) -> 
     async with open_runner(settings, has_rules=False) as runner:
         # Pipelines are often killed, so delete the temporary Applications of earlier runs.
         await runner.sweep(inventories.proposed.inventory.agents)
-        workspace = inventories.proposed.workspace
-        prepared = [await runner.prepare(workspace, request, inputs) for inputs in all_inputs]
-        plans = await run_plans(runner, prepared, (), progress)
-    reports = [make_report_with_context_lines(plan, options.context_lines) for plan in plans]
+        planner = Planner(runner, inventories.proposed.workspace, request, progress=progress)
+        plans = await planner.plan(all_inputs)
+    reports = [set_context_lines(plan, planner, options.context_lines) for plan in plans]
     reasons = inventories.unknown_reasons
     return CommitReport(options.sha, tuple(_mark_unknown(report, reasons) for report in reports))
 
@@ -115,6 +115,7 @@ def _mark_unknown(report: PlanReport, reasons: Mapping[str, str]) -> PlanReport:
             replace(
                 invocation,
                 message="\n".join(filter(None, (reason, invocation.message))),
+                evidence=replace(invocation.evidence, notes=(reason, *invocation.evidence.notes)),
                 results=tuple(
                     replace(result, has_changes=result.has_changes or None)
                     for result in invocation.results

@@ -10,13 +10,13 @@ import typer
 from foretell.bugs import BUG_NOTICE, format_stack, name_type, unwrap
 from foretell.cli.log import show_warnings
 from foretell.cli.plan.local import LocalPlanOptions, plan_change
-from foretell.cli.plan.revisions import make_missing_inventory_error
 from foretell.cli.progress import ProgressCallback
-from foretell.cli.repository import describe_scope, locate_inventory, read_origin
+from foretell.cli.repository import describe_scope
 from foretell.discovery.revisions import find_inventory
 from foretell.errors import AgentRejected, Forbidden, ForetellError, InvalidRequest
 from foretell.forges.pipeline import AttachRecord, CiJob, publish_report
 from foretell.forges.registry import open_pull_request, read_job
+from foretell.gate.local import locate_inventory, make_missing_inventory_error, read_origin
 from foretell.gate.pull_request import PullRequestFiles, read_pull_request
 from foretell.model.commit import CommitReport, Risk
 from foretell.model.context import Source
@@ -131,8 +131,8 @@ async def plan_job(
             )
         if options.inventory:
             raise make_missing_inventory_error(options.inventory)
-    options = replace(options, pull_request=job.ref)
-    report = await plan_change(change, (base, head), options, progress, settings, isolation=sandbox)
+    options = replace(options, pull_request=job.ref, tag=options.tag or head.revision)
+    report = await plan_change(change, options, progress, settings, isolation=sandbox)
     return replace(report, base=base.revision, files_url=job.files_url)
 
 

@@ -12,10 +12,9 @@ import typer
 
 from foretell.cli.client import DeploymentRef, open_client
 from foretell.cli.options import Server
-from foretell.engine.in_memory import FinishedPlan
 from foretell.errors import Conflict, InvalidRequest
 from foretell.model.plan import InvocationId, PlanId
-from foretell.model.result import Status
+from foretell.model.result import Invocation, Status
 from foretell.model.rollup import InvocationState, TargetRollup
 from foretell.model.summary import PlanReport, format_target_name
 from foretell.model.verdict import Rule, VerdictStatus
@@ -146,20 +145,21 @@ async def _make_example(opa: Opa, name: str, rego: str, policy_input: PolicyInpu
     return dump(example)
 
 
-async def write_policy_inputs(plans: Iterable[FinishedPlan], folder: Path) -> None:
+async def write_policy_inputs(
+    plans: Iterable[PlanReport], invocations: Mapping[InvocationId, Invocation], folder: Path
+) -> None:
     """Write each invocation's policy input to a YAML file for `foretell policy test`."""
     written: set[Path] = set()
+
+    async def read_input(id: InvocationId) -> Mapping[str, Any]:
+        return make_policy_input(invocations[id].context, invocations[id].results)
+
     for plan in plans:
-
-        async def read_input(id: InvocationId, plan: FinishedPlan = plan) -> Mapping[str, Any]:
-            invocation = plan.invocations[id]
-            return make_policy_input(invocation.context, invocation.results)
-
-        async for policy_input in read_report_inputs(plan.report, read_input):
+        async for policy_input in read_report_inputs(plan, read_input):
             if policy_input.error:
                 typer.echo(f"warning: {policy_input.target_name}: {policy_input.error}", err=True)
                 continue
-            name = f"{plan.report.deployment_slug}-{policy_input.file_stem}"
+            name = f"{plan.deployment_slug}-{policy_input.file_stem}"
             if folder / f"{name}.yaml" in written:  # "a.b" and "a-b" get the same file name
                 name = f"{name}-{len(written)}"
             path = folder / f"{name}.yaml"

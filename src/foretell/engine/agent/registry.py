@@ -6,14 +6,12 @@ from importlib.metadata import EntryPoint
 from operator import attrgetter
 from typing import Self
 
-import structlog
-
 from foretell.engine.agent.interface import Agent, AgentTools
 from foretell.secrets.masking import mask_credentials
+from foretell.system.quiet import get_log
 from foretell.system.settings.agents import find_entry_points
 
 GROUP = "foretell.agents"
-_log = structlog.get_logger()
 
 
 class Registry:
@@ -69,7 +67,7 @@ class Registry:
         )
         for (type, _), error in zip(agents, errors, strict=True):
             if error is not None:
-                _log.warning("agent.not_closed", type=type, error=mask_credentials(str(error)))
+                get_log().warning("agent.not_closed", type=type, error=mask_credentials(str(error)))
 
     def _load(self, entry_point: EntryPoint) -> None:
         try:

@@ -129,8 +129,8 @@ class FileAccounting:
         self._readers_by_path = defaultdict[str, list[_Reader]](list)
         self._untracked: list[_Reader] = []
         for reader in self._readers:
-            changed_files = reader.agent.invocation.changed_files
-            if changed_files is None and reader.agent.invocation.is_affected:
+            changed_files = reader.agent.invocation.evidence.changed_files
+            if changed_files is None and reader.agent.invocation.evidence.is_affected:
                 self._untracked.append(reader)
             for path in changed_files or ():
                 self._readers_by_path[path].append(reader)

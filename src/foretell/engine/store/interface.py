@@ -2,7 +2,9 @@
 
 from collections.abc import (
     AsyncIterator,
+    Collection,
     Iterable,
+    Mapping,
     Sequence,
 )
 from contextlib import AbstractAsyncContextManager
@@ -19,7 +21,7 @@ from foretell.engine.store.rows import (
     PlanInputs,
     PlannedPart,
     PlannedTarget,
-    RepositoryFindings,
+    RepositoryRecord,
     RequestContext,
     Token,
     Workspace,
@@ -112,12 +114,10 @@ class PlanTx(Protocol):
     ) -> None:
         """Save targets and invocations, and set `fanned_out_at`."""
 
-    async def save_repository_findings(
-        self, plan_id: PlanId, findings: RepositoryFindings
-    ) -> None: ...
+    async def save_repository_record(self, plan_id: PlanId, record: RepositoryRecord) -> None: ...
 
-    async def get_repository_findings(self, plan_id: PlanId) -> RepositoryFindings | None:
-        """Return the findings, or None unless the plan is for a whole repository."""
+    async def get_repository_record(self, plan_id: PlanId) -> RepositoryRecord | None:
+        """Return the record, or None unless the plan is for a whole repository."""
 
     async def start_attempt(self, invocation_id: InvocationId, at: datetime) -> Invocation | None:
         """Increment the invocation's attempt count, and return the invocation.
@@ -177,8 +177,26 @@ class PlanTx(Protocol):
 
     async def count_unsettled_invocations(self, plan_id: PlanId) -> int: ...
 
-    async def get_targets(self, plan_id: PlanId) -> Sequence[TargetState]:
-        """Return all targets, without the current and proposed content of their results."""
+    async def get_first_round(self, plan_id: PlanId) -> Sequence[TargetState]:
+        """Return the targets of the fan-out and their parts, also those that `conclude` replaced.
+
+        Their results don't have the current and proposed content.
+        """
+
+    async def end_first_round(self, plan_id: PlanId) -> bool:
+        """Record that the plan waits for `conclude`. Returns False if that was known already."""
+
+    async def mark_replaced(self, target_ids: Collection[TargetId]) -> None:
+        """Take targets of the first round out of their plan's report."""
+
+    async def insert_later_targets(
+        self,
+        plan: Plan,
+        targets: Sequence[TargetState],
+        invocations: Mapping[InvocationId, Invocation],
+        at: datetime,
+    ) -> None:
+        """Add the settled targets of later rounds. `invocations` has their contexts and results."""
 
     async def get_report(self, plan_id: PlanId) -> PlanReport | None:
         """Return the report of the plan in its current state."""
@@ -274,7 +292,7 @@ class OverrideTx(Protocol):
     async def list_overrides(self, plan_id: PlanId) -> Sequence[PlanOverride]:
         """Return the overrides of a plan, oldest first.
 
-        `get_targets` and `get_report` already include the overrides in what they return.
+        `get_first_round` and `get_report` already include the overrides in what they return.
         """
 
     async def save_overridden_plan(self, plan: Plan, report_json: bytes) -> bool:

@@ -1,7 +1,7 @@
 """Values that the engine and the store exchange."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from enum import StrEnum
 
@@ -16,6 +16,8 @@ from foretell.model.context import (
     TargetBranch,
     TargetIdentity,
 )
+from foretell.model.doubt import Assumption
+from foretell.model.finding import Amendment
 from foretell.model.inventory import (
     Deployment,
     Inventory,
@@ -36,7 +38,7 @@ from foretell.model.plan import (
 from foretell.model.result import Done, Status
 from foretell.model.roles import Role
 from foretell.model.target import Target
-from foretell.model.verdict import Verdict, judge_findings
+from foretell.model.verdict import Verdict
 from foretell.system.ids import derive_id
 from foretell.system.reads import Changes
 
@@ -47,6 +49,7 @@ class Step(StrEnum):
     FAN_OUT = "fan_out"
     INVOKE = "invoke"
     SETTLE = "settle"
+    CONCLUDE = "conclude"
     REPORT = "report"
     PULL_REQUEST = "pull_request"
 
@@ -115,6 +118,9 @@ class PlanInputs:
     (ADR 30). `base_configs` describe the same deployment as the target branch configures it. Their
     targets are planned too, if they differ. With `authority`, a config can use only the secrets,
     URLs and programs that one of these inventories uses.
+
+    `assumptions` and `amendments` go into the context of a target. The key of an assumption is the
+    identifier of a resource, and that of amendments is a `Target.key`.
     """
 
     deployment: Deployment
@@ -128,6 +134,8 @@ class PlanInputs:
     base_configs: tuple["PlanInputs", ...] = ()
     authority: tuple[Inventory, ...] | None = None
     target_branch: TargetBranch | None = None
+    assumptions: Mapping[str, Assumption] = field(default_factory=dict)
+    amendments: Mapping[tuple[str, str], tuple[Amendment, ...]] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)
@@ -166,11 +174,11 @@ class PlannedTarget:
 
 
 @dataclass(frozen=True, slots=True)
-class RepositoryFindings:
+class RepositoryRecord:
     """What the plan of a whole repository reports besides its targets.
 
     `revisions` are the base and the head, and `deployments` maps slugs to names. The other fields
-    are those of `CommitReport`. The files are added when the plan completes.
+    are those of `CommitReport`. The step `conclude` adds them.
     """
 
     settings: RepositorySettings
@@ -189,12 +197,6 @@ class PlannedPart:
     done: Done
     cluster: str = ""
     verdicts: tuple[Verdict, ...] = ()
-
-    def with_finding_verdicts(self) -> "PlannedPart":
-        """Return the part with the verdicts on its findings, before those of the rules."""
-        return replace(
-            self, verdicts=(*judge_findings(self.done.results, self.done.doubts), *self.verdicts)
-        )
 
     def make_target_id(self, parent_id: TargetId) -> TargetId:
         """Return the id of the part's target. All agents of the parent get the same one."""

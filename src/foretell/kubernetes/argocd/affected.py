@@ -3,6 +3,8 @@
 This module lists the paths that each Application reads, and compares them with the changed files.
 An extra path is harmless, but a missing path would hide a change. So if the paths can't be
 determined, the Application counts as affected.
+
+This is for plans that ask an Argo CD server. A plan from files decides in `gitops/walk.py`.
 """
 
 import posixpath

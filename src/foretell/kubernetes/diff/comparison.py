@@ -14,7 +14,7 @@ from foretell.kubernetes.diff.sides import Sides, read_sides
 from foretell.kubernetes.diff.variants import make_variant
 from foretell.model.digest import Key, digest_with_key
 from foretell.model.doubt import Doubt, describe_doubts, is_unknown
-from foretell.model.impact import is_destructive, raise_impact
+from foretell.model.impact import raise_impact
 from foretell.model.result import (
     Action,
     ChangeValues,
@@ -33,11 +33,6 @@ from foretell.text.wording import pluralize
 SCHEME = "k1"
 """The scheme of the content hash: an HMAC over the proposed objects, sorted by identity."""
 _NEW_TARGET_NOTE = "new target"
-_CONTENTS = {
-    "CustomResourceDefinition": "all its custom resources",
-    "Namespace": "all objects in that namespace",
-}
-"""What is deleted with an object of each kind, even if no file defines it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -280,8 +275,9 @@ def make_kind_result(
 
 
 def collect_warnings(comparison: Comparison, subject: str) -> Sequence[str]:
-    """Return the warnings for the report. `subject` is a phrase such as "the chart"."""
-    warnings = list(comparison.warnings)
+    """Return the warnings that no doubt stands for. `subject` is a phrase such as "the chart"."""
+    doubts = set(describe_doubts(comparison.doubts))
+    warnings = [warning for warning in comparison.warnings if warning not in doubts]
     if comparison.suppressed:
         warnings.append(
             f"{pluralize(comparison.suppressed, 'object')} with only suppressed changes"
@@ -290,8 +286,4 @@ def collect_warnings(comparison: Comparison, subject: str) -> Sequence[str]:
         warnings.append(f"{subject} renders no objects on either side")
     if comparison.deletes_everything:
         warnings.append(f"{subject} no longer renders any objects: everything is deleted")
-    for change in filter(is_destructive, comparison.changes):
-        if contents := _CONTENTS.get(change.kind):
-            verb = "deleting" if change.action is Action.DELETE else "replacing"
-            warnings.append(f"{verb} {change.name} also deletes {contents}")
     return warnings

@@ -333,7 +333,7 @@ class RawFinding:
     """A finding that isn't masked yet. `subject` is None if it's about no single object.
 
     It's reported for the row of `cause`, the changed object that leads to it, or else of `subject`.
-    A finding about no object can name its `row`.
+    A finding about no object can name its `row`. The `judge` isn't in the message yet.
     """
 
     severity: Severity
@@ -343,11 +343,15 @@ class RawFinding:
     message: str
     cause: Identity | None = None
     row: str | None = None
+    reason: str = ""
+    judge: str = ""
 
 
-def report_unchecked(reason: str, subject: Identity | None = None) -> RawFinding:
-    """Return a note that says what wasn't checked and why, such as "Queue/orders has no CRD"."""
-    return RawFinding(Severity.NOTE, Check.NOT_CHECKED, subject, "", reason)
+def report_unchecked(reason: str, objects: Sequence[ClusterObject] = ()) -> RawFinding:
+    """Return a note on what no plan of this repository can check, such as a kind without a CRD."""
+    subject = objects[0].identity if objects else None
+    message = f"{join_objects(objects)}: {reason}" if objects else reason
+    return RawFinding(Severity.NOTE, Check.NOT_CHECKED, subject, "", message, reason=reason)
 
 
 def _read_changes(row: ComparedRow) -> Iterator[ObjectChange]:

@@ -1,6 +1,7 @@
 """Checks for which workloads restart, which don't, and which can't start."""
 
 from collections.abc import Iterator
+from dataclasses import replace
 from typing import Any
 
 from foretell.kubernetes.diff.immutable import remove_defaults
@@ -39,7 +40,8 @@ def check_restarts(cluster: Transition) -> Iterator[RawFinding]:
         yield item.report(Severity.NOTE, Check.RESTART, _TEMPLATE, f"{item} restarts")
         if reason := _explain_downtime(item):
             message = f"{item} is down while it restarts: {reason}"
-            yield item.report(Severity.NOTE, Check.DOWNTIME, ("spec",), message)
+            finding = item.report(Severity.NOTE, Check.DOWNTIME, ("spec",), message)
+            yield replace(finding, reason=reason)
 
 
 def check_stale_config(cluster: Transition) -> Iterator[RawFinding]:

@@ -25,7 +25,7 @@ from foretell.kubernetes.findings import (
 from foretell.kubernetes.findings.cluster import ClusterInput, ClusterState, RawFinding, Transition
 from foretell.kubernetes.findings.validation.trial import Validation
 from foretell.kubernetes.findings.validation.verdicts import list_verdicts
-from foretell.model.finding import Check, Finding, Severity, sort_findings
+from foretell.model.finding import Check, Finding, Severity, format_message_ending, sort_findings
 from foretell.secrets.masking import mask_credentials
 
 CheckFunction = Callable[[Transition], Iterable[RawFinding]]
@@ -161,7 +161,8 @@ def _publish(findings: Sequence[RawFinding], cluster: Transition) -> dict[str, t
     for raw in {(item.subject, item.message): item for item in findings}.values():
         if (severity := severities.get(raw.check, raw.severity)) is None:
             continue
-        parts = raw.subject.title if raw.subject else "", raw.field, raw.message
+        message = raw.message + format_message_ending(judge=raw.judge)
+        parts = raw.subject.title if raw.subject else "", raw.field, message, raw.reason, raw.judge
         by_row[_choose_row(raw, cluster)].append(
             Finding(severity, raw.check.value, *map(mask, parts))
         )

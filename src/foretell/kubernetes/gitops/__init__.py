@@ -6,4 +6,12 @@ An agent only turns its config into sources (`agent.py`). `walk.py` follows them
 Argo CD objects to further sources, and returns a pair of renders for each (`pairs.py`). `doubts.py`
 says what a pair leaves open. `compare.py` compares the objects, row by row, and `findings.py`
 checks them. Start reading at `SourceAgent.diff_sides`.
+
+A *row* has the objects of one Argo CD Application or Flux Kustomization. It leaves the agent as one
+of `Done.parts`, and the engine makes each part a target of the plan.
+
+The walk finds the files of a source before it renders anything (`inputs.py`), so that it can skip
+most sources. Those that have changed take this way to the report:
+
+    Inputs.paths → SourcePair.changed_files → Evidence.changed_files → engine/coverage/
 """

@@ -16,7 +16,6 @@ from foretell.kubernetes.agent import (
     ConfiguredSide,
     ConfiguredSides,
     KubernetesAgent,
-    TargetDiff,
 )
 from foretell.kubernetes.gitops.cascade import Cascade, follow_cascade
 from foretell.kubernetes.gitops.compare import ComparedTarget, RowComparer
@@ -38,6 +37,7 @@ from foretell.kubernetes.sources.specs import DeploySpec
 from foretell.model.context import DispatchContext
 from foretell.model.digest import digest
 from foretell.model.doubt import Doubt
+from foretell.model.result import Done
 from foretell.model.revision import ComparedRevisions
 from foretell.reasons import Reason
 from foretell.secrets.masking import Secrets
@@ -95,53 +95,64 @@ class SourceAgent(KubernetesAgent[C]):
         """Add what is deployed as the current side, if no version or revision describes that."""
         return pairs
 
-    async def add_results(
-        self, diff: TargetDiff, pairs: SourcePairs, sides: ConfiguredSides[C]
-    ) -> TargetDiff:
+    async def add_results(self, diff: Done, pairs: SourcePairs, sides: ConfiguredSides[C]) -> Done:
         """Add other kinds of results to the diff of the objects."""
         return diff
 
-    async def diff_sides(self, sides: ConfiguredSides[C]) -> TargetDiff:
+    async def diff_sides(self, sides: ConfiguredSides[C]) -> Done:
         """Walk from the config to all sources, and compare their renders."""
         context = sides.context
         is_elsewhere = any(self.reads_other_repository(side.config) for side in sides.existing)
         if context.revisions and is_elsewhere and sides.have_same_config:
             return UNAFFECTED
+
         with mask_errors(sides.connection_secrets):
+            # Turn the config into sources, such as a folder or a Helm release.
             opened = await self._open_sides(sides)
             finder = await self._make_finder(context, opened)
-            if not (sources := await self.list_sources(sides, opened, finder)):
+            sources = await self.list_sources(sides, opened, finder)
+            if not sources:
                 return UNAFFECTED
-            starts = [Start(side.context, own) for side, own in zip(opened, sources, strict=True)]
-            current = starts[0] if sides.current else None
-            proposed = starts[-1] if sides.proposed else None
+
+            # Follow their Flux and Argo CD objects, and render each source that the change affects.
+            current = Start(opened[0].context, sources[0]) if sides.current else None
+            proposed = Start(opened[-1].context, sources[-1]) if sides.proposed else None
             pairs, contexts = await walk_sources(current, proposed, finder, context)
+            # This is the proposed side, unless the target is removed.
+            last_side, last_context = opened[-1], contexts[-1]
             if not context.revisions:
                 _raise_error_of_root(pairs)
             if sides.current is None:
-                pairs = await self.add_deployed(pairs, sides, contexts[-1])
+                pairs = await self.add_deployed(pairs, sides, last_context)
+
+            # Work out what the owners do, for example if an Application is removed.
             cascade = await follow_cascade(pairs, self.tools.isolation)
             if installs := _list_installs(pairs, cascade, context):
-                pairs = await _render_installs(pairs, installs, contexts[-1])
+                pairs = await _render_installs(pairs, installs, last_context)
                 cascade = await follow_cascade(pairs, self.tools.isolation)
+
+        # Say what the renders leave open.
         sides.phases.begin("compare")
-        target = ComparedTarget(
-            context,
-            contexts[-1].config,
-            self.subject,
-            opened[-1].checkout.name,
-            opened[-1].links_files,
-            sides.placeholders,
-            finder.changes if finder else None,
-            self.unknown_current_hint,
-        )
         change = TargetChange(
             pairs,
             compares_revisions=bool(context.revisions),
             has_mandatory_rules=context.has_mandatory_rules,
-            knows_clusters=contexts[-1].clusters is not None,
+            knows_clusters=last_context.clusters is not None,
         )
-        doubts = [*_find_source_doubts(change, sides), *opened[-1].notes]
+        doubts = [*_find_source_doubts(change, sides), *last_side.notes]
+
+        # Compare the objects of each application, mask their secrets, and check them.
+        target = ComparedTarget(
+            context=context,
+            config=last_context.config,
+            subject=self.subject,
+            name=last_side.checkout.name,
+            links_files=last_side.links_files,
+            placeholders=sides.placeholders,
+            credentials=sides.connection_secrets,
+            changes=finder.changes if finder else None,
+            unknown_current_hint=self.unknown_current_hint,
+        )
         diff = await self._compare(target, pairs, cascade, doubts)
         diff = replace(diff, compared=_list_commits(sides, opened))
         return await self.add_results(diff, pairs, sides) if diff.is_affected else diff
@@ -171,14 +182,13 @@ class SourceAgent(KubernetesAgent[C]):
 
     async def _compare(
         self, target: ComparedTarget, pairs: SourcePairs, cascade: Cascade, doubts: list[Doubt]
-    ) -> TargetDiff:
+    ) -> Done:
         """Set aside the objects that can't be compared, with a doubt for each, and compare."""
         left_out = find_left_out_objects(pairs)
-        failing = {
-            pair.source.title
-            for pair in pairs.pairs
-            if pair.after and any(gap.is_error and not gap.check for gap in pair.after.gaps)
-        }
+        failing = set()
+        for render in pairs.proposed:
+            if any(gap.is_error and not gap.check for gap in render.gaps):
+                failing.add(render.source.title)
         doubts = [*doubts, *doubt_duplicate_objects(pairs)]
         doubts += doubt_left_out_objects(pairs, left_out, failing)
         if left_out.current or left_out.proposed:
@@ -253,7 +263,9 @@ def _raise_error_of_root(pairs: SourcePairs) -> None:
     """Raise the error of what the config itself names. Without revisions, it has no old errors."""
     root = pairs.pairs[0]
     for render, prefix in ((root.after, ""), (root.before, CURRENT_ERROR_PREFIX)):
-        for gap in render.gaps if render else ():
+        if render is None:
+            continue
+        for gap in render.gaps:
             if gap.error and gap.is_error:
                 with mask_errors(prefix=prefix):
                     raise gap.error
@@ -293,13 +305,16 @@ async def _render_installs(
     replacements = {}
     async for pair, render in run_batches(install, installs):
         upgrade = pair.renders[-1]
+        upgrade_gaps = [gap for gap in upgrade.gaps if not gap.is_error]
         replacements[pair.source] = replace(
             render,
             variants=(*upgrade.objects, *upgrade.second_render),
-            gaps=tuple(dict.fromkeys((*render.gaps, *(x for x in upgrade.gaps if not x.is_error)))),
+            gaps=tuple(dict.fromkeys((*render.gaps, *upgrade_gaps))),
             values=(*render.values, *upgrade.values),
         )
-    updated = [replace(x, after=replacements.get(x.source, x.after)) for x in pairs.pairs]
+    updated = []
+    for pair in pairs.pairs:
+        updated.append(replace(pair, after=replacements.get(pair.source, pair.after)))
     return replace(pairs, pairs=updated)
 
 

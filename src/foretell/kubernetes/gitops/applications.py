@@ -7,6 +7,7 @@ the objects that it deploys, except for those of nested applications that have a
 from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from itertools import chain
 from typing import Any
 
 from foretell.kubernetes.diff.releases import ReleaseObjects
@@ -40,6 +41,11 @@ class RowSide:
     values: list[Mapping[str, Any]] = field(default_factory=list, repr=False)
     releases: list[tuple[str, ReleaseObjects]] = field(default_factory=list)
 
+    def list_definitions(self) -> set[tuple[object, ...]]:
+        """Return the key, the text and the direct owner of each object in both renders."""
+        objects = *self.objects, *self.second_render
+        return {(item.key, item.text, item.owners[-1]) for item in objects}
+
 
 @dataclass(slots=True)
 class Row:
@@ -62,14 +68,7 @@ class Row:
         """Whether both sides have the same objects, and the row's own sources are unchanged."""
         if self.doubts or len(self.sides) < 2 or any(pair.is_affected for pair in self.pairs):
             return False
-        before, after = (
-            {
-                (item.key, item.text, item.owners[-1])
-                for item in (*side.objects, *side.second_render)
-            }
-            for side in self.sides
-        )
-        return before == after
+        return self.sides[0].list_definitions() == self.sides[1].list_definitions()
 
 
 def is_application_title(title: str) -> bool:
@@ -79,8 +78,11 @@ def is_application_title(title: str) -> bool:
 
 def list_applications(objects: Iterable[RenderedObject]) -> list[RenderedObject]:
     """Return one object for each title of an application."""
-    applications = (item for item in objects if (item.group, item.kind) in _APPLICATION_TYPES)
-    return list({item.title: item for item in applications}.values())
+    applications = {}
+    for item in objects:
+        if (item.group, item.kind) in _APPLICATION_TYPES:
+            applications[item.title] = item
+    return list(applications.values())
 
 
 def name_rows(
@@ -91,18 +93,17 @@ def name_rows(
     """
     if len(applications) > MAX_ROWS:
         return {}
-    candidates = {
-        item.title: [
-            shorten(mask(name), _MAX_NAME_LENGTH)
-            for name in (item.name, f"{item.namespace}/{item.name}", item.title)
-        ]
-        for item in applications
-    }
-    counts = Counter(name for names in candidates.values() for name in names)
-    return {
-        title: next((name for name in names if counts[name] == 1), names[-1])
-        for title, names in candidates.items()
-    }
+    candidates: dict[str, list[str]] = {}
+    counts = Counter[str]()
+    for item in applications:
+        forms = item.name, f"{item.namespace}/{item.name}", item.title
+        candidates[item.title] = [shorten(mask(form), _MAX_NAME_LENGTH) for form in forms]
+        counts.update(candidates[item.title])
+    row_names = {}
+    for title, names in candidates.items():
+        unique = [name for name in names if counts[name] == 1]
+        row_names[title] = unique[0] if unique else names[-1]
+    return row_names
 
 
 def divide_into_rows(
@@ -117,19 +118,21 @@ def divide_into_rows(
     application has them. An object that moves between applications belongs to its new one, so it
     doesn't show as deleted. If several define it, it belongs to the one whose definition changes.
     """
-    rows = {
-        name: Row(name, [RowSide() for _ in sides])
-        for name in (CLUSTER_ROW, *sorted({*row_names.values(), *listed}))
-    }
+    rows = {}
+    for name in (CLUSTER_ROW, *sorted({*row_names.values(), *listed})):
+        rows[name] = Row(name, [RowSide() for _ in sides])
     rows[CLUSTER_ROW].titles.add("")
-    objects = [item for side in sides for item in list_objects(side, with_second_render=True)]
-    row_by_key = {
-        item.key: rows[_list_row_names(item, row_names)[-1]]
-        for item in (*objects, *_list_new_definitions(sides[0], sides[-1]))
-    }
+
+    # Choose one row for each object. Its last definition wins, so the changed ones come last.
+    objects = list_objects(chain(*sides), with_second_render=True)
+    row_by_key = {}
+    for item in (*objects, *_list_new_definitions(sides[0], sides[-1])):
+        row_by_key[item.key] = rows[_list_row_names(item, row_names)[-1]]
     for item in objects:
         row_by_key[item.key].titles.add(item.title)
         row_by_key[item.key].owners.update(item.owners)
+
+    # Give each row its share of each side.
     rows_by_title = _index_rows(rows.values(), with_owners=True)
     for index, side in enumerate(sides):
         for render in side:
@@ -199,7 +202,8 @@ def _index_rows(rows: Iterable[Row], *, with_owners: bool) -> Mapping[str, list[
     """Return by title the rows that have the object or, `with_owners`, one that it deploys."""
     rows_by_title = defaultdict(list)
     for row in rows:
-        for title in row.titles | row.owners if with_owners else row.titles:
+        titles = row.titles | row.owners if with_owners else row.titles
+        for title in titles:
             rows_by_title[title].append(row)
     return rows_by_title
 

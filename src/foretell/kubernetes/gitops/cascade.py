@@ -63,20 +63,21 @@ def _follow(pairs: SourcePairs) -> Cascade:
     for _ in range(_MAX_ROUNDS):
         if not follower.run_round():
             break
-    owners = follower.owners
-    before = {key: owner.current for key, owner in owners.items() if owner.current}
-    after = {key: owner.proposed for key, owner in owners.items() if owner.proposed}
-    disturbed = (
-        key
-        for key, owner in owners.items()
-        if owner.is_deleted or owner.is_reinstalled or owner.is_resumed
-    )
-    installs = (
-        (cluster, owner.proposed.owner)
-        for cluster in {cluster for cluster, _ in after}
-        for owner in pair_owners(_select(before, cluster), _select(after, cluster))
-        if owner.proposed and owner.proposed.deployer.runs_helm and owner.is_install
-    )
+    before: dict[OwnerKey, ReleaseObjects] = {}
+    after: dict[OwnerKey, ReleaseObjects] = {}
+    disturbed = set()
+    for key, owner in follower.owners.items():
+        if owner.current:
+            before[key] = owner.current
+        if owner.proposed:
+            after[key] = owner.proposed
+        if owner.is_deleted or owner.is_reinstalled or owner.is_resumed:
+            disturbed.add(key)
+    installs = set()
+    for cluster in {cluster for cluster, _ in after}:
+        for owner in pair_owners(_select(before, cluster), _select(after, cluster)):
+            if owner.proposed and owner.proposed.deployer.runs_helm and owner.is_install:
+                installs.add((cluster, owner.proposed.owner))
     return Cascade(before, after, follower.scopes, frozenset(disturbed), frozenset(installs))
 
 
@@ -85,32 +86,35 @@ def _select(releases: Mapping[OwnerKey, ReleaseObjects], cluster: str) -> list[R
 
 
 class _Follower:
+    """Has the state of each owner, and the deleted Namespaces and CRDs of each cluster."""
+
     def __init__(self, pairs: SourcePairs) -> None:
         self._current, self._proposed = _index_owners(pairs.current), _index_owners(pairs.proposed)
         left_out = find_left_out_objects(pairs)
         self._old = _index_objects(pairs.current, left_out.current)
         self._new = _index_objects(pairs.proposed, left_out.proposed)
-        self._with_changed_files = {
-            pair.source.title
-            for pair in pairs.pairs
-            if pair.changed_files or not pairs.tracks_files
-        }
-        self._changed = {
-            key
-            for key in self._old.keys() | self._new.keys()
-            if _describe(self._old.get(key, ())) != _describe(self._new.get(key, ()))
-        }
-        changed = [item for key in self._changed for item in self._list_definitions(key)]
-        self._references = [item for item in changed if _may_be_referenced(item)]
-        self._sources = {key: x.source for key, x in (self._current | self._proposed).items()}
-        # An owner's own manifest is compared in its row, and a moved object in its new owner's.
+        renders = self._current | self._proposed
+        self._sources = {key: render.source for key, render in renders.items()}
+        self._with_changed_files = set[str]()
+        for pair in pairs.pairs:
+            if pair.changed_files or not pairs.tracks_files:
+                self._with_changed_files.add(pair.source.title)
+
+        self._changed = set[_Key]()
+        self._references: list[RenderedObject] = []
+        self._changed_elsewhere = set[OwnerKey]()
         manifests = {source.owner.key for source in self._sources.values() if source.owner}
-        self._changed_elsewhere = {
-            _get_owner_key(item)
-            for item in changed
-            if item.key in manifests
-            or len({*map(_get_owner_key, self._list_definitions(item.key))}) > 1
-        }
+        for key in self._old.keys() | self._new.keys():
+            if _describe(self._old.get(key, ())) == _describe(self._new.get(key, ())):
+                continue
+            self._changed.add(key)
+            definitions = self._list_definitions(key)
+            self._references += filter(_may_be_referenced, definitions)
+            # An owner's own manifest is compared in its row, and a moved object in its new owner's.
+            owners = set(map(_get_owner_key, definitions))
+            if key in manifests or len(owners) > 1:
+                self._changed_elsewhere |= owners
+
         self._filled = {
             _get_owner_key(item) for item in list_objects(pairs.proposed) if not item.is_hook
         }
@@ -195,7 +199,9 @@ class _Follower:
             yield ""
         if release.has_changed_files:
             yield source_suspension
-        for item in self._references if owner.current else ():
+        if owner.current is None:
+            return
+        for item in self._references:
             if item.cluster == manifest.cluster and item.name in manifest.text:
                 if self._decide(item.key).effect is Effect.NOT_APPLIED:
                     yield f"the change of {item.title} isn't applied"
@@ -205,7 +211,11 @@ class _Follower:
     def _list_definitions(self, key: _Key) -> list[RenderedObject]:
         return [*self._old.get(key, ()), *self._new.get(key, ())]
 
+    def _list_claims(self, definitions: Iterable[RenderedObject]) -> list[Claim]:
+        return [Claim(self.owners[_get_owner_key(item)], item.is_in_crds) for item in definitions]
+
     def _decide(self, key: _Key) -> Prediction:
+        """Return what happens to an object, given what is known about its owners so far."""
         old, new = self._old.get(key, []), self._new.get(key, [])
         if not (old or new):
             return Prediction(Effect.NONE)
@@ -213,17 +223,15 @@ class _Follower:
         # A CRD that moves from `templates/` to `crds/` leaves its release.
         managed = {other.owners for other in old if not other.is_in_crds}
         new = [other for other in new if not (other.is_in_crds and other.owners in managed)]
-        old_claims, new_claims = (
-            [Claim(self.owners[_get_owner_key(other)], other.is_in_crds) for other in side]
-            for side in (old, new)
-        )
+        old_claims, new_claims = self._list_claims(old), self._list_claims(new)
         scope = find_scope(self.scopes.get(item.cluster, ()), item.identity)
         is_uninstalled = any(
             claim.owner.is_deleted or claim.owner.is_reinstalled for claim in old_claims
         )
         if not (key in self._changed or scope or is_uninstalled):
             return Prediction(Effect.NONE)
-        before, after = (side[-1].value if side else None for side in (old, new))
+        before = old[-1].value if old else None
+        after = new[-1].value if new else None
         case = ObjectCase(before, after, old_claims, new_claims, not is_equal(before, after))
         if before and after and case.is_changed:
             deployer = new_claims[-1].owner.latest.deployer
@@ -272,6 +280,5 @@ def _get_owner_key(item: RenderedObject) -> OwnerKey:
 
 
 def _may_be_referenced(item: RenderedObject) -> bool:
-    return (item.group, item.kind) in (("", "ConfigMap"), ("", "Secret")) or item.group.startswith(
-        "source."
-    )
+    is_data = (item.group, item.kind) in (("", "ConfigMap"), ("", "Secret"))
+    return is_data or item.group.startswith("source.")

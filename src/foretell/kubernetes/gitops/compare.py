@@ -3,14 +3,14 @@
 import posixpath
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import cached_property
 from itertools import filterfalse
 
 from foretell.engine.agent.errors import mask_errors
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentRejected
-from foretell.kubernetes.agent import UNAFFECTED, DiffConfig, Manifests, TargetDiff, compare_target
+from foretell.kubernetes.agent import UNAFFECTED, DiffConfig, Manifests, compare_target
 from foretell.kubernetes.diff.chart_updates import assess_chart_updates
 from foretell.kubernetes.diff.comparison import SCHEME
 from foretell.kubernetes.diff.effects import find_scope
@@ -41,11 +41,14 @@ from foretell.model.digest import digest
 from foretell.model.doubt import Doubt, is_unknown
 from foretell.model.result import (
     UNRENDERED,
+    ChangeValues,
+    Done,
     KindResult,
-    RemoteChange,
+    ObjectVariant,
     Unmasked,
     compare_remotes,
 )
+from foretell.model.rollup import aggregate_has_changes
 from foretell.reasons import Reason
 from foretell.secrets.masking import Secrets
 from foretell.secrets.names import get_name_patterns
@@ -73,7 +76,8 @@ class ComparedTarget:
 
     `subject` is what messages call its source, such as "the chart", and `name` is its path.
     `config` is that of the last side. `links_files` means that the files of its objects are those
-    of the pull request. `placeholders` stand for secrets. `changes` is None if they're unknown.
+    of the pull request. `placeholders` stand for secrets, and `credentials` are those of its URLs.
+    `changes` is None if they're unknown.
     """
 
     context: DispatchContext
@@ -82,6 +86,7 @@ class ComparedTarget:
     name: str
     links_files: bool
     placeholders: frozenset[str]
+    credentials: frozenset[str] = field(repr=False)
     changes: Changes | None
     unknown_current_hint: str
 
@@ -97,7 +102,7 @@ class RowComparer:
     left_out: LeftOut
     doubts: Sequence[Doubt]
 
-    async def compare(self) -> TargetDiff:
+    async def compare(self) -> Done:
         """Return the target's diff, with a part for each application that has a row."""
         context, placeholders = self.target.context, self.target.placeholders
         mask = self._make_mask(placeholders)
@@ -114,9 +119,11 @@ class RowComparer:
             except AgentRejected as error:
                 if len(rows) == 1:
                     raise
-                diff = TargetDiff((_NOTHING_UNRENDERED,), failure=error.message)
-            diffs[row.name] = self._add_sources(diff, row, self._make_mask(secrets))
+                diff = Done((_NOTHING_UNRENDERED,), failure=error.message)
+            diffs[row.name] = self._add_sources(diff, row, secrets)
         diffs = await self._clusters.add_findings(diffs, list(rows.values()), self.tools.isolation)
+
+        # The applications become parts. The target itself has all that belongs to none of them.
         parts = {name: diff for name, diff in diffs.items() if name != CLUSTER_ROW}
         own = diffs[context.part]
         idle_uses = list_idle_uses(self.pairs, self.target.config, mask)
@@ -139,7 +146,7 @@ class RowComparer:
     def _make_rows(self, mask: Callable[[str], str]) -> Mapping[str, Row]:
         """Return the rows to show: those that the inventory lists, or else all."""
         context, pairs = self.target.context, self.pairs
-        objects = list_objects((*pairs.current, *pairs.proposed))
+        objects = list_objects(pairs.renders)
         listed = {context.part, *(part.name for part in context.parts)} - {CLUSTER_ROW}
         row_names: Mapping[str, str] = {}
         if listed:
@@ -149,12 +156,13 @@ class RowComparer:
             # If a parent is broken, it's unknown whether its applications remain. They stay in its
             # row.
             left_out = self.left_out.current | self.left_out.proposed
-            row_names = name_rows(list_applications(x for x in objects if x not in left_out), mask)
-        sides = (
-            (self.cascade.current, pairs.has_current),
-            (self.cascade.proposed, pairs.has_proposed),
-        )
-        rules = [owners for owners, exists in sides if exists]
+            comparable = [item for item in objects if item not in left_out]
+            row_names = name_rows(list_applications(comparable), mask)
+        rules = []
+        if pairs.has_current:
+            rules.append(self.cascade.current)
+        if pairs.has_proposed:
+            rules.append(self.cascade.proposed)
         rows = divide_into_rows(pairs.sides, rules, row_names, listed)
         assign_to_rows(rows, pairs.pairs, self.doubts, inherit=bool(context.part))
         if context.part:
@@ -165,35 +173,37 @@ class RowComparer:
         """Return False if it's proven that the row can't change."""
         if self.target.context.plans_all or not (self.pairs.tracks_files and row.is_unaffected):
             return True
-        scopes = self.cascade.deleted_scopes
-        objects = row.sides[-1].objects if scopes else ()
-        return any(find_scope(scopes.get(item.cluster, ()), item.identity) for item in objects)
+        if scopes := self.cascade.deleted_scopes:  # a Namespace or CRD takes its objects along
+            for item in row.sides[-1].objects:
+                if find_scope(scopes.get(item.cluster, ()), item.identity):
+                    return True
+        return False
 
     async def _find_shared_secrets(self, rows: Sequence[Row]) -> Mapping[str, Sequence[str]]:
         """Return the secrets to mask in each row, for the rows that contain one from elsewhere.
 
         A row can get a secret from any Secret, or from a Flux or Argo CD object above it.
         """
-        row_objects = {
-            row.name: _list_unique(
-                item for side in row.sides for item in (*side.objects, *side.second_render)
-            )
-            for row in rows
-            if row.name != CLUSTER_ROW  # all other rows are nested in it
-        }
-        if not row_objects:
-            return {}
+        row_objects: dict[str, list[KubeObject]] = {}
         parents = set[str]()
         for row in rows:
             parents |= row.owners - row.titles  # the owners that another row shows
-        renders = (*self.pairs.current, *self.pairs.proposed)
-        objects = (x for x in list_objects(renders) if x.kind == "Secret" or x.title in parents)
-        values = [
-            item
-            for render in renders
-            for item in render.values
-            if render.source.title in parents or is_secret_manifest(item)
-        ]
+            if row.name != CLUSTER_ROW:  # all other rows are nested in it
+                own: list[RenderedObject] = []
+                for side in row.sides:
+                    own += [*side.objects, *side.second_render]
+                row_objects[row.name] = _list_unique(own)
+        if not row_objects:
+            return {}
+
+        objects, values = [], []
+        for render in self.pairs.renders:
+            for item in render.objects:
+                if item.kind == "Secret" or item.title in parents:
+                    objects.append(item)
+            for layer in render.values:
+                if render.source.title in parents or is_secret_manifest(layer):
+                    values.append(layer)
         secrets, row_names = await self.tools.isolation.run(
             find_shared_secrets,
             _list_unique(objects),
@@ -207,23 +217,27 @@ class RowComparer:
     def _failed_pairs(self) -> list[SourcePair]:
         """The affected sources that fail on a side, whose Secrets therefore prove nothing."""
         failed = []
-        for pair in (pair for pair in self.pairs.pairs if pair.is_affected):
+        for pair in self.pairs.affected:
             # After a failed `required`, the objects have a placeholder in place of the value.
             gaps = *list_own_gaps(pair.after, pair.before), *list_own_gaps(pair.before, pair.after)
-            if any(gap.is_error for gap in gaps) or any(x.lacks_objects for x in pair.renders):
+            lacks_objects = any(render.lacks_objects for render in pair.renders)
+            if lacks_objects or any(gap.is_error for gap in gaps):
                 failed.append(pair)
         return failed
 
     @cached_property
     def _input_titles(self) -> frozenset[str]:
         """The objects that pass values to the failed sources: owners, and their ConfigMaps."""
-        failed = (render.source for pair in self._failed_pairs for render in pair.renders)
-        titles = {title for source in failed for title in source.owners}
-        for render in (*self.pairs.current, *self.pairs.proposed):
+        titles = set[str]()
+        for pair in self._failed_pairs:
+            for render in pair.renders:
+                titles.update(render.source.owners)
+        for render in self.pairs.renders:
             owner = render.source.owner
-            for item in list_references(owner, ()) if owner and owner.title in titles else ():
-                if item.kind == "ConfigMap":
-                    titles.add(f"ConfigMap/{item.namespace}/{item.name}")
+            if owner and owner.title in titles:
+                for reference in list_references(owner, ()):
+                    if reference.kind == "ConfigMap":
+                        titles.add(f"ConfigMap/{reference.namespace}/{reference.name}")
         return frozenset(titles)
 
     async def _find_input_secrets(self) -> frozenset[str]:
@@ -233,19 +247,25 @@ class RowComparer:
         inputs = self._make_changed_inputs(self._failed_pairs, self.target.placeholders)
         objects = defaultdict[str, list[KubeObject]](lambda: [{}, {}])
         for side, renders in enumerate((self.pairs.current, self.pairs.proposed)):
-            for item in (x for x in list_objects(renders) if x.title in self._input_titles):
-                objects[str(item.key)][side] = item.value
+            for item in list_objects(renders):
+                if item.title in self._input_titles:
+                    objects[str(item.key)][side] = item.value
         inputs = replace(inputs, settings={**inputs.settings, **objects})
         return await self.tools.isolation.run(list_input_secrets, inputs)
 
-    async def _compare_row(self, row: Row, secrets: frozenset[str]) -> TargetDiff:
+    async def _compare_row(self, row: Row, secrets: frozenset[str]) -> Done:
         """Compare a row's objects, separately for each cluster that they're deployed to."""
-        objects = (item for side in row.sides for item in (*side.objects, *side.variants))
-        # "" is the target's own cluster.
-        clusters = sorted({item.cluster for item in objects} or {""})
+        names = set[str]()
+        for side in row.sides:
+            names.update(item.cluster for item in (*side.objects, *side.variants))
+        clusters = sorted(names) or [""]  # "" is the target's own cluster
         diffs = [await self._compare_cluster(row, cluster, secrets) for cluster in clusters]
         result = _merge_cluster_results([diff.results[0] for diff in diffs])
-        doubts = [*row.doubts, *(doubt for diff in diffs for doubt in diff.doubts)]
+
+        doubts, notes = list(row.doubts), list[str]()
+        for diff in diffs:
+            doubts += diff.doubts
+            notes += diff.notes
         if self.pairs.has_admission_policies and result.has_changes:
             doubts.append(_ADMISSION_POLICIES)
         if result.has_changes and not self.pairs.skipped_neighbors.keys().isdisjoint(clusters):
@@ -257,15 +277,15 @@ class RowComparer:
             results = [replace(result, content_hash="", plan_key_id="")]
         if is_unknown(row.doubts):
             results.append(await self._diff_unrendered_inputs(row, result, secrets))
-        return TargetDiff(
+        return Done(
             tuple(results),
-            tuple(dict.fromkeys(warning for diff in diffs for warning in diff.warnings)),
+            notes=tuple(dict.fromkeys(notes)),
             doubts=tuple(doubts),
             is_fully_shown=is_followed and all(diff.is_fully_shown for diff in diffs),
             is_input_complete=self._gives_rules_all_objects(row, diffs),
         )
 
-    def _gives_rules_all_objects(self, row: Row, diffs: Sequence[TargetDiff]) -> bool:
+    def _gives_rules_all_objects(self, row: Row, diffs: Sequence[Done]) -> bool:
         """Return whether the input of rules has every object that the row deploys."""
         if any(diff.results[0].has_changes is None for diff in diffs):
             return False
@@ -283,12 +303,13 @@ class RowComparer:
             return False
         return not any(pair.after.gaps for pair in row.pairs if pair.after and pair.is_affected)
 
-    async def _compare_cluster(self, row: Row, cluster: str, secrets: frozenset[str]) -> TargetDiff:
+    async def _compare_cluster(self, row: Row, cluster: str, secrets: frozenset[str]) -> Done:
         pairs, target = self.pairs, self.target
-        before = (
-            self._select_objects(row, cluster, is_proposed=False) if pairs.has_current else None
-        )
-        after = self._select_objects(row, cluster, is_proposed=True) if pairs.has_proposed else None
+        before = after = None
+        if pairs.has_current:
+            before = self._select_objects(row, cluster, is_proposed=False)
+        if pairs.has_proposed:
+            after = self._select_objects(row, cluster, is_proposed=True)
         diff_config = DiffConfig(
             target.context.compare,
             secrets,
@@ -300,16 +321,16 @@ class RowComparer:
         diff = await compare_target(self.tools, before, after, diff_config, target.context)
         result = diff.results[0]
         self._clusters.add(cluster, row, result, before, after)
-        old, new = (_list_own_releases(row, side) for side in (before, after))
+        old, new = _list_own_releases(row, before), _list_own_releases(row, after)
         updates = assess_chart_updates(old, new, result.resources)
         if target.links_files and after:
             result = _attach_source_files(result, row.sides[-1].objects, cluster)
-        warnings = diff.warnings
+        notes = diff.notes
         if updates.has_unused_values and result.has_changes is False:
-            warnings = (*warnings, "the Helm values change, but no object does")
-        return TargetDiff(
+            notes = (*notes, "the Helm values change, but no object does")
+        return Done(
             (_tag_cluster(result, self._make_mask(secrets)(cluster)),),
-            warnings,
+            notes=notes,
             doubts=(*diff.doubts, *updates.doubts),
             is_fully_shown=updates.is_fully_shown,
         )
@@ -375,16 +396,15 @@ class RowComparer:
     ) -> ChangedInputs:
         changes, files, settings = self.target.changes, set[str](), {}
         for pair in pairs:
-            gaps = [gap for render in pair.renders for gap in render.gaps]
-            unreadable = {gap.file for gap in gaps if gap.lacks_objects or gap.has_placeholder}
+            unreadable = {gap.file for gap in pair.gaps if gap.lacks_objects or gap.has_placeholder}
             if "" in unreadable:  # a gap doesn't name its file, so any file may be behind it
                 files |= pair.changed_files
             else:  # the other files are shown as objects
                 files |= pair.changed_files & unreadable
-            sides = [x.source.settings if x else {} for x in (pair.before, pair.after)]
+            sides = [side.source.settings if side else {} for side in (pair.before, pair.after)]
             if unreadable and sides[0] != sides[1]:
                 settings[pair.source.title or "the agent's config"] = sides
-        renders = (*self.pairs.current, *self.pairs.proposed)
+        renders = self.pairs.renders
         return ChangedInputs(
             roots=(changes.base, changes.head) if changes else (),
             files=files if changes else (),
@@ -396,35 +416,37 @@ class RowComparer:
             generates_secrets=any(pair.generates_secrets for pair in pairs),
         )
 
-    def _add_sources(self, diff: TargetDiff, row: Row, mask: Callable[[str], str]) -> TargetDiff:
+    def _add_sources(self, diff: Done, row: Row, secrets: frozenset[str]) -> Done:
         """Add what a row's sources read and fetch, and mask its doubts."""
-        remotes: list[RemoteChange] = []
+        mask = self._make_mask(secrets | self.target.credentials)
+        files, remotes = set[str](), []
         for pair in row.pairs:
+            files |= pair.changed_files
             if pair.after and pair.is_affected:
                 old_remotes = pair.before.remotes if pair.before else frozenset()
-                remotes += compare_remotes(old_remotes, pair.after.remotes)[0]
-        files = {path for pair in row.pairs for path in pair.changed_files}
-        # The report's row already names the application. Without that name in the doubts, the
-        # report can merge those of several applications.
-        doubts = (
-            replace(doubt, subject="") if row.name and _is_about_row(doubt, row) else doubt
-            for doubt in diff.doubts
-        )
+                changes, _ = compare_remotes(old_remotes, pair.after.remotes)
+                for change in changes:
+                    before = change.before and mask(change.before)
+                    remotes.append(replace(change, before=before, after=mask(change.after)))
+        doubts = []
+        for doubt in diff.doubts:
+            # The report's row already names the application. Without that name in the doubts, the
+            # report can merge those of several applications.
+            subject = "" if row.name and _is_about_row(doubt, row) else mask(doubt.subject)
+            doubts.append(replace(doubt, detail=mask(doubt.detail), subject=subject))
         return replace(
             diff,
-            doubts=tuple(
-                replace(x, detail=mask(x.detail), subject=mask(x.subject)) for x in doubts
-            ),
+            doubts=tuple(doubts),
             remotes=tuple(remotes),
             changed_files=tuple(sorted(files)) if self.pairs.tracks_files else None,
-            uses=tuple(list_uses(self.pairs, self.target.config, row, mask)),
+            uses=tuple(list_uses(self.pairs, self.target.config, row, mask, self.target.changes)),
             lacks_only_owners=not diff.failure and lacks_only_owners(row, diff.doubts),
         )
 
 
 def _has_others(row: Row) -> bool:
     """Return whether other rows or releases have objects that belong to the same target."""
-    has_releases = any(x.source.owner and not x.source.has_manifest for x in row.pairs)
+    has_releases = any(pair.source.owner and not pair.source.has_manifest for pair in row.pairs)
     return has_releases or any(side.related for side in row.sides)
 
 
@@ -436,8 +458,10 @@ def _is_about_row(doubt: Doubt, row: Row) -> bool:
 
 def _list_own_releases(row: Row, side: Manifests | None) -> list[ReleaseObjects]:
     """Return the releases of the row's own sources, and not those of the rows above it."""
+    if side is None:
+        return []
     titles = {pair.source.title for pair in row.pairs}
-    return [release for release in (side.releases if side else ()) if release.owner in titles]
+    return [release for release in side.releases if release.owner in titles]
 
 
 def _list_unique(objects: Iterable[RenderedObject]) -> list[KubeObject]:
@@ -470,25 +494,29 @@ def _merge_cluster_results(results: Sequence[KindResult]) -> KindResult:
     """Return one result for all clusters, so that rules see every change in the same place."""
     if len(results) == 1:
         return results[0]
-    states = {result.has_changes for result in results}  # changed > unknown > unchanged
     hashes = [result.content_hash for result in results]
-    unmasked = [result.unmasked for result in results if result.unmasked]
     return replace(
         results[0],
         current="---\n".join(result.current for result in results if result.current),
         proposed="---\n".join(result.proposed for result in results if result.proposed),
-        has_changes=next(state for state in (True, None, False) if state in states),
+        has_changes=aggregate_has_changes(result.has_changes for result in results),
         content_hash=digest(SCHEME, hashes) if all(hashes) else "",
         diff="".join(result.diff or "" for result in results),
         additions=sum(result.additions for result in results),
         deletions=sum(result.deletions for result in results),
         resources=tuple(change for result in results for change in result.resources),
         suppressed=sum(result.suppressed for result in results),
-        unmasked=Unmasked(
-            current=[item for part in unmasked for item in part.current],
-            proposed=[item for part in unmasked for item in part.proposed],
-            changes=tuple(change for part in unmasked for change in part.changes),
-            secrets=frozenset(secret for part in unmasked for secret in part.secrets),
-            variants=tuple(variant for part in unmasked for variant in part.variants),
-        ),
+        unmasked=_merge_real_values(result.unmasked for result in results if result.unmasked),
     )
+
+
+def _merge_real_values(parts: Iterable[Unmasked]) -> Unmasked:
+    current, proposed = list[KubeObject](), list[KubeObject]()
+    changes, secrets, variants = list[ChangeValues](), set[str](), list[ObjectVariant]()
+    for part in parts:
+        current += part.current
+        proposed += part.proposed
+        changes += part.changes
+        secrets |= part.secrets
+        variants += part.variants
+    return Unmasked(current, proposed, tuple(changes), frozenset(secrets), tuple(variants))

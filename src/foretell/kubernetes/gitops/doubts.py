@@ -74,7 +74,10 @@ class TargetChange:
 
 def find_doubts(pair: SourcePair, change: TargetChange) -> list[Doubt]:
     """Return all doubts about one source and its objects."""
-    return [doubt for find in DOUBTS for doubt in find(pair, change)]
+    doubts = list[Doubt]()
+    for find in DOUBTS:
+        doubts += find(pair, change)
+    return doubts
 
 
 # Gaps
@@ -99,9 +102,11 @@ def _doubt_new_gaps(pair: SourcePair, change: TargetChange) -> Iterator[Doubt]:
 
 def _doubt_old_gaps(pair: SourcePair, change: TargetChange) -> Iterator[Doubt]:
     """A gap that both sides have isn't the fault of the change, but may still hide its effect."""
+    if pair.after is None:
+        return
     title, new_gaps = pair.source.title, list_new_gaps(pair, change.pairs)
     refusals = set()
-    for gap in pair.after.gaps if pair.after else ():
+    for gap in pair.after.gaps:
         if gap in new_gaps:
             continue
         is_refused_by_flux = bool(gap.check)
@@ -170,9 +175,13 @@ def _has_same_spec(pair: SourcePair) -> bool:
 
 def _has_same_destination(pair: SourcePair) -> bool:
     """Return whether the owner does the same to a rendered object, such as adding labels."""
-    specs = [render.source.spec for render in pair.renders]
-    edits = [(x.namespace, x.variables, x.metadata) for x in specs if isinstance(x, DeploySpec)]
-    return len(edits) == 2 and edits[0] == edits[1]
+    if not (pair.before and pair.after):
+        return False
+    old, new = pair.before.source.spec, pair.after.source.spec
+    if not (isinstance(old, DeploySpec) and isinstance(new, DeploySpec)):
+        return False
+    has_same_edits = old.variables == new.variables and old.metadata == new.metadata
+    return has_same_edits and old.namespace == new.namespace
 
 
 def _may_be_due_to_cluster_name(pair: SourcePair, change: TargetChange) -> bool:
@@ -186,13 +195,15 @@ def _may_be_due_to_cluster_name(pair: SourcePair, change: TargetChange) -> bool:
 
 def _list_notes(pair: SourcePair, change: TargetChange) -> Iterator[Doubt]:
     """A render's notes are standing if the base has them too."""
+    if pair.after is None:
+        return
     old_notes = pair.before.notes if pair.before else ()
-    for note in pair.after.notes if pair.after else ():
+    for note in pair.after.notes:
         yield replace(note, subject=pair.source.title, is_standing=note in old_notes)
-    if pair.after:
-        old_remotes = pair.before.remotes if pair.before else frozenset()
-        for note in compare_remotes(old_remotes, pair.after.remotes)[1]:
-            yield replace(note, subject=pair.source.title)
+    old_remotes = pair.before.remotes if pair.before else frozenset()
+    _, moving_versions = compare_remotes(old_remotes, pair.after.remotes)
+    for note in moving_versions:
+        yield replace(note, subject=pair.source.title)
 
 
 # Flux
@@ -234,7 +245,9 @@ def _doubt_new_sync(pair: SourcePair, change: TargetChange) -> Iterator[Doubt]:
 
 
 def _doubt_hidden_values_of_objects(pair: SourcePair, change: TargetChange) -> Iterator[Doubt]:
-    for item in pair.after.objects if pair.after and change.pairs.has_current else ():
+    if not (pair.after and change.pairs.has_current):
+        return
+    for item in pair.after.objects:
         old = change.current_objects.get(item.key)
         old_placeholders, old_manifest = (old.placeholders, old.text) if old else ((), "")
         # Without substitution, `${name}` stays in the manifest, but is no longer a placeholder.
@@ -260,8 +273,8 @@ def _doubt_hidden_values_of_charts(pair: SourcePair, change: TargetChange) -> It
     yield from _doubt_placeholders(title, with_new_value, differing - with_new_value, change)
     if not (before and previous) or title in change.edited_owners:
         return
-    old_input, new_input = ((x.charts[0].templates_digest, x.values) for x in (before, after))
-    if old_input != new_input:
+    changes_templates = before.charts[0].templates_digest != after.charts[0].templates_digest
+    if changes_templates or before.values != after.values:
         # With the real value, a template may take another branch.
         detail = (
             f"no object changes with a placeholder for {placeholders[0].source}, but one may with "
@@ -319,11 +332,14 @@ def _doubt_new_queries(pair: SourcePair, change: TargetChange) -> Iterator[Doubt
 def _doubt_new_placeholders(pair: SourcePair, change: TargetChange) -> Iterator[Doubt]:
     if not (pair.after and change.has_mandatory_rules and change.pairs.has_current):
         return
-    for item in (item for item in pair.after.objects if item.placeholders):
+    for item in pair.after.objects:
+        if not item.placeholders:
+            continue
         old = change.current_objects.get(item.key)
         old_lines = old.text.split("\n") if old else ()
         added = "\n".join(set(item.text.split("\n")).difference(old_lines))
-        for source in sorted({x.source for x in find_placeholders(item.placeholders, added)}):
+        placeholders = find_placeholders(item.placeholders, added)
+        for source in sorted({placeholder.source for placeholder in placeholders}):
             detail = f"it has a new use of a value from {source}, which rules can't see"
             yield Doubt(Reason.NEW_USE, detail, item.title)
 

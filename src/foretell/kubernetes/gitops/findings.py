@@ -4,14 +4,15 @@ from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
-from foretell.kubernetes.agent import Manifests, TargetDiff
+from foretell.kubernetes.agent import Manifests
+from foretell.kubernetes.diff.identity import KubeObject
 from foretell.kubernetes.findings.cluster import ClusterInput, ComparedRow
 from foretell.kubernetes.findings.collect import collect_findings
 from foretell.kubernetes.findings.projects import APPLICATION, PROJECT
 from foretell.kubernetes.gitops.applications import Row
-from foretell.kubernetes.gitops.pairs import SourcePairs, list_objects
+from foretell.kubernetes.gitops.pairs import SourcePairs
 from foretell.model.inventory import CompareSettings
-from foretell.model.result import KindResult
+from foretell.model.result import Done, KindResult
 from foretell.system.api_server import ApiServers
 from foretell.system.sandbox import Isolation
 
@@ -35,26 +36,30 @@ class ComparedClusters:
         self._rows[cluster].append(compared)
 
     async def add_findings(
-        self, diffs: Mapping[str, TargetDiff], rows: Sequence[Row], isolation: Isolation
-    ) -> dict[str, TargetDiff]:
+        self, diffs: Mapping[str, Done], rows: Sequence[Row], isolation: Isolation
+    ) -> dict[str, Done]:
         """Return the diffs of the rows, each with the findings that its changes cause."""
         diffs = dict(diffs)
-        unaffected = [row for row in rows if not diffs[row.name].is_affected]
-        neighbors = [item for row in unaffected for item in row.sides[-1].objects]
+        neighbors = defaultdict[str, list[KubeObject]](list)
+        for row in rows:
+            if not diffs[row.name].is_affected:
+                for item in row.sides[-1].objects:
+                    neighbors[item.cluster].append(item.value)
         # With `--all`, unaffected sources have gaps too. The findings must be the same.
-        affected = (pair.after for pair in self.pairs.pairs if pair.is_affected and pair.after)
-        has_gaps = any(render.lacks_objects for render in affected)
-        complete = {x.source.title for x in self.pairs.proposed if not x.lacks_objects}
-        argo_objects = [
-            item.value
-            for item in list_objects(self.pairs.proposed)
-            if item.identity.group_kind in (APPLICATION, PROJECT)
-        ]
+        has_gaps = any(pair.after and pair.after.lacks_objects for pair in self.pairs.affected)
+        complete, argo_objects = set(), []
+        for render in self.pairs.proposed:
+            if not render.lacks_objects:
+                complete.add(render.source.title)
+            for item in render.objects:
+                if item.identity.group_kind in (APPLICATION, PROJECT):
+                    argo_objects.append(item.value)
+
         for name, compared in self._rows.items():
             cluster = ClusterInput(
                 compared,
                 self.settings,
-                [item.value for item in neighbors if item.cluster == name],
+                neighbors[name],
                 has_gaps=has_gaps or name in self.pairs.skipped_neighbors,
                 lacks_neighbors=name in self.pairs.skipped_neighbors,
                 kube_version="" if name else self.kube_version,

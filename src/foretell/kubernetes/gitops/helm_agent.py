@@ -15,7 +15,6 @@ from foretell.kubernetes.agent import (
     CURRENT_ERROR_PREFIX,
     ConfiguredSide,
     ConfiguredSides,
-    TargetDiff,
 )
 from foretell.kubernetes.diff.releases import HELM, ReleaseObjects
 from foretell.kubernetes.gitops.agent import OpenSide, SourceAgent
@@ -41,7 +40,7 @@ from foretell.kubernetes.sources.specs import DeploySpec, GitPath, Release, Remo
 from foretell.model.digest import derive_key_with_id, digest
 from foretell.model.doubt import Doubt
 from foretell.model.plan import JsonObject
-from foretell.model.result import KindResult
+from foretell.model.result import Done, KindResult
 from foretell.reasons import Reason
 from foretell.secrets.masking import MASK
 from foretell.secrets.names import get_name_patterns
@@ -88,7 +87,7 @@ class HelmAgent(SourceAgent[HelmConfig]):
         """Return whether the chart and its values files are in another git repository."""
         return config.repo_url is not None and make_chart_reference(config) is None
 
-    async def diff_sides(self, sides: ConfiguredSides[HelmConfig]) -> TargetDiff:
+    async def diff_sides(self, sides: ConfiguredSides[HelmConfig]) -> Done:
         """Compare both sides. If helm fails on a placeholder, say how to choose a better one."""
         try:
             return await super().diff_sides(sides)
@@ -212,13 +211,13 @@ class HelmAgent(SourceAgent[HelmConfig]):
         )
 
     async def add_results(
-        self, diff: TargetDiff, pairs: SourcePairs, sides: ConfiguredSides[HelmConfig]
-    ) -> TargetDiff:
+        self, diff: Done, pairs: SourcePairs, sides: ConfiguredSides[HelmConfig]
+    ) -> Done:
         """Add the diff of the values, if each side has rendered its chart."""
         (pair,) = pairs.pairs
         objects = pair.renders[-1].objects
         if any((item.group, item.kind) in SPEC_READERS for item in objects):
-            diff = replace(diff, warnings=(*diff.warnings, _HAS_OWNERS_NOTE))
+            diff = replace(diff, notes=(*diff.notes, _HAS_OWNERS_NOTE))
         if changes_an_owner(diff.results[0]):
             diff = replace(diff, is_input_complete=False)
         is_live = pair.before is not None and sides.current is None
@@ -232,7 +231,7 @@ class HelmAgent(SourceAgent[HelmConfig]):
         names, placeholders = get_name_patterns(sides.context.compare), sides.placeholders
         hmac_key = derive_key_with_id(self.tools.secret_key, "content")
         manifests = [join_documents(render.objects) for render in pair.renders]
-        before, after = (x.values[0] if x and x.charts else None for x in (pair.before, pair.after))
+        before, after = _get_values(pair.before), _get_values(pair.after)
         # The defaults of dependencies, and the objects whose YAML isn't plain.
         related = [values for render in pair.renders for values in render.values[1:]]
         inputs = (before, after), manifests, related
@@ -247,6 +246,11 @@ class HelmAgent(SourceAgent[HelmConfig]):
                 hmac_key,
             ),
         )
+
+
+def _get_values(render: Render | None) -> JsonObject | None:
+    """Return the merged values of a release, or None unless its chart was rendered."""
+    return render.values[0] if render and render.charts else None
 
 
 async def _read_text(context: RenderContext, source: ObjectSource, text: str) -> Render:

@@ -24,13 +24,15 @@ class LeftOut:
 
 def list_own_gaps(render: Render | None, other: Render | None) -> list[RenderGap]:
     """Return the gaps of one side of a source that its `other` side doesn't have."""
+    if render is None:
+        return []
     other_gaps = other.gaps if other else ()
     unmatched = Counter(gap.identity for gap in other_gaps)
     # If both sides fail one of Flux's checks, the cluster probably runs an older Flux that lacks
     # this check. So no fault of that kind counts.
     lacking_checks = {gap.check for gap in other_gaps if gap.check}
     gaps = []
-    for gap in render.gaps if render else ():
+    for gap in render.gaps:
         if unmatched[gap.identity] > 0:
             unmatched[gap.identity] -= 1
         elif gap.check not in lacking_checks:
@@ -43,7 +45,9 @@ def list_new_gaps(pair: SourcePair, pairs: SourcePairs) -> list[RenderGap]:
     gaps = list_own_gaps(pair.after, pair.before)
     if not any(gap.check for gap in gaps):
         return gaps
-    known = {gap.identity for render in pairs.current for gap in render.gaps if gap.check}
+    known = set[object]()
+    for render in pairs.current:
+        known.update(gap.identity for gap in render.gaps if gap.check)
     return [gap for gap in gaps if gap.identity not in known]
 
 
@@ -71,7 +75,10 @@ def list_toggled_namespaces(pair: SourcePair) -> Iterator[tuple[RenderedObject, 
     if not (pair.before and pair.after and is_of_flux):
         return
     keys = {item.key for item in pair.after.objects}
-    removed = {(x.group, x.kind, x.name): x for x in pair.before.objects if x.key not in keys}
+    removed = {}
+    for item in pair.before.objects:
+        if item.key not in keys:
+            removed[item.group, item.kind, item.name] = item
     for new in pair.after.objects:
         old = removed.get((new.group, new.kind, new.name))
         is_built_in = (new.group, new.kind) in CLUSTER_SCOPED
@@ -86,7 +93,7 @@ def find_left_out_objects(pairs: SourcePairs) -> LeftOut:
     incomplete_before, incomplete_after, refused = set[str](), set[str](), set[str]()
     generators = set[tuple[str, str]]()
     toggled: list[tuple[RenderedObject, RenderedObject]] = []
-    for pair in (pair for pair in pairs.pairs if pair.is_affected):
+    for pair in pairs.affected:
         title = pair.source.title
         new_gaps = list_new_gaps(pair, pairs)
         if any(gap.lacks_objects or gap.check for gap in new_gaps):
@@ -227,7 +234,9 @@ def doubt_left_out_objects(
         (left_out.current, pairs.proposed, "deleted"),
     )
     for objects, other_side, action in sides:
-        keys = {item.key for item in list_objects(other_side)} if objects else set()
+        if not objects:
+            continue
+        keys = {item.key for item in list_objects(other_side)}
         for item in objects:
             if action == "added" or not any(owner in failing for owner in item.owners):
                 change = "modified" if item.key in keys else action

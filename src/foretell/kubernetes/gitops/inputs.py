@@ -43,6 +43,7 @@ async def find_owner_inputs(
     run_isolated = inspector.finder.isolation.run
     if owner.group == "argoproj.io":
         return await inspector.find_possible_inputs(await run_isolated(argo.list_paths, owner))
-    sources = [x for x in candidates if x.cluster == owner.cluster and "source." in x.group]
+    in_cluster = [item for item in candidates if item.cluster == owner.cluster]
+    sources = [item for item in in_cluster if "source." in item.group]
     locations = await run_isolated(flux.list_paths, owner, sources)
     return add_ignore_files(await inspector.find_possible_inputs(locations))

@@ -23,16 +23,14 @@ class JsonnetAgent(ManifestsAgent):
         assert isinstance(config, JsonnetConfig)
         if config.helm or config.exclude or config.images or config.kustomization:
             raise AgentRejected("the agent jsonnet takes no exclude, helm, images or kustomization")
-        variables = (
-            JsonnetVariable(
-                name,
-                value if isinstance(value, str) else json.dumps(value),
-                is_code=not isinstance(value, str),
-                is_argument=is_argument,
-            )
-            for is_argument, values in ((False, config.ext_vars), (True, config.tlas))
-            for name, value in values.items()
-        )
+        variables = []
+        for is_argument, values in ((False, config.ext_vars), (True, config.tlas)):
+            for name, value in values.items():
+                is_code = not isinstance(value, str)
+                text = json.dumps(value) if is_code else str(value)
+                variables.append(
+                    JsonnetVariable(name, text, is_code=is_code, is_argument=is_argument)
+                )
         source = JsonnetSource(
             GitPath(path),
             tuple(config.libs),

@@ -43,21 +43,17 @@ class Knowledge:
 
     def apply(self, contexts: Sequence[RenderContext]) -> list[RenderContext]:
         """Return the contexts with this knowledge."""
-        return [
-            replace(
-                context,
-                clusters=clusters,
-                crd_apis=apis,
-                unresolved_variables=self.unresolved_variables,
-            )
-            for context, clusters, apis in zip(contexts, self.clusters, self.crd_apis, strict=True)
-        ]
+        informed = []
+        for context, clusters, apis in zip(contexts, self.clusters, self.crd_apis, strict=True):
+            context = replace(context, unresolved_variables=self.unresolved_variables)
+            informed.append(replace(context, clusters=clusters, crd_apis=apis))
+        return informed
 
     async def learn(self, pairs: SourcePairs, contexts: Sequence[RenderContext]) -> Self:
         """Return what is known after a walk. It's equal to this if the walk has found nothing."""
         hidden = self.unresolved_variables or _find_variables_to_hide(pairs)
         knowledge = replace(self, unresolved_variables=hidden)
-        renders = [render for side in pairs.sides for render in side]
+        renders = pairs.renders
         if any(map(asks_for_apis, renders)):
             knowledge = replace(knowledge, crd_apis=list(map(_list_apis, _list_known(pairs))))
         if any(map(may_use_clusters, list_objects(renders))):
@@ -79,9 +75,10 @@ def _list_known(pairs: SourcePairs) -> list[list[RenderedObject]]:
     if len(sides) == 1:
         return sides
     left_out = find_left_out_objects(pairs)
+    current, proposed = sides
     return [
-        [*sorted(missing, key=lambda item: item.key), *objects]
-        for objects, missing in zip(sides, (left_out.proposed, left_out.current), strict=True)
+        [*sorted(left_out.proposed, key=lambda item: item.key), *current],
+        [*sorted(left_out.current, key=lambda item: item.key), *proposed],
     ]
 
 
@@ -103,7 +100,9 @@ def _list_apis(objects: Sequence[RenderedObject]) -> dict[str, tuple[str, ...]]:
     """Return the APIs that the CRDs serve, by cluster."""
     apis = defaultdict[str, set[str]](set)
     for item in objects:
-        spec = get_map(item.value, "spec") if (item.group, item.kind) == CRD else {}
+        if (item.group, item.kind) != CRD:
+            continue
+        spec = get_map(item.value, "spec")
         for version in get_maps(spec, "versions"):
             api = f"{spec.get('group')}/{version.get('name')}/{get_field(spec, 'names', 'kind')}"
             if version.get("served") and _API.fullmatch(api):

@@ -68,9 +68,11 @@ class ObjectSource:
     @property
     def helm_release(self) -> Release | None:
         """Its release, if Helm itself installs it."""
-        parts = self.spec.sources if isinstance(self.spec, DeploySpec) else ()
-        releases = (part for part in parts if isinstance(part, Release))
-        return next((release for release in releases if release.deployer.runs_helm), None)
+        if isinstance(self.spec, DeploySpec):
+            for part in self.spec.sources:
+                if isinstance(part, Release) and part.deployer.runs_helm:
+                    return part
+        return None
 
 
 @dataclass(frozen=True, slots=True)
@@ -100,8 +102,10 @@ class Render:
     @property
     def lacks_objects(self) -> bool:
         """Whether some of its objects can't be rendered."""
-        spec_gaps = [self.source.spec] if isinstance(self.source.spec, RenderGap) else []
-        return any(gap.lacks_objects for gap in (*spec_gaps, *self.gaps))
+        spec = self.source.spec
+        if isinstance(spec, RenderGap) and spec.lacks_objects:
+            return True
+        return any(gap.lacks_objects for gap in self.gaps)
 
     def measure_bytes(self) -> int:
         """Return the size of the larger render."""
@@ -129,6 +133,11 @@ class SourcePair:
     def renders(self) -> list[Render]:
         """The sides that exist."""
         return [render for render in (self.before, self.after) if render]
+
+    @property
+    def gaps(self) -> list[RenderGap]:
+        """The gaps of both sides."""
+        return [gap for render in self.renders for gap in render.gaps]
 
     @property
     def source(self) -> ObjectSource:
@@ -162,10 +171,24 @@ class SourcePairs:
         return sort_renders(pair.after for pair in self.pairs if pair.after)
 
     @property
+    def renders(self) -> list[Render]:
+        """The renders of the current side, and then those of the proposed side."""
+        return [*self.current, *self.proposed]
+
+    @property
+    def affected(self) -> list[SourcePair]:
+        """The pairs whose objects may change."""
+        return [pair for pair in self.pairs if pair.is_affected]
+
+    @property
     def sides(self) -> list[list[Render]]:
         """The renders of each side that exists."""
-        sides = (self.current, self.has_current), (self.proposed, self.has_proposed)
-        return [renders for renders, exists in sides if exists]
+        sides = []
+        if self.has_current:
+            sides.append(self.current)
+        if self.has_proposed:
+            sides.append(self.proposed)
+        return sides
 
 
 def sort_renders(renders: Iterable[Render]) -> list[Render]:

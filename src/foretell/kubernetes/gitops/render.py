@@ -67,10 +67,9 @@ async def _render_spec(context: RenderContext, source: ObjectSource, spec: Deplo
         render = await add_output(context, render, spec, output)
         check_render_size(render.measure_bytes())
     if render.charts:
-        origins = sorted({item.source for item in spec.placeholders if item.text})
-        details = (f"a chart gets a placeholder for a value from {origin}" for origin in origins)
-        notes = (Doubt(Reason.REMARK, detail) for detail in details)
-        render = replace(render, notes=(*render.notes, *notes))
+        for origin in sorted({item.source for item in spec.placeholders if item.text}):
+            note = Doubt(Reason.REMARK, f"a chart gets a placeholder for a value from {origin}")
+            render = replace(render, notes=(*render.notes, note))
     return render
 
 
@@ -91,15 +90,18 @@ async def add_output(
 
     async def read(documents: Sequence[YamlDocument]) -> SourceObjects:
         result = await context.tools.isolation.run(read_objects, documents, spec)
-        return replace(result, objects=[_add_owner(x, source, output) for x in result.objects])
+        owned = [_add_owner(item, source, output) for item in result.objects]
+        return replace(result, objects=owned)
 
     first = await read(output.documents)
     second = first if output.second_render is None else await read(output.second_render)
     variants = (await read(output.variants)).objects if output.variants else []
     # If several sources of an Application have an object, the last one wins.
     keys = {item.key for item in first.objects}
-    objects = [*(item for item in render.objects if item.key not in keys), *first.objects]
-    second_render = [*(x for x in render.second_render if x.key not in keys), *second.objects]
+    objects = [item for item in render.objects if item.key not in keys]
+    objects += first.objects
+    second_render = [item for item in render.second_render if item.key not in keys]
+    second_render += second.objects
     return Render(
         source,
         objects=objects,

@@ -19,12 +19,15 @@ def find_shared_secrets(
 
     The secrets are collected and indexed once. Doing so for each row would take quadratic time.
     """
-    plain, shared = (Secrets(get_name_patterns(settings)) for _ in range(2))
+    names = get_name_patterns(settings)
+    plain, shared = Secrets(names), Secrets(names)
     for value in (shared_values, *shared_objects):
         shared.collect(value)
     values = sorted(shared.list_values())
-
-    def has_copy(objects: Sequence[KubeObject]) -> bool:
-        return any(shared.mask_value(item) != plain.mask_value(item) for item in objects)
-
-    return values, [name for name, objects in row_objects.items() if values and has_copy(objects)]
+    if not values:
+        return [], []
+    rows_with_copy = []
+    for name, objects in row_objects.items():
+        if any(shared.mask_value(item) != plain.mask_value(item) for item in objects):
+            rows_with_copy.append(name)
+    return values, rows_with_copy

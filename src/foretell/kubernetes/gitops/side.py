@@ -79,8 +79,10 @@ class WalkedSide:
         node.render = render
         self._size_bytes += render.measure_bytes()
         check_render_size(self._size_bytes)
+        if not self.context.config.follow:
+            return
         outdated: list[Node] = []
-        for item in render.objects if self.context.config.follow else ():
+        for item in render.objects:
             key = item.cluster, item.text
             if can_be_referenced(item):
                 self.candidates.append(item)
@@ -105,7 +107,8 @@ class WalkedSide:
         """Undo `add_render`, except for the candidates and the owner `kept`."""
         if node.render and not node.replaced_by:
             self._size_bytes -= node.render.measure_bytes()
-        for key in [key for key, parent in self._parents.items() if parent is node and key != kept]:
+        children = [key for key, parent in self._parents.items() if parent is node and key != kept]
+        for key in children:
             del self._parents[key]
             self._unvisited.pop(key, None)
             if key in self._visited:
@@ -115,13 +118,8 @@ class WalkedSide:
         """Return a node for each owner that hasn't been visited, with its spec as of now."""
         if self._waiting is None and self._unvisited:
             owners, tools = list(self._unvisited.values()), self.context.tools
-            # A reading depends on an object's placeholders and on who applies it.
-            inputs = (
-                [(x.cluster, x.text, x.owners[-1], encode(x.placeholders)) for x in items]
-                for items in (owners, self.candidates)
-            )
             readings = await tools.cache.get_or_create(
-                digest("specs", *inputs),
+                digest("specs", _describe_for_cache(owners), _describe_for_cache(self.candidates)),
                 lambda: tools.isolation.run(read_owners, owners, self.candidates),
             )
             nodes = list(map(self._make_node, owners, readings))
@@ -155,9 +153,8 @@ class WalkedSide:
         if not is_same or location.path != posixpath.normpath(folder.location.path):
             return False
         with suppress(NotRenderable):
-            return source.cluster == parent.cluster and self.context.is_in_planned_revision(
-                location
-            )
+            if source.cluster == parent.cluster:
+                return self.context.is_in_planned_revision(location)
         return False
 
     async def visit(self, max_rank: int) -> list[Node]:
@@ -175,13 +172,13 @@ class WalkedSide:
 
     async def list_missing_repositories(self) -> list[tuple[FluxReference, RenderedObject]]:
         """Return each GitRepository that no object defines, with an owner that waits for it."""
-        return [
-            (reference, node.source.owner)
-            for node in await self.list_waiting()
-            for reference in node.source.references
-            if reference.kind == "GitRepository" and reference not in self.defined
-            if node.source.owner
-        ]
+        missing = []
+        for node in await self.list_waiting():
+            owner = node.source.owner
+            for reference in node.source.references:
+                if owner and reference.kind == "GitRepository" and reference not in self.defined:
+                    missing.append((reference, owner))
+        return missing
 
     def names_this_repository(self, reference: FluxReference, owner: RenderedObject) -> bool:
         """Return whether a GitRepository has this repository's name, and its user's path is here.
@@ -207,3 +204,10 @@ class WalkedSide:
 def _get_key(node: Node) -> _Key:
     assert node.source.owner
     return node.source.owner.cluster, node.source.owner.text
+
+
+def _describe_for_cache(objects: Iterable[RenderedObject]) -> list[tuple[str, ...]]:
+    """An owner's spec depends also on each object's placeholders, and on who applies it."""
+    return [
+        (item.cluster, item.text, item.owners[-1], encode(item.placeholders)) for item in objects
+    ]

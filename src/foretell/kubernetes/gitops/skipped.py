@@ -59,12 +59,11 @@ def may_deploy_files(chart_names: Iterable[str], source: Vocabulary) -> bool:
         return True
     if source.mentions("OCIRepository") and source.has_match(_DEPLOYS_FOLDERS):
         return True  # CI may build the artifact from this repository
-    return (source.mentions("GitRepository") or source.mentions("HelmChart")) and (
-        source.inputs.has_remote_charts
-        or source.inputs.has_remote_files
-        or source.has_match(_DEPLOYS_FOLDERS)
-        or any(map(source.mentions, chart_names))
-    )
+    if not (source.mentions("GitRepository") or source.mentions("HelmChart")):
+        return False
+    if source.inputs.has_remote_charts or source.inputs.has_remote_files:
+        return True
+    return source.has_match(_DEPLOYS_FOLDERS) or any(map(source.mentions, chart_names))
 
 
 def may_define_clusters(source: Vocabulary) -> bool:
@@ -79,9 +78,10 @@ def may_install_chart(names: Iterable[str], source: Vocabulary) -> bool:
     The content of its files doesn't count, because each user of an operator names it there.
     """
     inputs = source.inputs
-    return any(name in text for name in names for text in (inputs.settings, *inputs.paths)) and (
-        inputs.has_remote_charts or inputs.has_remote_files or source.mentions("HelmRelease")
-    )
+    text = "\n".join((inputs.settings, *inputs.paths))
+    if not any(name in text for name in names):
+        return False
+    return inputs.has_remote_charts or inputs.has_remote_files or source.mentions("HelmRelease")
 
 
 def may_generate_secrets(source: Vocabulary) -> bool:
@@ -212,15 +212,19 @@ def _generate_secrets(
 
     for document in documents:
         is_plugin = document.get("kind") == "SecretGenerator"
-        for generator in [document] if is_plugin else get_maps(document, "secretGenerator"):
-            env_files = find_strings([generator.get("envs"), generator.get("env")])
-            lines = [line for name in env_files for line in read(name).splitlines()]
-            pairs = [line.partition("=") for line in lines if not line.lstrip().startswith("#")]
-            data = {key: value for key, _, value in pairs}
-            for key, _, value in (
-                x.partition("=") for x in find_strings(generator.get("literals"))
-            ):
-                data[key] = value[1:-1] if value[:1] in "\"'" and value[:1] == value[-1:] else value
-            for key, _, name in (x.rpartition("=") for x in find_strings(generator.get("files"))):
+        generators = [document] if is_plugin else get_maps(document, "secretGenerator")
+        for generator in generators:
+            data = {}
+            for name in find_strings([generator.get("envs"), generator.get("env")]):
+                for line in read(name).splitlines():
+                    if not line.lstrip().startswith("#"):
+                        key, _, value = line.partition("=")
+                        data[key] = value
+            for literal in find_strings(generator.get("literals")):
+                key, _, value = literal.partition("=")
+                is_quoted = value[:1] in "\"'" and value[:1] == value[-1:]
+                data[key] = value[1:-1] if is_quoted else value
+            for entry in find_strings(generator.get("files")):
+                key, _, name = entry.rpartition("=")
                 data[key or posixpath.basename(name)] = read(name)
             yield {"apiVersion": "v1", "kind": "Secret", "metadata": {}, "stringData": data}

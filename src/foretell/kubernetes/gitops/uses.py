@@ -3,9 +3,9 @@
 `gate/assumptions.py` uses that to render those files by other means.
 """
 
+import os
 import posixpath
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import replace
 
 from foretell.kubernetes.argocd.source import list_named_paths
 from foretell.kubernetes.argocd.translate import list_paths
@@ -18,29 +18,52 @@ from foretell.kubernetes.sources.remotes import is_other_revision
 from foretell.kubernetes.sources.specs import ArgoSource, DeploySpec, GitPath, Release, RenderGap
 from foretell.model.doubt import Doubt, is_unknown
 from foretell.model.result import SourceUse
+from foretell.system.reads import Changes
 from foretell.text.nested import get_field
 
 Mask = Callable[[str], str]
 
 
 def list_uses(
-    pairs: SourcePairs, config: FolderConfig, row: Row, mask: Mask
+    pairs: SourcePairs, config: FolderConfig, row: Row, mask: Mask, changes: Changes | None
 ) -> Iterator[SourceUse]:
-    """Yield what each affected source of the row does with the changed files that it may read."""
+    """Yield what each affected source of the row does with the changed files that it may read.
+
+    A server stores them, so they're masked, except for the paths that the repository has.
+    """
+    if changes is None:
+        return
+
+    def mask_path(path: str) -> str:
+        exists = any(os.path.lexists(root / path) for root in (changes.base, changes.head))
+        return posixpath.normpath(path if exists else mask(path))
+
     for pair in row.pairs:
-        if pair.is_affected and pairs.tracks_files:
-            source = pair.source
-            use = SourceUse(tuple(sorted(pair.changed_files)), mask(source.title))
-            use = replace(use, missing_source=mask(_find_missing_source(pairs, source)))
-            if gap := _find_obstacle(pair):
-                use = replace(use, obstacle=Doubt(gap.reason, mask(gap.message), use.owner))
-            yield _describe(source, config, use)
+        if not pair.is_affected:
+            continue
+        owner = mask(pair.source.title)
+        obstacle = None
+        if gap := _find_obstacle(pair):
+            obstacle = Doubt(gap.reason, mask(gap.message), owner)
+        locations, namespace = _locate(pair.source)
+        yield SourceUse(
+            files=tuple(sorted(pair.changed_files)),
+            owner=owner,
+            paths=tuple(mask_path(item.path) for item in locations),
+            revision=mask(_find_other_revision(locations, config)),
+            namespace=mask(namespace),
+            obstacle=obstacle,
+            missing_source=mask(_find_missing_source(pairs, pair.source)),
+        )
 
 
 def list_idle_uses(pairs: SourcePairs, config: FolderConfig, mask: Mask) -> Iterator[SourceUse]:
     """Yield each other branch or tag that an owner tracks, and the files that owners exclude."""
-    uses = (_describe(render.source, config, SourceUse((), "")) for render in pairs.sides[-1])
-    for revision in sorted({use.revision for use in uses} - {""}):
+    revisions = set()
+    for render in pairs.sides[-1]:
+        locations, _ = _locate(render.source)
+        revisions.add(_find_other_revision(locations, config))
+    for revision in sorted(revisions - {""}):
         yield SourceUse((), "", revision=mask(revision))
     for pair in pairs.pairs:
         if pair.excluded_files:
@@ -62,7 +85,7 @@ def lacks_only_owners(row: Row, doubts: Sequence[Doubt]) -> bool:
 def _find_obstacle(pair: SourcePair) -> RenderGap | None:
     """Return why an owner can't be followed. One whose source is invalid has been followed."""
     owner = pair.source.owner
-    gaps = [gap for render in pair.renders for gap in render.gaps if gap.lacks_objects]
+    gaps = [gap for gap in pair.gaps if gap.lacks_objects]
     if owner is None or not gaps or pair.source.rules is None:
         return None
     is_generator = owner.kind.endswith("Set")
@@ -81,21 +104,22 @@ def _find_missing_source(pairs: SourcePairs, source: ObjectSource) -> str:
     return min((item.name for item in missing), default="")
 
 
-def _describe(source: ObjectSource, config: FolderConfig, use: SourceUse) -> SourceUse:
+def _locate(source: ObjectSource) -> tuple[Sequence[GitPath], str]:
+    """Return the paths that a source names, and the namespace that it deploys them to."""
     owner = source.owner
     if owner and owner.kind == "ApplicationSet":
-        locations = list_paths(owner)
         namespace = get_field(owner.value, "spec", "template", "spec", "destination", "namespace")
-    elif isinstance(source.spec, DeploySpec):
-        locations, namespace = list(_list_locations(source.spec)), source.spec.namespace
-    else:
-        return use
-    return replace(
-        use,
-        paths=tuple(posixpath.normpath(location.path) for location in locations),
-        namespace=str(namespace or ""),
-        revision=next((x.revision for x in locations if is_other_revision(x, config)), ""),
-    )
+        return list_paths(owner), str(namespace or "")
+    if isinstance(source.spec, DeploySpec):
+        return list(_list_locations(source.spec)), source.spec.namespace or ""
+    return [], ""
+
+
+def _find_other_revision(locations: Sequence[GitPath], config: FolderConfig) -> str:
+    for location in locations:
+        if is_other_revision(location, config):
+            return location.revision
+    return ""
 
 
 def _list_locations(spec: DeploySpec) -> Iterator[GitPath]:
@@ -105,4 +129,5 @@ def _list_locations(spec: DeploySpec) -> Iterator[GitPath]:
             yield from list_named_paths(part)
         elif isinstance(part.location, GitPath):
             yield part.location
-            yield from part.values_files if isinstance(part, Release) else ()
+            if isinstance(part, Release):
+                yield from part.values_files

@@ -7,7 +7,7 @@ changed files are unknown, every source is affected.
 from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import nullcontext
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from functools import partial
 from typing import Any
@@ -53,7 +53,7 @@ from foretell.reasons import Reason
 from foretell.secrets.names import get_name_patterns
 from foretell.system.program_log import explain_programs
 from foretell.system.reads import Changes
-from foretell.text.nested import get_field
+from foretell.text.nested import get_field, get_map
 from foretell.text.paths import list_parents
 from foretell.text.yaml import dump
 
@@ -91,18 +91,14 @@ async def walk_sources(
     Raises AgentUnavailable from any source, and AgentRejected if a side is too large. All other
     errors become gaps.
     """
-    starts = [start for start in (current, proposed) if start]
-    contexts = [start.context for start in starts]
+    contexts = [start.context for start in (current, proposed) if start]
     knowledge = Knowledge.from_configs(contexts)
     earlier_values: list[Mapping[str, Any]] = []
     for number in range(_MAX_WALKS):
         contexts = knowledge.apply(contexts)
-        sides = [
-            WalkedSide(own, start.sources) for own, start in zip(contexts, starts, strict=True)
-        ]
-        walk = _Walk(
-            sides[0] if current else None, sides[-1] if proposed else None, finder, context
-        )
+        current_side = WalkedSide(contexts[0], current.sources) if current else None
+        proposed_side = WalkedSide(contexts[-1], proposed.sources) if proposed else None
+        walk = _Walk(current_side, proposed_side, finder, context)
         with explain_programs(_WALKS_AGAIN) if number else nullcontext():
             pairs = await walk.run()
         learned = await knowledge.learn(pairs, contexts)
@@ -110,7 +106,8 @@ async def walk_sources(
             return _extend_root(pairs, values=earlier_values), contexts
         if learned.unresolved_variables != knowledge.unresolved_variables:
             # The next walk hides these values, but copies of them must still be masked.
-            earlier_values += (item for side in pairs.sides for x in side for item in x.values)
+            for render in pairs.renders:
+                earlier_values += render.values
         knowledge = learned
     return _extend_root(pairs, values=earlier_values, gaps=[_UNSETTLED]), contexts
 
@@ -125,9 +122,9 @@ def _extend_root(
     render = root.renders[-1]
     render = replace(render, values=(*render.values, *values), gaps=(*render.gaps, *gaps))
     root = replace(root, after=render) if root.after else replace(root, before=render)
-    return replace(
-        pairs, pairs=[replace(root, is_affected=root.is_affected or bool(gaps)), *others]
-    )
+    if gaps:
+        root = replace(root, is_affected=True)
+    return replace(pairs, pairs=[root, *others])
 
 
 class _Need(StrEnum):
@@ -160,10 +157,18 @@ class _Entry:
     node: Node
     key: str
     inputs: Inputs
+    extra_values: Sequence[Mapping[str, Any]] = field(default=(), repr=False)
+    extra_gaps: Sequence[RenderGap] = ()
 
     @property
     def source(self) -> ObjectSource:
         return self.node.source
+
+    def finish(self) -> Render:
+        """Return its render, with the values to mask and the gaps that the walk has added."""
+        render = self.node.finish()
+        values, gaps = (*render.values, *self.extra_values), (*render.gaps, *self.extra_gaps)
+        return replace(render, values=values, gaps=gaps)
 
     def describe(self) -> str:
         """Name the source for the log. A name may be a secret, unless a path has it too."""
@@ -206,7 +211,7 @@ class _Walk:
     async def run(self) -> SourcePairs:
         """Return the pairs of all sources."""
         for side in self._sides:
-            await self._add_entries(side, side.nodes)
+            await self._add_and_mark_affected(side, side.nodes)
         await self._follow_owners()
         while await self._find_consequences():
             await self._follow_owners()
@@ -219,21 +224,33 @@ class _Walk:
 
         An owner waits for the objects that it refers to, as long as another source may have them.
         """
-        while (
-            await self._render_needed()
-            or await self._visit(COMPLETE)
-            or await self._find_missing_objects()
-            or self._mark_needed(self._find_unpaired_keys(), _Need.UNPAIRED)
-            or await self._visit(LACKS_REFERENCES)
-            or await self._define_own_repositories()
-            or await self._visit(UNREADABLE)
-        ):
-            pass
+        # Each step runs only if all steps before it have found nothing new.
+        while True:
+            # Render what is needed, and add the owners in it whose references are all known.
+            if await self._render_needed():
+                continue
+            if await self._visit(COMPLETE):
+                continue
+            # Select more sources: those that may define what an owner lacks, and those of the
+            # owners that the change adds, edits or removes.
+            if await self._find_missing_objects():
+                continue
+            if self._mark_needed(self._find_unpaired_keys(), _Need.UNPAIRED):
+                continue
+            # No source has what is missing. Go on with the owners that can do without it.
+            if await self._visit(LACKS_REFERENCES):
+                continue
+            if await self._define_own_repositories():
+                continue
+            # The last owners can't be read, and become gaps.
+            if not await self._visit(UNREADABLE):
+                return
 
     async def _visit(self, max_rank: int) -> bool:
+        """Add the sources of the waiting owners up to this rank. Return whether there are any."""
         count = len(self._all_entries)
         for side in self._sides:
-            await self._add_entries(side, await side.visit(max_rank))
+            await self._add_and_mark_affected(side, await side.visit(max_rank))
         return len(self._all_entries) > count
 
     async def _define_own_repositories(self) -> bool:
@@ -244,8 +261,9 @@ class _Walk:
         has_defined = False
         for side in self._sides:
             missing = await side.list_missing_repositories()
-            for reference, owner in missing if side is self._sides[0] else ():
-                if side.names_this_repository(reference, owner):
+            is_base = side is self._sides[0]
+            for reference, owner in missing:
+                if is_base and side.names_this_repository(reference, owner):
                     self._own_repositories.add(reference)
             references = {reference for reference, _ in missing}
             if not self._context.assumes_sources:
@@ -254,7 +272,7 @@ class _Walk:
             has_defined = has_defined or bool(references)
         return has_defined
 
-    async def _add_entries(self, side: WalkedSide, nodes: Sequence[Node]) -> None:
+    async def _add_and_mark_affected(self, side: WalkedSide, nodes: Sequence[Node]) -> None:
         settings, finder = side.context.settings_key, self._finder
         entries = [_Entry(side, node, _make_key(node.source, settings), Inputs()) for node in nodes]
         self._all_entries += entries
@@ -318,20 +336,20 @@ class _Walk:
         """
         missing = defaultdict[str, set[FluxReference]](set)
         for side in self._sides:
-            waiting = (
-                item for node in await side.list_waiting() for item in node.source.references
-            )
-            references = {item for item in waiting if item.kind != "Secret"}
+            references = set[FluxReference]()
+            for node in await side.list_waiting():
+                references.update(item for item in node.source.references if item.kind != "Secret")
             for entry in self._entries:
                 if entry.side is side and entry.key in self._needed:
                     references.update(entry.source.references)
             for reference in references - side.defined:
                 missing[reference.cluster].add(reference)
-        owners = (entry.source.owner for entry in self._entries if entry.source.owner)
-        return await self._search_clusters(may_provide_any, missing, _Need.REFERENCED) or (
-            any(map(may_use_clusters, owners))
-            and await self._search(may_define_clusters, self._entries, _Need.CLUSTERS)
-        )
+        if await self._search_clusters(may_provide_any, missing, _Need.REFERENCED):
+            return True
+        for entry in self._entries:
+            if entry.source.owner and may_use_clusters(entry.source.owner):
+                return await self._search(may_define_clusters, self._entries, _Need.CLUSTERS)
+        return False
 
     # Outward from the changed objects: what else do they affect, and what do checks need?
 
@@ -344,18 +362,24 @@ class _Walk:
         pairs = self._make_pairs()
         before, after = list_objects(pairs.current), list_objects(pairs.proposed)
         changed = _find_changed_objects(before, after)
+
+        # Other objects can change too: those of an owner that is deleted or resumed, of one that
+        # refers to a changed object, and those in a deleted Namespace.
         cascade = await follow_cascade(pairs, self._isolation)
-        self._mark_affected(x.key for x in self._entries if x.source.key in cascade.disturbed)
+        for entry in self._entries:
+            if entry.source.key in cascade.disturbed:
+                self._mark_affected([entry.key])
         await self._find_referring_owners(changed)
-        deleted_scopes = {
-            cluster: [Topic(scope.kind or (scope.namespace,)) for scope in scopes]
-            for cluster, scopes in cascade.deleted_scopes.items()
-        }
+        deleted_scopes = {}
+        for cluster, scopes in cascade.deleted_scopes.items():
+            deleted_scopes[cluster] = [Topic(scope.kind or (scope.namespace,)) for scope in scopes]
         await self._search_clusters(has_any_topic, deleted_scopes, _Need.DELETED_SCOPE)
+
+        # Checks, charts and rules also read objects that stay the same.
         if _may_need_project(before, changed):
             defines_project = partial(has_any_topic, [_PROJECT_TOPIC])
             await self._search(defines_project, self._entries, _Need.PROJECT)
-        if any(map(asks_for_apis, (*pairs.current, *pairs.proposed))):
+        if any(map(asks_for_apis, pairs.renders)):
             await self._search(partial(has_any_topic, [_CRD_TOPIC]), self._entries, _Need.APIS)
         if self._context.needs_all_objects:
             rows = {_find_row(entry) for entry in self._entries if entry.key in self._affected}
@@ -365,7 +389,11 @@ class _Walk:
         for cluster in sorted(skipped & {item.cluster for item in changed}):
             sides = _list_values(before, cluster), _list_values(after, cluster)
             await self._find_neighbors(cluster, *sides)
-        return len(self._needed) > count or await self._find_crds(before, after, changed)
+        if len(self._needed) > count:
+            return True
+
+        # Remote charts are slow, so they are searched for a missing CRD last.
+        return await self._find_crds(before, after, changed)
 
     async def _find_referring_owners(self, changed: Sequence[RenderedObject]) -> None:
         """Select the Flux objects that name a changed object, and the sources that may have one."""
@@ -376,8 +404,11 @@ class _Walk:
                 self._mark_affected([entry.key])
         referenced = defaultdict[str, set[FluxReference]](set)
         # A release can name a HelmChart, which stays the same while its repository changes.
-        candidates = (item for side in self._sides for item in side.candidates)
-        charts = [x for x in candidates if x.kind == "HelmChart" and _has_source(x, references)]
+        charts = []
+        for side in self._sides:
+            for item in side.candidates:
+                if item.kind == "HelmChart" and _has_source(item, references):
+                    charts.append(item)
         for item in filter(can_be_referenced, (*changed, *charts)):
             referenced[item.cluster].add(FluxReference.to(item))
         await self._search_clusters(may_refer_to_any, referenced, _Need.REFERS)
@@ -397,9 +428,9 @@ class _Walk:
         general = [topic for topic in topics if not topic.is_specific]
         neighbors: dict[str, _Need] = {}
         for wanted, need in ((specific, _Need.RELATED), (general, _Need.SAME_NAMESPACE)):
-            keys = await self._select(partial(has_any_topic, wanted), entries) if wanted else []
-            for key in keys:
-                neighbors.setdefault(key, need)
+            if wanted:
+                for key in await self._select(partial(has_any_topic, wanted), entries):
+                    neighbors.setdefault(key, need)
         remote = {entry.key for entry in entries if entry.inputs.has_remote_charts}
         if local := {key: need for key, need in neighbors.items() if key not in remote}:
             self._needed.update(local)
@@ -430,12 +461,14 @@ class _Walk:
         for cluster in sorted({item.cluster for item in custom}):
             sides = _list_values(before, cluster), _list_values(after, cluster)
             groups = await self._isolation.run(list_groups_without_crd, *sides)
+            if not groups:
+                continue
             likely = [name for group in groups for name in guess_chart_names(group)]
             entries = [entry for entry in self._entries if entry.source.cluster == cluster]
-            for names in (likely, _OPERATOR_WORDS, [""]) if groups else ():
+            for names in (likely, _OPERATOR_WORDS, [""]):  # "" matches any chart
                 keys = await self._select(partial(may_install_chart, names), entries)
                 if 0 < len(keys) <= self._count_free_charts(cluster):
-                    charts = {x.key for x in entries if x.inputs.has_remote_charts}
+                    charts = {entry.key for entry in entries if entry.inputs.has_remote_charts}
                     self._remote_neighbors[cluster] += len(charts.intersection(keys))
                     return self._mark_needed(keys, _Need.SCHEMA)
         return False
@@ -451,8 +484,9 @@ class _Walk:
 
     def _find_unpaired_keys(self) -> set[str]:
         """Return the nodes that were added or removed, or whose spec changed."""
-        keys = [{item.key for item in self._entries if item.side is side} for side in self._sides]
-        return keys[0] ^ keys[-1] if len(keys) > 1 else keys[0]
+        current = {entry.key for entry in self._entries if entry.side is self._current}
+        proposed = {entry.key for entry in self._entries if entry.side is self._proposed}
+        return current ^ proposed
 
     async def _search(
         self, matches: Callable[[Vocabulary], bool], entries: Iterable[_Entry], need: _Need
@@ -464,7 +498,8 @@ class _Walk:
         self, matches: Callable[[Vocabulary], bool], entries: Iterable[_Entry]
     ) -> list[str]:
         """Return the keys of the skipped entries whose words match."""
-        return await self._match(matches, (x for x in entries if x.key not in self._needed))
+        skipped = [entry for entry in entries if entry.key not in self._needed]
+        return await self._match(matches, skipped)
 
     async def _match(
         self, matches: Callable[[Vocabulary], bool], entries: Iterable[_Entry]
@@ -472,7 +507,10 @@ class _Walk:
         """Return the keys of the entries whose words match in the head."""
         if self._finder is None:
             return []
-        inputs = {x.key: x.inputs for x in entries if isinstance(x.source.spec, DeploySpec)}
+        inputs = {}
+        for entry in entries:
+            if isinstance(entry.source.spec, DeploySpec):
+                inputs[entry.key] = entry.inputs
         return await self._finder.select(self._finder.changes.head, inputs, matches)
 
     async def _search_clusters(
@@ -498,7 +536,7 @@ class _Walk:
 
     # The result
 
-    def _make_pairs(self, finish: Callable[[_Entry], Render] | None = None) -> SourcePairs:
+    def _make_pairs(self) -> SourcePairs:
         """Pair the sources of both sides by their owner, and then in order."""
         entries_by_owner = defaultdict[tuple[object, ...], dict[WalkedSide, _Entry]](dict)
         counts = Counter[tuple[object, ...]]()
@@ -509,10 +547,8 @@ class _Walk:
         changes = self._finder.changes if self._finder else None
         pairs = []
         for entries in entries_by_owner.values():
-            before, after = (
-                (finish or _finish_entry)(entries[side]) if side in entries else None
-                for side in (self._current, self._proposed)
-            )
+            before = entries[self._current].finish() if self._current in entries else None
+            after = entries[self._proposed].finish() if self._proposed in entries else None
             is_affected = any(entry.key in self._affected for entry in entries.values())
             pair = SourcePair(before, after, is_affected)
             inputs = [entry.inputs for entry in entries.values()]
@@ -524,28 +560,23 @@ class _Walk:
         """Return the pairs, with what the skipped sources and the old specs add."""
         if not (self._finder and self._affected):
             return self._make_pairs()
-        skipped_values = await self._read_skipped_values(self._finder)
-        old_spec_gaps = self._find_gaps_of_old_specs(self._finder.changes)
+        await self._add_skipped_values(self._finder)
+        self._add_gaps_of_old_specs(self._finder.changes)
+        pairs = self._make_pairs()
 
-        def finish(entry: _Entry) -> Render:
-            render = entry.node.finish()
-            values = (*render.values, *skipped_values.get(entry, ()))
-            return replace(
-                render, values=values, gaps=(*render.gaps, *old_spec_gaps.get(entry, ()))
-            )
-
-        pairs = self._make_pairs(finish)
         generators = await self._find_secret_generators(self._finder)
-        policies = await self._match(has_admission_policies, self._entries)
+        marked = []
+        for pair in pairs.pairs:
+            marked.append(replace(pair, generates_secrets=pair.source.key in generators))
+        skipped_neighbors = {}
+        for cluster, keys in self._skipped_neighbors.items():
+            if skipped := keys - self._needed.keys():
+                skipped_neighbors[cluster] = len(skipped)
         return replace(
             pairs,
-            pairs=[replace(x, generates_secrets=x.source.key in generators) for x in pairs.pairs],
-            has_admission_policies=bool(policies),
-            skipped_neighbors={
-                cluster: len(skipped)
-                for cluster, keys in self._skipped_neighbors.items()
-                if (skipped := keys - self._needed.keys())
-            },
+            pairs=marked,
+            has_admission_policies=bool(await self._match(has_admission_policies, self._entries)),
+            skipped_neighbors=skipped_neighbors,
         )
 
     async def _find_secret_generators(self, finder: InputFinder) -> set[tuple[str, str]]:
@@ -554,46 +585,53 @@ class _Walk:
         with_gaps = {entry.source.key for entry in affected if entry.node.finish().gaps}
         sources = set[tuple[str, str]]()
         for side in self._sides:
-            entries = {x.key: x for x in affected if x.side is side and x.source.key in with_gaps}
+            entries = {}
+            for entry in affected:
+                if entry.side is side and entry.source.key in with_gaps:
+                    entries[entry.key] = entry
             inputs = {key: entry.inputs for key, entry in entries.items()}
             keys = await finder.select(side.context.root, inputs, may_generate_secrets)
             sources.update(entries[key].source.key for key in keys)
         return sources
 
-    def _find_gaps_of_old_specs(self, changes: Changes) -> dict[_Entry, list[RenderGap]]:
-        """Return a gap for each new or edited file that only an owner's old spec would read.
+    def _add_gaps_of_old_specs(self, changes: Changes) -> None:
+        """Add a gap for each new or edited file that only an owner's old spec would read.
 
         The cluster may keep that spec, for a while or for good, and then deploys the file. That
         matters if a mandatory rule has to judge the file.
         """
         if not (self._context.has_mandatory_rules and self._proposed):
-            return {}
+            return
         unpaired = self._find_unpaired_keys()
-        old = [x for x in self._entries if x.side is self._current and x.key in unpaired]
-        files = {path for path in changes.files if old and (changes.head / path).is_file()}
+        old_specs = []
+        for entry in self._entries:
+            if entry.side is self._current and entry.key in unpaired and entry.source.owner:
+                old_specs.append(entry)
+        if not old_specs:
+            return
+        unread = {path for path in changes.files if (changes.head / path).is_file()}
         for entry in self._entries:
             if entry.side is self._proposed:
-                files -= entry.inputs.paths
-        return {x: list(_list_reachable_files(x.inputs, files)) for x in old if x.source.owner}
+                unread -= entry.inputs.paths
+        for entry in old_specs:
+            entry.extra_gaps = list(_list_reachable_files(entry.inputs, unread))
 
-    async def _read_skipped_values(
-        self, finder: InputFinder
-    ) -> dict[_Entry, list[Mapping[str, Any]]]:
-        """Return the values and files of the skipped sources, so that their secrets are masked."""
+    async def _add_skipped_values(self, finder: InputFinder) -> None:
+        """Add the values and files of the skipped sources, so that their secrets are masked."""
         side = self._sides[-1]
         entries = [entry for entry in self._list_skipped() if entry.side is side]
         if not entries:
-            return {}
+            return
         paths = sorted({path for entry in entries for path in entry.inputs.paths})
         names = get_name_patterns(side.context.compare)
         documents = await finder.isolation.run(
             read_possible_secrets, side.context.root, paths, names
         )
-        values = {entry: list(list_values(entry.source)) for entry in entries}
         for entry in entries:
+            values = list(list_values(entry.source))
             for path in sorted(documents.keys() & entry.inputs.paths):
-                values[entry] += documents[path]
-        return values
+                values += documents[path]
+            entry.extra_values = values
 
 
 def _list_hidden_owners(render: Render) -> Iterator[RenderedObject]:
@@ -601,20 +639,18 @@ def _list_hidden_owners(render: Render) -> Iterator[RenderedObject]:
     owner = render.source.owner
     if owner and owner.kind in ("ApplicationSet", "ResourceSet") and render.lacks_objects:
         yield owner
-    for value in (value for gap in render.gaps for value in gap.hidden_owners):
-        group, kind = str(value["apiVersion"]).partition("/")[0], str(value.get("kind"))
-        namespace = str(get_field(value, "metadata", "namespace") or "")
-        hidden = RenderedObject(group, kind, namespace, "", dump(value), dict(value), "")
-        yield replace(hidden, cluster=render.source.cluster)
+    for gap in render.gaps:
+        for value in gap.hidden_owners:
+            group, kind = str(value["apiVersion"]).partition("/")[0], str(value.get("kind"))
+            namespace = str(get_field(value, "metadata", "namespace") or "")
+            hidden = RenderedObject(group, kind, namespace, "", dump(value), dict(value), "")
+            yield replace(hidden, cluster=render.source.cluster)
 
 
 def _has_source(chart: RenderedObject, references: Collection[FluxReference]) -> bool:
-    kind, name = (get_field(chart.value, "spec", "sourceRef", key) for key in ("kind", "name"))
-    return FluxReference(chart.cluster, str(kind), chart.namespace, str(name)) in references
-
-
-def _finish_entry(entry: _Entry) -> Render:
-    return entry.node.finish()
+    source = get_map(chart.value, "spec", "sourceRef")
+    kind, name = str(source.get("kind")), str(source.get("name"))
+    return FluxReference(chart.cluster, kind, chart.namespace, name) in references
 
 
 def _make_key(source: ObjectSource, settings: str) -> str:
@@ -624,21 +660,24 @@ def _make_key(source: ObjectSource, settings: str) -> str:
 
 
 def _add_files(pair: SourcePair, inputs: Sequence[Inputs], changes: Changes) -> SourcePair:
-    changed = frozenset(path for side in inputs for path in side.paths & changes.files)
-    excluded = set()
-    for path in changes.files if any(side.excluded for side in inputs) else ():
-        if any(not side.excluded.isdisjoint((path, *list_parents(path))) for side in inputs):
-            excluded.add(path)
-    return replace(pair, changed_files=changed, excluded_files=frozenset(excluded - changed))
+    """Add the changed files that a source reads on either side, and those that it excludes."""
+    changed, excluded = set[str](), set[str]()
+    for side in inputs:
+        changed |= side.paths & changes.files
+        if side.excluded:
+            for path in changes.files:
+                if not side.excluded.isdisjoint((path, *list_parents(path))):
+                    excluded.add(path)
+    excluded -= changed
+    return replace(pair, changed_files=frozenset(changed), excluded_files=frozenset(excluded))
 
 
 def _list_reachable_files(inputs: Inputs, files: Iterable[str]) -> Iterator[RenderGap]:
     """Yield a gap for each of the files that a source with these inputs would deploy."""
     for path in sorted(files):
-        is_found = path.endswith((".yaml", ".yml", ".json", ".jsonnet")) and any(
-            folder and folder in inputs.searched for folder in list_parents(path)
-        )
-        if is_found or path in inputs.paths:
+        is_manifest = path.endswith((".yaml", ".yml", ".json", ".jsonnet"))
+        is_searched = any(folder and folder in inputs.searched for folder in list_parents(path))
+        if (is_manifest and is_searched) or path in inputs.paths:
             message = f"its old spec can still deploy {path}. Change that file separately"
             yield RenderGap(message, Reason.TIMING, lacks_objects=False)
 
@@ -647,7 +686,8 @@ def _find_changed_objects(
     before: Iterable[RenderedObject], after: Iterable[RenderedObject]
 ) -> list[RenderedObject]:
     """Return each version of an object that only one side has."""
-    old, new = ({(item.key, item.text): item for item in side} for side in (before, after))
+    old = {(item.key, item.text): item for item in before}
+    new = {(item.key, item.text): item for item in after}
     return [item for key, item in (old | new).items() if (key in old) != (key in new)]
 
 
@@ -658,11 +698,17 @@ def _list_values(objects: Iterable[RenderedObject], cluster: str) -> list[dict[s
 def _may_need_project(before: Iterable[RenderedObject], changed: Iterable[RenderedObject]) -> bool:
     """Return whether an Application changes or gets a new object, in any cluster."""
     known = {item.key for item in before}
-    titles = (item.title if item.key in known else item.owners[-1] for item in changed)
-    return any(title.startswith("Application/") for title in titles)
+    for item in changed:
+        title = item.title if item.key in known else item.owners[-1]
+        if title.startswith("Application/"):
+            return True
+    return False
 
 
 def _find_row(entry: _Entry) -> str:
     """Return the title of the application whose row has the entry's objects, or ""."""
-    owners = reversed(entry.source.owners) if entry.side.context.config.application_rows else ()
-    return next((title for title in owners if is_application_title(title)), "")
+    if entry.side.context.config.application_rows:
+        for title in reversed(entry.source.owners):
+            if is_application_title(title):
+                return title
+    return ""

@@ -12,13 +12,11 @@ from foretell.kubernetes.helm.config import ChartReference
 from foretell.kubernetes.sources.config import FolderConfig
 from foretell.kubernetes.sources.specs import GitPath, RemoteChart, RemoteFile
 from foretell.model.result import RemoteVersion
+from foretell.model.revision import is_pinned
 from foretell.reasons import Reason
 from foretell.system.tree import join_without_links
 from foretell.text.urls import HTTP_SCHEMES, Url, parse_url_or_path, to_git_syntax
 
-_PINNED = re.compile(
-    r"[0-9a-f]{7,64}|(?:[\w./-]{1,100}[-/]v|v)?\d+\.\d+\.\d[\w.+-]*|refs/tags/[\w./+-]+"
-)
 _NAME = r"\w[\w.-]*"
 _REMOTE = re.compile(r"(?i)[\w+:]+://|git::|[\w-]+@[^/]+:|github\.com[:/]")
 _INVALID_IN_QUERY = re.compile(r";|%(?![0-9a-fA-F]{2})")
@@ -71,17 +69,12 @@ def _find_folder_in_url(path: str) -> str:
     return "/".join(path.split("/")[2:])
 
 
-def is_pinned(revision: str) -> bool:
-    """Guess from its name whether a revision is a commit or a tag."""
-    return bool(_PINNED.fullmatch(revision))
-
-
 def _find_pin(source: Remote) -> str:
     """Return the commit or tag that the source is pinned to, or "". This is a guess."""
     if isinstance(source, GitPath):
         return source.revision if is_pinned(source.revision) else ""
     segments = _require_url(source.url).path.split("/")[:-1]
-    pins = filter(_PINNED.fullmatch, segments if _BRANCH_SEGMENTS.isdisjoint(segments) else ())
+    pins = filter(is_pinned, segments if _BRANCH_SEGMENTS.isdisjoint(segments) else ())
     return next(pins, "")
 
 

@@ -154,7 +154,7 @@ class TargetRow:
     def seconds(self) -> float:
         """The duration of the target's slowest invocation, or 0 if it's unknown."""
         durations = (
-            invocation.seconds or sum(phase.seconds for phase in invocation.phases)
+            invocation.seconds or sum(phase.seconds for phase in invocation.evidence.phases)
             for invocation in self.rollup.target.invocations
         )
         return max(durations, default=0)
@@ -208,10 +208,10 @@ class ObjectRow(NamedTuple):
 class TargetsView:
     """The edits, targets and objects of a page. Unaffected targets lose their row when a plan ends.
 
-    `new_names` are the targets whose result has changed since the pull request's previous push.
+    `new_ids` are the targets whose result has changed since the pull request's previous push.
     """
 
-    def __init__(self, report: CommitReport, new_names: Container[str] = ()) -> None:
+    def __init__(self, report: CommitReport, new_ids: Container[str] = ()) -> None:
         targets = report.targets
         self.outline = Outline(report)
         self.is_computing = report.is_computing
@@ -222,7 +222,7 @@ class TargetsView:
             map(EditRow, edits), key=lambda row: _CATEGORY_ORDER.index(row.edit.category)
         )
         self.edit_count = sum(edit.category is TargetCategory.CHANGED for edit in edits)
-        self.targets = _make_target_rows(targets, self.edits, new_names)
+        self.targets = _make_target_rows(targets, self.edits, new_ids)
         rows = self.targets.values()
         self.count_by_filter = Counter(name for row in rows for name in row.filters)
         """The number of targets that match each value of `Query.show`."""
@@ -288,9 +288,16 @@ class TargetsView:
 class PlanView(TargetsView):
     """Everything on a plan's page that is the same for all users."""
 
-    def __init__(self, report: PlanReport) -> None:
-        new_names = {*report.push.new, *report.push.altered} if report.push else set()
-        super().__init__(CommitReport.from_plan(report), new_names)
+    def __init__(self, report: PlanReport, commit: CommitReport | None = None) -> None:
+        """For the plan of a whole repository, `commit` has the same targets by deployment."""
+        new_ids = set()
+        if report.push:
+            new_names = {*report.push.new, *report.push.altered}
+            names = format_target_names(report.targets)
+            for rollup, name in zip(report.targets, names, strict=True):
+                if name in new_names:
+                    new_ids.add(rollup.target.id)
+        super().__init__(commit or CommitReport.from_plan(report), new_ids)
         self.report = report
 
     @cached_property
@@ -337,13 +344,14 @@ def _make_object_key(change: ResourceChange) -> tuple[str, str]:
 
 
 def _make_target_rows(
-    targets: Sequence[TargetRollup], edits: Sequence[EditRow], new_names: Container[str]
+    targets: Sequence[TargetRollup], edits: Sequence[EditRow], new_ids: Container[str]
 ) -> dict[str, TargetRow]:
     """Return a row for each target of the edits, by target id. Also add it to its `EditRow`."""
     edit_rows = {rollup.target.id: row for row in edits for rollup in row.edit.targets}
     rows: dict[str, TargetRow] = {}
     for rollup, name in zip(targets, format_target_names(targets), strict=True):
         if edit_row := edit_rows.get(rollup.target.id):
-            row = rows[rollup.target.id] = TargetRow(rollup, name, edit_row, name in new_names)
+            is_new = rollup.target.id in new_ids
+            row = rows[rollup.target.id] = TargetRow(rollup, name, edit_row, is_new)
             edit_row.targets.append(row)
     return rows

@@ -2,6 +2,9 @@
 
 If the comment is too long, diffs are shortened or left out first. Table rows and alerts are left
 out next. The comment says how much is missing.
+
+This is for a plan that was requested through the API. A pipeline and the webhook report a whole
+commit, with `commit.py`.
 """
 
 from collections import Counter

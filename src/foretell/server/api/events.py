@@ -125,6 +125,8 @@ class _Stream:
         Parts appear while the plan runs, so they have no bit. They're sent before their cluster.
         """
         events: list[bytes] = []
+        if not has_ended and any(rollup.target.deployment for rollup in report.targets):
+            return events  # in the plan of a whole repository, a later round can replace targets
         for index, (target, parts) in enumerate(group_parts(report.targets)):
             bit = 1 << index
             if target.settled and not self.sent_bitmap & bit:

@@ -9,6 +9,7 @@ from fastapi import Request
 
 from foretell.engine.agent.interface import Agents
 from foretell.engine.repository_deployments import RepositoryDeployments
+from foretell.engine.repository_plan import load_commit_report
 from foretell.engine.store.interface import Store, Tx
 from foretell.engine.submit import Submission, submit
 from foretell.errors import NotFound
@@ -95,7 +96,7 @@ async def read_plan_document(services: Services, plan: Plan, mode: DiffMode) -> 
             report = await tx.get_report(plan.id)
             if report is None:
                 raise NotFound(f"plan {plan.id!r} not found, or expired")
-            body = encode_report(report, mode)
+            body = encode_report(report, mode, await load_commit_report(tx, plan, report))
     return add_etag(body)
 
 

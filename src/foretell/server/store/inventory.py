@@ -22,7 +22,7 @@ from foretell.model.inventory import (
 )
 from foretell.model.plan import DeploymentId, EnvironmentId, ResourceId, WorkspaceId
 from foretell.server.store.codec import decode, dump
-from foretell.server.store.rows import decode_plan, decode_token
+from foretell.server.store.rows import decode_plan, decode_token, select_columns
 from foretell.server.store.schema import find_schema_problem
 from foretell.server.store.session import Json, Row, Session
 
@@ -49,11 +49,11 @@ class Inventories(Session):
     """Database operations on inventories."""
 
     async def list_workspaces(self) -> Sequence[Workspace]:
-        return [Workspace(*row) for row in await self.fetch_rows("workspaces", {})]
+        return [Workspace(**row) for row in await self.fetch_rows("workspaces", {})]
 
     async def find_workspace(self, ref: str) -> Workspace | None:
         row = await self.fetch_first("workspace", {"ref": ref, "id": parse_uuid(ref)})
-        return Workspace(*row) if row else None
+        return Workspace(**row) if row else None
 
     async def put_workspace(self, workspace: Workspace) -> None:
         """Save the workspace. Raises Conflict if another workspace has its slug."""
@@ -69,11 +69,11 @@ class Inventories(Session):
         return decode(Deployment, body) if body else None
 
     async def list_agent_specs(self) -> Sequence[AgentSpec]:
-        return [decode(AgentSpec, row[0]) for row in await self.fetch_rows("agent_specs", {})]
+        return [decode(AgentSpec, row["body"]) for row in await self.fetch_rows("agent_specs", {})]
 
     async def list_policies(self, workspace_id: WorkspaceId) -> Sequence[Policy]:
         rows = await self.fetch_rows("policies", {"workspace_id": workspace_id})
-        return [decode(Policy, row[0]) for row in rows]
+        return [decode(Policy, row["body"]) for row in rows]
 
     async def put_items(self, workspace_id: WorkspaceId, items: Iterable[InventoryItem]) -> None:
         """Insert the items, or replace those with the same id.
@@ -101,7 +101,7 @@ class Inventories(Session):
             },
         )
         # The statement skips an id that another workspace has, and returns the saved ids.
-        conflicting_ids = {item.id for item in items} - {row[0] for row in rows}
+        conflicting_ids = {item.id for item in items} - {row["id"] for row in rows}
         if conflicting_ids:
             raise Conflict(
                 f"{table.kind}: another workspace has the id {sorted(conflicting_ids)[0]}"
@@ -135,10 +135,10 @@ class Inventories(Session):
 
 
 def decode_inventory(rows: Iterable[Row]) -> Inventory:
-    """Build an inventory from rows that start with an item's kind and JSON. Keeps their order."""
+    """Build an inventory from rows with an item's kind and JSON. Keeps their order."""
     bodies: dict[str, list[str]] = defaultdict(list)
-    for kind, body, *_ in rows:
-        bodies[kind].append(body)
+    for row in rows:
+        bodies[row["kind"]].append(row["body"])
 
     def decode_items(type_: type[Any], kind: InventoryKind) -> tuple[Any, ...]:
         return tuple(decode(type_, body) for body in bodies[kind])
@@ -162,9 +162,9 @@ def decode_plan_inputs(rows: Sequence[Row], deployment_id: DeploymentId) -> Plan
         deployment=deployments[deployment_id],
         inventory=inventory,
         deployed={
-            (environment_id, resource_id): decode(Deployed, body)
-            for kind, body, environment_id, resource_id, _ in rows
-            if kind == "deployed"
+            (row["environment_id"], row["resource_id"]): decode(Deployed, row["body"])
+            for row in rows
+            if row["kind"] == "deployed"
         },
     )
 
@@ -202,15 +202,14 @@ class Tokens(Session):
             },
         )
         assert row is not None, "the statement always returns one row"
-        token_row, workspace_row, plan_row = row[:8], row[8:11], row[14:]
-        slug, identity, expires_at = row[11:14]
+        token, workspace_row = select_columns(row, "token"), select_columns(row, "workspace")
         return RequestContext(
-            token=decode_token(token_row) if token_row[0] else None,
-            workspace=Workspace(*workspace_row) if workspace_row[0] else None,
-            deployment_slug=slug,
-            plan=decode_plan(plan_row) if plan_row[0] else None,
-            identity=decode(UserIdentity, identity) if identity else None,
-            identity_expires_at=expires_at,
+            token=decode_token(token) if token["id"] else None,
+            workspace=Workspace(**workspace_row) if workspace_row["id"] else None,
+            deployment_slug=row["deployment_slug"],
+            plan=decode_plan(row) if row["id"] else None,
+            identity=decode(UserIdentity, row["identity"]) if row["identity"] else None,
+            identity_expires_at=row["identity_expires_at"],
         )
 
     async def list_tokens(self, workspace_id: WorkspaceId | None) -> Sequence[Token]:
@@ -225,7 +224,7 @@ class Installation(Session):
     """Database operations on installation-wide values."""
 
     async def find_schema_problem(self) -> str:
-        columns = {name for (name,) in await self.fetch_rows("schema_columns", {})}
+        columns = {row["name"] for row in await self.fetch_rows("schema_columns", {})}
         revision = ""
         if "alembic_version.version_num" in columns:
             revision = await self.fetch_value("schema_revision", {}) or ""

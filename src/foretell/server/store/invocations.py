@@ -1,8 +1,8 @@
 """Database operations on invocations. An invocation is never settled twice."""
 
-from collections.abc import Sequence
-from dataclasses import asdict
-from datetime import datetime
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import asdict, replace
+from datetime import datetime, timedelta
 from typing import Any
 
 from foretell.engine.store.rows import FinalStatus, PlannedInvocation, PlannedPart, PlannedTarget
@@ -10,7 +10,7 @@ from foretell.errors import IllegalTransition
 from foretell.model.context import DispatchContext
 from foretell.model.plan import InvocationId, Plan, PlanId, ResultId, TargetId
 from foretell.model.result import Done, Invocation, KindResult, Pending, Status
-from foretell.model.rollup import strip_before_after
+from foretell.model.rollup import TargetState, strip_before_after
 from foretell.model.verdict import Verdict
 from foretell.server.store.codec import decode, dump
 from foretell.server.store.rows import (
@@ -18,7 +18,7 @@ from foretell.server.store.rows import (
     decode_invocation_with_results,
     decode_result,
 )
-from foretell.server.store.session import Json, Row, Session
+from foretell.server.store.session import Json, Session
 from foretell.system.ids import new_id
 
 
@@ -38,14 +38,41 @@ class Invocations(Session):
         await self.copy(
             "copy_invocations",
             (
-                _make_invocation_row(plan, target, position, invocation, at)
+                _make_invocation_row(plan, target.id, position, invocation, at)
                 for target in targets
                 for position, invocation in enumerate(target.invocations)
             ),
         )
         for invocation in (item for target in targets for item in target.invocations):
-            if invocation.verdicts:
-                await self.insert_verdicts(invocation.id, invocation.verdicts, at)
+            await self.insert_verdicts(invocation.id, invocation.verdicts, at)
+
+    async def mark_replaced(self, target_ids: Collection[TargetId]) -> None:
+        await self.execute("mark_replaced", {"ids": list(target_ids)})
+
+    async def insert_later_targets(
+        self,
+        plan: Plan,
+        targets: Sequence[TargetState],
+        invocations: Mapping[InvocationId, Invocation],
+        at: datetime,
+    ) -> None:
+        """Insert each invocation as the fan-out does, and settle it as `invoke` does."""
+        for target in targets:
+            columns = asdict(replace(target, invocations=()))
+            await self.execute("insert_later_target", {**columns, "plan_id": plan.id})
+            for position, state in enumerate(target.invocations):
+                invocation = invocations.get(state.id)
+                context = invocation.context if invocation else None
+                planned = PlannedInvocation(state.id, state.agent, timedelta(0), context)
+                row = _make_invocation_row(plan, target.id, position, planned, at)
+                await self.copy("copy_invocations", [row])
+                if invocation:
+                    done = Done.from_evidence(invocation.results, state.evidence)
+                    await self.save_done(state.id, done, state.verdicts, at)
+                else:
+                    final_status = FinalStatus(state.status, state.reason, state.message)
+                    await self.save_final_status(state.id, final_status, at)
+                    await self.insert_verdicts(state.id, state.verdicts, at)
 
     async def start_attempt(self, invocation_id: InvocationId, at: datetime) -> Invocation | None:
         row = await self.fetch_first("start_attempt", {"invocation_id": invocation_id, "at": at})
@@ -74,18 +101,14 @@ class Invocations(Session):
         params = {
             "invocation_id": invocation_id,
             "at": at,
-            "phases": Json(dump(done.phases)),
-            "is_affected": done.is_affected,
-            "changed_files": None if done.changed_files is None else Json(dump(done.changed_files)),
-            "doubts": Json(dump(done.doubts)),
-            "compared": Json(dump(done.compared)),
+            "evidence": Json(dump(done.evidence)),
             **asdict(FinalStatus.from_outcome(done)),
             **_make_result_params(first),
         }
         if others:
             params |= _make_additional_results_params(others)
         is_saved = await self.returns_row("save_done_kinds" if others else "save_done", params)
-        if is_saved and verdicts:
+        if is_saved:
             await self.insert_verdicts(invocation_id, verdicts, at)
         return is_saved
 
@@ -118,6 +141,8 @@ class Invocations(Session):
     async def insert_verdicts(
         self, invocation_id: InvocationId, verdicts: Sequence[Verdict], at: datetime
     ) -> None:
+        if not verdicts:
+            return
         await self.execute(
             "insert_verdicts",
             {
@@ -159,16 +184,16 @@ class Invocations(Session):
         return int(await self.fetch_value("unsettled_invocations", {"plan_id": plan_id}))
 
     async def list_unsettled_invocation_ids(self) -> frozenset[InvocationId]:
-        return frozenset(row[0] for row in await self.fetch_rows("unsettled_invocation_ids", {}))
+        return frozenset(row["id"] for row in await self.fetch_rows("unsettled_invocation_ids", {}))
 
     async def get_result(
         self, plan_id: PlanId, result_id: ResultId
     ) -> tuple[Status, KindResult] | None:
         row = await self.fetch_first("result", {"plan_id": plan_id, "result_id": result_id})
-        return (Status(row[0]), decode_result(row[1:])) if row else None
+        return (Status(row["status"]), decode_result(row)) if row else None
 
 
-def _make_target_row(plan: Plan, planned_target: PlannedTarget) -> Row:
+def _make_target_row(plan: Plan, planned_target: PlannedTarget) -> tuple[Any, ...]:
     environment, resource = planned_target.target.environment, planned_target.target.resource
     return (
         planned_target.id,
@@ -180,16 +205,17 @@ def _make_target_row(plan: Plan, planned_target: PlannedTarget) -> Row:
         resource.identifier,
         planned_target.change,
         planned_target.deployment,
+        planned_target.is_base_config,
     )
 
 
 def _make_invocation_row(
-    plan: Plan, target: PlannedTarget, position: int, invocation: PlannedInvocation, at: datetime
-) -> Row:
+    plan: Plan, target_id: TargetId, position: int, invocation: PlannedInvocation, at: datetime
+) -> tuple[Any, ...]:
     return (
         invocation.id,  # the row's id: an invocation shares its row with its first result
         invocation.id,
-        target.id,
+        target_id,
         plan.id,
         position,
         invocation.agent.id,

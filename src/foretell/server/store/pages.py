@@ -27,14 +27,12 @@ class Pages(Session):
         row = await self.fetch_first("delete_session", {"digest": digest, "is_code": is_code})
         if row is None:
             return None
-        token_id, identity, expires_at = row
-        return BrowserSession(
-            digest, token_id or decode(UserIdentity, identity), expires_at, is_code
-        )
+        owner = row["token_id"] or decode(UserIdentity, row["identity"])
+        return BrowserSession(digest, owner, row["expires_at"], is_code)
 
     async def list_reviewed_edits(self, deployment_id: DeploymentId, person: str) -> frozenset[str]:
         params = {"deployment_id": deployment_id, "person": person}
-        return frozenset(digest for (digest,) in await self.fetch_rows("reviewed_edits", params))
+        return frozenset(row["digest"] for row in await self.fetch_rows("reviewed_edits", params))
 
     async def save_review(
         self, deployment_id: DeploymentId, person: str, digest: str, *, is_reviewed: bool
@@ -72,8 +70,8 @@ class Pages(Session):
 
     async def get_summaries(self, plan_ids: Sequence[PlanId]) -> Mapping[PlanId, Summary]:
         rows = await self.fetch_rows("summaries", {"ids": list(plan_ids)})
-        return {id: read_summary(load(summary)) for id, summary in rows}
+        return {row["id"]: read_summary(load(row["result"])) for row in rows}
 
 
 def _decode_deployment_plan(row: Row) -> DeploymentPlan:
-    return DeploymentPlan(row[0], row[1], decode_plan(row[2:]) if row[2] else None)
+    return DeploymentPlan(row["slug"], row["name"], decode_plan(row) if row["id"] else None)

@@ -5,12 +5,18 @@ from datetime import datetime, timedelta
 
 import msgspec
 
-from foretell.engine.store.rows import Job, OverrideRecord, PlanInputs, RepositoryFindings, Step
+from foretell.engine.store.rows import Job, OverrideRecord, PlanInputs, RepositoryRecord, Step
 from foretell.errors import IllegalTransition
 from foretell.model.limits import PlanUsage
 from foretell.model.override import Override, PlanOverride
 from foretell.model.plan import DeploymentId, Plan, PlanId, WorkspaceId, make_supersede_key
-from foretell.model.rollup import TargetState, add_overrides, aggregate_targets
+from foretell.model.rollup import (
+    TargetState,
+    add_overrides,
+    aggregate_target,
+    aggregate_targets,
+    arrange_targets,
+)
 from foretell.model.summary import PlannedCommit, PlanReport, PushChanges
 from foretell.server.store.codec import decode, decode_all, dump, dump_jsonb, load
 from foretell.server.store.inventory import decode_plan_inputs
@@ -63,20 +69,19 @@ class Overrides(Session):
 
 
 def _decode_plan_override(row: Row) -> PlanOverride:
-    (person, reason, at, policy, rule, target) = row
-    return PlanOverride(Override(person, reason, at), policy, rule, target)
+    override = Override(row["person"], row["reason"], row["created_at"])
+    return PlanOverride(override, row["policy"], row["rule"], row["target_id"])
 
 
 def _decode_override_record(workspace_id: WorkspaceId, row: Row) -> OverrideRecord:
-    id, deployment_id, plan_id, target_id, policy, rule, person, token_id, reason, subject, at = row
     return OverrideRecord(
-        id=id,
+        id=row["id"],
         workspace_id=workspace_id,
-        deployment_id=deployment_id,
-        plan_id=plan_id,
-        token_id=token_id,
-        plan_override=PlanOverride(Override(person, reason, at), policy, rule, target_id),
-        subject=load(subject),
+        deployment_id=row["deployment_id"],
+        plan_id=row["plan_id"],
+        token_id=row["token_id"],
+        plan_override=_decode_plan_override(row),
+        subject=load(row["subject"]),
     )
 
 
@@ -102,7 +107,7 @@ class Plans(Overrides):
             "usage",
             {"workspace_id": workspace_id, "deployment_id": deployment_id, "since": since},
         )
-        return PlanUsage(*row) if row else PlanUsage(0, 0)
+        return PlanUsage(**row) if row else PlanUsage(0, 0)
 
     async def find_plan_by_key(
         self, workspace_id: WorkspaceId, deployment_id: DeploymentId, idempotency_key: str
@@ -111,7 +116,7 @@ class Plans(Overrides):
             "plan_by_key",
             {"workspace_id": workspace_id, "deployment_id": deployment_id, "key": idempotency_key},
         )
-        return (decode_plan(row), row[-1]) if row else None
+        return (decode_plan(row), row["body_digest"]) if row else None
 
     async def insert_plan(
         self, plan: Plan, *, idempotency_key: str | None = None, body_digest: str = ""
@@ -172,12 +177,12 @@ class Plans(Overrides):
         )
         return decode_plan_inputs(rows, plan.deployment_id)
 
-    async def save_repository_findings(self, plan_id: PlanId, findings: RepositoryFindings) -> None:
-        await self.execute("save_findings", {"plan_id": plan_id, "findings": Json(dump(findings))})
+    async def save_repository_record(self, plan_id: PlanId, record: RepositoryRecord) -> None:
+        await self.execute("save_findings", {"plan_id": plan_id, "findings": Json(dump(record))})
 
-    async def get_repository_findings(self, plan_id: PlanId) -> RepositoryFindings | None:
-        findings = await self.fetch_value("findings", {"plan_id": plan_id})
-        return decode(RepositoryFindings, findings) if findings else None
+    async def get_repository_record(self, plan_id: PlanId) -> RepositoryRecord | None:
+        record = await self.fetch_value("findings", {"plan_id": plan_id})
+        return decode(RepositoryRecord, record) if record else None
 
     async def complete_plan(
         self, plan: Plan, report_json: bytes, push_changes: PushChanges | None = None
@@ -232,7 +237,8 @@ class Plans(Overrides):
         return len(jobs)
 
     async def _fetch_jobs(self, statement_name: str, params: dict[str, str]) -> list[Job]:
-        return [Job(Step(step), id) for step, id in await self.fetch_rows(statement_name, params)]
+        rows = await self.fetch_rows(statement_name, params)
+        return [Job(Step(row["step"]), row["id"]) for row in rows]
 
     async def delete_expired(self, now: datetime) -> int:
         return int(await self.fetch_value("delete_expired", {"now": now}))
@@ -259,8 +265,17 @@ class Plans(Overrides):
         """Mark the connection for closing if `document` is large. libpq's buffers never shrink."""
         self.has_large_buffers |= len(document) > LARGE_DOCUMENT_BYTES
 
-    async def get_targets(self, plan_id: PlanId) -> Sequence[TargetState]:
-        targets = decode_targets(await self.fetch_rows("targets", {"plan_id": plan_id}))
+    async def end_first_round(self, plan_id: PlanId) -> bool:
+        return await self.returns_row("end_first_round", {"plan_id": plan_id})
+
+    async def get_first_round(self, plan_id: PlanId) -> Sequence[TargetState]:
+        rows = await self.fetch_rows("targets", {"plan_id": plan_id})
+        return await self._decode_round(plan_id, rows, is_first=True)
+
+    async def _decode_round(
+        self, plan_id: PlanId, rows: Sequence[Row], *, is_first: bool
+    ) -> Sequence[TargetState]:
+        targets = decode_targets(row for row in rows if row["is_first_round"] is is_first)
         if not any(invocation.verdicts for target in targets for invocation in target.invocations):
             return targets
         return add_overrides(targets, await self.list_overrides(plan_id))
@@ -271,4 +286,11 @@ class Plans(Overrides):
         row = await self.fetch_first("report", {"plan_id": plan_id})
         if row is None:
             return None
-        return decode_report(row, aggregate_targets(await self.get_targets(plan_id)))
+        rows = await self.fetch_rows("targets", {"plan_id": plan_id})
+        # The name of a part depends on the other targets of its round. Those of later rounds are
+        # stored with that name.
+        first = aggregate_targets(await self._decode_round(plan_id, rows, is_first=True))
+        later = map(aggregate_target, await self._decode_round(plan_id, rows, is_first=False))
+        replaced = {item["target_id"] for item in rows if item["is_replaced"]}
+        kept = [rollup for rollup in first if rollup.target.id not in replaced]
+        return decode_report(row, arrange_targets([*kept, *later]))

@@ -35,11 +35,10 @@ def _make_stored_event(event: Event) -> _StoredEvent:
 
 
 def _decode_delivery(row: Row) -> Delivery:
-    id, digest, pr_or_commit, body, received_at = row
-    stored = decode(_StoredEvent, body)
+    stored = decode(_StoredEvent, row["event"])
     event = stored.pull_request or stored.plan_comment or stored.check_rerequested
-    assert event is not None, f"the delivery {id} has no event"
-    return Delivery(id, digest, pr_or_commit, event, received_at)
+    assert event is not None, f"the delivery {row['id']} has no event"
+    return Delivery(row["id"], row["digest"], row["subject"], event, row["received_at"])
 
 
 class PullRequests(Session):
@@ -87,8 +86,8 @@ class PullRequests(Session):
 
     async def search_inventories(self, word: str) -> Mapping[WorkspaceId, frozenset[str]]:
         item_ids: dict[WorkspaceId, set[str]] = defaultdict(set)
-        for workspace_id, id in await self.fetch_rows("items_with_word", {"word": word}):
-            item_ids[workspace_id].add(id)
+        for row in await self.fetch_rows("items_with_word", {"word": word}):
+            item_ids[row["workspace_id"]].add(row["id"])
         return {workspace_id: frozenset(ids) for workspace_id, ids in item_ids.items()}
 
     async def list_plans_of_pull_request(
@@ -129,8 +128,8 @@ class Reports(Session):
         lease_params = _make_lease_params(location, writer_id, ttl)
         if not await self.returns_row("acquire_lease", lease_params):
             return None
-        newest_plan_id, *columns = row
-        return Lease(newest_plan_id == plan.id, *columns)
+        newest_plan_id = row.pop("plan_id")
+        return Lease(newest_plan_id == plan.id, **row)
 
     async def get_reported_commit(self, plan: Plan) -> str:
         ref = plan.request.github
@@ -170,7 +169,7 @@ class Reports(Session):
             "external_id": external_id,
         }
         row = await self.fetch_first("claim_check", params)
-        return PublishedCheck(*row) if row else None
+        return PublishedCheck(**row) if row else None
 
     async def save_check(self, location: ReportLocation, check: PublishedCheck) -> None:
         await self.execute("save_check", {**_make_location_params(location), **asdict(check)})
@@ -185,7 +184,7 @@ class Reports(Session):
             "is_superseded": is_plan_outdated,
             "is_shared": bool(plan.request.webhook.pull_request_key),
         }
-        return [PublishedCheck(*row) for row in await self.fetch_rows("outdated_checks", params)]
+        return [PublishedCheck(**row) for row in await self.fetch_rows("outdated_checks", params)]
 
     async def list_removed_target_checks(
         self, location: ReportLocation, plan: Plan
@@ -196,7 +195,7 @@ class Reports(Session):
             "commit": location.commit,
         }
         return [
-            PublishedCheck(*row) for row in await self.fetch_rows("removed_target_checks", params)
+            PublishedCheck(**row) for row in await self.fetch_rows("removed_target_checks", params)
         ]
 
 

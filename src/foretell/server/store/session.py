@@ -2,7 +2,7 @@
 
 import asyncio
 import re
-from collections.abc import AsyncIterator, Iterable, Mapping
+from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from functools import cache
@@ -12,6 +12,7 @@ from typing import Any, TypeAlias
 import psycopg
 from psycopg import AsyncCursor, errors, postgres
 from psycopg.adapt import AdaptersMap, Buffer, Dumper, Loader
+from psycopg.rows import dict_row
 from psycopg_pool import AsyncConnectionPool
 
 from foretell.engine.store.rows import Job
@@ -66,7 +67,7 @@ def _expand_column_lists(columns: dict[str, str], text: str) -> str:
 
 Connection: TypeAlias = psycopg.AsyncConnection[tuple[Any, ...]]
 Pool: TypeAlias = AsyncConnectionPool[Connection]
-Row: TypeAlias = tuple[Any, ...]
+Row: TypeAlias = dict[str, Any]
 
 
 @dataclass(frozen=True, slots=True)
@@ -133,7 +134,7 @@ class Session:
         statement = load_statements()[statement_name]
         if statement.needs_transaction:
             await self.begin_transaction()
-        return await self._connection.execute(statement.text, params)
+        return await self._connection.cursor(row_factory=dict_row).execute(statement.text, params)
 
     async def begin_transaction(self) -> Connection:
         """Begin the transaction if necessary and return the connection."""
@@ -169,7 +170,7 @@ class Session:
                 raise OutcomeUnknown(f"the connection broke during a commit: {error}") from error
             raise
 
-    async def copy(self, statement_name: str, rows: Iterable[Row]) -> None:
+    async def copy(self, statement_name: str, rows: Iterable[Sequence[Any]]) -> None:
         """Run a COPY … FROM STDIN with `rows`."""
         connection = await self.begin_transaction()
         async with (
@@ -187,7 +188,7 @@ class Session:
     async def fetch_value(self, statement_name: str, params: Mapping[str, Any]) -> Any:
         """Return the first column of the first row, None if there is no row."""
         row = await self.fetch_first(statement_name, params)
-        return row[0] if row else None
+        return next(iter(row.values())) if row else None
 
     async def fetch_rows(self, statement_name: str, params: Mapping[str, Any]) -> list[Row]:
         """Return all rows."""

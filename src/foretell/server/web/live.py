@@ -52,10 +52,10 @@ class _PageUpdater:
         if self._is_page_empty:
             return _HEARTBEAT if view.is_computing and not view.targets else _RELOAD
         # The page has no rows for parts, because they appear while the plan runs.
-        # It also has rows for targets that turn out to be unaffected.
+        # It also has rows for targets that turn out to be unaffected, or that get replaced.
         targets = view.report.targets
         if not view.is_computing and any(
-            row.target.parent_id or not row.is_affected for row in targets
+            row.target.parent_id or row.target.deployment or not row.is_affected for row in targets
         ):
             return _RELOAD
         # The key includes title and icon, because rules can change them after a target ends.

@@ -8,6 +8,7 @@ from fastapi import Request, Response
 from fastapi.responses import HTMLResponse
 
 from foretell.engine.override import OverrideRequest, override
+from foretell.engine.repository_plan import load_commit_report
 from foretell.engine.retry import make_retry_key
 from foretell.engine.store.interface import Store
 from foretell.engine.submit import Submission
@@ -47,9 +48,10 @@ class PlanViewCache:
             return self._views[key]
         async with self._store.begin() as tx:
             report = await tx.get_report(plan.id)
-        if report is None:
-            raise NotFound(f"plan {plan.id!r} not found, or expired")
-        view = await asyncio.to_thread(PlanView, report)
+            if report is None:
+                raise NotFound(f"plan {plan.id!r} not found, or expired")
+            commit = await load_commit_report(tx, plan, report)
+        view = await asyncio.to_thread(PlanView, report, commit)
         if plan.status is PlanStatus.COMPLETED:
             self._views[key] = view
             asyncio.get_running_loop().call_later(_CACHE_TTL_SECONDS, self._views.pop, key, None)

@@ -5,12 +5,13 @@ from dataclasses import dataclass, field
 from datetime import timedelta
 
 from foretell.engine.agent.interface import Agents
+from foretell.engine.conclude import conclude
 from foretell.engine.fan_out import fan_out
 from foretell.engine.invoke import invoke
 from foretell.engine.pull_request import PullRequestServices, pull_request
 from foretell.engine.report import report
 from foretell.engine.repository_deployments import RepositoryDeployments
-from foretell.engine.repository_plan import DeploymentReader
+from foretell.engine.repository_plan import RepositorySteps
 from foretell.engine.settle import settle
 from foretell.engine.store.interface import Store
 from foretell.engine.store.pull_requests import Forge
@@ -57,7 +58,7 @@ class Tasks:
     templates: Templates | None = None
     isolation: Isolation = field(default_factory=ThreadIsolation)
     repository_owners: Mapping[str, str] = field(default_factory=dict)
-    repository_reader: DeploymentReader | None = None
+    repository_steps: RepositorySteps | None = None
 
     @property
     def repositories(self) -> RepositoryDeployments:
@@ -70,6 +71,7 @@ class Tasks:
             Step.FAN_OUT: self.fan_out,
             Step.INVOKE: self.invoke,
             Step.SETTLE: self.settle,
+            Step.CONCLUDE: self.conclude,
             Step.REPORT: self.report,
             Step.PULL_REQUEST: self.pull_request,
         }
@@ -86,7 +88,7 @@ class Tasks:
             self.selectors,
             self.clock,
             PlanId(id),
-            self.repository_reader,
+            self.repository_steps,
             self.forge,
         )
 
@@ -97,7 +99,12 @@ class Tasks:
 
     async def settle(self, id: str) -> None:
         """Complete a plan if all its invocations are settled."""
-        await settle(self.store, self.clock, PlanId(id), self.repository_reader)
+        await settle(self.store, self.clock, PlanId(id))
+
+    async def conclude(self, id: str) -> None:
+        """Finish the plan of a whole repository."""
+        assert self.repository_steps, "only its plans have this step"
+        await conclude(self.store, self.clock, self.repository_steps, PlanId(id))
 
     async def report(self, id: str) -> None:
         """Send a plan's current state to the reporters, such as the pull request comment."""

@@ -187,6 +187,14 @@ class Checkouts:
         await self.resolve(repository, sha)
         return repository if isinstance(repository, Path) else self._get_mirror_path(repository)
 
+    async def fetch_history(self, repository: UrlOrPath, sha: str, depth: int) -> Path:
+        """Like `fetch`, for the `depth` commits that end at this one."""
+        clone = await self.fetch(repository, sha)
+        if isinstance(repository, Url):
+            async with self._lock_mirror(repository) as mirror:
+                await self._fetch_commit(mirror, repository, sha, depth)
+        return clone
+
     async def is_on_branch_or_tag(self, repository: UrlOrPath, sha: str) -> bool:
         """Return whether a branch or tag contains the commit. False for commits from forks.
 
@@ -323,9 +331,11 @@ class Checkouts:
             )
         return completed
 
-    async def _fetch_commit(self, mirror: Path, repository: Url, sha: str) -> str | None:
-        """Fetch one commit without its history, or everything if the server doesn't allow that."""
-        shallow = ("fetch", "--quiet", "--no-tags", "--depth=1", REMOTE, sha)
+    async def _fetch_commit(
+        self, mirror: Path, repository: Url, sha: str, depth: int = 1
+    ) -> str | None:
+        """Fetch `depth` commits up to this one, or everything if the server doesn't allow that."""
+        shallow = ("fetch", "--quiet", "--no-tags", f"--depth={depth}", REMOTE, sha)
         completed = await self._run_remote_git(mirror, repository, *shallow)
         if completed.returncode != 0:
             await self._fetch_all(mirror, repository)

@@ -5,8 +5,6 @@ from datetime import datetime, timedelta
 from functools import lru_cache
 from typing import Any, Final
 
-import structlog
-
 from foretell.engine.agent.errors import mask_errors, reject_unreachable_hosts
 from foretell.engine.agent.interface import Agent, AgentTools
 from foretell.errors import AgentRejected
@@ -17,6 +15,7 @@ from foretell.model.digest import digest, digest_with_key
 from foretell.model.plan import InvocationId, JsonObject
 from foretell.model.result import Leftovers, Outcome, Unsupported
 from foretell.system.network import Network
+from foretell.system.quiet import get_log
 from foretell.terraform.cloud.archive import ArchiveCache
 from foretell.terraform.cloud.client import (
     CloudClient,
@@ -39,9 +38,6 @@ from foretell.terraform.cloud.settings import TerraformCloudSettings
 from foretell.terraform.plan.hash import choose_plan_key
 from foretell.terraform.repositories import Repositories
 from foretell.text.urls import parse_url
-
-_log = structlog.get_logger()
-
 
 SWEEP_INTERVAL: Final = timedelta(minutes=1)
 _MAX_CLIENTS: Final = 64
@@ -75,7 +71,7 @@ async def sweep_organization(
         if not await cancel_run(client, run.id, force=org_config.force_cancel)
     ]
     for run_id in uncanceled_ids:
-        _log.warning(
+        get_log().warning(
             "terraform_cloud.not_canceled",
             run=run_id,
             hint="force-cancel it, or set forceCancel in the agent's config",

@@ -13,6 +13,7 @@ import msgspec
 
 from foretell.errors import AgentError, AgentRejected, AgentUnavailable, InvalidRequest
 from foretell.model.digest import Key
+from foretell.model.doubt import Doubt
 from foretell.model.result import (
     PLAN_KIND,
     Action,
@@ -23,6 +24,7 @@ from foretell.model.result import (
     ResourceChange,
 )
 from foretell.model.revision import ComparedRevisions
+from foretell.reasons import Reason
 from foretell.secrets.names import SecretNames, get_name_patterns
 from foretell.system.http import Response
 from foretell.system.output import tail
@@ -210,7 +212,10 @@ def make_log_result(log: PlanLog, plan: RunPlan, secrets: InvocationSecrets) -> 
         resources=resources,
     )
     counts = ", ".join(f"{count} to {action}" for action, count in plan.counts)
-    return PlanResult(result, tuple(filter(None, (LOG_NOTE, counts))))
+    doubts = []
+    if result.has_changes is None:
+        doubts.append(Doubt(Reason.INCOMPLETE_PLAN, "its log doesn't prove that nothing changes"))
+    return PlanResult(result, tuple(filter(None, (LOG_NOTE, counts))), doubts=tuple(doubts))
 
 
 def _has_changes(log: PlanLog, plan: RunPlan) -> bool | None:
@@ -391,7 +396,8 @@ async def read_plan(
     message = "; ".join(part for part in parts if part)
     return Done(
         results=(plan_result.result,),
-        message=invocation.secrets.mask(message),
+        notes=(invocation.secrets.mask(message),),
+        doubts=plan_result.doubts,
         phases=_make_phases(invocation, progress),
         failure=failure or (_PLAN_FAILED_MESSAGE if plan_result.errored else ""),
         compared=ComparedRevisions(

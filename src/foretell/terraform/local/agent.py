@@ -7,14 +7,13 @@ from datetime import timedelta
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-import structlog
-
 from foretell.engine.agent.errors import limit_local_attempts, mask_errors
 from foretell.engine.agent.interface import Agent, AgentTools
 from foretell.errors import AgentRejected, InvalidRequest, MachineFailure
 from foretell.inventory.validation import FieldError
 from foretell.model.context import DispatchContext
 from foretell.model.digest import MIN_KEY_BYTES, Key
+from foretell.model.doubt import Doubt
 from foretell.model.plan import InvocationId, JsonObject
 from foretell.model.result import (
     PLAN_KIND,
@@ -23,13 +22,14 @@ from foretell.model.result import (
     Leftovers,
     Outcome,
     Unsupported,
-    join_notes,
 )
 from foretell.model.revision import ComparedRevisions
 from foretell.model.secret_reference import read_secret_reference
+from foretell.reasons import Reason
 from foretell.secrets.masking import Secrets
 from foretell.secrets.names import get_name_patterns
 from foretell.system.clock import PhaseTimer
+from foretell.system.quiet import get_log
 from foretell.system.sources import Sources
 from foretell.terraform.diagnostics import format_warnings
 from foretell.terraform.fingerprints import save_fingerprint
@@ -75,7 +75,6 @@ _SERVER_NOTE: Final = (
     "this plan reads other stacks' states as they are now. Only `foretell plan --local` uses their "
     "planned outputs"
 )
-_log = structlog.get_logger()
 
 
 class TerraformAgent(Agent):
@@ -176,7 +175,8 @@ class TerraformAgent(Agent):
             if error.reason == EXCLUDED:
                 return StackOutcome(None, (error.message,)), None
             if isinstance(error.__cause__, UpstreamUnavailableError):
-                return StackOutcome(None, (error.__cause__.message,), is_complete=False), None
+                doubt = Doubt(Reason.OTHER_STACK, error.__cause__.message)
+                return StackOutcome(doubts=(doubt,)), None
             raise
 
     async def _plan_alone(self, context: DispatchContext) -> StackOutcome:
@@ -239,8 +239,11 @@ class TerraformAgent(Agent):
     ) -> Done:
         """Return the masked result. `omitted_keys` are those of the config that this job lacks."""
         if outcome.run is None:
-            empty = KindResult(PLAN_KIND, "", "", False if outcome.is_complete else None)
-            return Done((empty,), join_notes(outcome.notes), is_affected=bool(outcome.notes))
+            empty = KindResult(PLAN_KIND, "", "", None if outcome.doubts else False)
+            is_affected = bool(outcome.notes or outcome.doubts)
+            return Done(
+                (empty,), notes=outcome.notes, doubts=outcome.doubts, is_affected=is_affected
+            )
         prepared = await prepare_side(context, context.side, self._tools, omitted_keys)
         with mask_errors(prepared.config_secrets):
             stack = await self.runner.check_out(context, prepared)
@@ -249,11 +252,16 @@ class TerraformAgent(Agent):
         compared = ComparedRevisions(proposed_commit=files.commit, merged_into=files.merged_into)
         has_key = prepared.config.plan_key is not None and not omitted_keys
         warnings = [NOT_ISOLATED] if has_key and not await self.runner.can_isolate() else []
-        result, message = plan_result.result, (*warnings, *outcome.notes, *plan_result.notes)
-        if outcome.is_complete:
-            return Done((result,), join_notes(message), compared=compared)
-        result = replace(result, has_changes=result.has_changes or None)
-        return Done((result,), join_notes(message), is_input_complete=False, compared=compared)
+        done = Done(
+            (plan_result.result,),
+            notes=(*warnings, *outcome.notes, *plan_result.notes),
+            doubts=(*outcome.doubts, *plan_result.doubts),
+            compared=compared,
+        )
+        if not outcome.doubts:
+            return done
+        result = replace(plan_result.result, has_changes=plan_result.result.has_changes or None)
+        return replace(done, results=(result,), is_input_complete=False)
 
     async def _save(self, context: DispatchContext, transfer: "PlanTransfer") -> Unsupported:
         """Run Terraform without the plan key, and save its plan or its error for another job."""
@@ -306,7 +314,7 @@ class TerraformAgent(Agent):
                 f"{NOT_ISOLATED}. Run Terraform in a job of its own, with FORETELL_SAVE_TERRAFORM"
             )
         if not settings.is_local:
-            _log.warning("terraform.not_isolated", reason=NOT_ISOLATED)
+            get_log().warning("terraform.not_isolated", reason=NOT_ISOLATED)
 
     async def _make_result(
         self, context: DispatchContext, prepared: PreparedSide, stack: Stack, run: StackRun

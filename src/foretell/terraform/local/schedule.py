@@ -5,12 +5,14 @@ invocation, and an upstream is planned even if its deployment isn't selected.
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentRejected, AgentUnavailable, InvalidRequest, MachineFailure
 from foretell.model.context import DispatchContext
+from foretell.model.doubt import Doubt
+from foretell.reasons import Reason
 from foretell.secrets.names import get_name_patterns
 from foretell.terraform.graph.order import StackLink
 from foretell.terraform.graph.outputs import (
@@ -94,10 +96,8 @@ class StackSchedule:
             note = f"{next(iter(heirs))} now has this state, so its plan shows what changes"
             self._outcomes[name] = StackOutcome(None, (note,))
             return PlannedOutputs()
-        unsure = (f"cannot tell whether {heir} takes over this state" for heir in heirs)
-        problems = (stack.unit.problem,) if stack.unit and stack.unit.problem else ()
-        if obstacles := problems or stack.obstacles or tuple(unsure) or effect.obstacles:
-            self._outcomes[name] = StackOutcome(None, obstacles, is_complete=False)
+        if doubts := self._find_obstacles(name, heirs, effect):
+            self._outcomes[name] = StackOutcome(doubts=doubts)
             return _UNKNOWN_OUTPUTS
         try:
             run = await self._run(stack.context, effect)
@@ -109,6 +109,18 @@ class StackSchedule:
             raise AgentRejected(message, reason=error.reason) from error
         return await self._record(name, run, effect, is_affected=is_affected)
 
+    def _find_obstacles(
+        self, name: str, heirs: Iterable[str], effect: UpstreamEffect
+    ) -> tuple[Doubt, ...]:
+        """Return why a plan of the stack would be misleading, so that it isn't made."""
+        stack = self.stacks.stacks[name]
+        if stack.unit and stack.unit.problem:
+            return (Doubt(Reason.UNSUPPORTED, stack.unit.problem),)
+        if stack.obstacles:
+            return tuple(Doubt(Reason.MISSING_SETTING, detail) for detail in stack.obstacles)
+        unsure = [f"cannot tell whether {heir} takes over this state" for heir in heirs]
+        return tuple(Doubt(Reason.OTHER_STACK, detail) for detail in unsure or effect.obstacles)
+
     async def _record(
         self, name: str, run: StackRun, effect: UpstreamEffect, *, is_affected: bool
     ) -> PlannedOutputs:
@@ -118,12 +130,13 @@ class StackSchedule:
         if question:
             lacks_state = await self._tools.isolation.run(_has_no_state, run.document)
         if lacks_state:
-            self._outcomes[name] = StackOutcome(None, (question,), is_complete=False)
+            self._outcomes[name] = StackOutcome(doubts=(Doubt(Reason.MISSING_SETTING, question),))
             return _UNKNOWN_OUTPUTS
         facts = await self._inspect(name, run)
         run, outputs = replace(run, secrets=run.secrets | facts.secrets), facts.outputs
-        doubts = tuple(self._list_doubts(name, effect, facts.addresses))
-        self._outcomes[name] = StackOutcome(run, (*effect.reasons, *doubts), is_complete=not doubts)
+        details = self._list_doubts(name, effect, facts.addresses)
+        doubts = tuple(Doubt(Reason.OTHER_STACK, detail) for detail in details)
+        self._outcomes[name] = StackOutcome(run, effect.reasons, doubts)
         if doubts:
             return _UNKNOWN_OUTPUTS
         # An unaffected stack isn't applied, so its drift doesn't reach its readers.

@@ -5,7 +5,7 @@ from collections.abc import Collection, Iterator, Sequence
 from dataclasses import replace
 from typing import Any, Final
 
-from foretell.model.finding import Check, Finding, Severity, sort_findings
+from foretell.model.finding import Check, Finding, Severity, format_message_ending, sort_findings
 from foretell.secrets.masking import Secrets
 from foretell.secrets.sensitivity import normalize_flags
 from foretell.terraform.plan.configuration import (
@@ -70,7 +70,10 @@ def list_findings(
         *_find_exposed_by_reads(reads, changes, plan),
     ]
     mask = Secrets(rules.names, secrets, rules.patterns).mask_text if findings else str
-    return sort_findings(replace(x, check=str(x.check), message=mask(x.message)) for x in findings)
+    return sort_findings(
+        replace(item, check=str(item.check), message=mask(item.message), snippet=mask(item.snippet))
+        for item in findings
+    )
 
 
 def _get_values(side: Any) -> dict[str, Any]:
@@ -141,11 +144,12 @@ def _find_protected(destroyed: Sequence[Change]) -> Iterator[Finding]:
 def _describe_renames(renames: list[Change]) -> Iterator[Finding]:
     for old, new, group in group_renames(renames):
         loss = ", without its data" if any(map(_loses_data, group)) else ""
+        snippet = f"moved {{\n  from = {old}\n  to   = {new}\n}}"
         message = (
             f"`{old}` is destroyed and created again as `{new}`{loss}. To rename it, add this to "
-            f"the root module\n```\nmoved {{\n  from = {old}\n  to   = {new}\n}}\n```"
+            f"the root module{format_message_ending(snippet=snippet)}"
         )
-        yield Finding(Severity.BREAKS, Check.MISSING_MOVED, old, "", message)
+        yield Finding(Severity.BREAKS, Check.MISSING_MOVED, old, "", message, snippet=snippet)
 
 
 def _find_unguarded(changes: Sequence[Change], unguarded: Collection[str]) -> Iterator[Finding]:

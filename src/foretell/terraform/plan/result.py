@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 from typing import Any, Final
 
 from foretell.model.digest import Key
+from foretell.model.doubt import Doubt
 from foretell.model.finding import sort_findings
 from foretell.model.impact import assess_change, raise_impact
 from foretell.model.inventory import CompareSettings
@@ -20,6 +21,7 @@ from foretell.model.result import (
     Unmasked,
     abbreviate_plan_hashes,
 )
+from foretell.reasons import Reason
 from foretell.terraform.plan.attributes import list_attributes
 from foretell.terraform.plan.findings import list_findings
 from foretell.terraform.plan.hash import hash_plan
@@ -69,6 +71,7 @@ class PlanResult:
     result: KindResult
     notes: tuple[str, ...] = ()
     errored: bool = False
+    doubts: tuple[Doubt, ...] = ()
 
     def with_severities(self, settings: CompareSettings) -> "PlanResult":
         """Return the result with the severities of the setting `checks`. None turns a check off."""
@@ -119,14 +122,20 @@ def make_plan_result(
         ),
         notes=(*_list_notes(redacted, verdict), *_describe_failed_checks(redacted.checks)),
         errored=verdict.category is PlanCategory.ERRORED,
+        doubts=tuple(_list_doubts(verdict)),
     )
 
 
-def _list_notes(plan: ParsedPlan, verdict: PlanVerdict) -> Iterator[str]:
+def _list_doubts(verdict: PlanVerdict) -> Iterator[Doubt]:
     if verdict.incomplete_because:
-        yield f"the plan is incomplete: {', '.join(verdict.incomplete_because)}"
+        causes = ", ".join(verdict.incomplete_because)
+        yield Doubt(Reason.INCOMPLETE_PLAN, f"the plan is incomplete: {causes}")
     if verdict.category is PlanCategory.NEEDS_ATTENTION:
-        yield "the plan has unknown actions, or does not prove that nothing changes"
+        detail = "the plan has unknown actions, or does not prove that nothing changes"
+        yield Doubt(Reason.INCOMPLETE_PLAN, detail)
+
+
+def _list_notes(plan: ParsedPlan, verdict: PlanVerdict) -> Iterator[str]:
     if names := [format_address(change) for change in plan.drift if _is_real_drift(change)]:
         objects_were = pluralize(len(names), "object was", "objects were")
         yield f"{objects_were} changed outside of Terraform: {join_names(names, _MAX_IN_NOTES)}"

@@ -4,8 +4,10 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
+from foretell.model.doubt import Doubt
 from foretell.model.impact import assess_change
 from foretell.model.result import PLAN_KIND, Action, ChangeValues, KindResult, ResourceChange
+from foretell.reasons import Reason
 from foretell.secrets.masking import Secrets
 from foretell.terraform.plan.approval import StackSetup, StateBackend, is_state_empty
 from foretell.terraform.plan.configuration import (
@@ -26,6 +28,10 @@ from foretell.text.wording import join_names
 _MAX_NAMES: Final = 5
 _ENCRYPTION: Final = "terraform.encryption"
 _PENDING: Final = "also planned on the base"
+_UNREADABLE_BASE: Final = Doubt(
+    Reason.ONE_SIDE,
+    "cannot tell whether the backend changes, because `init` fails for the base's backend",
+)
 _NO_BACKEND_NOTE: Final = (
     "the configuration has no backend, and the repository has no state, so everything looks "
     "new. Add a backend block, and set backendConfig"
@@ -84,12 +90,12 @@ class StackRun:
 class StackOutcome:
     """A stack's plan, and what its upstreams mean for it.
 
-    Without a `run`, the stack is unaffected, or unknown if the outcome isn't complete.
+    Without a `run`, the stack is unaffected, or unknown if there are `doubts`.
     """
 
     run: StackRun | None = None
     notes: tuple[str, ...] = ()
-    is_complete: bool = True
+    doubts: tuple[Doubt, ...] = ()
 
 
 def add_stack_facts(
@@ -116,6 +122,7 @@ def add_stack_facts(
     if run.base.is_state_edited:
         result = _add_change(result, "state", "", "# the state file is edited\n")
     if run.base.is_unreadable:
+        plan_result = replace(plan_result, doubts=(_UNREADABLE_BASE, *plan_result.doubts))
         result = replace(result, has_changes=result.has_changes or None)
     return replace(plan_result, result=result, notes=(*map(mask, notes), *plan_result.notes))
 
@@ -154,8 +161,6 @@ def list_common_changes(base: bytes, head: bytes) -> frozenset[str]:
 
 def _describe_state(plan: ParsedPlan, run: StackRun) -> Iterator[str]:
     backend = run.installation.backend
-    if run.base.is_unreadable:
-        yield "cannot tell whether the backend changes, because `init` fails for the base's backend"
     if run.base.is_state_edited:
         yield f"the commit changes the state {backend.relative_state_path}, which this plan uses"
     if any(change.address == _ENCRYPTION for change in plan.changes):

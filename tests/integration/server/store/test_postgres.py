@@ -88,13 +88,13 @@ async def test_the_summary_can_be_read_without_the_document(
 def _record_statements(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     """Record the first word of every statement that is sent from now on."""
     statements: list[str] = []
-    send = psycopg.AsyncConnection.execute
+    send = psycopg.AsyncCursor.execute
 
-    async def record_and_send(connection: Any, query: bytes, *args: Any) -> Any:
+    async def record_and_send(cursor: Any, query: bytes, *args: Any, **options: Any) -> Any:
         statements.append(query.decode().split(maxsplit=1)[0])
-        return await send(connection, query, *args)
+        return await send(cursor, query, *args, **options)
 
-    monkeypatch.setattr(psycopg.AsyncConnection, "execute", record_and_send)
+    monkeypatch.setattr(psycopg.AsyncCursor, "execute", record_and_send)
     return statements
 
 
@@ -125,7 +125,7 @@ async def test_every_other_operation_takes_one_statement(
         assert await tx.save_pending(second, Pending({}, timedelta(0)))
         assert await tx.save_final_status(second, FinalStatus(Status.ERRORED), NOW)
         assert await tx.count_unsettled_invocations(plan.id) == 2
-        await tx.get_targets(plan.id)
+        await tx.get_first_round(plan.id)
         await tx.get_plan_inputs(plan)
     assert len(statements) == 6 + len(["BEGIN", "COMMIT"])
 

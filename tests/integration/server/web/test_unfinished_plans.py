@@ -10,6 +10,7 @@ from foretell.cli.options import Output
 from foretell.cli.output import write_stored_plan
 from foretell.engine.report import report as report_plan
 from foretell.engine.submit import cancel
+from foretell.model.result import Evidence
 from foretell.report.document import DiffMode
 from foretell.report.html.plan_view import PlanView, Query
 from foretell.report.markdown.check import make_plan_check, make_target_check
@@ -93,7 +94,7 @@ async def test_streams_include_the_parts_that_appear_while_a_plan_runs(fleet: Fl
     await fleet.advance(plan)
     sent += [event async for event in events]
     async with fleet.api.store.begin() as tx:
-        ids = [target.id for target in await tx.get_targets(plan.id)]
+        ids = [target.id for target in await tx.get_first_round(plan.id)]
     sent_ids = re.findall(r'event: target\n.*\ndata: {"id":"([^"]+)"', b"".join(sent).decode())
     assert sorted(sent_ids) == sorted(ids)
     browser = await fleet.sign_in()
@@ -101,7 +102,7 @@ async def test_streams_include_the_parts_that_appear_while_a_plan_runs(fleet: Fl
 
 
 def test_a_page_reloads_to_drop_the_rows_of_unaffected_targets() -> None:
-    unaffected = make_target("prod", "eu", replace(UNCHANGED, is_affected=False))
+    unaffected = make_target("prod", "eu", replace(UNCHANGED, evidence=Evidence(is_affected=False)))
     view = PlanView(Scenario([unaffected]).report())
     assert not view.targets
     assert "event: reload" in _PageUpdater(Query(), is_page_empty=False).render_update(view, None)

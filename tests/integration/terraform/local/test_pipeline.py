@@ -9,7 +9,9 @@ import pytest
 
 from foretell.errors import AgentRejected
 from foretell.model.context import Source
+from foretell.model.doubt import Doubt
 from foretell.model.result import Done, Outcome
+from foretell.reasons import Reason
 from foretell.system.settings import make_settings
 from foretell.terraform.local import runs
 from foretell.terraform.local.agent import TerraformAgent
@@ -100,10 +102,13 @@ async def test_the_second_job_checks_that_a_skipped_stack_is_unchanged(jobs: Job
     context = make_context("terraform", current=None, proposed=side)
     transfer = PlanTransfer(jobs.folder / "plans", b"t" * 32)
     stack = read_stack(jobs.folder / "tree", ".")
-    transfer.save(context, stack, StackOutcome(notes=("reads x",), is_complete=False))
+    transfer.save(context, stack, StackOutcome(doubts=(Doubt(Reason.OTHER_STACK, "reads x"),)))
     outcome = await jobs.load()
     assert isinstance(outcome, Done)
-    assert (outcome.results[0].has_changes, outcome.message) == (None, "reads x")
+    assert (outcome.results[0].has_changes, outcome.message) == (
+        None,
+        "changes are unknown: reads x",
+    )
     transfer.save(context, stack, StackOutcome(notes=("the unit is excluded",)))
     outcome = await jobs.load()
     assert isinstance(outcome, Done)

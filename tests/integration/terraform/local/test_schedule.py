@@ -53,9 +53,10 @@ class Change:
             except AgentError as error:
                 summary[stack] = f"error: {error.message}"
                 continue
-            if outcome.run or not outcome.is_complete:
-                state = "planned" if outcome.is_complete else "unknown"
-                summary[stack] = ": ".join((state, *outcome.notes))
+            if outcome.run or outcome.doubts:
+                state = "unknown" if outcome.doubts else "planned"
+                details = [doubt.detail for doubt in outcome.doubts]
+                summary[stack] = ": ".join((state, *outcome.notes, *details))
         return summary
 
     def _make_context(self, stack: str) -> DispatchContext:

@@ -6,9 +6,9 @@ from dataclasses import replace
 import pytest
 
 from foretell.engine.agent.interface import AgentTools
-from foretell.kubernetes.agent import DiffConfig, Manifests, TargetDiff, compare_target
+from foretell.kubernetes.agent import DiffConfig, Manifests, compare_target
 from foretell.kubernetes.diff.releases import HELM, ReleaseObjects
-from foretell.model.result import Impact, KindResult
+from foretell.model.result import Done, Impact, KindResult
 from foretell.testing.agents import agent_tools, make_context, make_side
 
 CRD = "apiVersion: apiextensions.k8s.io/v1\nkind: CustomResourceDefinition\n"
@@ -99,7 +99,7 @@ def render_file(path: str, text: str) -> Manifests:
 
 async def compare_sides(
     tools: AgentTools, current: Manifests | None, proposed: Manifests | None
-) -> TargetDiff:
+) -> Done:
     context = make_context("helm", current=None, proposed=make_side({}))
     diff_config = DiffConfig(context.compare, frozenset(), "the chart")
     return await compare_target(tools, current, proposed, diff_config, context)
@@ -112,7 +112,7 @@ async def test_a_crd_that_moves_to_the_crds_folder_is_deleted(tools: AgentTools)
         render_file("crds/lamp.yaml", LAMP_CRD % ""),
     )
     assert summarize_changes(moved.results[0]) == {"lamps.acme.test": ("delete", ())}
-    assert "deleting lamps.acme.test also deletes all its custom resources" in moved.warnings
+    assert "deleting lamps.acme.test also deletes all its custom resources" in moved.message
     annotated = await compare_sides(
         tools,
         render_file("templates/lamp.yaml", LAMP_CRD % KEEP),
@@ -121,7 +121,7 @@ async def test_a_crd_that_moves_to_the_crds_folder_is_deleted(tools: AgentTools)
     assert summarize_changes(annotated.results[0]) == {
         "lamps.acme.test": ("delete", KEPT_BY_POLICY)
     }
-    assert annotated.warnings == ()
+    assert annotated.notes == ()
 
 
 async def test_a_crd_that_enters_the_release_may_block_the_upgrade(tools: AgentTools) -> None:
@@ -131,7 +131,7 @@ async def test_a_crd_that_enters_the_release_may_block_the_upgrade(tools: AgentT
         render_file("templates/lamp.yaml", LAMP_CRD % ""),
     )
     assert moved.results[0].has_changes is True
-    assert "refuses the upgrade if CustomResourceDefinition/lamps.acme.test" in moved.warnings[0]
+    assert "refuses the upgrade if CustomResourceDefinition/lamps.acme.test" in moved.notes[0]
 
 
 @pytest.mark.parametrize(
@@ -217,7 +217,7 @@ async def test_a_hook_with_the_name_of_an_ordinary_object_is_an_add(tools: Agent
         render_file("templates/s.yaml", f"{ordinary}---\n{hook}"),
     )
     assert summarize_changes(added.results[0]) == {"settings": ("add", ("hook: pre-upgrade",))}
-    assert added.warnings == ()
+    assert added.notes == ()
 
 
 async def test_a_crd_that_becomes_a_hook_is_deleted_or_blocks_the_upgrade(
@@ -230,7 +230,7 @@ async def test_a_crd_that_becomes_a_hook_is_deleted_or_blocks_the_upgrade(
         render_file("templates/lamp.yaml", hook),
     )
     assert [change.action for change in blocked.results[0].resources] == ["delete"]
-    assert any("so the upgrade fails" in warning for warning in blocked.warnings)
+    assert any("so the upgrade fails" in warning for warning in blocked.notes)
 
 
 @pytest.mark.parametrize(("policy", "is_blocked"), [("", True), ("hook-succeeded", False)])
@@ -244,7 +244,7 @@ async def test_a_hook_that_enters_the_release_may_block_the_upgrade(
         render_file("templates/s.yaml", CONFIG_MAP % ""),
     )
     assert summarize_changes(moved.results[0]) == {"settings": ("add", ())}
-    assert any("refuses the upgrade" in warning for warning in moved.warnings) is is_blocked
+    assert any("refuses the upgrade" in warning for warning in moved.notes) is is_blocked
 
 
 async def test_a_crd_in_both_folders_belongs_to_the_release(tools: AgentTools) -> None:
@@ -261,7 +261,7 @@ async def test_another_release_with_the_same_objects_is_a_change(tools: AgentToo
     renamed = make_render(CHART, release="store")
     diff = await compare_sides(tools, make_render(CHART), renamed)
     assert diff.results[0].has_changes
-    assert "the release changes from shop/web to shop/store" in diff.warnings[0]
+    assert "the release changes from shop/web to shop/store" in diff.notes[0]
 
 
 @pytest.mark.parametrize("phase", ["pre-upgrade", "post-upgrade"])

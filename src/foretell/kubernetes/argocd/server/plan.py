@@ -39,7 +39,7 @@ from foretell.kubernetes.argocd.spec import ApplicationSource
 from foretell.kubernetes.diff.identity import KUSTOMIZE_HASH
 from foretell.kubernetes.diff.releases import ReleaseObjects
 from foretell.model.context import DispatchContext
-from foretell.model.result import Action, Done, KindResult, ResourceChange, Unsupported, join_notes
+from foretell.model.result import Action, Done, KindResult, ResourceChange, Unsupported
 from foretell.secrets.masking import Secrets
 from foretell.secrets.names import get_name_patterns
 from foretell.system.clock import PhaseTimer
@@ -104,12 +104,12 @@ class Planner:
             before = replace(before, text=make_deleted_object_stubs(target.live_app, after))
         phases.begin("compare")
         before, after = _add_owners(target, before, after)
-        results, notes = await self._compare(target, before, after, proposed)
+        done = await self._compare(target, before, after, proposed)
         revision = after.revision if after else ""
         proposed_notes = describe_proposed_side(target, proposed, revision)
-        message = join_notes((describe_current_side(target), *proposed_notes, *notes))
+        notes = (describe_current_side(target), *proposed_notes, *done.notes)
         compared = list_compared_revisions(target, before.revision if before else "", revision)
-        return Done(results, message, phases.list_phases(), compared=compared)
+        return replace(done, notes=notes, phases=phases.list_phases(), compared=compared)
 
     async def _render_current(
         self, target: ApplicationTarget, query: ManifestQuery | None
@@ -162,7 +162,7 @@ class Planner:
         before: RenderedApplication | None,
         after: RenderedApplication | None,
         query: ManifestQuery | None,
-    ) -> tuple[tuple[KindResult, ...], list[str]]:
+    ) -> Done:
         """Return the diffs of the manifests and of the Application itself, and notes on them."""
         diff_config = DiffConfig(
             target.context.compare, frozenset(target.side.placeholders), "the Application"
@@ -201,7 +201,8 @@ class Planner:
         application = application_diff.result
         if result.has_changes is False:
             application = discount_planned_revision(application, target.context.side.version)
-        return (result, application), notes
+        doubts = (*manifest_diff.doubts, *application_diff.doubts)
+        return Done((result, application), notes=tuple(notes), doubts=doubts)
 
     async def _compare_manifests(
         self,

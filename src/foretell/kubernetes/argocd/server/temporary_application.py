@@ -14,7 +14,6 @@ from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta
 from typing import Any, Self
 
-import structlog
 from prometheus_client import Gauge
 
 from foretell.errors import ForetellError, InvalidRequest
@@ -24,6 +23,7 @@ from foretell.kubernetes.argocd.server.config import API_VERSION, DesiredApplica
 from foretell.kubernetes.argocd.spec import ApplicationSource, ApplicationSpec
 from foretell.model.plan import InvocationId
 from foretell.model.result import Leftovers
+from foretell.system.quiet import get_log
 
 CREATED_AT_ANNOTATION = "ctrlplane.dev/plan-created-at"
 ORIGINAL_ANNOTATION = "ctrlplane.dev/plan-original"
@@ -51,7 +51,6 @@ LEFTOVERS = Gauge(
 )
 _SELECTOR = f"{PLAN_LABEL}=true"
 _DELETE_TIMEOUT = timedelta(seconds=20)
-_log = structlog.get_logger()
 
 
 @dataclass(frozen=True, slots=True)
@@ -126,7 +125,7 @@ async def delete_temporary_app(client: ArgoCD, name: str, project: str, namespac
         async with asyncio.timeout(_DELETE_TIMEOUT.total_seconds()):
             await client.delete_application(name, project=project, namespace=namespace)
     except (ForetellError, TimeoutError) as error:
-        _log.warning("argocd.not_deleted", application=name, error=str(error) or "timeout")
+        get_log().warning("argocd.not_deleted", application=name, error=str(error) or "timeout")
 
 
 async def sweep_server(
@@ -154,9 +153,9 @@ async def sweep_server(
     stuck = _get_names(still_listed) & _get_names(orphans)
     LEFTOVERS.labels(server=url).set(len(stuck))
     if orphans:
-        _log.info("argocd.swept", server=url, removed=len(orphans) - len(stuck))
+        get_log().info("argocd.swept", server=url, removed=len(orphans) - len(stuck))
     for name in sorted(stuck):
-        _log.warning("argocd.leftover", server=url, application=name)
+        get_log().warning("argocd.leftover", server=url, application=name)
     return Leftovers(len(orphans) - len(stuck), tuple(sorted(stuck)))
 
 

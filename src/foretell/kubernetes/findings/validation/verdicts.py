@@ -7,7 +7,7 @@ import json
 import re
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cached_property
 
 from foretell.kubernetes.diff.identity import NAMESPACE, read_crd_scopes
@@ -93,14 +93,15 @@ def list_verdicts(
         message = f"kube-apiserver failed twice while it checked this change: {validation.problem}"
         yield RawFinding(Severity.FAILS, Check.NOT_CHECKED, None, "", message)
     elif validation.problem:
-        yield report_unchecked(f"{NOT_VALIDATED}, because {validation.problem}")
+        message = f"{NOT_VALIDATED}, because {validation.problem}"
+        yield RawFinding(Severity.NOTE, Check.NOT_CHECKED, None, "", message)
     elif validation.result:
         yield from _Judge(cluster, validation.result, validation.baseline).run(built_in)
     if validation.catalog_problem:
         yield report_unchecked(f"FORETELL_CRD_SCHEMAS can't be read: {validation.catalog_problem}")
     changed = (change.after for change in cluster.changes)
     for item in (item for item in changed if item and is_encrypted(item)):
-        yield report_unchecked(f"{item} is encrypted", item.identity)
+        yield replace(report_unchecked(f"{item} is encrypted"), subject=item.identity)
 
 
 def find_accepted_updates(cluster: ClusterInput, result: TrialResult) -> frozenset[str]:
@@ -136,7 +137,7 @@ class _Judge:
                 row = candidate.after.row
                 unchecked[row.name if row else "", gap].append(candidate.after)
         for (_, gap), items in unchecked.items():
-            yield report_unchecked(f"{join_objects(items)}: {gap}", items[0].identity)
+            yield report_unchecked(gap, items)
         if policies := list(filter(depends_on_user, self.cluster.after.list_kind(POLICY))):
             yield report_unchecked(f"{join_objects(policies)}: it's unknown who applies the change")
         if self._version_gap:
@@ -194,8 +195,9 @@ class _Judge:
         server = f"kube-apiserver {self.result.version}"
         if answer is Answer.PRERELEASE or is_in_use or self._version_gap:
             return [], f"{server} doesn't serve `{api_version}`"
-        message = f"{item}: `{api_version}` has no kind `{item.identity.kind}` ({server})"
-        return [item.report(Severity.FAILS, Check.REFUSED, ("apiVersion",), message)], ""
+        message = f"{item}: `{api_version}` has no kind `{item.identity.kind}`"
+        finding = item.report(Severity.FAILS, Check.REFUSED, ("apiVersion",), message)
+        return [replace(finding, judge=server)], ""
 
     def _is_due_to_unknown_value(self, refusal: _Refusal, candidate: Candidate) -> bool:
         problem, placeholders = refusal.problem, self.cluster.input.placeholders
@@ -240,9 +242,10 @@ class _Judge:
         message = f"{subject}: {field}{text}"
         if doubt := self._find_doubt(refusal, candidate):
             message += f". {doubt}"
-        message += f" (kube-apiserver {self.result.version}{method})"
         check = Check.REFUSED_PODS if problem.is_in_pod else Check.REFUSED
-        return item.report(Severity.NOTE if doubt else Severity.FAILS, check, refusal.path, message)
+        severity = Severity.NOTE if doubt else Severity.FAILS
+        finding = item.report(severity, check, refusal.path, message)
+        return replace(finding, judge=f"kube-apiserver {self.result.version}{method}")
 
     def _mask(self, text: str, candidate: Candidate) -> str:
         """Mask what the diff masks, also if it's escaped or too short to be searched for."""

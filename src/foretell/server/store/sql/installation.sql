@@ -11,7 +11,7 @@ INSERT INTO installation (key_id) VALUES (%(key_id)s)
 ON CONFLICT (is_only) DO UPDATE SET key_id = EXCLUDED.key_id
 
 -- name: schema_columns
-SELECT class.relname || '.' || attribute.attname
+SELECT class.relname || '.' || attribute.attname AS name
 FROM pg_class AS class
 JOIN pg_namespace AS namespace ON namespace.oid = class.relnamespace
 JOIN pg_attribute AS attribute ON attribute.attrelid = class.oid

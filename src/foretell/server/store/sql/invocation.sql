@@ -5,11 +5,14 @@
 -- completes the plan is synchronous, and flushes all earlier ones.
 
 -- columns: invocation_columns
-anchor.id, anchor.plan_id, anchor.target_id, COALESCE(anchor.dispatch_context, (SELECT
-dispatch_context FROM deployment_plan_target_result WHERE id = anchor.parent_id)), anchor.timeout_after,
-anchor.status, anchor.agent_state, anchor.message, anchor.started_at, anchor.attempts, plan.status,
-plan.reason, plan.deadline_at, EXISTS (SELECT FROM policy WHERE policy.workspace_id =
-plan.workspace_id)
+anchor.id, anchor.plan_id, anchor.target_id,
+COALESCE(
+    anchor.dispatch_context,
+    (SELECT dispatch_context FROM deployment_plan_target_result WHERE id = anchor.parent_id)
+) AS context,
+anchor.timeout_after, anchor.status, anchor.agent_state, anchor.message, anchor.started_at,
+anchor.attempts, plan.status AS plan_status, plan.reason AS plan_reason, plan.deadline_at,
+EXISTS (SELECT FROM policy WHERE policy.workspace_id = plan.workspace_id) AS has_policies
 
 -- columns: kind_columns
 part.kind, part.current, part.proposed, part.has_changes, part.content_hash, part.plan_key_id,
@@ -19,8 +22,21 @@ part.policy_sides, part.fields, part.findings, part.approval
 -- name: copy_targets
 COPY deployment_plan_target (
     id, plan_id, environment_id, resource_id, environment_name, resource_name,
-    resource_identifier, change, deployment
+    resource_identifier, change, deployment, is_base_config
 ) FROM STDIN
+
+-- name: insert_later_target
+INSERT INTO deployment_plan_target (
+    id, plan_id, environment_id, resource_id, environment_name, resource_name,
+    resource_identifier, change, parent_id, cluster, deployment, is_base_config, is_first_round
+) VALUES (
+    %(id)s, %(plan_id)s, %(environment_id)s, %(resource_id)s, %(environment_name)s,
+    %(resource_name)s, %(resource_identifier)s, %(change)s, %(parent_id)s, %(cluster)s,
+    %(deployment)s, %(is_base_config)s, FALSE
+)
+
+-- name: mark_replaced
+UPDATE deployment_plan_target SET is_replaced = TRUE WHERE id = ANY(%(ids)s::uuid[])
 
 -- name: copy_invocations
 COPY deployment_plan_target_result (
@@ -77,13 +93,12 @@ RETURNING set_config('synchronous_commit', 'off', TRUE)
 -- name: save_done
 UPDATE deployment_plan_target_result
 SET status = %(status)s, completed_at = %(at)s,
-    reason = %(reason)s, message = %(message)s, phases = %(phases)s, agent_state = NULL, kind = %(kind)s,
+    reason = %(reason)s, message = %(message)s, evidence = %(evidence)s, agent_state = NULL, kind = %(kind)s,
     has_changes = %(has_changes)s, content_hash = %(content_hash)s,
     plan_key_id = %(plan_key_id)s, current = %(current)s, proposed = %(proposed)s,
     diff = %(diff)s, additions = %(additions)s, deletions = %(deletions)s,
     suppressed = %(suppressed)s, resources = %(resources)s, resource_texts = %(resource_texts)s,
-    policy_sides = %(policy_sides)s, fields = %(fields)s, is_affected = %(is_affected)s,
-    changed_files = %(changed_files)s, doubts = %(doubts)s, compared = %(compared)s, findings = %(findings)s,
+    policy_sides = %(policy_sides)s, fields = %(fields)s, findings = %(findings)s,
     approval = %(approval)s
 WHERE id = %(invocation_id)s AND status = 'computing'
 RETURNING pg_notify('foretell_plan', plan_id::text)::text,
@@ -93,13 +108,13 @@ RETURNING pg_notify('foretell_plan', plan_id::text)::text,
 WITH anchor AS (
     UPDATE deployment_plan_target_result
     SET status = %(status)s, completed_at = %(at)s,
-        reason = %(reason)s, message = %(message)s, phases = %(phases)s, agent_state = NULL, kind = %(kind)s,
+        reason = %(reason)s, message = %(message)s, evidence = %(evidence)s, agent_state = NULL, kind = %(kind)s,
         has_changes = %(has_changes)s, content_hash = %(content_hash)s,
         plan_key_id = %(plan_key_id)s, current = %(current)s, proposed = %(proposed)s,
         diff = %(diff)s, additions = %(additions)s, deletions = %(deletions)s,
         suppressed = %(suppressed)s, resources = %(resources)s,
         resource_texts = %(resource_texts)s, policy_sides = %(policy_sides)s, fields = %(fields)s,
-        is_affected = %(is_affected)s, changed_files = %(changed_files)s, doubts = %(doubts)s, compared = %(compared)s, findings = %(findings)s,
+        findings = %(findings)s,
         approval = %(approval)s
     WHERE id = %(invocation_id)s AND status = 'computing'
     RETURNING id, target_id, plan_id, place
@@ -141,11 +156,11 @@ WITH part AS (
 targets AS (
     INSERT INTO deployment_plan_target (
         id, plan_id, environment_id, resource_id, environment_name, resource_name,
-        resource_identifier, change, parent_id, cluster, deployment
+        resource_identifier, change, parent_id, cluster, deployment, is_base_config
     )
     SELECT part.target_id, parent.plan_id, parent.environment_id, part.resource_id,
         parent.environment_name, part.name, part.identifier, parent.change, parent.id, part.cluster,
-        parent.deployment
+        parent.deployment, parent.is_base_config
     FROM part, deployment_plan_target AS parent
     WHERE parent.id = %(target_id)s
     ORDER BY part.target_id
@@ -191,20 +206,20 @@ WHERE plan_id = %(plan_id)s AND status = 'computing'
 SELECT id FROM deployment_plan_target_result WHERE status = 'computing'
 
 -- name: targets
-SELECT target.id, target.environment_id, target.environment_name, target.resource_id,
+SELECT target.id AS target_id, target.environment_id, target.environment_name, target.resource_id,
     target.resource_name, target.resource_identifier, target.change, target.parent_id,
-    target.cluster, target.deployment,
-    part.invocation_id, part.position, part.agent_id, part.agent_name, part.agent_type,
-    part.status, part.reason, part.message, part.phases, part.current IS NOT NULL,
-    date_part('epoch', part.completed_at - part.started_at), part.is_affected, part.changed_files,
-    part.doubts, part.compared,
+    target.cluster, target.deployment, target.is_base_config, target.is_first_round,
+    target.is_replaced,
+    part.invocation_id, part.agent_id, part.agent_name, part.agent_type, part.status, part.reason,
+    part.message, part.evidence, part.current IS NOT NULL AS has_results,
+    date_part('epoch', part.completed_at - part.started_at) AS seconds,
     part.id, part.kind, part.has_changes, part.content_hash, part.plan_key_id, part.diff,
     part.additions, part.deletions, part.resources, part.suppressed, part.fields, part.findings, part.approval,
     CASE WHEN part.position = 0 THEN (
         SELECT json_agg(verdict.body ORDER BY verdict.position)
         FROM deployment_plan_target_result_validation AS verdict
         WHERE verdict.result_id = part.id
-    ) END
+    ) END AS verdicts
 FROM deployment_plan_target AS target
 LEFT JOIN deployment_plan_target_result AS part ON part.target_id = target.id
 WHERE target.plan_id = %(plan_id)s
@@ -218,7 +233,7 @@ JOIN deployment_plan_target_result AS anchor ON anchor.id = part.invocation_id
 WHERE part.id = %(result_id)s AND part.plan_id = %(plan_id)s AND part.current IS NOT NULL
 
 -- name: unsettled_invocation_jobs
-SELECT 'invoke', id FROM deployment_plan_target_result
+SELECT 'invoke' AS step, id FROM deployment_plan_target_result
 WHERE plan_id = %(plan_id)s AND status = 'computing'
 ORDER BY id
 
@@ -229,7 +244,9 @@ ORDER BY id
 WITH expected (step, id) AS (
     SELECT 'invoke', id::text FROM deployment_plan_target_result WHERE status = 'computing'
     UNION ALL
-    SELECT CASE WHEN fanned_out_at IS NULL THEN 'fan_out' ELSE 'settle' END, plan.id::text
+    SELECT CASE
+        WHEN fanned_out_at IS NULL THEN 'fan_out' WHEN is_concluding THEN 'conclude' ELSE 'settle'
+    END, plan.id::text
     FROM deployment_plan AS plan
     WHERE plan.status = 'computing'
         AND NOT EXISTS (

@@ -11,7 +11,7 @@ INSERT INTO deployment_plan_override (
 
 -- People are counted by name. Keep the first one, or a person who is renamed would count twice.
 -- name: overrides
-SELECT first_value(person) OVER (PARTITION BY token_id ORDER BY created_at, id),
+SELECT first_value(person) OVER (PARTITION BY token_id ORDER BY created_at, id) AS person,
     reason, created_at, policy, rule, target_id
 FROM deployment_plan_override
 WHERE plan_id = %(plan_id)s

@@ -1,14 +1,14 @@
 -- Plans: rows of deployment_plan.
 
--- The columns of a plan, in the order that `rows.read_plan` expects.
 -- columns: plan_columns
 id, workspace_id, deployment_id, request, created_at, deadline_at, expires_at, status,
 reason, fanned_out_at, completed_at, message, override_count
 
 -- name: usage
 SELECT
-    count(*) FILTER (WHERE deployment_id = %(deployment_id)s AND status = 'computing'),
-    count(*) FILTER (WHERE created_at >= %(since)s)
+    count(*) FILTER (WHERE deployment_id = %(deployment_id)s AND status = 'computing')
+        AS deployment_running,
+    count(*) FILTER (WHERE created_at >= %(since)s) AS workspace_last_minute
 FROM deployment_plan
 WHERE workspace_id = %(workspace_id)s AND (created_at >= %(since)s OR status = 'computing')
 
@@ -68,6 +68,10 @@ SET fanned_out_at = %(at)s
 WHERE id = %(plan_id)s AND status = 'computing' AND fanned_out_at IS NULL
 RETURNING pg_notify('foretell_plan', id::text)::text
 
+-- name: end_first_round
+UPDATE deployment_plan SET is_concluding = TRUE WHERE id = %(plan_id)s AND NOT is_concluding
+RETURNING id
+
 -- name: save_findings
 UPDATE deployment_plan SET findings = %(findings)s WHERE id = %(plan_id)s
 
@@ -79,7 +83,8 @@ UPDATE deployment_plan
 SET status = %(status)s, reason = %(reason)s, completed_at = %(completed_at)s,
     document = %(document)s, result = %(result)s, push = %(push)s, message = %(message)s
 WHERE id = %(plan_id)s AND status = 'computing'
-RETURNING pg_notify('foretell_plan', id::text)::text
+RETURNING pg_notify('foretell_plan', id::text)::text,
+    set_config('synchronous_commit', NULL, TRUE) -- `conclude` saves invocations, which turn it off
 
 -- Lock the plans so that none completes while it's stopped. Locked ones wait for the next sweep.
 -- name: overdue
@@ -105,7 +110,7 @@ LIMIT %(limit)s
 SELECT document FROM deployment_plan WHERE id = %(plan_id)s
 
 -- name: report
-SELECT plan.*, workspace.slug, deployment.slug, deployment.name
+SELECT plan.*, workspace.slug AS workspace, deployment.slug, deployment.name
 FROM (SELECT @plan_columns, push FROM deployment_plan WHERE id = %(plan_id)s) AS plan
 JOIN workspace ON workspace.id = plan.workspace_id
 JOIN deployment ON deployment.id = plan.deployment_id

@@ -30,7 +30,7 @@ RETURNING
         JOIN deployment AS own ON own.name = namesake.name AND own.id <> namesake.id
             AND own.workspace_id = namesake.workspace_id
         WHERE own.id = %(deployment_id)s
-    )
+    ) AS has_duplicate_name
 
 -- name: reported_commit
 SELECT head FROM github_thread

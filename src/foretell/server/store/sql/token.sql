@@ -13,7 +13,11 @@ FROM token WHERE digest = %(digest)s
 
 -- Read a request's token, workspace, deployment and plan in one round trip.
 -- name: request_context
-SELECT t.*, w.*, d.slug, s.identity, s.expires_at, p.*
+SELECT p.*, d.slug AS deployment_slug, s.identity, s.expires_at AS identity_expires_at,
+    w.id AS "workspace.id", w.slug AS "workspace.slug", w.name AS "workspace.name",
+    t.id AS "token.id", t.name AS "token.name", t.role AS "token.role", t.digest AS "token.digest",
+    t.workspace_id AS "token.workspace_id", t.created_at AS "token.created_at",
+    t.expires_at AS "token.expires_at", t.revoked_at AS "token.revoked_at"
 FROM (VALUES (1)) AS request
 LEFT JOIN LATERAL (
     SELECT id, name, role, digest, workspace_id, created_at, expires_at, revoked_at

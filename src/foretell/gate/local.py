@@ -1,36 +1,46 @@
-"""Choose, check out and read the two revisions of a local plan."""
+"""Choose, check out and read two revisions that the user trusts, for a local plan.
+
+The inventory and the charts are read at both revisions, so a plan also shows added and removed
+targets. Policies are read from the base revision, and the head revision can only add to them.
+Otherwise, a change could remove the rule that denies it. A pull request is judged more strictly:
+see `pull_request.py`.
+"""
 
 import asyncio
-from collections.abc import Sequence
+import os
+from collections.abc import Callable, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
-import typer
-
-from foretell.cli.repository import locate_inventory, read_origin
 from foretell.discovery.revisions import (
+    DEFAULT_FILE,
     RepositoryOrigin,
     RepositoryRevision,
-    RevisionInventories,
     choose_inventory_path,
     find_inventory,
     read_inventories,
 )
-from foretell.engine.agent.interface import Agents
+from foretell.engine.local import find_installed_agents
 from foretell.errors import AgentRejected, InvalidRequest
+from foretell.gate.change import PlannedChange
 from foretell.inventory.load import load_inventory
+from foretell.model.commit import CommitReport
 from foretell.model.context import Source
 from foretell.system.git import Checkouts
 from foretell.system.git.changes import (
+    find_branch,
     find_default_branch,
     find_merge_base,
     get_outdated_branch_warning,
     is_uncommitted,
+    read_origin_url,
 )
 from foretell.system.git.checkouts import RevisionNotFound
-from foretell.system.tree import WORKTREE
-from foretell.text.invisible import escape_invisible
+from foretell.system.settings.agents import make_agent_settings
+from foretell.system.settings.schema import Settings
+from foretell.system.sources import Sources
+from foretell.system.tree import WORKTREE, find_work_tree
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,27 +52,21 @@ class LocalCheckout:
     source: Source
 
 
-@dataclass(frozen=True, slots=True)
-class LocalRevisions:
-    """What a local plan compares. `inventory_path` is relative to `root`, and may not exist."""
-
-    root: Path
-    inventory_path: Path
-    base: LocalCheckout
-    head: LocalCheckout
-    inventories: RevisionInventories
-    origin: RepositoryOrigin
-
-
-async def read_revisions(
-    checkouts: Checkouts, file: Path | None, revisions: tuple[str, str], agents: Agents
-) -> LocalRevisions:
+async def read_local_change(
+    start: Path,
+    file: Path | None,
+    revisions: tuple[str, str],
+    settings: Settings,
+    tell: Callable[[str], None],
+) -> PlannedChange:
     """Check out the base and the head of `revisions`, and read or discover their inventories.
 
-    An empty base stands for the merge base with the default branch. Prints warnings about the
-    inventory and the revisions. Raises ForetellError if something can't be read.
+    `start` is a folder of the repository, and `file` the inventory, if it isn't the default. An
+    empty base stands for the merge base with the default branch. `tell` gets what is compared, and
+    warnings. Raises ForetellError if something can't be read.
     """
-    root, paths = locate_inventory(file)
+    checkouts = Checkouts(settings.cache_dir / "checkouts")
+    root, paths = locate_inventory(file, start)
     base_name, description = revisions[0], revisions[0]
     if not base_name:
         base_name, description = await _find_branch_point(checkouts, root, paths, revisions[1])
@@ -73,9 +77,10 @@ async def read_revisions(
         read_origin(root),
     )
     subject = "your files" if head.revision == WORKTREE else head.revision
-    typer.echo(escape_invisible(f"Comparing {subject} with {description}"), err=True)
+    tell(f"Comparing {subject} with {description}")
     if branch_warning:
-        typer.echo(f"warning: {branch_warning}", err=True)
+        tell(f"warning: {branch_warning}")
+
     # The base comes first, so that a change can't escape its policies with another inventory.
     path = choose_inventory_path(paths, base.folder, head.folder, root)
     current, proposed = find_inventory(base.folder, path), find_inventory(head.folder, path)
@@ -89,12 +94,58 @@ async def read_revisions(
         RepositoryRevision(base.revision, base.folder, current),
         RepositoryRevision(head.revision, head.folder, proposed),
         origin,
-        agents=agents,
+        agents=find_installed_agents(settings),
         uses_head_settings=is_edited,
     )
     for note in inventories.notes:
-        typer.echo(escape_invisible(note), err=True)
-    return LocalRevisions(root, path, base, head, inventories, origin)
+        tell(note)
+
+    sources = Sources(make_agent_settings(settings, trusted=True))
+    changes = await sources.compare(base.source, head.source)
+    discovery = inventories.base.discovery
+    return PlannedChange(
+        base=base.source,
+        head=head.source,
+        changes=changes,
+        inventory_path=path.as_posix(),
+        workspace=inventories.head.workspace,
+        all_inputs=inventories.make_plan_inputs(base.source, head.source, changes),
+        policies=inventories.merge_policies(),
+        questions=inventories.questions,
+        origin=origin,
+        discovery=discovery.model_dump(mode="json", by_alias=True, exclude={"overrides"}),
+        compare=inventories.base.compare,
+        assumptions=inventories.assumptions,
+    )
+
+
+def name_version(report: CommitReport, tag: str) -> CommitReport:
+    """Return the report under this tag, without the pull request that its agents were told."""
+    plans = tuple(replace(plan, tag=tag, github=None) for plan in report.plans)
+    return replace(report, tag=tag, plans=plans)
+
+
+def locate_inventory(file: Path | None, start: Path = Path()) -> tuple[Path, list[Path]]:
+    """Return the repository's work tree, and the paths in it at which to look for the inventory.
+
+    The default is `inventory.yaml` in the folder `start`, or else at the top of the repository.
+    A relative `file` starts there too.
+    """
+    path = (start / file).resolve() if file else start.resolve() / DEFAULT_FILE
+    root = find_work_tree(path if file else path.parent)
+    # Keep the path as it was typed. A link in the work tree must not choose the base's inventory.
+    shell_folder = Path(os.environ.get("PWD", "."))
+    folder = shell_folder if shell_folder.resolve() == Path.cwd() else Path.cwd()
+    typed = Path(os.path.abspath(folder / start / (file or DEFAULT_FILE)))
+    top = next((item for item in (*reversed(typed.parents), typed) if item.resolve() == root), None)
+    relative_path = typed.relative_to(top) if top else path.relative_to(root)
+    return root, [relative_path, *([] if file else [Path(DEFAULT_FILE)])]
+
+
+async def read_origin(root: Path) -> RepositoryOrigin:
+    """Return what git knows about the repository's remote."""
+    url, branch = await asyncio.gather(read_origin_url(root), find_branch(root, "origin/HEAD"))
+    return RepositoryOrigin(url, branch, root.name)
 
 
 def make_missing_inventory_error(file: Path) -> InvalidRequest:

@@ -2,7 +2,7 @@
 
 People merge `none` and `routine` unseen, and the author of the change may be hostile. So this
 module lists what is harmless, and everything else needs review. It judges the objects. The agents
-judge the templates and values behind them: see `Done.is_fully_shown`.
+judge the templates and values behind them: see `Evidence.is_fully_shown`.
 """
 
 import re
@@ -52,7 +52,9 @@ def _assess_file(file: ChangedFile) -> Risk:
 
 def _assess_target(rollup: TargetRollup) -> Risk:
     """Return a target's risk, provided that its changed fields are only versions."""
-    invocations = [agent.invocation for agent in rollup.agents if agent.invocation.is_affected]
+    invocations = [
+        agent.invocation for agent in rollup.agents if agent.invocation.evidence.is_affected
+    ]
     states = [agent.has_changes for agent in rollup.agents]
     states += [rollup.has_changes, *(result.has_changes for result in rollup.results)]
     if None in states or is_unknown(rollup.doubts):
@@ -60,7 +62,7 @@ def _assess_target(rollup: TargetRollup) -> Risk:
     if (
         rollup.target.change
         or rollup.assumptions
-        or not all(invocation.is_fully_shown for invocation in invocations)
+        or not all(invocation.evidence.is_fully_shown for invocation in invocations)
         or not all(map(_is_plain_fetch, _list_remotes(rollup)))
         or any(verdict.status is not VerdictStatus.PASSED for verdict in rollup.verdicts)
         or not all(map(_is_routine, rollup.findings))
@@ -85,13 +87,13 @@ def _list_changes(rollup: TargetRollup) -> list[ResourceChange]:
 
 
 def _list_remotes(rollup: TargetRollup) -> list[RemoteChange]:
-    return [change for agent in rollup.agents for change in agent.invocation.remotes]
+    return [change for agent in rollup.agents for change in agent.invocation.evidence.remotes]
 
 
 def _is_plain_fetch(change: RemoteChange) -> bool:
-    if change.before is None or change.after.follows:
+    if change.before is None or change.can_move:
         return False
-    return is_minor_update(change.before.version, change.after.version)
+    return is_minor_update(change.before, change.after)
 
 
 def _may_appear(change: ResourceChange) -> bool:
@@ -116,7 +118,7 @@ def _change_only_versions(targets: Sequence[TargetRollup]) -> bool:
     """
     changes = [change for rollup in targets for change in _list_changes(rollup)]
     remotes = (remote for rollup in targets for remote in _list_remotes(rollup))
-    fetched = ((x.before.version, x.after.version) for x in remotes if x.before)
+    fetched = [(item.before, item.after) for item in remotes if item.before is not None]
     versions = NewVersions(changes, fetched)
     for change in changes:
         for field in change.fields:

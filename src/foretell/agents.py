@@ -1,0 +1,70 @@
+"""All that the author of an agent imports. See docs/guides/python.md."""
+
+from foretell.engine.agent.config import ConfigReader, OneLine
+from foretell.engine.agent.interface import Agent, AgentTools
+from foretell.errors import AgentRejected, AgentUnavailable, MachineFailure
+from foretell.inventory.validation import STRICT
+from foretell.kubernetes.agent import (
+    ConfiguredSide,
+    DiffConfig,
+    ManifestAgent,
+    Manifests,
+    compare_manifests,
+)
+from foretell.model.context import DispatchContext, Side
+from foretell.model.doubt import Doubt
+from foretell.model.finding import Finding, Severity
+from foretell.model.plan import InvocationId, JsonObject
+from foretell.model.result import (
+    Action,
+    Done,
+    Kind,
+    KindResult,
+    Leftovers,
+    Outcome,
+    Pending,
+    ResourceChange,
+    Unsupported,
+)
+from foretell.reasons import Reason
+from foretell.system.output import tail
+from foretell.system.process import Limits, ProcessError, run
+from foretell.system.scratch import get_scratch_folder
+
+__all__ = [
+    "STRICT",
+    "Action",
+    "Agent",
+    "AgentRejected",
+    "AgentTools",
+    "AgentUnavailable",
+    "ConfigReader",
+    "ConfiguredSide",
+    "DiffConfig",
+    "DispatchContext",
+    "Done",
+    "Doubt",
+    "Finding",
+    "InvocationId",
+    "JsonObject",
+    "Kind",
+    "KindResult",
+    "Leftovers",
+    "Limits",
+    "MachineFailure",
+    "ManifestAgent",
+    "Manifests",
+    "OneLine",
+    "Outcome",
+    "Pending",
+    "ProcessError",
+    "Reason",
+    "ResourceChange",
+    "Severity",
+    "Side",
+    "Unsupported",
+    "compare_manifests",
+    "get_scratch_folder",
+    "run",
+    "tail",
+]

@@ -1,0 +1,97 @@
+"""Plan a commit from Python. Import these names from `foretell`: see docs/guides/python.md."""
+
+import asyncio
+import logging
+import os
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+from foretell.bugs import unwrap
+from foretell.engine.local import open_runner
+from foretell.errors import ForetellError, InvalidRequest, MachineFailure
+from foretell.gate.commit import plan_commit
+from foretell.gate.local import name_version, read_local_change
+from foretell.gate.planner import Planner
+from foretell.model.commit import CommitReport, Risk
+from foretell.model.plan import PlanRequest
+from foretell.model.summary import Conclusion
+from foretell.system.quiet import LIBRARY_LOG, keep_quiet
+from foretell.system.settings.read import read_settings
+from foretell.system.tree import WORKTREE
+
+__all__ = ["CommitReport", "Conclusion", "Risk", "plan", "plan_async"]
+
+
+def plan(
+    path: str | os.PathLike[str] = ".",
+    *,
+    base: str | None = None,
+    head: str | None = None,
+    inventory: str | os.PathLike[str] | None = None,
+    validate: bool = True,
+) -> CommitReport:
+    """Compare two revisions of the git repository at `path`, as `foretell plan --local` does.
+
+    `head` defaults to the files as they are now, and `base` to its merge base with the default
+    branch. `inventory` is relative to `path`. Without `validate`, no API server checks the objects.
+    The repository is trusted: its inventory can read this process's environment, and run Terraform.
+
+    Prints nothing. The errors of single targets are in the report. Raises a `ForetellError` if the
+    repository, a revision, the inventory or a setting can't be read, or inside an event loop.
+    """
+    if _is_in_event_loop():
+        raise InvalidRequest("plan() would block the running event loop: await plan_async()")
+    return asyncio.run(
+        plan_async(path, base=base, head=head, inventory=inventory, validate=validate)
+    )
+
+
+async def plan_async(
+    path: str | os.PathLike[str] = ".",
+    *,
+    base: str | None = None,
+    head: str | None = None,
+    inventory: str | os.PathLike[str] | None = None,
+    validate: bool = True,
+) -> CommitReport:
+    """Like `plan`, in the caller's event loop. Canceling it stops the programs that it started."""
+    if not os.path.isdir(path):
+        raise InvalidRequest(f"{os.fspath(path)} isn't a folder: pass that of a git repository")
+    file = None if inventory is None else Path(inventory)
+    revisions = base or "", head or WORKTREE
+    with keep_quiet(), _raise_own_errors():
+        settings = read_settings()
+        if not validate:
+            settings = settings.model_copy(update={"validate_objects": False})
+        change = await read_local_change(Path(path), file, revisions, settings, _log_line)
+        async with open_runner(settings, has_rules=bool(change.policies)) as runner:
+            planner = Planner(runner, change.workspace, PlanRequest(change.tag), change.policies)
+            report = await plan_commit(change, planner)
+    return name_version(report, change.head.revision or WORKTREE)
+
+
+def _log_line(line: str) -> None:
+    LIBRARY_LOG.log(logging.WARNING if line.startswith("warning: ") else logging.INFO, line)
+
+
+def _is_in_event_loop() -> bool:
+    try:
+        asyncio.get_running_loop()
+    except RuntimeError:
+        return False
+    return True
+
+
+@contextmanager
+def _raise_own_errors() -> Iterator[None]:
+    """Take an error out of its exception group, and convert those of the operating system."""
+    try:
+        yield
+    except (ExceptionGroup, OSError) as group:
+        error = unwrap(group)
+        if isinstance(error, OSError):
+            raise MachineFailure(f"cannot plan on this machine: {error}") from error
+        if isinstance(error, ForetellError):
+            raise error from error.__cause__
+        raise

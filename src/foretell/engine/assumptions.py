@@ -1,0 +1,97 @@
+"""Add what was assumed about a target to its outcome, before anything judges that (ADR 41).
+
+An assumed render can show a change, but proves nothing. So its errors and findings don't block, and
+it's incomplete input for a mandatory rule. `gate/assumptions.py` decides what to assume.
+"""
+
+from collections.abc import Sequence
+from dataclasses import replace
+
+from foretell.engine.store.rows import FinalStatus
+from foretell.model.context import DispatchContext
+from foretell.model.doubt import Assumption, AssumptionKind, Doubt, is_unknown
+from foretell.model.result import Done, Kind, KindResult, SourceUse, Status
+from foretell.model.revision import is_pinned
+from foretell.model.rollup import CRASH_REASONS
+from foretell.reasons import Reason
+from foretell.text.wording import join_names
+
+_NOT_RENDERED = KindResult(Kind("manifest"), "", "", has_changes=None)
+
+
+def apply_assumption(context: DispatchContext, response: Done | FinalStatus) -> Done | FinalStatus:
+    """Return an agent's response with the target's assumption as a doubt, if it has one."""
+    assumption = context.assumption
+    if assumption is None:
+        return response
+    if isinstance(response, Done):
+        done = response
+    elif response.status is Status.ERRORED and response.reason not in CRASH_REASONS:
+        done = Done((_NOT_RENDERED,), failure=response.message)
+    else:
+        return response
+
+    if assumption.kind is not AssumptionKind.NO_OWNER:
+        parts = {name: _assume(part, assumption, context) for name, part in done.parts.items()}
+        return replace(_assume(done, assumption, context), parts=parts)
+    # Discovery has chosen this target, and its parts have real owners.
+    if done.failure:
+        needs_doubt = not context.has_mandatory_rules  # otherwise, the error stays an error
+    else:
+        needs_doubt = any(result.resources for result in done.results)
+    return _assume(done, assumption, context) if needs_doubt else response
+
+
+def _assume(done: Done, assumption: Assumption, context: DispatchContext) -> Done:
+    if not done.is_affected:
+        return done
+    if done.failure:
+        done = _excuse_failure(done)
+    if assumption.kind is AssumptionKind.THIS_REVISION:
+        owners = [use for use in done.uses if use.has_other_source and use.owner]
+        detail = describe_sources(owners) if owners else assumption.detail
+        doubt = Doubt(Reason.ASSUMED_SOURCE, detail)
+    else:
+        is_in_both_revisions = bool(context.current and context.proposed)
+        doubt = Doubt(Reason.RENDERED_ALONE, assumption.detail, is_standing=is_in_both_revisions)
+    return replace(done, doubts=(*done.doubts, doubt), is_input_complete=False)
+
+
+def _excuse_failure(done: Done) -> Done:
+    """Make an error unknown, because the source's real owner may provide what it lacks."""
+    doubts = done.doubts
+    if not is_unknown(doubts):
+        doubts += (Doubt(Reason.OLD_ERROR, f"it fails on its own: {done.failure}"),)
+    results = [replace(result, has_changes=result.has_changes or None) for result in done.results]
+    return replace(done, results=tuple(results), doubts=doubts, failure="", notes=())
+
+
+def describe_sources(owners: Sequence[SourceUse]) -> str:
+    """Say that owners were followed into the planned revision, and what would confirm that."""
+    if names := sorted({f"`{use.missing_source}`" for use in owners if use.missing_source}):
+        return (
+            f"it is planned as if the GitRepository {join_names(names)} were this repository. To "
+            "confirm that, commit the GitRepository beside the object that uses it"
+        )
+    if not any(use.files or not use.owner for use in owners):
+        revisions = join_names(sorted({f"`{use.revision}`" for use in owners}))
+        return (
+            f"it is planned with the files of this revision, but deploys those of {revisions}. "
+            "If you merge into that branch, set `discovery.branch`"
+        )
+    return f"it {describe_revisions(owners)}"
+
+
+def describe_revisions(owners: Sequence[SourceUse]) -> str:
+    """Say when owners that track other revisions get the change, and what to do about it."""
+    revisions = sorted({use.revision.removeprefix("refs/heads/") for use in owners})
+    names = join_names([f"`{revision.removeprefix('refs/tags/')}`" for revision in revisions])
+    if all(map(is_pinned, revisions)):
+        return (
+            f"is pinned to {names}, and is deployed when this reaches a revision that it tracks. "
+            "To leave it out, add its files to `discovery.exclude`"
+        )
+    return (
+        f"is deployed when this reaches {names}. If you merge into that branch, set "
+        "`discovery.branch`"
+    )

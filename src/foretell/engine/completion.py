@@ -1,0 +1,85 @@
+"""Complete a stored plan. The steps `settle` and `conclude` share this."""
+
+import asyncio
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from dataclasses import replace
+
+from foretell.engine.repository_plan import load_commit_report
+from foretell.engine.store.interface import Store, Tx
+from foretell.engine.store.rows import Job, Step
+from foretell.errors import Unavailable
+from foretell.model.plan import Plan, PlanId, PlanReason, PlanStatus, make_supersede_key
+from foretell.model.summary import (
+    PlanReport,
+    PushChanges,
+    compare_commits,
+    compute_target_digests,
+    update_commit_history,
+)
+from foretell.report.document import encode_report
+from foretell.system.clock import Clock
+
+
+@asynccontextmanager
+async def give_up_at_deadline(store: Store, clock: Clock, plan_id: PlanId) -> AsyncIterator[None]:
+    """Let errors propagate, so that the queue retries.
+
+    After the plan's deadline, an error fails the plan instead, unless the database was unavailable.
+    """
+    try:
+        yield
+    except Unavailable:
+        raise
+    except Exception as error:
+        async with store.begin() as tx:
+            has_failed = await _fail_if_overdue(tx, clock, plan_id, error)
+        if not has_failed:
+            raise
+
+
+async def _fail_if_overdue(tx: Tx, clock: Clock, plan_id: PlanId, error: Exception) -> bool:
+    """Fail the plan and return True if it's past its deadline and all invocations are settled."""
+    plan, now = await tx.get_plan(plan_id, lock=True), clock.now()
+    if plan is None or plan.status is not PlanStatus.COMPUTING:
+        return False
+    if now < plan.deadline_at or await tx.has_unsettled_invocations(plan_id):
+        return False
+    # Report only the type, because the error's text may contain secrets.
+    message = f"completing the plan kept failing until the deadline: {type(error).__name__}"
+    await tx.save_failed_plan(plan.fail(PlanReason.INTERNAL, now, message))
+    return True
+
+
+async def save_completed_plan(tx: Tx, plan: Plan) -> None:
+    """Save the completed plan with its report as JSON, and enqueue the job that publishes it."""
+    report = await tx.get_report(plan.id)
+    assert report is not None, "the plan was read in this transaction"
+    push_changes = await _compare_with_previous_commit(tx, plan, report)
+    report = replace(
+        report,
+        status=plan.status,
+        completed_at=plan.completed_at,
+        message=plan.message,
+        push=push_changes,
+    )
+    commit = await load_commit_report(tx, plan, report)
+    report_json = await asyncio.to_thread(encode_report, report, commit=commit)
+    if await tx.complete_plan(plan, report_json, push_changes):
+        await tx.enqueue([Job(Step.REPORT, plan.id)])
+
+
+async def _compare_with_previous_commit(
+    tx: Tx, plan: Plan, report: PlanReport
+) -> PushChanges | None:
+    """Save the digests of the plan's targets, and compare them with the previous commit's.
+
+    Returns None if the plan has no pull request, or if no other commit has been planned.
+    """
+    supersede_key = make_supersede_key(plan.deployment_id, plan.request)
+    if supersede_key is None or plan.request.github is None:
+        return None
+    planned_commit = compute_target_digests(plan.request.github.sha, report.targets)
+    commits = update_commit_history(await tx.list_planned_commits(supersede_key), planned_commit)
+    await tx.save_planned_commits(supersede_key, plan.deployment_id, commits)
+    return compare_commits(commits)

@@ -1,0 +1,64 @@
+"""Make the verdicts on an agent's response. That happens once, here, in memory and on a server."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+
+from foretell.engine.assumptions import apply_assumption
+from foretell.engine.parts import list_parts
+from foretell.engine.store.rows import FinalStatus, PlannedPart
+from foretell.engine.validate import PolicyGate
+from foretell.model.context import DispatchContext
+from foretell.model.finding import Amendment, sort_findings
+from foretell.model.inventory import Policy
+from foretell.model.result import Done
+from foretell.model.verdict import Verdict, judge_findings
+
+
+@dataclass(frozen=True, slots=True)
+class Judgment:
+    """A response as it's saved, its verdicts, and its parts with theirs."""
+
+    response: Done | FinalStatus
+    verdicts: tuple[Verdict, ...]
+    parts: Sequence[PlannedPart] = ()
+
+
+async def judge_response(
+    gate: PolicyGate | None,
+    policies: Sequence[Policy],
+    context: DispatchContext,
+    response: Done | FinalStatus,
+) -> Judgment:
+    """Return the verdicts of the findings and of the rules. Only `policies` need a `gate`."""
+    response = apply_assumption(context, response)
+    parts = list_parts(context, response) if isinstance(response, Done) else []
+
+    rule_verdicts: tuple[Verdict, ...] = ()
+    if policies:
+        assert gate is not None, "plans with policies need a rule engine"
+        rule_verdicts, parts = await gate.evaluate_outcome(policies, context, response, parts)
+    if isinstance(response, FinalStatus):
+        return Judgment(response, rule_verdicts)
+
+    # The findings come second, so that a revert doesn't get past a rule that reads them.
+    judged_parts = []
+    for part in parts:
+        done = _amend_findings(part.done, part.resource.identifier, context.amendments)
+        verdicts = (*judge_findings(done.results, done.doubts), *part.verdicts)
+        judged_parts.append(replace(part, done=done, verdicts=verdicts))
+    done = _amend_findings(response, context.side.resource["identifier"], context.amendments)
+    verdicts = (*judge_findings(done.results, done.doubts), *rule_verdicts)
+    return Judgment(done, verdicts, judged_parts)
+
+
+def _amend_findings(done: Done, identifier: str, amendments: Sequence[Amendment]) -> Done:
+    replacements = {
+        item.finding: item.replacement for item in amendments if item.identifier == identifier
+    }
+    if not replacements:
+        return done
+    results = []
+    for result in done.results:
+        findings = [replacements.get(finding, finding) for finding in result.findings]
+        results.append(replace(result, findings=sort_findings(findings)))
+    return replace(done, results=tuple(results))

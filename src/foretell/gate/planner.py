@@ -1,0 +1,101 @@
+"""Run the rounds of one commit in this process."""
+
+import asyncio
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field, replace
+from functools import partial
+from pathlib import Path
+from typing import Self
+
+from foretell.engine.in_memory import PlanRunner, PreparedPlan
+from foretell.engine.store.rows import PlanInputs
+from foretell.model.context import Source
+from foretell.model.inventory import Policy
+from foretell.model.plan import InvocationId, PlanRequest, ResultId
+from foretell.model.result import Invocation, KindResult
+from foretell.model.summary import PlanReport
+from foretell.system.sandbox import Isolation
+
+ProgressCallback = Callable[[str, int, int, str], None]
+"""Called with a deployment's name, its settled and its total invocations, and what it waits for."""
+
+
+def ignore_progress(deployment_name: str, done: int, total: int, wait_reason: str) -> None:
+    """Show nothing."""
+
+
+@dataclass(frozen=True)
+class Planner:
+    """Plans deployments for one request, and judges them by `policies`. `workspace` is a slug.
+
+    Reports don't have the whole objects. Those of all rounds are in `invocations` and `results`.
+    """
+
+    runner: PlanRunner
+    workspace: str
+    request: PlanRequest
+    policies: Sequence[Policy] = ()
+    progress: ProgressCallback = ignore_progress
+    invocations: dict[InvocationId, Invocation] = field(default_factory=dict, repr=False)
+    results: dict[ResultId, KindResult] = field(default_factory=dict, repr=False)
+
+    @property
+    def isolation(self) -> Isolation:
+        """Where to run code that parses the repository's files."""
+        return self.runner.isolation
+
+    async def plan(
+        self, all_inputs: Sequence[PlanInputs], peers: Sequence[PlanInputs] = ()
+    ) -> list[PlanReport]:
+        """Plan deployments concurrently, and return their reports in the same order.
+
+        `peers` aren't planned, but a Terraform stack may depend on one of theirs.
+        """
+        prepared = await asyncio.gather(*map(self.prepare, all_inputs))
+        await self.runner.introduce_peers(prepared, peers)
+        progress = sum_progress(self.progress, len({item.deployment.name for item in all_inputs}))
+        tasks = []
+        async with asyncio.TaskGroup() as group:
+            for plan in prepared:
+                on_progress = partial(progress, plan.inputs.deployment.name)
+                run = self.runner.run_prepared(plan, self.policies, on_progress)
+                tasks.append(group.create_task(run))
+        reports = []
+        for task in tasks:
+            finished = task.result()
+            self.invocations.update(finished.invocations)
+            self.results.update(finished.results)
+            reports.append(finished.report)
+        return reports
+
+    async def prepare(self, inputs: PlanInputs) -> PreparedPlan:
+        """Find the targets of a deployment, with the input of their agents."""
+        return await self.runner.prepare(self.workspace, self.request, inputs)
+
+    async def fetch_history(self, source: Source, depth: int) -> Path:
+        """Return a repository with up to `depth` commits that end at this one."""
+        return Path(source.repository)
+
+    def without_rules(self) -> Self:
+        """Return a planner for plans that nobody sees. Their results aren't kept."""
+        return replace(self, policies=(), progress=ignore_progress, invocations={}, results={})
+
+    def only_affected(self) -> Self:
+        """Return a planner that renders only what the change affects, even with `--all`."""
+        return replace(self, request=replace(self.request, plans_all=False))
+
+
+def sum_progress(progress: ProgressCallback, deployment_count: int) -> ProgressCallback:
+    """Return a callback that shows the progress of several deployments as one."""
+    if deployment_count < 2:
+        return progress
+    counts: dict[str, tuple[int, int]] = {}
+
+    def update(deployment_name: str, done: int, total: int, wait_reason: str) -> None:
+        counts[deployment_name] = done, total
+        done = total = 0  # the total is unknown until every deployment has its targets
+        if len(counts) == deployment_count:
+            done, total = map(sum, zip(*counts.values(), strict=True))
+        progress("The plan", done, total, wait_reason and f"{deployment_name}: {wait_reason}")
+
+    return update

@@ -1,0 +1,121 @@
+"""Plan a pull request through a server's webhook, and compare that with a pipeline's answer."""
+
+import asyncio
+import html
+import json
+import os
+import re
+from collections.abc import AsyncIterator, Callable, Sequence
+from contextlib import asynccontextmanager
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Any
+
+from tests.canary import assert_absent
+from tests.ci_jobs import Branches
+from tests.database_dump import dump_database
+from tests.everyday.plans import Run, Shop
+from tests.integration.server.api.github_events import Pull, send_event
+from tests.live_server import LiveServer, run_server
+from tests.real.git_server import serve_git
+from tests.waiting import TIMEOUT
+
+PASSWORD = "git-canary-4f9Qx7Lm2"
+DEPLOYMENT_PATH = "/v1/workspaces/shop/deployments/fleet"
+FLEET = {
+    "name": "fleet",
+    "metadata": {"github/owner": "acme", "github/repo": "shop"},
+    "repository": {"url": {"env": "SHOP_REPOSITORY"}},
+}
+
+
+@dataclass(frozen=True)
+class RepositoryServer:
+    """A server that plans a shop's repository with that repository's own inventory."""
+
+    live: LiveServer
+
+    async def plan(self, branches: Branches, policies: Sequence[Any] = ()) -> Run:
+        """Open the pull request, and return the API's document and the comment."""
+        await self.open_pull_request(branches, policies)
+        return await self.read_newest_plan()
+
+    async def open_pull_request(self, branches: Branches, policies: Sequence[Any] = ()) -> None:
+        inventory = {"workspace": "shop", "deployments": [FLEET], "policies": list(policies)}
+        (await self.live.apply("shop", json.dumps(inventory))).raise_for_status()
+        merge_base = branches.git("merge-base", "main", branches.head)
+        self.live.github.add_pull("acme/shop", 7, branches.head).base_sha = merge_base
+        event = Pull(sha=branches.head, host="github.example.com").event("opened")
+        (await send_event(self.live.client, event)).raise_for_status()
+
+    async def read_newest_plan(self) -> Run:
+        """Wait until the check has the conclusion of the newest plan. Its page must agree too."""
+        github, client = self.live.github, self.live.client
+        await self._wait_until(lambda: bool(github.checks))
+        id = (await client.get(f"{DEPLOYMENT_PATH}/plans")).json()["plans"][0]["id"]
+        plan = await self.live.wait_for_plan(f"{DEPLOYMENT_PATH}/plan/{id}")
+        assert plan["status"] == "completed", plan["message"]
+        await self._wait_until(
+            lambda: [*github.checks.values()][-1].conclusion == plan["conclusion"]
+        )
+        markup = await self.live.read_page(f"/w/shop/fleet/plans/{id}")
+        page = html.unescape(re.sub("<[^>]*>", "", markup))
+        assert plan["headline"].replace("`", "") in page
+        assert f"Risk: {plan['risk']}. Check: {plan['conclusion']}." in page
+        return Run(0, [plan], page, "".join(item.body for item in github.comments.values()))
+
+    async def _wait_until(self, condition: Callable[[], bool]) -> None:
+        async with asyncio.timeout(TIMEOUT):
+            while not condition():
+                self.live.github.responded.clear()
+                await self.live.github.responded.wait()
+
+
+@asynccontextmanager
+async def serve_shop(shop: Shop, database: str) -> AsyncIterator[RepositoryServer]:
+    """Run a server with its own cache. It fetches the repository over HTTP, with a password."""
+    programs = {}
+    for name in ("helm", "kustomize", "helmfile", "opa"):
+        if path := os.environ.get(f"FORETELL_{name.upper()}"):
+            programs[name] = Path(path)
+    with serve_git(shop.folder) as address, shop.monkeypatch.context() as patch:
+        url = address.replace("//", f"//robot:{PASSWORD}@")
+        patch.setenv("SHOP_REPOSITORY", f"{url}/shop/.git")
+        # No further push will come.
+        patch.setattr("foretell.engine.pull_request.step._compute_debounce_delay", lambda *_: None)
+        async with run_server(database, shop.folder / "server", "acme/shop", **programs) as live:
+            yield RepositoryServer(live)
+    assert_absent(PASSWORD, dump_database(database) + "".join(shop.capsys.readouterr()))
+
+
+async def plan_in_both(
+    shop: Shop, database: str, branches: Branches, policies: Sequence[Any] = ()
+) -> Run:
+    """Return a pipeline's answer, after checking that a server gives the same.
+
+    `policies` are those of the server's workspace. The pipeline reads its own from the repository.
+    """
+    pipeline = await shop.plan_pull_request(branches)
+    async with serve_shop(shop, database) as server:
+        answer = await server.plan(branches, policies)
+    # The first line is a hidden marker, which names the writer.
+    assert answer.comment.partition("\n")[2] == pipeline.comment.partition("\n")[2]
+    assert _describe(answer) == _describe(pipeline)
+    return replace(pipeline, log=pipeline.log + answer.text + dump_database(database))
+
+
+def _describe(run: Run) -> dict[str, Any]:
+    """Return what the JSON says, without ids, times and hashes."""
+    first = run.plans[0]
+    answer = {key: first[key] for key in ("headline", "conclusion", "risk", "questions")}
+    for plan in run.plans:
+        for file in plan["changedFiles"]:
+            answer[file["path"]] = file["coverage"], file["note"], file.get("blocks")
+        for target in plan["targets"]:
+            slug = target.get("deployment", plan["deployment"]["slug"])
+            answer[f"{slug}: {target['environmentName']}/{target['resourceName']}"] = [
+                [target[key] for key in ("status", "message", "hasChanges", "findings")],
+                [(agent["doubts"], agent["validations"]) for agent in target["agents"]],
+                (target["diff"] or {}).get("raw"),
+            ]
+    return answer
