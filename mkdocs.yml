@@ -59,6 +59,7 @@ nav:
       - Server:
           - guides/server.md
           - guides/kubernetes.md
+          - guides/monitoring.md
           - guides/github.md
           - guides/github-webhook.md
           - guides/ci-oidc.md

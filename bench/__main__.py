@@ -15,7 +15,7 @@ import bench
 from bench import Line
 
 SLOW = {"fleet", "operator", "memory", "sizes"}
-"""Benchmarks that only run by name, because all others together take less than 5 minutes."""
+"""Benchmarks that only run by name, because each takes several minutes."""
 
 
 def load_benchmarks() -> dict[str, Callable[[], Iterable[Line]]]:

@@ -23,6 +23,8 @@ from foretell.system.sandbox import CopyingIsolation, ThreadIsolation
 from foretell.system.settings import read_settings
 from tests.programs import find_program
 
+pytest.register_assert_rewrite("tests.everyday.server")
+
 # No deadline: an example can be slow on a busy machine. `make test` always uses the same examples,
 # so that it doesn't fail by chance. `make fuzz` looks for new ones.
 settings.register_profile(

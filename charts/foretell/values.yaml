@@ -83,7 +83,7 @@ ingress:
 
 networkPolicy:
   enabled: true
-  # The peers that can connect to the API. Empty allows all. Workers accept no connections.
+  # The peers that can connect to the API, and to the workers' metrics. Empty allows all.
   from: []
   # Allows DNS, pods, and all addresses except those of the clouds' instance metadata services.
   egress:
@@ -100,7 +100,7 @@ podDisruptionBudget:
   # Counts for servers and workers separately.
   maxUnavailable: 1
 
-# Needs the Prometheus Operator.
+# Needs the Prometheus Operator. Also adds a PodMonitor for the workers.
 serviceMonitor:
   enabled: false
   # The Secret with a Foretell token of the role viewer.

@@ -70,6 +70,10 @@ class NotFound(ForetellError):
     """Something doesn't exist, or belongs to a workspace that the caller can't see."""
 
 
+class Expired(NotFound):
+    """The item existed, but is no longer kept."""
+
+
 class Forbidden(ForetellError):
     """The caller's role doesn't allow this."""
 

@@ -63,8 +63,15 @@ spec:
               exec: {command: [sleep, "5"]}
           {{- else }}
           args: [worker]
+          {{- if $.Values.serviceMonitor.enabled }}
+          ports:
+            - {name: metrics, containerPort: 9090}
+          {{- end }}
           {{- end }}
           env: {{- include "foretell.env" $ | trim | nindent 12 }}
+            {{- if and (eq $component "worker") $.Values.serviceMonitor.enabled }}
+            - {name: FORETELL_METRICS_PORT, value: "9090"}
+            {{- end }}
             {{- if and (eq $component "server") $.Values.signIn.issuer }}
             {{- include "foretell.signInEnv" $ | nindent 12 }}
             {{- end }}

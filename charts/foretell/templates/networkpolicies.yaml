@@ -14,10 +14,10 @@ spec:
       {{- include "foretell.selectorLabels" $ | nindent 6 }}
       app.kubernetes.io/component: {{ $component }}
   policyTypes: [Ingress, Egress]
-  {{- if eq $component "server" }}
+  {{- if or (eq $component "server") $.Values.serviceMonitor.enabled }}
   ingress:
     - ports:
-        - {port: 8080, protocol: TCP}
+        - {port: {{ eq $component "server" | ternary 8080 9090 }}, protocol: TCP}
       {{- with $.Values.networkPolicy.from }}
       from: {{- toYaml . | nindent 8 }}
       {{- end }}

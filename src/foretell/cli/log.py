@@ -16,7 +16,6 @@ _WARNINGS: Final = {
     "report.refused": "GitHub refused the {what}: {error}",
     "terraform_cloud.not_canceled": "cannot cancel the run {run}: {hint}",
 }
-_IN_THE_REPORT: Final = ("plan.failed",)
 
 
 def show_warnings(settings: Settings) -> None:
@@ -27,7 +26,7 @@ def show_warnings(settings: Settings) -> None:
 
 def _format_warning(_logger: object, level: str, event: EventDict) -> str:
     name = event["event"]
-    if level == "info" or name in _IN_THE_REPORT:
+    if level == "info":
         raise DropEvent
     if name in _WARNINGS:
         return f"warning: {_WARNINGS[name].format_map(event)}"

@@ -126,10 +126,12 @@ def worker() -> None:
 
 
 async def _run_worker(settings: Settings) -> None:
-    from foretell.server.setup import open_backend
+    from foretell.server.setup import open_backend, serve_metrics
 
     configure_logging(settings)
-    async with open_backend(settings) as backend:
+    async with open_backend(settings) as backend, serve_metrics(backend) as url:
+        if url:
+            typer.echo(f"Metrics are at {url}")
         typer.echo("The worker is running. Press Ctrl-C to stop")
         await run_service(backend)
 

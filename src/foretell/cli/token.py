@@ -1,6 +1,7 @@
 """`foretell token`: create, list and revoke tokens. Needs the database, but no token."""
 
 import asyncio
+import os
 from collections.abc import Awaitable, Callable
 from datetime import timedelta
 from typing import Annotated, TypeVar
@@ -73,10 +74,19 @@ def revoke(
 
 
 def _run_with_store(operation: Callable[[Store], Awaitable[T]]) -> T:
+    settings = read_settings()
+    if settings.database_url is None and os.environ.get("FORETELL_URL"):
+        if not (settings.data_dir / "postgres").exists():
+            raise InvalidRequest(
+                "`foretell token` works on the server's database, and can't use FORETELL_URL. Run "
+                "it where the server runs, or set FORETELL_DATABASE_URL"
+            )
+        typer.echo(f"Using the database in {settings.data_dir}, and not FORETELL_URL", err=True)
+
     async def run() -> T:
         from foretell.server.store.postgres import open_database
 
-        async with open_database(read_settings()) as (_, store):
+        async with open_database(settings) as (_, store):
             return await operation(store)
 
     return asyncio.run(run())

@@ -17,7 +17,7 @@ from foretell.model.summary import (
     compute_target_digests,
     update_commit_history,
 )
-from foretell.report.document import encode_report
+from foretell.report.document import encode_for_storage
 from foretell.system.clock import Clock
 
 
@@ -64,8 +64,9 @@ async def save_completed_plan(tx: Tx, plan: Plan) -> None:
         push=push_changes,
     )
     commit = await load_commit_report(tx, plan, report)
-    report_json = await asyncio.to_thread(encode_report, report, commit=commit)
+    report_json, headline, brief_json = await asyncio.to_thread(encode_for_storage, report, commit)
     if await tx.complete_plan(plan, report_json, push_changes):
+        await tx.save_overview(plan.id, headline, brief_json)
         await tx.enqueue([Job(Step.REPORT, plan.id)])
 
 

@@ -3,8 +3,7 @@
 import asyncio
 from collections.abc import Sequence
 from dataclasses import replace
-
-import structlog
+from datetime import timedelta
 
 from foretell.engine.agent.interface import Agents
 from foretell.engine.agent_checks import AgentChecks, check_agents
@@ -36,7 +35,7 @@ from foretell.model.target import (
 )
 from foretell.system.clock import Clock
 
-_log = structlog.get_logger()
+_SLACK_PER_JOB = timedelta(seconds=10)
 MAX_COPIED_BYTES = 256 * 1024**2
 """Every invocation stores a copy of the request's values. This limits their total per plan."""
 MAX_REPOSITORY_TARGETS = 10_000
@@ -84,7 +83,6 @@ async def fan_out(  # noqa: PLR0913 - a step gets each of its services
         if plan is None or not _needs_targets(plan):
             return
         if failure:
-            _log.warning("plan.failed", plan=plan.id, error=failure)
             await tx.save_failed_plan(plan.fail(PlanReason.INTERNAL, clock.now(), failure))
             return
         await tx.insert_targets(plan, targets, clock.now())
@@ -93,9 +91,21 @@ async def fan_out(  # noqa: PLR0913 - a step gets each of its services
         reused_ids = await reuse_results(tx, selectors, plan, targets, clock.now())
         jobs = [job for job in jobs if job.id not in reused_ids]
         if jobs:
-            await tx.enqueue([*jobs, *make_progress_job(plan, clock.now())])
+            await tx.enqueue([*_spread_jobs(jobs, plan), *make_progress_job(plan, clock.now())])
         else:
             await tx.enqueue([Job(Step.SETTLE, plan.id)])
+
+
+def _spread_jobs(jobs: Sequence[Job], plan: Plan) -> list[Job]:
+    """Give each job more slack than the one before it, so that smaller plans can overtake.
+
+    All slack ends halfway to the deadline. From then on, no newer plan goes first (ADR 52).
+    """
+    limit = (plan.deadline_at - plan.created_at) / 2
+    spread = []
+    for index, job in enumerate(jobs):
+        spread.append(replace(job, slack=min(index * _SLACK_PER_JOB, limit)))
+    return spread
 
 
 def _needs_targets(plan: Plan) -> bool:

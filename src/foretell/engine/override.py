@@ -1,5 +1,6 @@
 """Override the denials of a policy rule in a completed plan."""
 
+import asyncio
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
@@ -12,7 +13,7 @@ from foretell.model.plan import Plan, PlanId, PlanStatus, TargetId
 from foretell.model.rollup import TargetRollup
 from foretell.model.summary import PlanReport
 from foretell.model.verdict import Verdict, VerdictStatus
-from foretell.report.document import encode_report
+from foretell.report.document import encode_for_storage
 from foretell.system.clock import Clock
 from foretell.system.ids import new_id
 
@@ -96,7 +97,9 @@ async def override(
         new_report = await tx.get_report(plan.id)
         assert new_report is not None, "the plan was locked in this transaction"
         commit = await load_commit_report(tx, plan, new_report)
-        await tx.save_overridden_plan(plan, encode_report(new_report, commit=commit))
+        whole, headline, brief = await asyncio.to_thread(encode_for_storage, new_report, commit)
+        await tx.save_overridden_plan(plan, whole)
+        await tx.save_overview(plan.id, headline, brief)
         await tx.enqueue([Job(Step.REPORT, plan.id)])
     return _summarize_override(record, new_report, {denial.rollup.target.id for denial in denials})
 

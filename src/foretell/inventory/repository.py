@@ -79,7 +79,17 @@ def refers_to(config: Any, repository: Repository) -> bool:
     `repoURL` in the text of an Application. Templates must be rendered first: see
     `find_url_templates`.
     """
-    return any(_map_refers_to(node, repository) for node in _find_maps(config))
+    return any(map(repository.is_same, find_repositories(config)))
+
+
+def find_repositories(config: Any) -> Iterator[Repository]:
+    """Yield the repositories that a config refers to, as `refers_to` describes."""
+    for node in _find_maps(config):
+        owner, name = node.get("owner"), node.get("repo")
+        if isinstance(owner, str) and isinstance(name, str):
+            yield make_repository("", owner, name)
+        for key, value in node.items():
+            yield from filter(None, map(parse_repository_url, _find_urls(key, value)))
 
 
 def find_url_templates(config: Any) -> list[dict[str, str]]:
@@ -136,19 +146,6 @@ def _find_templates_in_text(key: str, text: str) -> Iterator[dict[str, str]]:
         if "repoURL" in line and _EXPRESSION_START in line
     )
     yield from ({key: line} for line in lines)
-
-
-def _map_refers_to(mapping: Mapping[str, Any], repository: Repository) -> bool:
-    """Return whether the map names the repository, by `owner` and `repo` or by a URL."""
-    has_owner = _equals_ignoring_case(mapping.get("owner"), repository.owner)
-    if has_owner and _equals_ignoring_case(mapping.get("repo"), repository.name):
-        return True
-    urls = (url for key, value in mapping.items() for url in _find_urls(key, value))
-    return any(repository.is_same(parse_repository_url(url)) for url in urls)
-
-
-def _equals_ignoring_case(value: Any, lowercase_name: str) -> bool:
-    return isinstance(value, str) and value.lower() == lowercase_name
 
 
 def _find_urls(key: str, value: Any) -> Iterator[str]:

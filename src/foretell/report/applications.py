@@ -40,7 +40,8 @@ class ApplicationChange:
     @cached_property
     def charts(self) -> list[Update]:
         """Its charts that get another version. A label knows the name better than an owner."""
-        changes = sorted(self.changes, key=lambda change: change not in self.telling_changes)
+        telling = set(map(id, self.telling_changes))
+        changes = sorted(self.changes, key=lambda change: id(change) not in telling)
         labeled = (update for change in changes for update in list_chart_updates(change))
         by_version: dict[tuple[str, str], Update] = {}
         for update in (*self.dependencies, *labeled):
@@ -54,7 +55,7 @@ class ApplicationChange:
 
     def list_targets_with(self, update: Update) -> list[TargetRollup]:
         """Return the targets that get one of its `charts` or `images`."""
-        found = []
+        found, is_chart = [], update in self.charts
         for rollup in self.targets:
             updates = (
                 own
@@ -62,7 +63,7 @@ class ApplicationChange:
                 for own in (*list_chart_updates(change), *list_image_updates(change))
             )
             # An owner and a label can have different names for the same chart.
-            namesakes = (x for x in updates if x.name == update.name or update in self.charts)
+            namesakes = (x for x in updates if x.name == update.name or is_chart)
             if any(own.new.lstrip("v") == update.new.lstrip("v") for own in namesakes):
                 found.append(rollup)
         # The objects needn't show the version of a dependency.

@@ -63,6 +63,7 @@ from foretell.model.summary import (
 from foretell.model.verdict import Denial, Verdict, VerdictStatus
 from foretell.reasons import Reason
 from foretell.report.edits import Edit, SharedChange, count_images, group_edits
+from foretell.report.headline import Headline
 from foretell.report.outline import Outline
 from foretell.text.diff.fields import FieldChange
 from foretell.text.exact_json import replace_surrogates
@@ -475,6 +476,16 @@ def encode_report(
     if commit and commit.risk:
         document = _add_commit(document, commit, Outline(commit).headline.text)
     return encode(document)
+
+
+def encode_for_storage(report: PlanReport, commit: CommitReport) -> tuple[bytes, Headline, bytes]:
+    """Return a completed plan's whole JSON, its first line, and its JSON without diffs."""
+    headline = Outline(commit).headline
+    document = make_report_document(report)
+    if commit.risk:
+        document = _add_commit(document, commit, headline.text)
+    targets = tuple(make_target_document(rollup, DiffMode.NONE) for rollup in report.targets)
+    return encode(document), headline, encode(msgspec.structs.replace(document, targets=targets))
 
 
 def make_report_document(report: PlanReport, mode: DiffMode = DiffMode.FULL) -> PlanDocument:

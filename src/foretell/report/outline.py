@@ -97,7 +97,7 @@ class Outline:
         is_list = len(self.places.list_names(self._changed)) > 1
         if not (is_list and place and all(line.text.startswith(f"{place}:") for line in located)):
             return lines
-        repeating = located if place == self.headline.place else located[1:]
+        repeating = set(located if place == self.headline.place else located[1:])
         return [
             line._replace(text=line.text.removeprefix(place)) if line in repeating else line
             for line in lines

@@ -76,6 +76,7 @@ class Places:
                 name = environment if is_alone else f"{environment}/{name}"
             self._names[rollup.target.id] = name
             self._by_environment[environment].add(name)
+        self._place_names = {*self._by_environment, *self._names.values()}
         self.count = len(set(self._names.values()))
         affected = (rollup for rollup in targets if rollup.is_affected)
         self._has_one_application = len(set(map(self._name_target, affected))) <= 1
@@ -261,8 +262,7 @@ class Places:
         """Return the folders that are neither a place nor a common word, the innermost first."""
         names = []
         for name in reversed(path.split("/")):
-            is_place = any(name == key or name in x for key, x in self._by_environment.items())
-            if not (is_place or _COLLECTION.fullmatch(name)):
+            if not (name in self._place_names or _COLLECTION.fullmatch(name)):
                 names.append(name)
         return names
 

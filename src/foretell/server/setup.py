@@ -1,5 +1,6 @@
 """Set up the store, the agents and the API for a server and its workers."""
 
+import asyncio
 from collections.abc import AsyncIterator
 from contextlib import aclosing, asynccontextmanager
 from dataclasses import dataclass, replace
@@ -10,13 +11,16 @@ from foretell.engine.installation_key import verify_installation_key
 from foretell.engine.local import make_runner, make_tools
 from foretell.engine.store.interface import Store
 from foretell.engine.store.rows import Step
+from foretell.forges.github.client import Github
 from foretell.forges.github.connection import find_github_host, open_github
 from foretell.forges.github.forge import GithubForge
+from foretell.forges.github.redelivery import keep_redelivering
 from foretell.forges.registry import make_reporters
 from foretell.gate.server import PullRequestSteps
 from foretell.inventory.selectors import Selectors
 from foretell.inventory.template import Templates
 from foretell.policy.opa import Opa
+from foretell.server.metrics import create_series, record_github_failure
 from foretell.server.store.postgres import open_database, open_store
 from foretell.server.store.queue.driver import PostgresQueue
 from foretell.server.worker.queue import Queue, QueueOptions
@@ -51,6 +55,7 @@ class Backend:
 
     The engine's steps have a separate sandbox, so that API requests don't wait for them.
     """
+    github: Github | None = None
 
     def make_queue(self) -> Queue:
         """Return this process's job queue consumer, without starting it."""
@@ -66,6 +71,7 @@ async def open_backend(settings: Settings) -> AsyncIterator[Backend]:
 
     Starts an embedded database if none is configured. Raises Unavailable if it can't connect.
     """
+    create_series()
     make_private_folder(settings.cache_dir)
     remove_leftovers(settings.cache_dir)
     async with (
@@ -81,7 +87,7 @@ async def open_backend(settings: Settings) -> AsyncIterator[Backend]:
         async with (
             aclosing(tools),
             Registry(tools) as agents,
-            open_github(settings, store.rate_limiter, store.clock) as github,
+            open_github(settings, store.rate_limiter, store.clock, record_github_failure) as github,
         ):
             validator = Opa(tools.programs)
             runner = make_runner(settings, tools, agents, validator)
@@ -102,7 +108,9 @@ async def open_backend(settings: Settings) -> AsyncIterator[Backend]:
                 repository_owners=settings.github_repositories,
                 repository_steps=PullRequestSteps(tools, runner),
             )
-            yield Backend(settings, dsn, store, agents, tasks.clock, tasks, request_isolation)
+            yield Backend(
+                settings, dsn, store, agents, tasks.clock, tasks, request_isolation, github
+            )
 
 
 @asynccontextmanager
@@ -141,7 +149,40 @@ async def serve_api(backend: Backend) -> AsyncIterator[str]:
         async with open_approval_reader(backend.settings.approval_namespaces) as approvals:
             app = create_app(services, oidc, approvals, provider)
             add_pages(app)
-            async with serve_app(app, backend.settings.host, backend.settings.port) as url:
+            async with (
+                serve_app(app, backend.settings.host, backend.settings.port) as url,
+                _recover_webhooks(backend),
+            ):
                 yield url
     finally:
         await store.close()
+
+
+@asynccontextmanager
+async def _recover_webhooks(backend: Backend) -> AsyncIterator[None]:
+    """While the server listens, have GitHub repeat the events that didn't reach it."""
+    app = backend.github.app if backend.github else None
+    if app is None or backend.settings.github_webhook_secret is None:
+        yield
+        return
+    task = asyncio.create_task(keep_redelivering(app, backend.clock, record_github_failure))
+    try:
+        yield
+    finally:
+        task.cancel()
+        await asyncio.wait({task})
+
+
+@asynccontextmanager
+async def serve_metrics(backend: Backend) -> AsyncIterator[str]:
+    """Serve a worker's metrics, and yield their URL. Without a port for them, yield ""."""
+    settings = backend.settings
+    if settings.metrics_port is None:
+        yield ""
+        return
+    from foretell.server.api.metrics_app import create_metrics_app  # slow to import
+    from foretell.system.http_server import serve_app
+
+    app = create_metrics_app(backend.store)
+    async with serve_app(app, settings.host, settings.metrics_port) as url:
+        yield f"{url}/metrics"

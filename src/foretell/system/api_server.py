@@ -43,6 +43,8 @@ _LIMITS: Final = Limits(
 _START_SECONDS: Final = 90
 _RETRY_SECONDS: Final = 60
 """How long a failed start isn't repeated. Otherwise, each target of a plan would wait for it."""
+IDLE_SECONDS: Final = 60
+"""After this time without a user, the servers stop. Even an idle one takes memory and CPU."""
 _POLL_SECONDS: Final = 0.1
 _MAX_RUNNING: Final = 2
 """How many versions run at the same time. Each takes about 300 MB."""
@@ -143,6 +145,7 @@ class ApiServers:
         self._lock = asyncio.Lock()
         self._running: dict[Path, tuple[ApiServer, AsyncExitStack]] = {}
         self._failures: dict[Path, tuple[float, str]] = {}
+        self._idle_timer: asyncio.Task[None] | None = None
 
     @asynccontextmanager
     async def borrow(self, kube_version: str) -> AsyncIterator[ApiServer]:
@@ -165,11 +168,24 @@ class ApiServers:
                 server.is_reusable = False
                 raise
             finally:
+                if self._idle_timer:
+                    self._idle_timer.cancel()
+                self._idle_timer = asyncio.create_task(self._stop_when_idle())
                 if not server.is_reusable:
                     await self._stop(program)
 
     async def aclose(self) -> None:
         """Stop all servers, and delete their data."""
+        if self._idle_timer:
+            await _cancel([self._idle_timer])
+        await self._stop_all()
+
+    async def _stop_when_idle(self) -> None:
+        await asyncio.sleep(IDLE_SECONDS)
+        async with self._lock:
+            await self._stop_all()
+
+    async def _stop_all(self) -> None:
         for program in list(self._running):
             await self._stop(program)
 

@@ -11,6 +11,8 @@ import sys
 from collections.abc import Callable
 from datetime import timedelta
 
+import structlog
+
 from foretell.model.plan import Plan
 from foretell.model.result import Pending
 from foretell.model.summary import PlanReport
@@ -72,6 +74,7 @@ async def _run_until_killed(dsn: str, kill_after: int) -> None:
 
 
 def main(dsn: str) -> None:
+    structlog.configure(logger_factory=structlog.PrintLoggerFactory(sys.stderr))
     for line in sys.stdin:
         child = os.fork()
         if child == 0:

@@ -58,7 +58,7 @@ async def test_a_plan_without_github_logs_no_missing_credentials(harness: Engine
     with capture_logs() as lines:
         for step in (Step.FAN_OUT, Step.INVOKE, Step.SETTLE, Step.REPORT):
             await harness.run_jobs(step)
-    assert lines == []
+    assert [line["event"] for line in lines] == ["plan.finished"]
 
 
 async def test_many_settled_targets_are_one_update_and_the_result_has_no_delay(

@@ -269,12 +269,10 @@ def test_an_error_is_shown_and_does_not_block(plan: Plan, files: dict[str, str],
     assert "missing.yaml doesn't exist" in target["message"]
 
 
-def test_too_many_sources_leave_the_owner_unknown(
-    plan: Plan, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr("foretell.discovery.alone._MAX_TARGETS", 1)
+def test_too_many_sources_leave_the_owner_unknown(plan: Plan) -> None:
     files = application_set("apps/web/{{name}}")
-    files["apps/web/edge/kustomization.yaml"] = "resources: [../base]"
+    for number in range(200):
+        files[f"apps/web/edge-{number}/kustomization.yaml"] = "resources: [../base]"
     _, targets, _ = plan(files, {"apps/web/base/web.yaml": DEPLOYMENT.replace("1", "3")})
     assert [(target["hasChanges"], target["assumptions"]) for target in targets] == [(None, [])]
 

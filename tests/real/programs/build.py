@@ -156,6 +156,9 @@ PROGRAMS: Mapping[str, Program] = {
         ("version",),
     ),
     "actionlint": _from_channel("actionlint", "-version"),
+    "promtool": Program(
+        "system", FromSystem(_search_path("promtool"), "the package prometheus"), ("--version",)
+    ),
     "helm3": _from_channel("helm3", "version", "--short"),
     "helm4": _from_channel("helm", "version", "--short"),
     "helmfile": _from_channel("helmfile", "--version"),

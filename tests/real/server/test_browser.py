@@ -115,12 +115,8 @@ async def test_a_review_by_mouse(fleet: Fleet, page: Page) -> None:
     await fleet.plan()
     dialog = page.get_by_role("dialog")
     await page.goto("/")
-    for name in (
-        "shop",
-        "Storefront",
-        "1 problem blocks this",
-    ):
-        await page.get_by_role("link", name=name).click()
+    for name in ("shop", "Storefront", "denies"):
+        await page.get_by_role("link", name=name).first.click()
         await page.wait_for_load_state()
     await page.get_by_role("link", name="Edits").click()
     await page.locator(".grid").get_by_role("cell", name="eu-central-02").click()
@@ -299,10 +295,13 @@ async def test_a_thousand_targets(fleet: Fleet, page: Page) -> None:
     await expect(page.locator("#map a")).to_have_count(1000)
     await expect(page.get_by_text("Deletes on ap-south-01")).to_be_in_viewport()
     await page.keyboard.press("2")
-    await expect(page.locator(".row-link")).to_have_count(1000)
-    distant = page.locator(".row-link", has_text="edge-900")
-    assert not await distant.evaluate("link => link.checkVisibility({contentVisibilityAuto: true})")
-    await distant.click()
+    await expect(page.locator(".row-link")).to_have_count(200)
+    await page.get_by_role("link", name="Next", exact=True).click()
+    await expect(page.get_by_text("Page 2 of 5")).to_be_visible()
+    await page.wait_for_load_state()
+    await page.locator("#search").fill("edge-900")
+    await expect(page.locator(".row-link")).to_have_count(1)
+    await page.locator(".row-link", has_text="edge-900").click()
     await expect(page.locator("#target :checked")).to_have_text("production / edge-900")
 
 

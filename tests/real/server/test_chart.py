@@ -29,7 +29,8 @@ CHART = ROOT / "charts" / "foretell"
 IMAGE = {"repository": "registry.example/foretell"}
 CRDS = {
     "github.com/prometheus-operator/prometheus-operator@v0.85.0": [
-        "example/prometheus-operator-crd/monitoring.coreos.com_servicemonitors.yaml"
+        "example/prometheus-operator-crd/monitoring.coreos.com_servicemonitors.yaml",
+        "example/prometheus-operator-crd/monitoring.coreos.com_podmonitors.yaml",
     ],
     "github.com/kedacore/keda/v2@v2.18.1": [
         "config/crd/bases/keda.sh_scaledobjects.yaml",
@@ -164,7 +165,7 @@ def test_the_objects_for_other_operators_match_their_schemas(
         worker=AUTOSCALING,
         commonLabels={"team": "platform"},
     ).stdout
-    assert (objects.count("team: metrics"), objects.count("team: platform")) == (1, 2)
+    assert (objects.count("team: metrics"), objects.count("team: platform")) == (2, 2)
     create = ("create", "--dry-run=server", "--validate=strict")
     assert kubectl(*create, text=objects) == ""
     for field in ("interval", "minReplicaCount", "secretTargetRef"):
@@ -287,7 +288,8 @@ def test_the_containers_run_in_the_image_and_log_no_secret(
     specs = helm.render(serviceMonitor={"enabled": True})
     url = start_server(processes, image, get_container(specs, "server"), secret)
     worker = get_container(specs, "worker")
-    env = resolve_env(worker, secret)
+    # The container uses the network of this machine, where the chart's port may be taken.
+    env = resolve_env(worker, secret) | {"FORETELL_METRICS_PORT": "0"}
     start_container(processes, image, worker, env)
     processes.wait_until(
         "worker", lambda: "The worker is running" in processes.read_log_tail("worker")

@@ -243,7 +243,7 @@ async def test_a_targeted_plan_is_incomplete(harness: TerraformHarness) -> None:
     plan_json = harness.read_output("show", "-json", "p", cwd=folder)
     converted = make_plan_result(parse(plan_json), key=Key(KEY.encode()))
     assert [resource.name for resource in converted.result.resources] == ["terraform_data.a"]
-    assert "incomplete: targeted" in str(converted.notes)
+    assert "incomplete: targeted" in str(converted.doubts)
 
 
 # Workspaces, backends and files.

@@ -35,6 +35,9 @@ class GithubState:
         self.moved: dict[str, Repo] = {}
         self.pulls: dict[tuple[int, int], Pull] = {}
         """By the repository's id and the number."""
+        self.deliveries: list[dict[str, Any]] = []
+        """The attempts to deliver an event to the App's webhook, the newest first."""
+        self.redelivered: list[int] = []
         self.comments: dict[int, Comment] = {}
         self.issues: list[dict[str, Any]] = []
         """As the API shows them. All repositories share them."""

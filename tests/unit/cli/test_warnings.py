@@ -19,7 +19,6 @@ def test_log_events_become_masked_sentences(capsys: pytest.CaptureFixture[str]) 
     show_warnings(Settings.model_validate({"github_token": "canary-71"}))
     log = structlog.get_logger()
     log.info("argocd.swept", removed=1)
-    log.warning("plan.failed", error="it's in the report")
     log.warning("argocd.not_deleted", application="web", error="canary-71 has expired")
     log.warning("other.event", error="no such host")
     assert capsys.readouterr().err.splitlines() == [

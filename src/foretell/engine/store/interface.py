@@ -21,6 +21,8 @@ from foretell.engine.store.rows import (
     PlanInputs,
     PlannedPart,
     PlannedTarget,
+    QueueState,
+    RecordedVersion,
     RepositoryRecord,
     RequestContext,
     Token,
@@ -58,6 +60,7 @@ from foretell.model.result import (
 from foretell.model.rollup import TargetState
 from foretell.model.summary import PlannedCommit, PlanReport, PushChanges
 from foretell.model.verdict import Verdict
+from foretell.report.headline import Headline
 from foretell.system.clock import Clock
 from foretell.system.rate_limit import RateLimiter
 
@@ -198,8 +201,13 @@ class PlanTx(Protocol):
     ) -> None:
         """Add the settled targets of later rounds. `invocations` has their contexts and results."""
 
-    async def get_report(self, plan_id: PlanId) -> PlanReport | None:
-        """Return the report of the plan in its current state."""
+    async def get_report(
+        self, plan_id: PlanId, *, omits_running_targets: bool = False
+    ) -> PlanReport | None:
+        """Return the report of the plan in its current state.
+
+        With `omits_running_targets`, it has no targets while the plan is computing.
+        """
 
     async def complete_plan(
         self, plan: Plan, report_json: bytes, push_changes: PushChanges | None = None
@@ -245,8 +253,13 @@ class PlanTx(Protocol):
     ) -> Sequence[Plan]:
         """Return a page of plans, newest first. `before` is the last id of the previous page."""
 
-    async def get_report_json(self, plan_id: PlanId) -> bytes | None:
-        """Return the JSON report of a completed plan."""
+    async def save_overview(self, plan_id: PlanId, headline: Headline, brief_json: bytes) -> None:
+        """Save the first line of a completed plan, and its JSON report without diffs."""
+
+    async def get_report_json(self, plan_id: PlanId, *, is_brief: bool = False) -> bytes | None:
+        """Return the JSON report of a completed plan. If it `is_brief`, it has no diffs."""
+
+    async def get_queue_state(self) -> QueueState: ...
 
 
 class InventoryTx(Protocol):
@@ -273,6 +286,14 @@ class InventoryTx(Protocol):
     async def delete_items(
         self, workspace_id: WorkspaceId, kind: InventoryKind, ids: Sequence[str]
     ) -> None: ...
+
+    async def list_recorded_versions(
+        self, deployment_id: DeploymentId
+    ) -> Sequence[RecordedVersion]:
+        """Return what is deployed, without its config and variables."""
+
+    async def count_recorded_versions(self, ids: Sequence[str]) -> Mapping[str, int]:
+        """Count the recorded versions of each of these environments and resources that has any."""
 
     async def record_deployed(
         self,

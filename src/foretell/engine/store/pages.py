@@ -8,6 +8,7 @@ from typing import Protocol
 from foretell.engine.store.rows import UserIdentity
 from foretell.model.plan import DeploymentId, Plan, PlanId, WorkspaceId
 from foretell.model.summary import Summary
+from foretell.report.headline import Headline
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,9 +52,11 @@ class PageTx(Protocol):
         """Mark an edit as reviewed or not. Deletes the deployment's reviews older than 90 days."""
 
     async def list_plan_history(
-        self, deployment_id: DeploymentId, before: str, limit: int
+        self, deployment_id: DeploymentId, before: str, limit: int, words: Sequence[str] = ()
     ) -> Sequence[Plan]:
         """Return a page of plans, newest first. `before` is the last id of the previous page.
+
+        Each of the `words` must be in a plan's first line, tag, commit or `OWNER/NAME#NUMBER`.
 
         An expired plan stays in this list and in the other lists of plans for 30 more days, but
         keeps only its tag and commit.
@@ -75,3 +78,6 @@ class PageTx(Protocol):
 
     async def get_summaries(self, plan_ids: Sequence[PlanId]) -> Mapping[PlanId, Summary]:
         """Return the summary of each plan. Omits plans that aren't completed."""
+
+    async def get_headlines(self, plan_ids: Sequence[PlanId]) -> Mapping[PlanId, Headline]:
+        """Return the first line of each plan that has stored one."""

@@ -61,12 +61,32 @@ class Job:
     `after` is the delay before the job runs. For each step and id, the queue holds at most one
     waiting job, though another may be running. If a waiting job is enqueued again, the earlier
     start time applies. Jobs that are enqueued together with the same `group` go to one worker.
+    Until `slack` has passed after its start time, a job lets those with less slack go first.
     """
 
     step: Step
     id: str
     after: timedelta = timedelta(0)
     group: str = ""
+    slack: timedelta = timedelta(0)
+
+
+@dataclass(frozen=True, slots=True)
+class QueueState:
+    """The number of jobs that run or could run, and for how long the oldest one has waited."""
+
+    length: int
+    longest_wait: timedelta
+
+
+@dataclass(frozen=True, slots=True)
+class RecordedVersion:
+    """The version that a client has reported as deployed on a target."""
+
+    environment_id: EnvironmentId
+    resource_id: ResourceId
+    tag: str
+    recorded_at: datetime
 
 
 @dataclass(frozen=True, slots=True)

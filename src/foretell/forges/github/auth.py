@@ -6,12 +6,13 @@ installation access token".
 
 import asyncio
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import AsyncGenerator, Callable, Mapping
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 from email.utils import parsedate_to_datetime
 from functools import lru_cache
 from typing import Any, Protocol
+from urllib.parse import parse_qsl
 
 import jwt
 from jwt.algorithms import RSAAlgorithm
@@ -33,6 +34,7 @@ _RENEWAL_MARGIN = timedelta(minutes=5)
 _PEM_PRIVATE_KEY = re.compile(
     r"-----BEGIN [A-Z ]*PRIVATE KEY-----(?>(?!-----).)*+-----END [A-Z ]*PRIVATE KEY-----", re.S
 )
+NEXT_PAGE_LINK = re.compile(r'<([^<>]+)>;\s*rel="next"')
 
 
 @dataclass(frozen=True, slots=True)
@@ -193,27 +195,56 @@ class AppAuth:
         installation.token = response["token"]
         installation.expires_at = datetime.fromisoformat(response["expires_at"])
 
+    async def list_deliveries(self) -> AsyncGenerator[Mapping[str, Any], None]:
+        """Yield each attempt to deliver an event to the App's webhook, the newest first.
+
+        Source: GitHub REST docs, "REST API endpoints for GitHub App webhooks".
+        """
+        params = {"per_page": "100"}
+        while True:
+            response = await self._send_as_app("GET", "/app/hook/deliveries", params=params)
+            for delivery in _read_json_or_raise(response, "the webhook's deliveries"):
+                yield delivery
+            link = NEXT_PAGE_LINK.search(response.headers.get("link", ""))
+            if link is None:
+                return
+            params = dict(parse_qsl(link[1].partition("?")[2]))
+
+    async def redeliver(self, delivery_id: int) -> None:
+        """Ask GitHub to send an event to the webhook again."""
+        response = await self._send_as_app("POST", f"/app/hook/deliveries/{delivery_id}/attempts")
+        if response.status not in (202, 400, 422):  # the last two mean that it can't be repeated
+            _read_json_or_raise(response, f"the delivery {delivery_id}")
+
     async def _request_as_app(
         self, method: str, path: str, description: str, body: Mapping[str, Any] | None = None
     ) -> Any:
+        return _read_json_or_raise(await self._send_as_app(method, path, body), description)
+
+    async def _send_as_app(
+        self,
+        method: str,
+        path: str,
+        body: Mapping[str, Any] | None = None,
+        params: Mapping[str, str] | None = None,
+    ) -> Response:
         """Send a request as the GitHub App, trying each private key."""
+
+        async def send(private_key: str) -> Response:
+            headers = make_headers(_sign_jwt(private_key, self._app_id, self._get_github_time()))
+            return await self._http.request(
+                method, path, body=body, params=params, headers=headers, idempotent=True
+            )
+
         response = None
         for private_key in _split_pem_keys(self._read_pem()):
-            response = await self._send_signed(method, path, private_key, body)
+            response = await send(private_key)
             if response.status == 401 and self._update_clock_skew(response):
-                response = await self._send_signed(method, path, private_key, body)
+                response = await send(private_key)
             if response.status != 401:
                 break
         assert response is not None, "there is at least one key"
-        return _read_json_or_raise(response, description)
-
-    async def _send_signed(
-        self, method: str, path: str, private_key: str, body: Mapping[str, Any] | None
-    ) -> Response:
-        token = _sign_jwt(private_key, self._app_id, self._get_github_time())
-        return await self._http.request(
-            method, path, body=body, headers=make_headers(token), idempotent=True
-        )
+        return response
 
     def _get_github_time(self) -> datetime:
         return self._clock.now() + self._clock_skew

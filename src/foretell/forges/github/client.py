@@ -6,8 +6,7 @@ All code that calls the same GitHub server shares one client. The API of an Ente
 """
 
 import asyncio
-import re
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from typing import Any
@@ -19,6 +18,8 @@ from foretell.errors import (
 )
 from foretell.forges.errors import make_status_error
 from foretell.forges.github.auth import (
+    NEXT_PAGE_LINK,
+    AppAuth,
     Auth,
     Author,
     GithubRepository,
@@ -40,7 +41,6 @@ DEFAULT_RETRY_DELAY = timedelta(minutes=1)
 _MAX_RETRY_DELAY = timedelta(hours=1)
 PAGE_SIZE = 100
 """The largest page size of GitHub."""
-_NEXT_PAGE_LINK = re.compile(r'<([^<>]+)>;\s*rel="next"')
 _REDIRECT_STATUSES = frozenset({301, 307, 308})
 
 
@@ -71,6 +71,13 @@ class Github:
         self._rate_limiter = rate_limiter
         self._clock = clock
         self._max_wait = max_wait
+        self.on_failure: Callable[[ForetellError], None] | None = None
+        """Gets each error of a request before it's raised."""
+
+    @property
+    def app(self) -> AppAuth | None:
+        """The GitHub App, unless the credentials are a token."""
+        return self._auth if isinstance(self._auth, AppAuth) else None
 
     @property
     def can_create_check_runs(self) -> bool:
@@ -131,7 +138,7 @@ class Github:
             count += len(items)
             # For some lists, such as reviews, Gitea sends the total but no link.
             has_more = items and count < int(response.headers.get("x-total-count", "0"))
-            if not (has_more or _NEXT_PAGE_LINK.search(response.headers.get("link", ""))):
+            if not (has_more or NEXT_PAGE_LINK.search(response.headers.get("link", ""))):
                 return
             query = {**query, "page": str(int(query["page"]) + 1)}
 
@@ -155,18 +162,23 @@ class Github:
                 method, full_path, body=body, params=params, headers=headers, idempotent=idempotent
             )
 
-        response = await send()
-        if response.status == 401 and self._auth.invalidate_token(repository):
+        try:
             response = await send()
-        if response.status in _REDIRECT_STATUSES:
-            # Don't follow the redirect: the renamed repository may belong to another workspace.
-            raise NotFound(
-                f"the repository {repository.owner}/{repository.name} was renamed or moved: put "
-                "its new name in the inventory"
-            )
-        if 200 <= response.status < 300:
-            return response
-        raise await self._make_error(method, repository, full_path, response)
+            if response.status == 401 and self._auth.invalidate_token(repository):
+                response = await send()
+            if response.status in _REDIRECT_STATUSES:
+                # Don't follow it: the renamed repository may belong to another workspace.
+                raise NotFound(
+                    f"the repository {repository.owner}/{repository.name} was renamed or moved: "
+                    "put its new name in the inventory"
+                )
+            if 200 <= response.status < 300:
+                return response
+            raise await self._make_error(method, repository, full_path, response)
+        except ForetellError as error:
+            if self.on_failure:
+                self.on_failure(error)
+            raise
 
     async def _wait_for_rate_limit(self, repository: GithubRepository, *, is_write: bool) -> None:
         rate = WRITES_PER_SECOND if is_write else READS_PER_SECOND

@@ -5,7 +5,7 @@ from contextlib import asynccontextmanager
 from datetime import timedelta
 from pathlib import Path
 
-from foretell.errors import InvalidRequest
+from foretell.errors import ForetellError, InvalidRequest
 from foretell.forges.github.auth import AppAuth, Auth, TokenAuth, validate_private_keys
 from foretell.forges.github.client import Github
 from foretell.system.clock import Clock
@@ -22,7 +22,10 @@ _RETRY_POLICY = RetryPolicy(
 
 @asynccontextmanager
 async def open_github(
-    settings: Settings, rate_limiter: RateLimiter, clock: Clock
+    settings: Settings,
+    rate_limiter: RateLimiter,
+    clock: Clock,
+    on_failure: Callable[[ForetellError], None] | None = None,
 ) -> AsyncIterator[Github | None]:
     """Open a client for the configured GitHub, or yield None without credentials.
 
@@ -42,7 +45,9 @@ async def open_github(
             read_pem = _make_key_reader(settings)
             validate_private_keys(read_pem())
             auth = AppAuth(http, settings.github_app_id, read_pem, clock)
-        yield Github(http, auth, rate_limiter, clock)
+        github = Github(http, auth, rate_limiter, clock)
+        github.on_failure = on_failure
+        yield github
 
 
 def find_github_host(settings: Settings) -> str | None:

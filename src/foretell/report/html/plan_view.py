@@ -40,6 +40,7 @@ from foretell.report.rows import (
 from foretell.report.updates import find_new_versions
 from foretell.text.invisible import escape_invisible
 
+_MAX_TARGETS_IN_MAP = 2000
 NEW = "new"
 """The filter for targets whose result has changed since the pull request's previous push."""
 
@@ -52,6 +53,7 @@ class Query(NamedTuple):
     - `edit` is a target's id. The dialog opens with that target's edit.
     - `object` is the title of the change that is selected in the dialog.
     - `layout` is `split` for side-by-side diffs, and "" for unified diffs.
+    - `page` is the number of the page of a long table.
     """
 
     view: str = ""
@@ -62,6 +64,7 @@ class Query(NamedTuple):
     kind: str = ""
     object: str = ""
     layout: str = ""
+    page: str = ""
 
     @classmethod
     def parse(cls, parameters: Mapping[str, str]) -> "Query":
@@ -74,6 +77,8 @@ class Query(NamedTuple):
         The link keeps the view and the filters. It closes the dialog, unless `params` has `edit`.
         """
         values = self._asdict() | {"edit": "", "kind": "", "object": ""} | params
+        if params.keys() & {"view", "show", "environment", "q"}:
+            values["page"] = ""
         pairs = [(name, escape_invisible(value)) for name, value in values.items() if value]
         return f"?{urlencode(pairs, safe='/')}"
 
@@ -226,6 +231,7 @@ class TargetsView:
         rows = self.targets.values()
         self.count_by_filter = Counter(name for row in rows for name in row.filters)
         """The number of targets that match each value of `Query.show`."""
+        self.has_map = 1 < len(rows) <= _MAX_TARGETS_IN_MAP
         self.count_by_environment = Counter(row.environment for row in rows)
 
     @cached_property

@@ -14,6 +14,7 @@ from foretell.report.approvals import list_approvals
 from foretell.report.findings import split_code
 from foretell.report.html.columns import list_edit_columns, list_object_columns, list_target_columns
 from foretell.report.html.diff import render_diff
+from foretell.report.html.paging import TablePage, select_page
 from foretell.report.rows import describe_action
 from foretell.text.invisible import escape_invisible
 from foretell.text.wording import format_count
@@ -64,6 +65,8 @@ def make_environment(*packages: str) -> Environment:
         describe_action=describe_action,
         describe_unaffected=describe_unaffected,
         is_file=False,
+        select_page=select_page,
+        TablePage=TablePage,
         list_approvals=list_approvals,
         line_limit=None,
         get_asset_url=_get_asset_url,

@@ -44,6 +44,7 @@ from foretell.report.alerts import list_alerts
 from foretell.report.comparison import list_object_diffs
 from foretell.report.edits import Edit, group_edits
 from foretell.report.findings import LABELS, is_breaking, is_failing
+from foretell.report.headline import summarize_plan
 from foretell.report.markdown.commit import append_diffs, format_ending, format_overview
 from foretell.report.markdown.escape import (
     escape_inline,
@@ -164,7 +165,17 @@ def make_commit_check(report: CommitReport, limit: int = CHECK_LIMIT) -> CheckCo
         text=append_diffs("", outline.diffs, limit).strip(),
         conclusion=report.conclusion,
         annotations=make_annotations(outline.targets, report.files),
+        url=_choose_page(report),
     )
+
+
+def _choose_page(report: CommitReport) -> str:
+    """Return the page of the plan that needs attention most, or "". The summary links to all."""
+
+    def rank(plan: PlanReport) -> int:
+        return summarize_plan(plan.status, plan.reason, plan.summary).status.rank
+
+    return min(report.plans, key=rank).url if report.plans else ""
 
 
 def _format_plan_title(

@@ -1,5 +1,6 @@
 """Format the report of a commit, as a comment and as the summary and the text of a check."""
 
+from collections import defaultdict
 from collections.abc import Sequence
 from itertools import groupby
 
@@ -23,7 +24,7 @@ from foretell.report.markdown.truncation import (
 )
 from foretell.report.outline import CHANGE_AND_PLACE_COLUMNS, MAX_ITEMS, Outline
 from foretell.text.diff.hunks import sort_hunks_by_line
-from foretell.text.wording import abbreviate_hashes, format_count
+from foretell.text.wording import abbreviate_hashes, format_count, join_names
 
 MAX_OPEN_LINES = 30
 """Diffs are folded if they have more lines together."""
@@ -69,11 +70,7 @@ def format_overview(outline: Outline, budget: int, open_diffs: str = "") -> str:
     lists_changes = outline.has_table or not (open_diffs and outline.diffs_show_all_values)
     changes = _format_changes(outline, budget // 6) if lists_changes else ""
     effects = " ".join(map(format_text, outline.list_effects(lists_changes=lists_changes)))
-    links = " · ".join(
-        f"[Review {escape_inline(plan.deployment_name)} in Foretell]({plan.url})"
-        for plan in outline.report.plans
-        if plan.url and any(rollup.is_affected for rollup in plan.targets)
-    )
+    links = _format_page_links(outline.report)
     for part in (effects, changes, open_diffs, *_format_folded_names(outline, budget // 12), links):
         # The open diffs are nowhere else, so they keep their room.
         if part is open_diffs or len("\n\n".join([*parts, part, open_diffs])) <= budget:
@@ -146,3 +143,15 @@ def _trim_context(lines: Sequence[str], path: str) -> Sequence[str]:
         return lines
     margin = 0 if all(" image: " in lines[index] for index in changed) else 1
     return lines[max(changed[0] - margin, 0) : changed[-1] + margin + 1]
+
+
+def _format_page_links(report: CommitReport) -> str:
+    """Link to each page with an affected target. A repository's deployments share one."""
+    names_by_url = defaultdict[str, list[str]](list)
+    for plan in report.plans:
+        if plan.url and any(rollup.is_affected for rollup in plan.targets):
+            names_by_url[plan.url].append(plan.deployment_name)
+    return " · ".join(
+        f"[Review {escape_inline(join_names(names))} in Foretell]({url})"
+        for url, names in names_by_url.items()
+    )

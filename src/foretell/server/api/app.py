@@ -10,6 +10,7 @@ import msgspec
 from fastapi import FastAPI
 from fastapi.openapi.utils import get_openapi
 from pydantic import BaseModel
+from starlette.middleware.gzip import GZipMiddleware
 
 from foretell.errors import InvalidRequest
 from foretell.inventory.load.schema import InventoryModel
@@ -18,7 +19,7 @@ from foretell.server.api.approvals import ApprovalReader
 from foretell.server.api.items import MODELS
 from foretell.server.api.middleware import RequestMiddleware
 from foretell.server.api.responses import add_error_handlers, build_response_schemas
-from foretell.server.api.routes import health, inventory, overrides, plans
+from foretell.server.api.routes import deployments, health, inventory, overrides, plans
 from foretell.server.api.services import Services
 from foretell.server.auth.dependencies import Authentication
 from foretell.server.auth.oidc import Oidc
@@ -30,6 +31,8 @@ _DESCRIPTION = """\
 Shows what a deployment will change before it happens. Bodies are JSON with camelCase keys, times \
 are RFC 3339 in UTC, and errors are problem documents (RFC 9457). Every call except the health \
 checks needs `Authorization: Bearer ft_…`."""
+_MIN_COMPRESSED_BYTES = 16 * 1024
+
 _REQUEST_MODELS: tuple[type[BaseModel], ...] = (
     requests.PlanBody,
     requests.NestedPlanBody,
@@ -63,6 +66,8 @@ def create_app(
     app.state.services = services
     app.state.approvals = approvals or ApprovalReader()
     app.state.authentication = Authentication(services.store, services.clock, oidc, provider)
+    # A higher level takes several times as long, and saves little. Event streams stay as they are.
+    app.add_middleware(GZipMiddleware, minimum_size=_MIN_COMPRESSED_BYTES, compresslevel=3)
     app.add_middleware(RequestMiddleware)
     return app
 
@@ -79,7 +84,7 @@ def create_bare_app() -> FastAPI:
         telemetry={"tracing": False, "metrics": False, "logs": False},
     )
     add_error_handlers(app)
-    for module in (plans, overrides, inventory, webhook, health):
+    for module in (plans, overrides, deployments, inventory, webhook, health):
         # Add the routes directly. include_router() would analyze them again for each new app, and
         # a request would have to wait for that.
         app.router.routes.extend(module.router.routes)

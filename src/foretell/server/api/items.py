@@ -38,6 +38,7 @@ from foretell.model.inventory import (
     Variable,
 )
 from foretell.model.verdict import list_rules
+from foretell.server.api.inventory_losses import find_lost_versions, find_shared_repositories
 from foretell.server.api.requests import make_validation_error
 from foretell.server.api.services import Services
 
@@ -143,13 +144,15 @@ async def save_inventory(
             )
             raise InvalidRequest(message, [Problem("body", "deployments", message)])
         changes = compare_inventories(old, loaded.inventory)
+        losses = await find_lost_versions(tx, old, loaded.inventory)
+        losses += await find_shared_repositories(tx, services, workspace, loaded.inventory)
         if not dry_run:
             await _replace_inventory(tx, workspace, old, loaded.inventory, changes)
     warnings = [
         replace(warning, where=warning.where.replace(_BODY_FILE, "body"))
         for warning in loaded.warnings
     ]
-    return changes, [*warnings, *rule_warnings]
+    return changes, [*warnings, *rule_warnings, *losses]
 
 
 async def _replace_inventory(

@@ -33,6 +33,7 @@ from foretell.errors import (
 )
 from foretell.inventory.changes import ItemChange
 from foretell.report.document import (
+    DeploymentRefDocument,
     Document,
     Id,
     PlanDocument,
@@ -88,6 +89,36 @@ class ProblemDocument(Document, kw_only=True, omit_defaults=True):
     detail: str
     errors: tuple[Problem, ...] = ()
     id: str = ""
+
+
+class DeploymentListDocument(Document, kw_only=True):
+    """The deployments of a workspace, sorted by slug."""
+
+    deployments: tuple[DeploymentRefDocument, ...]
+
+
+class RecordedVersionDocument(Document, kw_only=True):
+    """The version that a client has reported as deployed, and when it did."""
+
+    tag: str
+    recorded_at: Time
+
+
+class DeployedTargetDocument(Document, kw_only=True):
+    """A target of a deployment. `current` is null if no version is recorded."""
+
+    environment_id: Id
+    environment_name: str
+    resource_id: Id
+    resource_name: str
+    resource_identifier: str
+    current: RecordedVersionDocument | None
+
+
+class TargetListDocument(Document, kw_only=True):
+    """The targets of a deployment, sorted by environment and by the resource's identifier."""
+
+    targets: tuple[DeployedTargetDocument, ...]
 
 
 class ItemDocument(Document, kw_only=True):
@@ -287,6 +318,8 @@ async def _handle_invalid_parameters(request: Request, error: Exception) -> Resp
 
 
 _RESPONSE_MODELS = (
+    DeploymentListDocument,
+    TargetListDocument,
     PlanDocument,
     PlanEndDocument,
     PlanPageDocument,

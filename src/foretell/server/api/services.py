@@ -12,7 +12,7 @@ from foretell.engine.repository_deployments import RepositoryDeployments
 from foretell.engine.repository_plan import load_commit_report
 from foretell.engine.store.interface import Store, Tx
 from foretell.engine.submit import Submission, submit
-from foretell.errors import NotFound
+from foretell.errors import Expired, NotFound
 from foretell.inventory.identity import parse_uuid
 from foretell.inventory.selectors import Selectors
 from foretell.model.inventory import Deployment
@@ -79,25 +79,40 @@ async def require_deployment(tx: Tx, access: Access) -> Deployment:
 def require_plan(services: Services, access: Access) -> Plan:
     """Return the plan in the URL. Raises NotFound if it doesn't exist or has expired."""
     plan, refs = access.plan, access.refs
-    if plan is None or plan.is_expired(services.clock.now()):
+    if plan is None:
         raise NotFound(
             f"plan {refs.plan!r} of deployment {refs.deployment!r} not found, or expired"
         )
+    if plan.is_expired(services.clock.now()):
+        raise Expired(f"the plan expired on {plan.expires_at:%Y-%m-%d}. {_explain_new_plan(plan)}")
     structlog.contextvars.bind_contextvars(deployment=access.deployment_slug, plan=plan.id)
     return plan
 
 
+def _explain_new_plan(plan: Plan) -> str:
+    ref = plan.request.github
+    if ref is None or ref.pr_number is None:
+        return f"To plan again, request a new plan for the version {plan.request.tag}"
+    pull_request = f"{ref.owner}/{ref.repo}#{ref.pr_number}"
+    if plan.request.webhook.pull_request_key:
+        return f"To plan again, comment `foretell plan` on {pull_request}"
+    return f"To plan again, run the job of {pull_request} again that requested it"
+
+
 async def read_plan_document(services: Services, plan: Plan, mode: DiffMode) -> ETaggedDocument:
-    """Return the plan as JSON. A completed plan's full JSON is stored."""
-    is_stored = mode is DiffMode.FULL and plan.status is PlanStatus.COMPLETED
+    """Return the plan as JSON. That of a completed plan is stored, with all diffs and with none."""
+    is_stored = mode is not DiffMode.RESOURCES and plan.status is PlanStatus.COMPLETED
     async with services.store.begin() as tx:
-        body = await tx.get_report_json(plan.id) if is_stored else None
-        if body is None:
-            report = await tx.get_report(plan.id)
-            if report is None:
-                raise NotFound(f"plan {plan.id!r} not found, or expired")
-            body = encode_report(report, mode, await load_commit_report(tx, plan, report))
-    return add_etag(body)
+        if is_stored and (
+            body := await tx.get_report_json(plan.id, is_brief=mode is DiffMode.NONE)
+        ):
+            return add_etag(body)
+        # Clients poll a computing plan, whose JSON has no targets.
+        report = await tx.get_report(plan.id, omits_running_targets=True)
+        if report is None:
+            raise NotFound(f"plan {plan.id!r} not found, or expired")
+        commit = await load_commit_report(tx, plan, report)
+    return add_etag(await asyncio.to_thread(encode_report, report, mode, commit))
 
 
 async def wait_for_plan(services: Services, plan: Plan, seconds: float) -> Plan:

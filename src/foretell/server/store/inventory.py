@@ -1,12 +1,19 @@
 """Database operations on inventories, tokens and the installation's key."""
 
 from collections import defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import asdict, dataclass
 from datetime import datetime
 from typing import Any
 
-from foretell.engine.store.rows import PlanInputs, RequestContext, Token, UserIdentity, Workspace
+from foretell.engine.store.rows import (
+    PlanInputs,
+    RecordedVersion,
+    RequestContext,
+    Token,
+    UserIdentity,
+    Workspace,
+)
 from foretell.errors import Conflict, NotFound
 from foretell.inventory.identity import parse_uuid
 from foretell.model.context import Deployed
@@ -112,6 +119,16 @@ class Inventories(Session):
     ) -> None:
         table = next(table for table in _TABLES if table.kind is kind)
         await self.execute(f"delete_{table.name}", {"workspace_id": workspace_id, "ids": list(ids)})
+
+    async def list_recorded_versions(
+        self, deployment_id: DeploymentId
+    ) -> Sequence[RecordedVersion]:
+        rows = await self.fetch_rows("recorded_versions", {"deployment_id": deployment_id})
+        return [RecordedVersion(**row) for row in rows]
+
+    async def count_recorded_versions(self, ids: Sequence[str]) -> Mapping[str, int]:
+        rows = await self.fetch_rows("count_recorded_versions", {"ids": list(ids)})
+        return {row["id"]: row["count"] for row in rows}
 
     async def record_deployed(
         self,

@@ -3,6 +3,7 @@
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import asdict, replace
 from datetime import datetime, timedelta
+from functools import partial
 from typing import Any
 
 from foretell.engine.store.rows import FinalStatus, PlannedInvocation, PlannedPart, PlannedTarget
@@ -12,6 +13,7 @@ from foretell.model.plan import InvocationId, Plan, PlanId, ResultId, TargetId
 from foretell.model.result import Done, Invocation, KindResult, Pending, Status
 from foretell.model.rollup import TargetState, strip_before_after
 from foretell.model.verdict import Verdict
+from foretell.server.metrics import record_invocation
 from foretell.server.store.codec import decode, dump
 from foretell.server.store.rows import (
     decode_invocation,
@@ -43,8 +45,14 @@ class Invocations(Session):
                 for position, invocation in enumerate(target.invocations)
             ),
         )
-        for invocation in (item for target in targets for item in target.invocations):
-            await self.insert_verdicts(invocation.id, invocation.verdicts, at)
+        for target in targets:
+            for invocation in target.invocations:
+                if invocation.status is Status.COMPUTING:
+                    continue
+                await self.insert_verdicts(invocation.id, invocation.verdicts, at)
+                final = FinalStatus(invocation.status, invocation.reason, invocation.message)
+                names = plan.id, "/".join(target.target.key), invocation.agent.type
+                self.after_commit.append(partial(record_invocation, *names, final))
 
     async def mark_replaced(self, target_ids: Collection[TargetId]) -> None:
         await self.execute("mark_replaced", {"ids": list(target_ids)})
@@ -102,12 +110,12 @@ class Invocations(Session):
             "invocation_id": invocation_id,
             "at": at,
             "evidence": Json(dump(done.evidence)),
-            **asdict(FinalStatus.from_outcome(done)),
             **_make_result_params(first),
         }
         if others:
             params |= _make_additional_results_params(others)
-        is_saved = await self.returns_row("save_done_kinds" if others else "save_done", params)
+        statement = "save_done_kinds" if others else "save_done"
+        is_saved = await self._settle(statement, params, FinalStatus.from_outcome(done))
         if is_saved:
             await self.insert_verdicts(invocation_id, verdicts, at)
         return is_saved
@@ -158,8 +166,15 @@ class Invocations(Session):
     async def save_final_status(
         self, invocation_id: InvocationId, final_status: FinalStatus, at: datetime
     ) -> bool:
-        params = asdict(final_status) | {"invocation_id": invocation_id, "at": at}
-        return await self.returns_row("save_final_status", params)
+        params = {"invocation_id": invocation_id, "at": at}
+        return await self._settle("save_final_status", params, final_status)
+
+    async def _settle(self, statement: str, params: dict[str, Any], final: FinalStatus) -> bool:
+        row = await self.fetch_first(statement, params | asdict(final))
+        if row:
+            names = row["plan_id"], row["target"], row["agent_type"]
+            self.after_commit.append(partial(record_invocation, *names, final))
+        return row is not None
 
     async def get_invocation_with_results(self, plan_id: PlanId, id: str) -> Invocation | None:
         return decode_invocation_with_results(

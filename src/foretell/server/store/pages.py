@@ -8,6 +8,7 @@ from foretell.engine.store.rows import UserIdentity
 from foretell.model.plan import DeploymentId, Plan, PlanId, WorkspaceId, make_supersede_key
 from foretell.model.summary import Summary
 from foretell.report.document import read_summary
+from foretell.report.headline import Headline
 from foretell.server.store.codec import decode, dump, load
 from foretell.server.store.plans import HISTORY_RETENTION
 from foretell.server.store.rows import decode_plan
@@ -44,9 +45,14 @@ class Pages(Session):
             await self.execute("insert_review", params)
 
     async def list_plan_history(
-        self, deployment_id: DeploymentId, before: str, limit: int
+        self, deployment_id: DeploymentId, before: str, limit: int, words: Sequence[str] = ()
     ) -> Sequence[Plan]:
-        params = {"deployment_id": deployment_id, "before": before or None, "limit": limit}
+        params = {
+            "deployment_id": deployment_id,
+            "before": before or None,
+            "limit": limit,
+            "words": list(words),
+        }
         return [decode_plan(row) for row in await self.fetch_rows("plan_history", params)]
 
     async def list_newest_plans(self, workspace_id: WorkspaceId) -> Sequence[DeploymentPlan]:
@@ -67,6 +73,10 @@ class Pages(Session):
 
     async def get_idempotency_key(self, plan_id: PlanId) -> str:
         return await self.fetch_value("idempotency_key", {"plan_id": plan_id}) or ""
+
+    async def get_headlines(self, plan_ids: Sequence[PlanId]) -> Mapping[PlanId, Headline]:
+        rows = await self.fetch_rows("headlines", {"ids": list(plan_ids)})
+        return {row["id"]: decode(Headline, row["headline"]) for row in rows}
 
     async def get_summaries(self, plan_ids: Sequence[PlanId]) -> Mapping[PlanId, Summary]:
         rows = await self.fetch_rows("summaries", {"ids": list(plan_ids)})

@@ -2,14 +2,29 @@
 
 from collections.abc import Sequence
 from datetime import datetime, timedelta
+from functools import partial
 
 import msgspec
 
-from foretell.engine.store.rows import Job, OverrideRecord, PlanInputs, RepositoryRecord, Step
+from foretell.engine.store.rows import (
+    Job,
+    OverrideRecord,
+    PlanInputs,
+    QueueState,
+    RepositoryRecord,
+    Step,
+)
 from foretell.errors import IllegalTransition
 from foretell.model.limits import PlanUsage
 from foretell.model.override import Override, PlanOverride
-from foretell.model.plan import DeploymentId, Plan, PlanId, WorkspaceId, make_supersede_key
+from foretell.model.plan import (
+    DeploymentId,
+    Plan,
+    PlanId,
+    PlanStatus,
+    WorkspaceId,
+    make_supersede_key,
+)
 from foretell.model.rollup import (
     TargetState,
     add_overrides,
@@ -18,6 +33,8 @@ from foretell.model.rollup import (
     arrange_targets,
 )
 from foretell.model.summary import PlannedCommit, PlanReport, PushChanges
+from foretell.report.headline import Headline
+from foretell.server.metrics import record_plan
 from foretell.server.store.codec import decode, decode_all, dump, dump_jsonb, load
 from foretell.server.store.inventory import decode_plan_inputs
 from foretell.server.store.rows import decode_plan, decode_report, decode_targets
@@ -164,6 +181,7 @@ class Plans(Overrides):
         }
         if not await self.returns_row("save_failed_plan", params):
             raise IllegalTransition(f"plan {plan.id} is no longer computing and cannot be stopped")
+        self.after_commit.append(partial(record_plan, plan, None))
         await self.enqueue_unsettled_invocations(plan.id)
         await self.enqueue([Job(Step.REPORT, plan.id)])
 
@@ -191,7 +209,7 @@ class Plans(Overrides):
         # Parse only the summary: the parsed targets would need many times the report's memory.
         fields = msgspec.json.decode(report_json, type=dict[str, msgspec.Raw])
         summary = msgspec.json.decode(fields.get("summary", b"null"))
-        return await self.returns_row(
+        is_saved = await self.returns_row(
             "complete_plan",
             {
                 "plan_id": plan.id,
@@ -204,6 +222,9 @@ class Plans(Overrides):
                 "push": push_changes and Json(dump(push_changes)),
             },
         )
+        if is_saved:
+            self.after_commit.append(partial(record_plan, plan, summary))
+        return is_saved
 
     async def list_planned_commits(self, supersede_key: str) -> Sequence[PlannedCommit]:
         return decode_all(
@@ -254,8 +275,21 @@ class Plans(Overrides):
         }
         return [decode_plan(row) for row in await self.fetch_rows("list_plans", params)]
 
-    async def get_report_json(self, plan_id: PlanId) -> bytes | None:
-        document = await self.fetch_value("document", {"plan_id": plan_id})
+    async def save_overview(self, plan_id: PlanId, headline: Headline, brief_json: bytes) -> None:
+        self._track_buffer_size(brief_json)
+        params = {
+            "plan_id": plan_id,
+            "headline": Json(dump((headline.text, headline.status))),
+            "brief_document": brief_json,
+        }
+        await self.execute("save_overview", params)
+
+    async def get_queue_state(self) -> QueueState:
+        (row,) = await self.fetch_rows("queue_state", {})
+        return QueueState(**row)
+
+    async def get_report_json(self, plan_id: PlanId, *, is_brief: bool = False) -> bytes | None:
+        document = await self.fetch_value("document", {"plan_id": plan_id, "is_brief": is_brief})
         if document is None:
             return None
         self._track_buffer_size(document)
@@ -280,12 +314,16 @@ class Plans(Overrides):
             return targets
         return add_overrides(targets, await self.list_overrides(plan_id))
 
-    async def get_report(self, plan_id: PlanId) -> PlanReport | None:
+    async def get_report(
+        self, plan_id: PlanId, *, omits_running_targets: bool = False
+    ) -> PlanReport | None:
         # Read the plan first. Otherwise it could complete between the two reads, and the report
         # would show a completed plan with targets that are still computing.
         row = await self.fetch_first("report", {"plan_id": plan_id})
         if row is None:
             return None
+        if omits_running_targets and row["status"] == PlanStatus.COMPUTING:
+            return decode_report(row, ())
         rows = await self.fetch_rows("targets", {"plan_id": plan_id})
         # The name of a part depends on the other targets of its round. Those of later rounds are
         # stored with that name.

@@ -157,6 +157,8 @@ class PostgresStore:
                 tx = PostgresTx(connection)
                 yield tx
                 await tx.commit()
+                for call in tx.after_commit:
+                    call()
                 if tx.has_large_buffers:
                     await connection.close()
         except Unavailable:

@@ -2,7 +2,7 @@
 
 import asyncio
 import re
-from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Iterable, Mapping, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from functools import cache
@@ -126,6 +126,8 @@ class Session:
         self._connection = connection
         self.in_transaction = False
         self.jobs: list[Job] = []
+        self.after_commit: list[Callable[[], None]] = []
+        """Calls that count and log what was saved, so that a step that runs twice counts once."""
         self.has_large_buffers = False
         """Whether the connection should be closed: libpq's buffers grow, and never shrink."""
 

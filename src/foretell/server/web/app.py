@@ -16,7 +16,7 @@ _ROUTES = (
     PageRoute("POST", f"{_PLAN}/retries", plan.retry_plan),
     PageRoute("GET", "/", lists.list_workspaces),
     PageRoute("GET", "/w/{workspace}", lists.list_deployments),
-    PageRoute("GET", "/w/{workspace}/{deployment}", lists.list_plans),
+    PageRoute("GET", "/w/{workspace}/{deployment}", lists.show_deployment),
     PageRoute("GET", "/w/{workspace}/pulls/{owner}/{repo}/{number}", lists.show_pull_request),
     PageRoute("GET", "/approvals/{workspace}", lists.list_approvals),
     PageRoute("GET", "/static/{name}", get_asset),

@@ -12,6 +12,7 @@ from starlette.types import Receive, Scope, Send
 
 from foretell.engine.store.rows import RequestContext
 from foretell.errors import (
+    Expired,
     Forbidden,
     ForetellError,
     InvalidRequest,
@@ -205,7 +206,7 @@ async def _render_error(request: Request, error: ForetellError) -> Response:
     status = HTTPStatus((await handle_foretell_error(request, error)).status_code)
     is_internal = status >= HTTPStatus.INTERNAL_SERVER_ERROR
     message = "the database is unavailable. Reload the page" if is_internal else error.message
-    heading = status.phrase.capitalize()
+    heading = "This plan has expired" if isinstance(error, Expired) else status.phrase.capitalize()
     if isinstance(error, OutcomeUnknown) and request.method != "GET":
         message = (
             "the connection to the database broke, so the change may have been saved. Check for"

@@ -1,6 +1,7 @@
 """Lists of workspaces, deployments, approvals, and the plans of a deployment or a pull request."""
 
 import re
+from collections import Counter
 from collections.abc import Sequence
 from datetime import datetime
 from http import HTTPStatus
@@ -14,11 +15,17 @@ from foretell.engine.store.pages import DeploymentPlan
 from foretell.errors import InvalidRequest
 from foretell.model.summary import Summary
 from foretell.report.headline import DisplayStatus, Headline, summarize_plan
+from foretell.report.html.paging import select_page
+from foretell.report.html.plan_view import Query
 from foretell.server.api.approvals import get_approval_reader
+from foretell.server.api.responses import DeployedTargetDocument
+from foretell.server.api.routes.deployments import load_deployed_targets
 from foretell.server.api.services import get_services, require_deployment, require_uuid
 from foretell.server.web.base import authenticate, authorize, render_response
 
 PAGE_SIZE = 50
+_TARGETS_PER_PAGE = 15
+"""Few enough that the plans below them stay in reach."""
 
 
 class _Row(NamedTuple):
@@ -51,27 +58,48 @@ async def list_deployments(request: Request) -> Response:
     )
 
 
-async def list_plans(request: Request) -> Response:
-    """Show the plans of a deployment, newest first. `before` is the pagination cursor."""
+async def show_deployment(request: Request) -> Response:
+    """Show the targets of a deployment with their versions, and its plans, newest first.
+
+    `q` filters both. `page` is that of the targets, and `before` the cursor of the plans.
+    """
     services, access = get_services(request), await authorize(request)
+    query = Query.parse(request.query_params)
+    words = query.q.lower().split()
+    try:
+        targets, selector_error = await load_deployed_targets(services, access), ""
+    except InvalidRequest as error:
+        targets, selector_error = [], error.message
+    matching = [target for target in targets if _has_words(target, words)]
     before = request.query_params.get("before", "")
     cursor = before and require_uuid(before, "plan")
     async with services.store.begin() as tx:
         deployment = await require_deployment(tx, access)
-        plans = await tx.list_plan_history(deployment.id, cursor, PAGE_SIZE + 1)
+        plans = await tx.list_plan_history(deployment.id, cursor, PAGE_SIZE + 1, words)
         page = [
             DeploymentPlan(deployment.slug, deployment.name, plan) for plan in plans[:PAGE_SIZE]
         ]
         rows = await _make_rows(tx, page, services.clock.now())
     return render_response(
         request,
-        "plans.html",
+        "deployment.html",
         workspace=access.workspace,
         deployment=deployment,
         rows=rows,
+        query=query,
+        target_count=len(matching),
+        targets=select_page(matching, query.page, _TARGETS_PER_PAGE),
+        versions=Counter(item.current.tag for item in matching if item.current).most_common(),
+        selector_error=selector_error,
         has_older=len(plans) > PAGE_SIZE,
         server=services.public_url or str(request.base_url).rstrip("/"),
     )
+
+
+def _has_words(target: DeployedTargetDocument, words: Sequence[str]) -> bool:
+    tag = target.current.tag if target.current else ""
+    text = f"{target.environment_name} {target.resource_name} {target.resource_identifier} {tag}"
+    return all(word in text.lower() for word in words)
 
 
 async def show_pull_request(request: Request) -> Response:
@@ -96,7 +124,8 @@ async def show_pull_request(request: Request) -> Response:
 
 
 async def _make_rows(tx: Tx, deployments: Sequence[DeploymentPlan], now: datetime) -> list[_Row]:
-    summaries = await tx.get_summaries([entry.plan.id for entry in deployments if entry.plan])
+    ids = [entry.plan.id for entry in deployments if entry.plan]
+    summaries, headlines = await tx.get_summaries(ids), await tx.get_headlines(ids)
 
     def make_row(entry: DeploymentPlan) -> _Row:
         plan = entry.plan
@@ -104,9 +133,8 @@ async def _make_rows(tx: Tx, deployments: Sequence[DeploymentPlan], now: datetim
             text = "Expired" if plan else "No recent plan"
             return _Row(entry, Headline(text, DisplayStatus.UNSUPPORTED))
         summary = summaries.get(plan.id)
-        return _Row(
-            entry, summarize_plan(plan.status, plan.reason, summary), summary, has_page=True
-        )
+        headline = headlines.get(plan.id) or summarize_plan(plan.status, plan.reason, summary)
+        return _Row(entry, headline, summary, has_page=True)
 
     return [make_row(entry) for entry in deployments]
 

@@ -15,6 +15,7 @@ from fastapi.responses import StreamingResponse
 
 from foretell.errors import NotFound, Unavailable
 from foretell.model.plan import PlanId
+from foretell.report.html.paging import ROWS_PER_PAGE, select_page
 from foretell.report.html.plan_view import PlanView, Query
 from foretell.server.api.routes.plans import EVENT_STREAM, STREAM_HEADERS
 from foretell.server.api.services import get_services
@@ -58,11 +59,19 @@ class _PageUpdater:
             row.target.parent_id or row.target.deployment or not row.is_affected for row in targets
         ):
             return _RELOAD
+        shown = set(view.targets)
+        if len(shown) > ROWS_PER_PAGE:
+            if not view.is_computing:
+                return _RELOAD  # the worst targets now come first, so each page has other rows
+            page = select_page(view.select_targets(self._query), self._query.page)
+            shown = {row.id for row in page.rows}
         # The key includes title and icon, because rules can change them after a target ends.
         rows = {
             (id, row.edit_row.title, row.edit_row.icon): row
             for id, row in view.targets.items()
-            if (row.rollup.settled or row.rollup.is_stopped) and not row.rollup.target.parent_id
+            if id in shown
+            and (row.rollup.settled or row.rollup.is_stopped)
+            and not row.rollup.target.parent_id
         }
         rows_to_send = [
             row for key, row in rows.items() if key not in self._sent_keys or row.rollup.is_stopped

@@ -1,6 +1,7 @@
 """Run all jobs of a group on one worker, so that they share its cached renders (ADR 9)."""
 
 import asyncio
+import heapq
 from collections.abc import AsyncGenerator, AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
@@ -28,6 +29,9 @@ class GroupDriver(Protocol):
     ) -> list[DequeuedJob]:
         """Pick and return the jobs of a group that no living worker has."""
 
+    async def find_next_priority(self, steps: Sequence[str]) -> int | None:
+        """Return the highest priority of these steps' jobs that are ready, or None."""
+
     async def give_back(self, worker_id: UUID, job_ids: Sequence[int]) -> None:
         """Undo the dequeue of jobs that haven't started."""
 
@@ -40,11 +44,40 @@ class _Followers:
     may_start: asyncio.Event = field(default_factory=asyncio.Event)
 
 
+class _Slots:
+    """A semaphore that lets jobs in in the queue's order: by priority, and then by id."""
+
+    def __init__(self, count: int) -> None:
+        self._free = count
+        self._waiting: list[tuple[int, int, asyncio.Future[None]]] = []
+
+    @asynccontextmanager
+    async def hold(self, job: DequeuedJob) -> AsyncIterator[None]:
+        admitted = asyncio.get_running_loop().create_future()
+        heapq.heappush(self._waiting, (-job.priority, job.id, admitted))
+        self._admit()
+        try:
+            await admitted
+            yield
+        finally:
+            if not admitted.cancelled():
+                self._free += 1
+                self._admit()
+
+    def _admit(self) -> None:
+        while self._free and self._waiting:
+            _, _, admitted = heapq.heappop(self._waiting)
+            if not admitted.cancelled():
+                self._free -= 1
+                admitted.set_result(None)
+
+
 class GroupQueueManager(QueueManager):
     """pgqueuer's loop, except that a job brings the rest of its group along.
 
     The others wait until that job has rendered. Meanwhile they don't count toward `concurrency`,
-    so that a worker can render for several groups at once.
+    so that a worker can render for several groups at once. Nor do they keep out a job with a higher
+    priority.
     """
 
     def __init__(self, driver: GroupDriver, worker_id: UUID, concurrency: int) -> None:
@@ -52,7 +85,8 @@ class GroupQueueManager(QueueManager):
         super().__init__(queries, channel=queries.qbe.settings.channel)
         self.queue_manager_id = QueueManagerId(worker_id)
         self._driver = driver
-        self._slots = asyncio.Semaphore(concurrency)
+        self._slots = _Slots(concurrency)
+        self._follower_priorities: dict[int, int] = {}
         self._followers_by_leader: dict[int, _Followers] = {}
         self._start_events: dict[int, asyncio.Event] = {}
 
@@ -70,6 +104,10 @@ class GroupQueueManager(QueueManager):
             jobs = await self.queries.dequeue(
                 batch_size, steps, self.queue_manager_id, limit, heartbeat_timeout
             )
+            if limit and not jobs and (overtaken := await self._count_overtaken(list(steps))):
+                jobs = await self.queries.dequeue(
+                    1, steps, self.queue_manager_id, limit + overtaken, heartbeat_timeout
+                )
             if not jobs:
                 return
             kept, followers = await self._claim_groups(jobs, batch_size, heartbeat_timeout)
@@ -83,11 +121,21 @@ class GroupQueueManager(QueueManager):
         try:
             if may_start := self._start_events.pop(job.id, None):
                 await may_start.wait()
-            async with self._slots:
+            async with self._slots.hold(job):
                 yield
         finally:
+            self._follower_priorities.pop(job.id, None)
             if followers := self._followers_by_leader.pop(job.id, None):
                 followers.may_start.set()
+
+    async def _count_overtaken(self, steps: Sequence[str]) -> int:
+        """Count this worker's followers that have a lower priority than the queue's next job."""
+        if not self._follower_priorities:
+            return 0
+        priority = await self._driver.find_next_priority(steps)
+        if priority is None:
+            return 0
+        return sum(own < priority for own in self._follower_priorities.values())
 
     async def _claim_groups(
         self, jobs: Sequence[DequeuedJob], batch_size: int, stale_after: timedelta
@@ -116,6 +164,7 @@ class GroupQueueManager(QueueManager):
         jobs = self._exclude_running(claimed)
         followers = self._followers_by_leader[leader.id] = _Followers(len(jobs))
         self._start_events |= {job.id: followers.may_start for job in jobs}
+        self._follower_priorities |= {job.id: job.priority for job in jobs}
         return jobs
 
     def _exclude_running(self, jobs: Sequence[DequeuedJob]) -> list[DequeuedJob]:

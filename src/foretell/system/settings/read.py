@@ -112,6 +112,7 @@ def _warn_about_typos(environ: Mapping[str, str]) -> None:
         if (
             variable.startswith(PREFIX)
             and name not in names
+            and not name.startswith("service_")  # Kubernetes sets these for a Service `foretell`
             and (match := _find_similar_name(name, names))
         ):
             _log.warning(

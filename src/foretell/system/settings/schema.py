@@ -145,6 +145,8 @@ class ServerSettings(_SettingsGroup):
     """The address that the server listens on."""
     port: int = Field(default=8080, ge=0, le=65535)
     """Its port. 0 uses a free one."""
+    metrics_port: int | None = Field(default=None, ge=0, le=65535)
+    """The port on which `foretell worker` serves `/metrics`, without a token. By default, none."""
     public_url: str = ""
     """The server's URL in a browser, for links in reports. Set it on workers too."""
     approval_namespaces: Annotated[

@@ -255,7 +255,7 @@ async def test_a_pull_request_has_the_worst_plan_first(fleet: Fleet) -> None:
     await fleet.plan(github=PULL_REQUEST, resource_selector='resource.name == "stage-01"')
     await fleet.plan(github=PULL_REQUEST)
     text = await read_page(await fleet.sign_in(), "/w/shop/pulls/Acme/shop/482")
-    assert text.index("1 problem blocks this") < text.index("No changes selected targets only")
+    assert text.index("denies") < text.index("No changes selected targets only")
 
 
 async def test_a_pull_request_can_be_planned_with_a_long_selector(fleet: Fleet) -> None:

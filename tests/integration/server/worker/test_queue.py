@@ -26,7 +26,8 @@ from structlog.testing import capture_logs
 
 from foretell.engine.store.rows import Job, Step
 from foretell.server.store.embedded import EmbeddedPostgres
-from foretell.server.store.queue import enqueue, make_install_sql
+from foretell.server.store.migrate import migrate_async
+from foretell.server.store.queue import enqueue
 from foretell.server.store.queue.driver import PostgresQueue, PostgresQueueDriver
 from foretell.server.worker.groups import GroupQueueManager
 from foretell.server.worker.queue import Handler, Queue, QueueOptions
@@ -43,14 +44,7 @@ WORKER = Path(__file__).with_name("worker_process.py")
 
 @pytest.fixture
 def dsn(database: str) -> str:
-    install_queue(database)
     return database
-
-
-def install_queue(dsn: str) -> None:
-    with psycopg.connect(dsn, autocommit=True) as connection:
-        if connection.execute("SELECT to_regclass('pgqueuer')").fetchone() == (None,):
-            connection.execute(make_install_sql().encode())
 
 
 @asynccontextmanager
@@ -368,7 +362,7 @@ class TestRecovery:
         with tempfile.TemporaryDirectory(prefix="fq-") as folder:
             server = EmbeddedPostgres(Path(folder))
             dsn = await server.start()
-            install_queue(dsn)
+            await migrate_async(dsn)
             may_finish = asyncio.Event()
             handler = RecordingHandler(lambda _: _wait(may_finish))
             async with run_worker(dsn, {Step.INVOKE: handler}):

@@ -87,7 +87,25 @@ def _get_user(github: GithubState, request: Request) -> Response:
     )
 
 
+def _list_deliveries(github: GithubState, request: Request) -> Response:
+    _require_app(github, request)
+    start, size = int(request.query.get("cursor", "0")), int(request.query.get("per_page", "30"))
+    headers = {}
+    if github.deliveries[start + size :]:
+        query = f"per_page={size}&cursor={start + size}"
+        headers["Link"] = f'<{shapes.API}{request.path}?{query}>; rel="next"'
+    return Response(200, github.deliveries[start : start + size], headers)
+
+
+def _redeliver(github: GithubState, request: Request) -> Response:
+    _require_app(github, request)
+    github.redelivered.append(int(request.path_params["delivery_id"]))
+    return Response(202, {})
+
+
 ROUTES = (
+    Route("GET", "/app/hook/deliveries", (), _list_deliveries),
+    Route("POST", "/app/hook/deliveries/{delivery_id}/attempts", (), _redeliver),
     Route("GET", "/app", (), _get_app),
     Route("GET", "/app/installations", (), _list_installations),
     Route("GET", "/repos/{owner}/{repo}/installation", (), _get_installation),

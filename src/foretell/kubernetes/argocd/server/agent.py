@@ -13,7 +13,7 @@ from foretell.inventory.validation import FieldError
 from foretell.kubernetes.argocd.server.client import ServerPool
 from foretell.kubernetes.argocd.server.config import CONFIG, DEFAULT_TIMEOUT, configure_side
 from foretell.kubernetes.argocd.server.connection import translate_errors
-from foretell.kubernetes.argocd.server.plan import Planner
+from foretell.kubernetes.argocd.server.plan import ApplicationPlanner
 from foretell.kubernetes.argocd.server.render import ServerRenderer
 from foretell.kubernetes.argocd.server.temporary_application import (
     RENDER_NAMES,
@@ -56,7 +56,7 @@ class ArgoCdAgent(Agent):
         self._poll_timeout = poll_timeout
         self._servers = ServerPool(tools, transport)
         self._renderer = ServerRenderer(tools.cache)
-        self._planner = Planner(tools, self._renderer)
+        self._planner = ApplicationPlanner(tools, self._renderer)
         self._plans = BackgroundPlans()
         self._config_semaphore = asyncio.Semaphore(_MAX_PARALLEL_CONFIGS)
 

@@ -68,7 +68,7 @@ _MAX_WORD_LENGTH = 19
 _SHORT_COMMIT_LENGTH = 7
 
 
-class Planner:
+class ApplicationPlanner:
     """Plans targets."""
 
     def __init__(self, tools: AgentTools, renderer: ServerRenderer) -> None:

@@ -73,7 +73,7 @@ let shownFilters = readFilters();
 let searchTimer;
 
 async function applyFilters(form) {
-  history.replaceState(null, "", buildUrl(Object.fromEntries(new FormData(form))));
+  history.replaceState(null, "", buildUrl({ ...Object.fromEntries(new FormData(form)), page: "" }));
   shownFilters = readFilters();
   showToast("");
   const options = { source: results, select: "#results", swap: "outerMorph" };

@@ -3,7 +3,7 @@
 import asyncio
 
 from fastapi import APIRouter, Request, Response
-from prometheus_client import CONTENT_TYPE_LATEST, generate_latest
+from prometheus_client import CONTENT_TYPE_LATEST
 
 from foretell.errors import Unavailable
 from foretell.report.document import encode
@@ -16,6 +16,7 @@ from foretell.server.api.responses import (
 )
 from foretell.server.api.services import get_services
 from foretell.server.auth.dependencies import AnyViewer
+from foretell.server.metrics import export_metrics
 
 router = APIRouter(tags=["service"])
 
@@ -72,9 +73,10 @@ async def check_readiness(request: Request) -> Response:
         **describe_problems(401),
     },
 )
-async def get_metrics(caller: AnyViewer) -> Response:
+async def get_metrics(request: Request, caller: AnyViewer) -> Response:
     """The metrics of this process. They contain no names of workspaces or deployments."""
-    return Response(generate_latest(), media_type=CONTENT_TYPE_LATEST)
+    metrics = await export_metrics(get_services(request).store)
+    return Response(metrics, media_type=CONTENT_TYPE_LATEST)
 
 
 @router.get(

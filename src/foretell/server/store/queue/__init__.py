@@ -43,6 +43,7 @@ async def enqueue(connection: psycopg.AsyncConnection[Any], jobs: Sequence[Job])
             job.after if leader_ids.get(job.group, job.id) == job.id else _GROUP_DELAY
             for job in jobs
         ],
+        "due": [job.after + job.slack for job in jobs],
         "groups": [job.group for job in jobs],
     }
     await connection.execute(_ENQUEUE, values)

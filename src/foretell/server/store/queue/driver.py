@@ -10,7 +10,7 @@ import time
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from contextlib import asynccontextmanager, contextmanager
 from datetime import timedelta
-from typing import Any
+from typing import Any, cast
 from uuid import UUID
 
 import psycopg
@@ -32,6 +32,7 @@ from foretell.server.store.queue import make_queue_settings, read_statement
 
 _REQUEUE = read_statement("requeue")
 _CLAIM_GROUP = read_statement("claim_group").decode()
+_NEXT_PRIORITY = read_statement("next_priority").decode()
 _GIVE_BACK = read_statement("give_back").decode()
 _TABLE_CHANGED_EVENT = '"table_changed_event"'
 
@@ -109,6 +110,11 @@ class PostgresQueueDriver(PsycopgDriver):
         """Pick and return the jobs of a group that no living worker has."""
         rows = await self.fetch(_CLAIM_GROUP, worker_id, group, stale_after)
         return [Job.model_validate(row) for row in rows]
+
+    async def find_next_priority(self, steps: Sequence[str]) -> int | None:
+        """Return the highest priority of these steps' jobs that are ready, or None."""
+        (row,) = await self.fetch(_NEXT_PRIORITY, list(steps))
+        return cast(int | None, row["priority"])
 
     async def give_back(self, worker_id: UUID, job_ids: Sequence[int]) -> None:
         """Undo the dequeue of jobs that haven't started."""

@@ -6,12 +6,24 @@
 INSERT INTO pgqueuer AS job
     (priority, entrypoint, payload, dedupe_key, execute_after, status, headers)
 SELECT
-    0, step, convert_to(id, 'UTF8'), step || ':' || id, now() + min(after), 'queued',
+    foretell_priority(step, now() + min(due)),
+    step, convert_to(id, 'UTF8'), step || ':' || id, now() + min(after), 'queued',
     CASE WHEN max(grp) <> '' THEN jsonb_build_object('group', max(grp)) END
-FROM unnest(%(steps)s::text[], %(ids)s::text[], %(delays)s::interval[], %(groups)s::text[])
-    AS batch (step, id, after, grp)
+FROM unnest(
+    %(steps)s::text[], %(ids)s::text[], %(delays)s::interval[], %(due)s::interval[],
+    %(groups)s::text[]
+) AS batch (step, id, after, due, grp)
+-- Every invocation of a plan asks for the same `settle`. A shared lock also keeps workers away from
+-- it, and doesn't make these transactions wait for each other.
+WHERE step <> 'settle' OR NOT EXISTS (
+    SELECT FROM pgqueuer AS waiting
+    WHERE waiting.dedupe_key = batch.step || ':' || batch.id
+        AND waiting.status = 'queued' AND waiting.execute_after <= clock_timestamp()
+    FOR SHARE
+)
 GROUP BY step, id
 ORDER BY step || ':' || id
 ON CONFLICT (dedupe_key) WHERE status IN ('queued', 'picked') AND dedupe_key IS NOT NULL
-DO UPDATE SET execute_after = excluded.execute_after
+DO UPDATE SET
+    execute_after = excluded.execute_after, priority = greatest(job.priority, excluded.priority)
 WHERE job.execute_after > excluded.execute_after

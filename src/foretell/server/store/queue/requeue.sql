@@ -8,12 +8,13 @@ WITH taken AS (
     DELETE FROM pgqueuer
     WHERE status = 'picked'
       AND (id = %(job)s::bigint OR (%(job)s IS NULL AND queue_manager_id = %(worker)s))
-    RETURNING entrypoint, payload, attempts, headers
+    RETURNING entrypoint, payload, attempts, headers, priority
 )
 INSERT INTO pgqueuer AS job
     (priority, entrypoint, payload, dedupe_key, attempts, execute_after, status, headers)
 SELECT
-    0, entrypoint, payload, entrypoint || ':' || convert_from(payload, 'UTF8'),
+    least(max(priority), foretell_priority(entrypoint, now() + %(after)s)),
+    entrypoint, payload, entrypoint || ':' || convert_from(payload, 'UTF8'),
     max(attempts) + %(failures)s, now() + %(after)s, 'queued',
     CASE WHEN %(failures)s = 0 THEN max(headers::text)::jsonb END
 FROM taken

@@ -101,3 +101,12 @@ VALUES (%(deployment_id)s, %(environment_id)s, %(resource_id)s, %(body)s, %(at)s
 ON CONFLICT (deployment_id, environment_id, resource_id)
 DO UPDATE SET body = EXCLUDED.body, recorded_at = EXCLUDED.recorded_at
 WHERE deployed.recorded_at <= EXCLUDED.recorded_at
+
+-- name: recorded_versions
+SELECT environment_id, resource_id, body #>> '{version,tag}' AS tag, recorded_at
+FROM deployed WHERE deployment_id = %(deployment_id)s
+
+-- name: count_recorded_versions
+SELECT id, count(*) FROM deployed, unnest(ARRAY[environment_id, resource_id]) AS id
+WHERE id IN (SELECT unnest(%(ids)s::uuid[]))
+GROUP BY id

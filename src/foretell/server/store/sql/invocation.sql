@@ -19,6 +19,11 @@ part.kind, part.current, part.proposed, part.has_changes, part.content_hash, par
 part.diff, part.additions, part.deletions, part.resources, part.resource_texts, part.suppressed,
 part.policy_sides, part.fields, part.findings, part.approval
 
+-- columns: settled_columns
+plan_id, agent_type,
+(SELECT environment_name || '/' || resource_name FROM deployment_plan_target WHERE id = target_id)
+    AS target
+
 -- name: copy_targets
 COPY deployment_plan_target (
     id, plan_id, environment_id, resource_id, environment_name, resource_name,
@@ -101,7 +106,7 @@ SET status = %(status)s, completed_at = %(at)s,
     policy_sides = %(policy_sides)s, fields = %(fields)s, findings = %(findings)s,
     approval = %(approval)s
 WHERE id = %(invocation_id)s AND status = 'computing'
-RETURNING pg_notify('foretell_plan', plan_id::text)::text,
+RETURNING @settled_columns, pg_notify('foretell_plan', plan_id::text)::text,
     set_config('synchronous_commit', 'off', TRUE)
 
 -- name: save_done_kinds
@@ -117,7 +122,7 @@ WITH anchor AS (
         findings = %(findings)s,
         approval = %(approval)s
     WHERE id = %(invocation_id)s AND status = 'computing'
-    RETURNING id, target_id, plan_id, place
+    RETURNING id, target_id, plan_id, place, agent_type
 ),
 more AS (
     INSERT INTO deployment_plan_target_result (
@@ -141,7 +146,7 @@ more AS (
         deletions, suppressed, resources, resource_texts, policy_sides, fields, findings, approval, position
     )
 )
-SELECT pg_notify('foretell_plan', plan_id::text)::text,
+SELECT @settled_columns, pg_notify('foretell_plan', plan_id::text)::text,
     set_config('synchronous_commit', 'off', TRUE)
 FROM anchor
 
@@ -181,7 +186,7 @@ UPDATE deployment_plan_target_result
 SET status = %(status)s, reason = %(reason)s, message = %(message)s, completed_at = %(at)s,
     agent_state = NULL
 WHERE id = %(invocation_id)s AND status = 'computing'
-RETURNING pg_notify('foretell_plan', plan_id::text)::text,
+RETURNING @settled_columns, pg_notify('foretell_plan', plan_id::text)::text,
     set_config('synchronous_commit', 'off', TRUE)
 
 -- name: insert_verdicts

@@ -4,10 +4,10 @@
 -- columns: listed_plans
 (
     SELECT id, workspace_id, deployment_id, request, created_at, expires_at, status, supersedes_key,
-        deadline_at, reason, fanned_out_at, completed_at, message, override_count
+        deadline_at, reason, fanned_out_at, completed_at, message, override_count, headline
     FROM deployment_plan
     UNION ALL
-    SELECT *, expires_at, NULL, NULL, NULL, '', 0 FROM expired_plan
+    SELECT *, expires_at, NULL, NULL, NULL, '', 0, NULL FROM expired_plan
 ) AS listed
 
 -- name: insert_session
@@ -38,6 +38,14 @@ WHERE deployment_id = %(deployment_id)s
 -- name: plan_history
 SELECT @plan_columns FROM @listed_plans
 WHERE deployment_id = %(deployment_id)s
+    AND NOT EXISTS (
+        SELECT FROM unnest(%(words)s::text[]) AS word
+        WHERE strpos(lower(concat(
+            headline ->> 0, ' ', request ->> 'tag', ' ', request #>> '{github,sha}', ' ',
+            request #>> '{github,owner}', '/', request #>> '{github,repo}',
+            '#', request #>> '{github,pr_number}'
+        )), lower(word)) = 0
+    )
     AND (
         %(before)s::uuid IS NULL
         OR (created_at, id) < (SELECT created_at, id FROM @listed_plans WHERE id = %(before)s)
@@ -81,3 +89,6 @@ SELECT idempotency_key FROM deployment_plan WHERE id = %(plan_id)s
 
 -- name: summaries
 SELECT id, result FROM deployment_plan WHERE id = ANY(%(ids)s::uuid[]) AND status = 'completed'
+
+-- name: headlines
+SELECT id, headline FROM deployment_plan WHERE id = ANY(%(ids)s::uuid[]) AND headline IS NOT NULL

@@ -107,7 +107,21 @@ ORDER BY created_at DESC, id DESC
 LIMIT %(limit)s
 
 -- name: document
-SELECT document FROM deployment_plan WHERE id = %(plan_id)s
+SELECT CASE WHEN %(is_brief)s THEN brief_document ELSE document END
+FROM deployment_plan WHERE id = %(plan_id)s
+
+-- name: save_overview
+UPDATE deployment_plan SET headline = %(headline)s, brief_document = %(brief_document)s
+WHERE id = %(plan_id)s
+
+-- A group counts once, because one worker runs it. The jobs of a dead worker are waiting too.
+-- name: queue_state
+SELECT (SELECT length FROM job_queue),
+    COALESCE(now() - min(CASE status WHEN 'picked' THEN heartbeat ELSE execute_after END), '0')
+        AS longest_wait
+FROM pgqueuer
+WHERE (status = 'queued' AND execute_after <= now())
+    OR (status = 'picked' AND heartbeat < now() - interval '1 minute')
 
 -- name: report
 SELECT plan.*, workspace.slug AS workspace, deployment.slug, deployment.name
@@ -126,7 +140,10 @@ WITH deleted AS (
             WHERE result.plan_id = plan.id AND result.status = 'computing'
         )
     RETURNING id, workspace_id, deployment_id,
-        jsonb_build_object('tag', request -> 'tag', 'github', request -> 'github'),
+        jsonb_build_object(
+            'tag', request -> 'tag', 'github', request -> 'github',
+            'webhook', COALESCE(request -> 'webhook', '{}')
+        ),
         created_at, expires_at, status, supersedes_key
 ),
 listed AS (INSERT INTO expired_plan SELECT * FROM deleted),

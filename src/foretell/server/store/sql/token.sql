@@ -42,7 +42,7 @@ LEFT JOIN LATERAL (
     LIMIT 1
 ) AS d ON true
 LEFT JOIN LATERAL (
-    SELECT @plan_columns FROM deployment_plan
+    SELECT @plan_columns FROM @listed_plans
     WHERE id = %(plan_id)s AND deployment_id = d.id
 ) AS p ON true
 

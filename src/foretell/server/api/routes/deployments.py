@@ -1,0 +1,82 @@
+"""What runs where: the deployments of a workspace, and their targets. No config is shown."""
+
+from fastapi import APIRouter, Request, Response
+
+from foretell.model.plan import PlanRequest
+from foretell.model.target import select_inventory_targets
+from foretell.report.document import DeploymentRefDocument, encode
+from foretell.server.api.responses import (
+    READ_ERRORS,
+    DeployedTargetDocument,
+    DeploymentListDocument,
+    RecordedVersionDocument,
+    TargetListDocument,
+    describe_problems,
+    describe_success,
+    make_json_response,
+)
+from foretell.server.api.services import Services, get_services, require_deployment
+from foretell.server.auth.dependencies import Access, Viewer
+
+router = APIRouter(prefix="/v1/workspaces/{workspaceId}/deployments", tags=["inventory"])
+
+
+@router.get(
+    "",
+    operation_id="listDeployments",
+    summary="List the deployments of a workspace",
+    responses={
+        200: describe_success(DeploymentListDocument, "All deployments."),
+        **describe_problems(*READ_ERRORS),
+    },
+)
+async def list_deployments(request: Request, access: Viewer) -> Response:
+    """Has only the id, the slug and the name of each."""
+    async with get_services(request).store.begin() as tx:
+        inventory = await tx.get_inventory(access.workspace.id)
+    deployments = tuple(
+        DeploymentRefDocument(id=item.id, slug=item.slug, name=item.name)
+        for item in inventory.deployments
+    )
+    return make_json_response(encode(DeploymentListDocument(deployments=deployments)))
+
+
+@router.get(
+    "/{deploymentId}/targets",
+    operation_id="listTargets",
+    summary="List the targets of a deployment, with their deployed versions",
+    responses={
+        200: describe_success(TargetListDocument, "All targets."),
+        **describe_problems(*READ_ERRORS),
+    },
+)
+async def list_targets(request: Request, access: Viewer) -> Response:
+    """A deployment with `repository` has none, because each pull request brings its own."""
+    targets = await load_deployed_targets(get_services(request), access)
+    return make_json_response(encode(TargetListDocument(targets=tuple(targets))))
+
+
+async def load_deployed_targets(services: Services, access: Access) -> list[DeployedTargetDocument]:
+    """Return the targets of the deployment in the URL. Raises InvalidRequest for a bad selector."""
+    async with services.store.begin() as tx:
+        deployment = await require_deployment(tx, access)
+        inventory = await tx.get_inventory(access.workspace.id)
+        recorded = await tx.list_recorded_versions(deployment.id)
+    versions = {}
+    for item in recorded:
+        version = RecordedVersionDocument(tag=item.tag, recorded_at=item.recorded_at)
+        versions[item.environment_id, item.resource_id] = version
+    targets = await services.selectors.run(
+        select_inventory_targets, deployment, inventory, PlanRequest("")
+    )
+    return [
+        DeployedTargetDocument(
+            environment_id=target.environment.id,
+            environment_name=target.environment.name,
+            resource_id=target.resource.id,
+            resource_name=target.resource.name,
+            resource_identifier=target.resource.identifier,
+            current=versions.get((target.environment.id, target.resource.id)),
+        )
+        for target in targets
+    ]

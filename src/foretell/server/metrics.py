@@ -1,0 +1,120 @@
+"""Count and log what a server or a worker does. docs/guides/monitoring.md lists the metrics.
+
+Each label has a fixed set of values, and each series exists from the start, because `increase`
+doesn't see the first event of a new one.
+"""
+
+import asyncio
+import math
+from collections.abc import Mapping
+from contextlib import suppress
+
+import structlog
+from prometheus_client import Counter, Gauge, Histogram, generate_latest
+
+from foretell.engine.agent.registry import GROUP
+from foretell.engine.store.interface import Store
+from foretell.engine.store.rows import FinalStatus
+from foretell.errors import Forbidden, ForetellError, NotFound, RateLimited, Unavailable
+from foretell.model.plan import JsonObject, Plan, PlanId, PlanReason, PlanStatus
+from foretell.model.result import Status
+from foretell.system.settings.agents import find_entry_points
+from foretell.text.wording import shorten
+
+_log = structlog.get_logger()
+_PLAN_SECONDS = Histogram(
+    "foretell_plan_seconds",
+    "Time from the request of a plan to its end, by result.",
+    ["result"],
+    buckets=(1, 2.5, 5, 10, 30, 60, 120, 300, 600, 1800),
+)
+_INVOCATIONS = Counter(
+    "foretell_invocations", "Finished invocations by type of agent and result.", ["agent", "result"]
+)
+_QUEUE_LENGTH = Gauge("foretell_queue_length", "Jobs that run or could run, on all workers.")
+_QUEUE_WAIT = Gauge(
+    "foretell_queue_oldest_job_seconds", "How long the oldest ready job has waited."
+)
+_GITHUB_FAILURES = Counter("foretell_github_failures", "Failed calls to GitHub.", ["reason"])
+
+_OTHER = "other"
+_AGENT_TYPES = frozenset(point.name for point in find_entry_points(GROUP))
+"""An inventory can name any type, so only the installed ones become a label."""
+_GITHUB_REASONS: Mapping[type[ForetellError], str] = {
+    Forbidden: "forbidden",
+    NotFound: "not-found",
+    RateLimited: "rate-limited",
+    Unavailable: "unavailable",
+}
+_QUEUE_TIMEOUT_SECONDS = 2
+_MAX_LOGGED_CHARACTERS = 500
+
+
+def create_series() -> None:
+    """Set each series to 0, unless it exists."""
+    for result in (PlanStatus.COMPLETED, *PlanReason):
+        _PLAN_SECONDS.labels(result)
+    for agent in (*_AGENT_TYPES, _OTHER):
+        for status in (Status.COMPLETED, Status.ERRORED, Status.UNSUPPORTED):
+            _INVOCATIONS.labels(agent, status)
+    for reason in (*_GITHUB_REASONS.values(), _OTHER):
+        _GITHUB_FAILURES.labels(reason)
+
+
+def record_plan(plan: Plan, summary: JsonObject | None) -> None:
+    """Count and log a plan that has ended. `summary` is that of its JSON."""
+    result = str(plan.reason or plan.status)
+    seconds = ((plan.completed_at or plan.created_at) - plan.created_at).total_seconds()
+    _PLAN_SECONDS.labels(result).observe(seconds)
+    fields: dict[str, object] = {}
+    if (ref := plan.request.github) and ref.pr_number:
+        fields["pull_request"] = f"{ref.owner}/{ref.repo}#{ref.pr_number}"
+    if summary:
+        for key in ("total", "changed", "unknown", "errored", "blocking"):
+            fields[key] = summary.get(key)
+    elif plan.message:
+        fields["error"] = shorten(plan.message, _MAX_LOGGED_CHARACTERS)
+    has_failed = plan.reason in (PlanReason.INTERNAL, PlanReason.DEADLINE)
+    write = _log.warning if has_failed else _log.info
+    write(
+        "plan.finished",
+        plan=plan.id,
+        deployment=plan.deployment_id,
+        result=result,
+        seconds=round(seconds, 1),
+        **fields,
+    )
+
+
+def record_invocation(plan_id: PlanId, target: str, agent_type: str, final: FinalStatus) -> None:
+    """Count an invocation that has settled, and log it if it has failed. Its message is masked."""
+    if final.reason in (PlanReason.CANCELED, PlanReason.SUPERSEDED):
+        return  # the plan's own line says that
+    _INVOCATIONS.labels(agent_type if agent_type in _AGENT_TYPES else _OTHER, final.status).inc()
+    if final.status is Status.ERRORED:
+        _log.warning(
+            "invocation.failed",
+            plan=plan_id,
+            target=target,
+            agent=agent_type,
+            reason=str(final.reason),
+            error=shorten(final.message, _MAX_LOGGED_CHARACTERS),
+        )
+
+
+def record_github_failure(error: ForetellError) -> None:
+    """Count a call that GitHub has refused or hasn't answered."""
+    reasons = [name for kind, name in _GITHUB_REASONS.items() if isinstance(error, kind)]
+    _GITHUB_FAILURES.labels(reasons[0] if reasons else _OTHER).inc()
+
+
+async def export_metrics(store: Store) -> bytes:
+    """Return all metrics in the text format. Those of the queue are NaN without a database."""
+    length = seconds = math.nan
+    with suppress(TimeoutError, Unavailable):
+        async with asyncio.timeout(_QUEUE_TIMEOUT_SECONDS), store.begin() as tx:
+            state = await tx.get_queue_state()
+            length, seconds = state.length, state.longest_wait.total_seconds()
+    _QUEUE_LENGTH.set(length)
+    _QUEUE_WAIT.set(seconds)
+    return generate_latest()
