@@ -213,7 +213,9 @@ class AppAuth:
     async def redeliver(self, delivery_id: int) -> None:
         """Ask GitHub to send an event to the webhook again."""
         response = await self._send_as_app("POST", f"/app/hook/deliveries/{delivery_id}/attempts")
-        if response.status not in (202, 400, 422):  # the last two mean that it can't be repeated
+        if response.status in (400, 422):
+            raise Forbidden(f"GitHub won't repeat the delivery {delivery_id}: {response.text(200)}")
+        if response.status != 202:
             _read_json_or_raise(response, f"the delivery {delivery_id}")
 
     async def _request_as_app(
